@@ -57,11 +57,11 @@ impl Budget {
     }
 
     /// Reserves memory for the memtables of a view: the actual size of the immutable ones, and the
-    /// maximum size of the active one. If it fits, memory for one immutable memtable is always
-    /// reserved, so that flushes do not evict blocks from the cache each time.
-    pub(super) fn share_with_memtables(&self, view: &SuperVersion) {
+    /// maximum size of the active one, or what it takes with the bytes that are `coming`. If it fits, memory for one
+    /// immutable memtable is always reserved, so that flushes do not evict blocks from the cache each time.
+    pub(super) fn share_with_memtables(&self, view: &SuperVersion, coming: u64) {
         let waiting = view.immutables.iter().map(|waiting| waiting.memtable.allocated_bytes());
-        let active = view.memtable.allocated_bytes().max(self.memtable_size);
+        let active = (view.memtable.allocated_bytes() + coming).max(self.memtable_size);
         let bytes = waiting.fold(active, u64::saturating_add);
         let usual = self.memtable_size.saturating_mul(2).min(self.memory_size / 2);
         self.memtable_bytes.store(bytes.max(usual), Ordering::Relaxed);

@@ -238,7 +238,7 @@ impl Core {
     pub(super) fn replace_view(&self, change: impl FnOnce(&SuperVersion) -> SuperVersion) {
         let _tree = self.tree.lock();
         let next = change(&self.superversion.load());
-        self.tables.budget.share_with_memtables(&next);
+        self.tables.budget.share_with_memtables(&next, 0);
         self.superversion.store(Arc::new(next));
         self.tree_changed.notify_all();
     }

@@ -36,6 +36,7 @@ pub(super) struct HandleCounters {
     pub(super) compacted_bytes_out: Counter,
     pub(super) dropped_shadowed: Counter,
     pub(super) dropped_tombstones: Counter,
+    pub(super) expired: Counter,
     pub(super) blocks_copied: Counter,
     pub(super) syncs: Counter,
     pub(super) sync_us: Counter,
@@ -55,6 +56,7 @@ impl HandleCounters {
         self.compacted_bytes_out.add(merged.bytes_out);
         self.dropped_shadowed.add(merged.dropped_shadowed);
         self.dropped_tombstones.add(merged.dropped_tombstones);
+        self.expired.add(merged.expired);
         self.blocks_copied.add(merged.blocks_copied);
     }
 

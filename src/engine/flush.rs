@@ -15,6 +15,7 @@ use super::events::Event;
 use super::files::Failure;
 use super::superversion::Immutable;
 use crate::error::Result;
+use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::table::TableMeta;
 use crate::runtime::Step;
@@ -176,7 +177,28 @@ impl Core {
 
     /// Waits until there is room for another immutable memtable.
     pub(super) fn wait_for_memory(&self, side: &WriteSide) -> Result<()> {
-        let free = || self.superversion.load().immutables.len() < IMMUTABLES_MAX;
+        self.stop_until(side, || self.superversion.load().immutables.len() < IMMUTABLES_MAX)
+    }
+
+    /// Before a huge write, which takes a memtable far beyond its size: waits until it fits into what all memtables may take,
+    /// or until no other is left, and has the block cache make room.
+    #[inline]
+    pub(super) fn make_room(&self, side: &WriteSide, size: usize) -> Result<()> {
+        if size < HUGE_SIZE {
+            return Ok(());
+        }
+        let most = self.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
+        self.stop_until(side, || {
+            let view = self.superversion.load();
+            let taken: u64 = view.memtables().map(|memtable| memtable.size_bytes()).sum();
+            view.immutables.is_empty() || taken + size as u64 <= most
+        })?;
+        let _tree = self.tree.lock();
+        self.tables.budget.share_with_memtables(&self.superversion.load(), size as u64);
+        Ok(())
+    }
+
+    fn stop_until(&self, side: &WriteSide, free: impl Fn() -> bool) -> Result<()> {
         if free() {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a merge yields every entry that was in its superversion when it was created, in order and each
 //! once; it pins that superversion. Moving from entry to entry allocates nothing and touches no reference counts.
+//! Only the source that comes first holds a huge value, so that memory does not grow with the number of sources.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -250,6 +251,14 @@ impl SortedSource {
         }
     }
 
+    #[inline]
+    fn table(&mut self) -> Option<&mut TableIter> {
+        match &mut self.place {
+            SourceIter::RunIter(run) => run.table.as_mut(),
+            SourceIter::Memtable(_) => None,
+        }
+    }
+
     fn value_pinned(&self, kind: ValueKind) -> Option<Value> {
         match &self.place {
             SourceIter::RunIter(run) => {
@@ -279,6 +288,8 @@ pub(super) struct MergeIter {
     sources: Vec<SortedSource>,
     tournament: Tournament,
     forward: bool,
+    /// Whether any source has come to a huge value so far.
+    has_huge: bool,
 }
 
 impl MergeIter {
@@ -295,7 +306,7 @@ impl MergeIter {
             sources
                 .push(SortedSource { skip, place: SourceIter::RunIter(RunIter::new(view, run)) });
         }
-        MergeIter { sources, tournament: Tournament::new(), forward: true }
+        MergeIter { sources, tournament: Tournament::new(), forward: true, has_huge: false }
     }
 
     /// Moves to the very first entry, ready for [`MergeIter::next`].
@@ -341,7 +352,7 @@ impl MergeIter {
         debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
         let moved = self.sources[winner].next();
-        self.replay(moved)
+        self.replay(winner, moved)
     }
 
     /// Moves forward past entries that have expired, if that is cheap, and returns their latest deadline. Only after
@@ -351,7 +362,7 @@ impl MergeIter {
         let SourceIter::RunIter(run) = &mut self.sources[winner].place else { return Ok(None) };
         let passed = run.pass_expired(now_ms);
         if !matches!(passed, Ok(None)) {
-            self.replay(passed.as_ref().map(drop).map_err(Clone::clone))?;
+            self.replay(winner, passed.as_ref().map(drop).map_err(Clone::clone))?;
         }
         passed
     }
@@ -361,7 +372,7 @@ impl MergeIter {
         debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
         let moved = self.sources[winner].go(SeekTarget::From(user, trailer));
-        self.replay(moved)
+        self.replay(winner, moved)
     }
 
     /// Moves backward. Only after [`MergeIter::last`] or [`MergeIter::seek_before`].
@@ -370,41 +381,53 @@ impl MergeIter {
         debug_assert!(!self.forward, "a merge keeps its direction until it is placed anew");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
         let moved = self.sources[winner].prev();
-        self.replay(moved)
+        self.replay(winner, moved)
     }
 
     /// Moves on in the current direction, past what a range tombstone deletes, as far as that is cheap.
     pub(super) fn skip(&mut self, range: &RangeTombstone) -> Result<()> {
         let forward = self.forward;
-        for source in &mut self.sources {
-            if let Err(error) = source.skip(range, forward) {
-                self.tournament = Tournament::new();
-                return Err(error);
-            }
-        }
-        self.tournament.begin(&self.sources, forward);
-        Ok(())
-    }
-
-    #[inline(always)]
-    fn replay(&mut self, moved: Result<()>) -> Result<()> {
-        if moved.is_ok() {
-            self.tournament.replay(&self.sources);
-        } else {
-            self.tournament = Tournament::new();
-        }
-        moved
+        self.move_all(|source| source.skip(range, forward))
     }
 
     fn go(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
         self.forward = forward;
+        self.move_all(|source| source.go(target))
+    }
+
+    fn move_all(&mut self, step: impl Fn(&mut SortedSource) -> Result<()>) -> Result<()> {
         for source in &mut self.sources {
-            if let Err(error) = source.go(target) {
-                self.tournament = Tournament::new();
-                return Err(error);
+            step(source).inspect_err(|_| self.tournament = Tournament::new())?;
+            if let Some(table) = source.table().filter(|table| table.holds_huge()) {
+                table.set_aside();
+                self.has_huge = true;
             }
         }
-        self.tournament.begin(&self.sources, forward);
+        self.tournament.begin(&self.sources, self.forward);
+        if self.has_huge { self.hold_only_first() } else { Ok(()) }
+    }
+
+    /// Finds the next entry after one source has moved.
+    #[inline(always)]
+    fn replay(&mut self, source: usize, moved: Result<()>) -> Result<()> {
+        if moved.is_err() {
+            self.tournament = Tournament::new();
+            return moved;
+        }
+        self.tournament.replay(&self.sources);
+        if self.has_huge || self.sources[source].table().is_some_and(|table| table.holds_huge()) {
+            return self.hold_only_first();
+        }
         Ok(())
+    }
+
+    #[cold]
+    fn hold_only_first(&mut self) -> Result<()> {
+        self.has_huge = true;
+        let Some(first) = self.tournament.winner() else { return Ok(()) };
+        let others = self.sources.iter_mut().enumerate().filter(|(index, _)| *index != first);
+        others.filter_map(|(_, source)| source.table()).for_each(TableIter::set_aside);
+        let taken = self.sources[first].table().map_or(Ok(()), TableIter::take_up);
+        taken.inspect_err(|_| self.tournament = Tournament::new())
     }
 }

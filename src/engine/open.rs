@@ -385,7 +385,7 @@ fn core(
     let clock = StoreClock::default();
     let is_dirty = writer.as_ref().is_some_and(|side| side.writing.lock().wal.is_dirty());
     clock.read(&view, recovery.last_seqno, !is_dirty)?;
-    tables.budget.share_with_memtables(&view);
+    tables.budget.share_with_memtables(&view, 0);
     Ok(Core {
         options,
         files,

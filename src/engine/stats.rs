@@ -215,6 +215,12 @@ impl Db {
         self.core.counters.sync_counts(bounds_us)
     }
 
+    /// How many expired values the merges of this handle have removed.
+    #[cfg(feature = "server")]
+    pub(crate) fn expired_count(&self) -> u64 {
+        self.core.counters.expired.get()
+    }
+
     /// Reserves part of [`memory_size`](crate::Options::memory_size) for the program itself, at the expense of the block cache.
     pub fn leave_memory(&self, bytes: u64) {
         self.core.tables.budget.leave(bytes);

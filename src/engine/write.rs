@@ -246,6 +246,7 @@ impl Core {
             let before = ReadPoint { seqno: writing.last_seqno, now_ms: self.read_ms() };
             transaction::evaluate_group(self, view, before, group);
         }
+        self.make_room(side, group.iter().map(|request| request.batch.size_bytes()).sum())?;
         let count: u64 = group.iter().map(|request| request.batch.len() as u64).sum();
         if count > SeqNo::MAX.0 - writing.last_seqno.0 {
             return Err(Error::InvalidArgument(

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::commands::{self, CalledCommand, Command};
+use super::dataset::LARGE_SIZE;
+use super::large::{LargeValues, MemoryClaim};
 use super::log::Waits;
 use super::protocol::{Arguments, RequestLimits, RequestParser};
 use super::state::{ClientFacts, ServerState};
@@ -60,6 +62,10 @@ pub(crate) struct InputBuffer {
     start: usize,
     end: usize,
     parser: RequestParser,
+    /// Memory for a large request, from when its size is known until its reply is certain.
+    pub(crate) claim: MemoryClaim,
+    /// That request has been answered; another needs a claim of its own.
+    is_claim_spent: bool,
 }
 
 impl InputBuffer {
@@ -73,7 +79,8 @@ impl InputBuffer {
             (self.start, self.end) = (0, self.end - self.start);
         }
         if self.bytes.len() - self.end < READ_SIZE / 2 {
-            self.bytes.resize((2 * self.bytes.len()).max(READ_SIZE), 0);
+            let more = self.bytes.len().clamp(READ_SIZE, SPARE_PIECE_MAX);
+            self.bytes.resize(self.bytes.len() + more, 0);
         }
         &mut self.bytes[self.end..]
     }
@@ -96,6 +103,23 @@ impl InputBuffer {
     pub(crate) fn has_request(&mut self, limits: RequestLimits) -> Result<bool, String> {
         let whole = self.parser.parse(&self.bytes[self.start..self.end], limits)?;
         Ok(whole.is_some())
+    }
+
+    /// Whether the first piece that has arrived begins a large request, which has yet to be admitted.
+    pub(crate) fn begins_large(&self) -> bool {
+        let mut parser = RequestParser::default();
+        self.size() >= READ_SIZE
+            && self.parser.size() == 0
+            && parser.parse(self.unread(), RequestLimits::KNOWN) == Ok(None)
+            && parser.announced_size() > LARGE_SIZE
+    }
+
+    /// Whether the rest of an incomplete request may arrive now.
+    pub(crate) fn is_admitted(&mut self, large: &LargeValues) -> bool {
+        let size = self.parser.announced_size();
+        // Announcing a size costs a client nothing, so that alone keeps nobody waiting.
+        let is_small = size <= LARGE_SIZE || self.size() < READ_SIZE;
+        is_small || !self.is_claim_spent && large.admit(&mut self.claim, size)
     }
 
     /// The arguments of that request.
@@ -125,6 +149,12 @@ impl InputBuffer {
     /// Moves on to the next request.
     pub(crate) fn next(&mut self) {
         self.start += self.parser.size();
+        self.is_claim_spent = self.claim.held() > 0;
+        if self.parser.size() > LARGE_SIZE.max(self.size()) {
+            // Now, since the store is about to copy what it has taken from it.
+            self.bytes = self.unread().to_vec();
+            (self.start, self.end) = (0, self.bytes.len());
+        }
         self.parser.reset();
     }
 }
@@ -212,7 +242,7 @@ pub(crate) struct ClientSession {
     /// It counts as an observer of the store while it is connected.
     pub(crate) is_watching: bool,
     /// Memory claimed for large values in its pending replies.
-    pub(crate) claimed: usize,
+    pub(crate) claim: MemoryClaim,
     /// It is not disconnected for the memory that it takes.
     pub(crate) stays: bool,
     pub(crate) last: Option<CalledCommand>,
@@ -236,7 +266,7 @@ impl ClientSession {
             is_leaving: false,
             is_monitor: false,
             is_watching: false,
-            claimed: 0,
+            claim: MemoryClaim::default(),
             stays: false,
             last: None,
             facts: Arc::new(Mutex::new(facts)),
@@ -294,7 +324,7 @@ impl ClientSession {
         *self = ClientSession {
             facts,
             user,
-            claimed: self.claimed,
+            claim: std::mem::take(&mut self.claim),
             ..ClientSession::new(ClientFacts { id: self.id, ..ClientFacts::default() })
         };
     }
@@ -410,6 +440,33 @@ impl Client {
         let queued = self.session.queue.as_ref().map_or(0, |queue| queue.bytes.capacity());
         let input = self.input.bytes.len() + self.input.parser.memory_size();
         input + self.output.capacity() + queued + self.session.watched_size
+    }
+
+    /// What of it is not covered by its claims.
+    #[must_use]
+    pub(crate) fn unclaimed_size(&self) -> usize {
+        let input = self.input.claim.held().min(self.input.bytes.len());
+        // A buffer that has grown reserves up to twice what it holds, and never touches the rest.
+        let output = (2 * self.session.claim.held()).min(self.output.capacity());
+        self.memory_size() - input - output
+    }
+
+    /// Gives back what it has claimed for requests that are answered, except for the replies that it has yet to read. While it
+    /// waits for memory it keeps no more either.
+    pub(crate) fn return_claims(&mut self, is_crowded: bool) {
+        if std::mem::take(&mut self.input.is_claim_spent) {
+            self.input.claim = MemoryClaim::default();
+        }
+        let next = if is_crowded { 0 } else { self.session.claim.wanted };
+        self.session.claim.shrink_to(next.max(self.output.len()));
+    }
+
+    /// Claims the memory that it waits for, and returns whether there was room.
+    pub(crate) fn claim_memory(&mut self, large: &LargeValues) -> bool {
+        match self.session.claim.wanted {
+            0 => self.input.is_admitted(large),
+            _ => self.session.claim.try_again(),
+        }
     }
 
     /// The transaction has committed.

@@ -80,6 +80,7 @@ impl Connection {
 
     /// Reads what has arrived, and returns how much. At most `room` is buffered then, unless a single request is larger.
     pub(crate) fn read(&mut self, spare: &mut SpareMemory, room: usize) -> usize {
+        let room = if self.pause == Pause::Crowded { 0 } else { room };
         let (mut size, mut waiting) = (0, 0);
         if let Some(client) = &mut self.client {
             client.borrow_memory(spare);
@@ -98,6 +99,9 @@ impl Connection {
                     self.is_readable = self.is_ending || read == space.len();
                     client.input.filled(read);
                     size += read;
+                    if client.input.begins_large() {
+                        break;
+                    }
                 }
                 Err(error) => self.is_readable = self.goes_on(&error),
             }

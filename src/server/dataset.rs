@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::large::MemoryClaim;
 use super::state::{self, DATABASES, Databases, ServerState, count};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;
@@ -40,27 +41,6 @@ pub(crate) const PAIR_SIZE: usize = 32;
 
 /// How much an operation counts beyond its value.
 pub(crate) const OPERATION_SIZE: usize = 64;
-
-/// Memory for large values on their way from the disk to clients that read them: several at a time would take many times what
-/// the server may use.
-#[derive(Debug, Default)]
-pub(crate) struct LargeValues(AtomicUsize);
-
-impl LargeValues {
-    /// Claims more for a client that has some of it, if `most` is not exceeded or nobody else has any.
-    fn claim(&self, more: usize, own: usize, most: usize) -> bool {
-        let grown = |held: usize| {
-            let all = held.saturating_add(more);
-            (all <= most || held == own).then_some(all)
-        };
-        self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, grown).is_ok()
-    }
-
-    /// Gives it back.
-    pub(crate) fn release(&self, size: usize) {
-        self.0.fetch_sub(size, Ordering::AcqRel);
-    }
-}
 
 /// Why a command was not run.
 #[derive(Debug)]
@@ -108,8 +88,11 @@ pub(crate) struct Dataset<'a> {
     pub(crate) is_patient: bool,
     /// Nothing waits for this thread, so slow commands may run here.
     pub(crate) has_time: bool,
-    /// Memory that the client has claimed for large values: see [`LargeValues`].
-    pub(crate) claimed: usize,
+    /// Memory that the client has claimed for large values, and the size of those that its command has read.
+    pub(crate) claim: MemoryClaim,
+    pub(crate) large_size: usize,
+    /// They may become part of its reply.
+    pub(crate) returns_values: bool,
     /// Passwords may be checked here.
     pub(crate) checks_passwords: bool,
     /// The event loop waits for this transaction, so large values go to another.
@@ -133,7 +116,9 @@ impl<'a> Dataset<'a> {
             moment: None,
             is_patient,
             has_time: false,
-            claimed: 0,
+            claim: MemoryClaim::default(),
+            large_size: 0,
+            returns_values: false,
             checks_passwords: false,
             is_hurried: false,
             databases,
@@ -189,7 +174,8 @@ impl<'a> Dataset<'a> {
             (Some(transaction), false) => transaction.get_in_memory(key),
             (None, true) => loop {
                 let (server, moment) = (self.server, &self.moment);
-                let allowed = (self.claimed / 2).max(LARGE_SIZE) as u64;
+                let allowed =
+                    (self.claim.held() / 2).saturating_sub(self.large_size).max(LARGE_SIZE) as u64;
                 let read = Db::sparing(allowed, || match moment {
                     Some(moment) => moment.get(key),
                     None if server.feed.is_watched() => server.get_watched(key),
@@ -207,24 +193,28 @@ impl<'a> Dataset<'a> {
         };
         let found = found?.filter(|value| !self.has_expired(value));
         let size = found.as_ref().map_or(0, |value| value.len());
-        if self.transaction.is_none() {
-            self.claim(size)?;
-        }
+        self.count_value(size)?;
         self.handled_size += OPERATION_SIZE + size;
         Ok(found)
     }
 
-    /// Claims memory for a value and its copy in the reply, unless it is small or already claimed.
-    fn claim(&mut self, size: usize) -> Result<(), Refusal> {
-        let wanted = size.saturating_mul(2);
-        if size > LARGE_SIZE && wanted > self.claimed {
-            let server = self.server;
-            if !server.large_values.claim(wanted - self.claimed, self.claimed, server.memory_max) {
-                return Err(Refusal::Crowded);
-            }
-            self.claimed = wanted;
+    /// Counts a value that the command has read, if it is large and the command can still begin again.
+    ///
+    /// # Errors
+    /// [`Refusal::Crowded`].
+    pub(crate) fn count_value(&mut self, size: usize) -> Result<(), Refusal> {
+        if size > LARGE_SIZE && !(self.is_writable() && self.is_patient) {
+            self.claim(size)?;
+            self.large_size += size;
         }
         Ok(())
+    }
+
+    /// Claims memory for one more value and its copy in the reply.
+    fn claim(&mut self, size: usize) -> Result<(), Refusal> {
+        let large = &self.server.large_values;
+        let pool = if self.returns_values { &large.replies } else { &large.looks };
+        self.claim.grow(pool, 2 * (self.large_size + size)).then_some(()).ok_or(Refusal::Crowded)
     }
 
     /// How a get of a key proceeds, in the form that observers of the store receive.

@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use super::client::{Answers, Client, ClientSession};
 use super::commands::{
-    self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SLOW, WRITE,
+    self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SLOW,
+    VALUES, WRITE,
 };
 use super::dataset::{Dataset, Refusal};
 use super::log::Wait;
@@ -80,7 +81,8 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
         }
         match client.input.has_request(limits(client, server)) {
             Ok(true) => {}
-            Ok(false) => break Pause::Input,
+            Ok(false) if client.input.is_admitted(&server.large_values) => break Pause::Input,
+            Ok(false) => break Pause::Crowded,
             Err(why) => {
                 let text = format!("ERR Protocol error: {why}");
                 Reply::new(&mut client.output, false).error(&text);
@@ -105,7 +107,7 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
         client.answered_size += client.input.request_bytes().len();
         client.input.next();
         client.note_answered();
-        (client.cold_tries, client.writes_much) = (0, false);
+        (client.cold_tries, client.writes_much, client.session.claim.wanted) = (0, false, 0);
         answered += 1;
     };
     client.writes_much |= pause == Pause::Large;
@@ -185,6 +187,7 @@ pub(crate) fn refuse_next(client: &mut Client, server: &ServerState, why: &str) 
     }
     session.answers = session.answers.after_one();
     server.note_refusal(why);
+    session.claim.wanted = 0;
     input.next();
 }
 
@@ -208,19 +211,26 @@ fn run_now(
     if command.is(SLOW) && !data.has_time {
         return Err(Pause::Slow);
     }
+    if !session.claim.try_again() {
+        return Err(Pause::Crowded);
+    }
     if !data.is_writable() && command.key_positions(args.count()).nth(1).is_some() {
         data.moment = Some(data.server.db.snapshot());
     }
     let is_patient = data.is_patient;
-    data.claimed = session.claimed;
+    data.returns_values = command.is(VALUES) || runs_queue;
+    std::mem::swap(&mut data.claim, &mut session.claim);
     let done = commands::run(command, args, data, session, output);
-    (data.is_patient, data.moment) = (is_patient, None);
-    session.claimed = std::mem::take(&mut data.claimed);
+    (data.is_patient, data.moment, data.large_size) = (is_patient, None, 0);
+    std::mem::swap(&mut data.claim, &mut session.claim);
     match done {
         Err(Refusal::Large) => return Err(Pause::Large),
         Err(Refusal::Login) => return Err(Pause::Login),
         Err(Refusal::Crowded) => return Err(Pause::Crowded),
         Err(_) => return Err(Pause::Disk),
+        Ok(()) if session.claim.is_in(&data.server.large_values.looks) => {
+            session.claim.shrink_to(0)
+        }
         Ok(()) => {}
     }
     let is_unsure = data.is_writable() || data.server.node.get().is_some();
@@ -272,7 +282,9 @@ pub(crate) fn answer_from_disk(client: &mut Client, server: &ServerState, pause:
     if pause == Pause::Transaction {
         client.cold_tries += 1;
         let began_us = server.runtime.monotonic_us();
+        data.claim = std::mem::take(&mut client.session.claim);
         warm(client, &mut data);
+        client.session.claim = data.claim;
         client.waits.add(Wait::Disk, server.runtime.monotonic_us() - began_us);
     }
     pause
@@ -281,6 +293,7 @@ pub(crate) fn answer_from_disk(client: &mut Client, server: &ServerState, pause:
 fn warm(client: &Client, data: &mut Dataset<'_>) {
     let database = client.session.database;
     let mut read = |command: &'static Command, args: Arguments<'_>| {
+        data.returns_values = command.is(VALUES);
         for position in command.key_positions(args.count()) {
             // Running the command reports what is wrong.
             let _ = data.get(database, &args[position]);

@@ -81,8 +81,10 @@ pub(crate) struct EventLoop {
     away: usize,
     last_id: u64,
     spare: SpareMemory,
-    /// The memory of all clients' buffers.
+    /// The memory of all clients' buffers, without what is claimed for large values.
     clients_memory: usize,
+    /// What the store was last told to leave to them.
+    left_memory: usize,
     ticked_ms: u64,
     /// How many commands there had been by then.
     counted: u64,
@@ -150,6 +152,7 @@ impl EventLoop {
             last_id: 0,
             spare: SpareMemory::default(),
             clients_memory: 0,
+            left_memory: 0,
             ticked_ms: 0,
             counted: 0,
             is_committing: false,
@@ -206,6 +209,7 @@ impl EventLoop {
             self.ticked_ms = now_ms;
             self.tick(now_ms);
         }
+        self.share_memory();
         Ok(())
     }
 
@@ -447,8 +451,9 @@ impl EventLoop {
         if connection.is_gone {
             return self.close(index);
         }
-        self.keep_claim_of_output(index);
-        let Some(connection) = &mut self.connections[index] else { return };
+        if let Some(client) = &mut connection.client {
+            client.return_claims(pause == Pause::Crowded);
+        }
         let goes_on = match pause {
             Pause::Disk | Pause::Slow | Pause::Login => {
                 if let Some(client) = connection.client.take() {
@@ -464,7 +469,9 @@ impl EventLoop {
             Pause::Input => connection.may_read() && !self.is_closing,
             Pause::Output => !connection.has_output(),
             Pause::Crowded => {
-                self.crowded.push(index);
+                if !self.crowded.contains(&index) {
+                    self.crowded.push(index);
+                }
                 false
             }
             Pause::Turn | Pause::Transaction | Pause::Large => true,
@@ -472,7 +479,7 @@ impl EventLoop {
         if let Some(client) = &mut connection.client {
             client.tell_times(&self.state);
             client.return_memory(&mut self.spare);
-            let before = std::mem::replace(&mut connection.memory_size, client.memory_size());
+            let before = std::mem::replace(&mut connection.memory_size, client.unclaimed_size());
             self.clients_memory = self.clients_memory - before + connection.memory_size;
         }
         if goes_on {
@@ -581,7 +588,6 @@ impl EventLoop {
         // The descriptor is closed anyway.
         let _ = self.poll.registry().deregister(&mut *connection.socket);
         if let Some(mut client) = connection.client {
-            self.release(client.session.claimed);
             client.return_memory(&mut self.spare);
             client.session.reset(&self.state);
             self.state.clients.lock().remove(&client.session.id);

@@ -19,6 +19,7 @@ mod doors;
 mod event_loop;
 mod helpers;
 mod introduction;
+mod large;
 mod local;
 mod log;
 mod metrics;

@@ -42,6 +42,8 @@ pub(crate) struct RequestParser {
     missing: usize,
     /// Bytes of the request parsed so far.
     size: usize,
+    /// Its size up to the end of the argument that is arriving.
+    announced_size: usize,
 }
 
 /// A request's arguments, beginning with the command's name.
@@ -91,7 +93,7 @@ impl RequestParser {
             }
             let begin = self.size;
             if input.len() < begin + size + 2 {
-                self.size = before;
+                (self.size, self.announced_size) = (before, begin + size + 2);
                 return Ok(None);
             }
             self.places.push((begin, begin + size));
@@ -107,6 +109,12 @@ impl RequestParser {
         self.size
     }
 
+    /// The least size that an incomplete request will have.
+    #[must_use]
+    pub(crate) fn announced_size(&self) -> usize {
+        self.announced_size.max(self.size)
+    }
+
     /// Its memory in bytes.
     #[must_use]
     pub(crate) fn memory_size(&self) -> usize {
@@ -117,7 +125,7 @@ impl RequestParser {
     pub(crate) fn reset(&mut self) {
         self.places.clear();
         self.places.shrink_to(PLACES_KEPT_MAX);
-        (self.words, self.missing, self.size) = (None, 0, 0);
+        (self.words, self.missing, self.size, self.announced_size) = (None, 0, 0, 0);
     }
 
     /// The arguments of a complete request; `input` must not have changed.

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::{Mutex, RwLock};
 
 use super::cursors::ScanCursors;
-use super::dataset::LargeValues;
+use super::large::LargeValues;
 use super::log::ClientLog;
 use super::metrics::Tallies;
 use super::parameters::Parameters;
@@ -305,13 +305,14 @@ impl ServerState {
         let random = || format!("{:016x}", runtime.random_u64());
         let run_id = format!("{}{}{}", random(), random(), &random()[..8]);
         let now_ms = runtime.now_ms();
+        let memory_max = usize::try_from(db.stats().memory.budget).unwrap_or(usize::MAX);
         Ok(ServerState {
             node: OnceLock::new(),
             term: AtomicU64::new(0),
             proposal: Arc::default(),
             relied_ms: Arc::default(),
             databases: RwLock::new(Databases::of(&db)?),
-            memory_max: usize::try_from(db.stats().memory.budget).unwrap_or(usize::MAX),
+            memory_max,
             db,
             parameters,
             users,
@@ -320,7 +321,7 @@ impl ServerState {
             page_writes: false,
             watches: Watches::default(),
             cursors: Mutex::new(ScanCursors::new(runtime.random_u64())),
-            large_values: LargeValues::default(),
+            large_values: LargeValues::new(memory_max),
             clients: Mutex::default(),
             has_killed: AtomicBool::new(false),
             figures: ServerFigures::default(),

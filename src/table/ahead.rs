@@ -8,7 +8,7 @@ use super::leaf::Leaf;
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
-use crate::format::block::{BlockKind, unseal_into};
+use crate::format::block::{BlockKind, HUGE_SIZE, unseal_into};
 
 /// Number of consecutive blocks read one by one before readahead starts.
 const RUN_MIN: u32 = 2;
@@ -45,7 +45,7 @@ impl ReadAhead {
             return table.load_block(leaf, position, keep);
         }
         let handle = leaf.handle(position);
-        if self.window.sealed(handle).is_none() {
+        if self.window.sealed(handle).is_none() && (handle.size as usize) < HUGE_SIZE {
             // An error may be about a later block, so ignore it: only reading this block counts.
             let _ = self.window.read(table, (position, handle), self.size);
             self.size = (self.size * 2).min(WINDOW_MAX);

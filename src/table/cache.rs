@@ -192,6 +192,16 @@ pub(super) struct TableBlocks<T: CacheItem = Block> {
     slots: Arc<Slots<T>>,
 }
 
+/// Bytes that the cache does without until this is dropped.
+#[derive(Debug)]
+pub(super) struct LentMemory(Arc<BlockCache>, u64);
+
+impl Drop for LentMemory {
+    fn drop(&mut self) {
+        self.0.give_back(self.1, 0);
+    }
+}
+
 impl BlockCache {
     /// Creates a cache of `capacity` bytes; 0 disables it.
     #[must_use]
@@ -230,6 +240,17 @@ impl BlockCache {
         self.least.store(least, Ordering::Relaxed);
         self.most.store(most, Ordering::Relaxed);
         self.held_max.store(held_max, Ordering::Relaxed);
+        self.evict_excess();
+    }
+
+    /// Makes room for memory that is used elsewhere for a while.
+    pub(super) fn lend(self: &Arc<Self>, bytes: u64) -> LentMemory {
+        self.held.fetch_add(bytes, Ordering::Relaxed);
+        self.evict_excess();
+        LentMemory(Arc::clone(self), bytes)
+    }
+
+    fn evict_excess(&self) {
         let capacity = self.capacity();
         if self.size() > capacity {
             self.change(|queues| queues.shrink(capacity));

@@ -27,6 +27,8 @@ pub struct TableIter {
     entry: usize,
     user: Vec<u8>,
     ahead: ReadAhead,
+    /// The current block is a stand-in: see [`TableIter::set_aside`].
+    is_aside: bool,
 }
 
 impl TableIter {
@@ -42,6 +44,7 @@ impl TableIter {
             entry: 0,
             user: Vec::new(),
             ahead: ReadAhead::default(),
+            is_aside: false,
         }
     }
 
@@ -221,6 +224,24 @@ impl TableIter {
         self.enter(self.position - 1, |block| block.count() - 1)
     }
 
+    /// Whether it holds a huge value.
+    #[inline]
+    pub(crate) fn holds_huge(&self) -> bool {
+        self.block.as_ref().is_some_and(|block| block.is_huge())
+    }
+
+    /// Lets go of a huge value until [`TableIter::take_up`] or its next move; its key stays.
+    pub(crate) fn set_aside(&mut self) {
+        if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
+            (*block, self.is_aside) = (Arc::new(CachedBlock::new(block.stand_in())), true);
+        }
+    }
+
+    /// Reads a value again that was set aside.
+    pub(crate) fn take_up(&mut self) -> Result<()> {
+        if self.is_aside && self.valid() { self.enter(self.position, |_| 0) } else { Ok(()) }
+    }
+
     /// Moves to the entry that `choose` returns in the data block at `position`.
     fn enter(&mut self, position: usize, choose: impl FnOnce(&Block) -> usize) -> Result<()> {
         let block = self.load(position)?;
@@ -232,7 +253,8 @@ impl TableIter {
     /// Loads the data block at `position`, whose keys [`Table::data_block`] has checked to lie between
     /// those of its neighbours. The iterator then has no position, even after an error.
     fn load(&mut self, position: usize) -> Result<Arc<CachedBlock>> {
-        if let Some(block) = self.block.take().filter(|_| self.position == position) {
+        let is_here = !std::mem::take(&mut self.is_aside) && self.position == position;
+        if let Some(block) = self.block.take().filter(|_| is_here) {
             return Ok(block);
         }
         let leaf = match self.leaf.take().filter(|leaf| leaf.positions().contains(&position)) {

@@ -1,5 +1,6 @@
 //! Reads single parts of a table file. Shared by open tables and the tools.
 
+use super::memory::may_hold;
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
 use crate::format::block::{self, BlockKind};
@@ -48,6 +49,8 @@ pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
 /// # Errors
 /// [`Error::Corruption`] when it is damaged or not of this kind; [`Error::Io`].
 pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
+    let may_hold = |size: u32| if kind == BlockKind::Data { may_hold(size.into()) } else { Ok(()) };
+    may_hold(handle.size)?;
     let mut bytes = vec![0; handle.size as usize];
     let read = file.read_at(&mut bytes, handle.offset)?;
     let damaged = |reason| Error::corruption(file.path(), handle.offset, reason);
@@ -55,6 +58,7 @@ pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) 
         let size = handle.size;
         return Err(damaged(format!("{kind} block: the file ends after {read} of {size} bytes")));
     }
+    may_hold(block::stated_size(&bytes))?;
     block::unseal(kind, bytes, id, handle.offset).map_err(damaged)
 }
 

@@ -11,7 +11,7 @@ use super::entry::BlockEntry;
 use super::filter::TableFilter;
 use super::index::Index;
 use super::leaf::{Leaf, LeafSpan, TableRoot};
-use super::memory::{TablePart, may_hold, may_read};
+use super::memory::{TablePart, may_read};
 use super::parts::{read_block, read_footer, read_piece, read_properties};
 use super::stats::{Count, HeldPart, Holding, TableStats};
 use super::watch::{Unwatched, Watch};
@@ -431,7 +431,6 @@ impl Table {
         keep: bool,
     ) -> Result<Arc<CachedBlock>> {
         may_read(self.meta.id, TablePart::Data(position))?;
-        may_hold(leaf.handle(position).size.into())?;
         let block = self.read_data_block(leaf, position)?;
         Ok(self.keep_block(leaf, position, keep, block))
     }

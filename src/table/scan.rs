@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use super::cache::Cached;
+use super::cache::{Cached, LentMemory};
 use super::leaf::Leaf;
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
-use crate::format::block::{self, Block, BlockKind, Compression};
+use crate::format::block::{self, Block, BlockKind, Compression, HUGE_SIZE};
 use crate::format::key::Trailer;
 use crate::types::FileId;
 
@@ -35,6 +35,10 @@ pub struct TableScan {
     entry: usize,
     /// Memory for the content of the next block.
     content: Vec<u8>,
+    /// Counts a large block towards the store's memory.
+    lent: Option<LentMemory>,
+    /// The current block is a stand-in: see [`TableScan::set_aside`].
+    is_aside: bool,
 }
 
 /// A verified data block in its stored form.
@@ -67,6 +71,8 @@ impl TableScan {
             compressing: false,
             entry: 0,
             content: Vec::new(),
+            lent: None,
+            is_aside: false,
         }
     }
 
@@ -97,7 +103,7 @@ impl TableScan {
         self.entry().map_or(Trailer::LAST, |(block, entry)| block.trailer(entry))
     }
 
-    /// The current block in its stored form.
+    /// The current block in its stored form, unless that is huge.
     #[must_use]
     pub fn stored(&self) -> Option<Stored<'_>> {
         let (block, leaf) = (self.block.as_ref()?, self.leaf.as_ref()?);
@@ -132,7 +138,8 @@ impl TableScan {
     /// # Errors
     /// As [`Table::get`]; the scan has then ended for good.
     pub fn next_block(&mut self) -> Result<bool> {
-        if let Some(block) = self.block.take() {
+        (self.lent, self.is_aside) = (None, false);
+        if let Some(block) = self.block.take().filter(|block| block.size() < HUGE_SIZE) {
             self.content = block.into_content();
         }
         let position = self.next;
@@ -145,8 +152,38 @@ impl TableScan {
             Some(leaf) => leaf,
             None => self.table.leaf_of(position, false)?.into(),
         };
-        let leaf = &**self.leaf.insert(leaf);
+        let block = self.read(&leaf, position)?;
+        if block.size() as u64 > WINDOW_SIZE {
+            // Twice, since it is also there in its stored form, or compressed for the next table.
+            let cache = self.table.holding().cache.as_ref();
+            self.lent = cache.map(|cache| cache.lend(2 * block.size() as u64));
+        }
+        (self.leaf, self.block) = (Some(leaf), Some(block));
+        (self.entry, self.next) = (0, position + 1);
+        Ok(true)
+    }
+
+    /// Lets go of a huge value until [`TableScan::take_up`]; its key stays.
+    pub(crate) fn set_aside(&mut self) {
+        if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
+            (*block, self.lent, self.is_aside) = (block.stand_in(), None, true);
+        }
+    }
+
+    /// Reads a value again that was set aside.
+    pub(crate) fn take_up(&mut self) -> Result<()> {
+        if self.is_aside {
+            self.next -= 1;
+            self.next_block()?;
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
+        if handle.size as usize >= HUGE_SIZE {
+            return self.table.read_data_block(leaf, position);
+        }
         if self.window.sealed(handle).is_none() {
             self.window.read(&self.table, (position, handle), WINDOW_SIZE)?;
         }
@@ -161,10 +198,7 @@ impl TableScan {
         self.compression =
             stored.map_err(|reason| Error::corruption(self.table.path(), handle.offset, reason))?;
         self.compressing |= self.compression != Compression::None;
-        self.block = Some(self.table.accept_data_block(leaf, position, content)?);
-        self.entry = 0;
-        self.next = position + 1;
-        Ok(true)
+        self.table.accept_data_block(leaf, position, content)
     }
 }
 

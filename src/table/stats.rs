@@ -102,7 +102,7 @@ const TABLE_SIZE: u64 = 1024;
 #[derive(Debug)]
 pub(super) struct Holding {
     pub(super) stats: Arc<TableStats>,
-    cache: Option<Arc<BlockCache>>,
+    pub(super) cache: Option<Arc<BlockCache>>,
     index_bytes: AtomicU64,
     filter_bytes: AtomicU64,
     /// What of it the table needs, and [`TABLE_SIZE`].

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
-use crate::format::block::{BlockKind, Builder, CONTENT_SIZE_MAX, Compression, Sealer};
+use crate::format::block::{BlockKind, Builder, CONTENT_SIZE_MAX, Compression, HUGE_SIZE, Sealer};
 use crate::format::filter;
 use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer, VALUE_SIZE_MAX};
 use crate::format::ranges::RangeTombstone;
@@ -192,7 +192,10 @@ impl TableWriter {
             _ => panic!("keys must ascend"),
         };
         let target = self.options.block_size as u64;
-        if !self.block.add_within(target, user, trailer, value)
+        let is_huge = value.len() >= HUGE_SIZE;
+        if is_huge {
+            self.finish_block()?;
+        } else if !self.block.add_within(target, user, trailer, value)
             && !self.block.add_within(self.block_size_before(user), user, trailer, value)
         {
             self.finish_block()?;
@@ -209,7 +212,21 @@ impl TableWriter {
             self.user.extend_from_slice(user);
             self.begin_key();
         }
-        Ok(())
+        if is_huge { self.put_huge(user, value) } else { Ok(()) }
+    }
+
+    /// Writes the entry that was just counted as a block of its own, piece by piece.
+    #[cold]
+    fn put_huge(&mut self, user: &[u8], value: &[u8]) -> Result<()> {
+        let offset = self.offset();
+        let head = Builder::head_of(user, self.trailer, value.len());
+        let [head, rest, trailer] = self.sealer.seal_huge(head, value, offset);
+        self.buffer.extend_from_slice(&head);
+        for piece in rest.chunks(BUFFER_SIZE).chain([&*trailer]) {
+            self.buffer.extend_from_slice(piece);
+            self.write_if_full()?;
+        }
+        self.enter_block(user, Handle { offset, size: (self.offset() - offset) as u32 })
     }
 
     fn count(&mut self, key_size: usize, trailer: Trailer, value: &[u8]) {

@@ -30,10 +30,10 @@ def long_pipelines():
     """As bulk imports do: everything is sent before the first reply is read."""
     client = redis.Redis(port=PORT)
     with client.pipeline(transaction=False) as pipeline:
-        for number in range(200_000):
-            pipeline.set(f"import:{number}", "x" * 100)
-        assert all(pipeline.execute())
-    assert client.dbsize() == 200_000 and len(client.command()) == client.command_count()
+        for number in range(2_000_000):
+            pipeline.set(f"import:{number}", number)
+        assert pipeline.execute() == [True] * 2_000_000
+    assert client.get("import:1999999") == b"1999999" and len(client.command()) == client.command_count()
 
 
 def optimistic_locking():

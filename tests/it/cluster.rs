@@ -2,42 +2,25 @@
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
 use std::fs;
-use std::net::TcpListener;
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use beachdb::{Db, Durability, WriteBatch};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
-use crate::server::{Connection, ServerProcess};
-
-/// Long enough for a slow machine; a leader is elected within a second or two.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::server::doors::ask;
+use crate::server::{Connection, ServerProcess, free_port, until};
 
 /// A cluster in one directory, with stores `n1` and so on.
 struct Servers {
     home: tempfile::TempDir,
     peer_ports: Vec<u16>,
     running: Vec<Option<ServerProcess>>,
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
-    listener.local_addr().expect("an address").port()
-}
-
-/// Waits until a condition holds.
-fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(began.elapsed() < PATIENCE, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 impl Servers {
@@ -65,7 +48,7 @@ impl Servers {
 
     fn start(&mut self, number: usize, words: &[&str]) {
         let own = format!("127.0.0.1:{}", self.peer_ports[number - 1]);
-        let words = [&["--peer-listen", &own], words].concat();
+        let words = [&["--peer-listen", &own, "--http", "127.0.0.1:0"], words].concat();
         self.running[number - 1] = Some(ServerProcess::start(&self.dir(number), &words));
     }
 
@@ -123,8 +106,13 @@ impl Servers {
 
 fn beach(dir: &Path, words: &[&str]) -> (i32, String, String) {
     let mut command = assert_cmd::Command::cargo_bin("beach").expect("the tool");
-    let output =
-        command.arg("--db").arg(dir).args(words).timeout(PATIENCE).output().expect("it runs");
+    let output = command
+        .arg("--db")
+        .arg(dir)
+        .args(words)
+        .timeout(Duration::from_secs(60))
+        .output()
+        .expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     (output.status.code().expect("an exit"), text(output.stdout), text(output.stderr))
 }
@@ -462,6 +450,50 @@ fn a_store_is_at_work_once_and_in_its_own_cluster() {
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
     let (status, _, why) = others.beach(1, &[&serve[..], &["--join", &first]].concat());
     assert!(status == 2 && why.contains("this is a server of another cluster"), "{status} {why}");
+}
+
+/// Writers at a follower, whose leader is killed: what was refused is not there, and what was acknowledged is.
+#[test]
+fn http_statuses_are_true_when_the_leader_fails() {
+    let mut servers = Servers::begin(3);
+    let leader = servers.leader();
+    let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
+    let follower = servers.running[number - 1].as_ref().expect("it runs");
+    assert!(follower.connect().ask(&["INFO", "replication"]).contains("role:master"));
+    // One connection, as a proxy has it: the figures are the follower's own, also after a key has come from the leader.
+    let mut proxy =
+        TcpStream::connect(("127.0.0.1", follower.http.expect("HTTP"))).expect("a connection");
+    let head = "HTTP/1.1\r\nHost: localhost\r\n";
+    write!(proxy, "GET /v1/keys/a {head}\r\nGET /metrics {head}Connection: close\r\n\r\n")
+        .expect("sent");
+    assert!(std::io::read_to_string(proxy).expect("text").contains("\nbeachdb_raft_leads 0"));
+    let (count, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let put = || {
+        let key = count.fetch_add(1, Ordering::Relaxed).to_string();
+        (ask(follower, &format!("PUT /v1/keys/{key}"), "1").status, key)
+    };
+    let write =
+        || std::iter::from_fn(|| (!is_over.load(Ordering::Relaxed)).then(put)).collect::<Vec<_>>();
+    let written: Vec<_> = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..24).map(|_| scope.spawn(write)).collect();
+        until("they write", || (count.load(Ordering::Relaxed) > 200).then_some(()));
+        drop(doomed);
+        is_over.store(true, Ordering::Relaxed);
+        writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
+    });
+    let keys = until("another leads", || {
+        Some(servers.ask(number, &["KEYS", "*"])).filter(|it| it.starts_with('*'))
+    });
+    for (status, key) in written {
+        let is_there = keys.lines().any(|line| line == key);
+        assert!(
+            matches!((status, is_there), (204, true) | (503, false) | (500, _)),
+            "{key}: {status}"
+        );
+    }
+    servers.kill(number % 3 + 1);
+    let alone = servers.running[number - 1].as_ref().expect("it runs");
+    assert_eq!(ask(alone, "GET /v1/keys/0", "").status, 503);
 }
 
 fn copy_dir(from: &Path, to: &Path) {

@@ -6,10 +6,11 @@ mod clients;
 mod configured;
 mod crowds;
 mod demo;
-mod doors;
+pub(crate) mod doors;
 mod events;
 mod figures;
 mod hostile;
+mod large;
 pub(crate) mod page;
 mod reopening;
 mod rights;
@@ -20,7 +21,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 /// A server in its own process, which is killed when the test ends.
 pub(crate) struct ServerProcess {
@@ -63,6 +65,53 @@ fn served(options: &[&str]) -> (tempfile::TempDir, ServerProcess) {
     let home = tempfile::tempdir().expect("a directory");
     let server = ServerProcess::start(&home.path().join("sand"), options);
     (home, server)
+}
+
+/// A port that no other test gets, below those that the system hands out to connections.
+pub(crate) fn free_port() -> u16 {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    let next =
+        || 10_000 + (std::process::id() * 211 + TAKEN.fetch_add(1, Ordering::Relaxed)) % 10_000;
+    let mut ports = std::iter::repeat_with(|| next() as u16).take(10_000);
+    // Not by listening: a process that another test starts just then would keep the port for a moment.
+    ports.find(|port| TcpStream::connect(("127.0.0.1", *port)).is_err()).expect("a port")
+}
+
+/// Waits until a condition holds, long enough for a slow machine.
+pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "{what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Another program's process, which is killed when the test ends.
+struct Companion(Child);
+
+impl Companion {
+    /// Starts it, if it is installed, and waits until it listens on the port.
+    fn start(command: &mut Command, port: u16) -> Option<Companion> {
+        let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let name = command.get_program().display();
+        let process = started
+            .inspect_err(|_| eprintln!("skipped: there is no {name} here"))
+            .ok()
+            .map(Companion)?;
+        until("it listens", || TcpStream::connect(("127.0.0.1", port)).ok());
+        Some(process)
+    }
+}
+
+impl Drop for Companion {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 /// A user without privileges.

@@ -1,4 +1,6 @@
 //! Merges the inputs of a compaction into one sequence of entries.
+//!
+//! Only the source that comes first holds a huge value, so that memory does not grow with the number of sources.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -36,6 +38,7 @@ impl Source {
         let scan = tables.next().map(TableScan::new);
         let mut source = Source { tables, scan, user: Vec::new(), head: 0, skip, entries: 0 };
         source.next_block()?;
+        source.scan.iter_mut().for_each(TableScan::set_aside);
         Ok(source)
     }
 
@@ -58,6 +61,11 @@ impl Source {
         entry.map_or(&[], |(block, entry)| block.value(entry))
     }
 
+    /// Makes sure that the block that begins here has its values.
+    pub(super) fn take_up(&mut self) -> Result<()> {
+        self.scan.as_mut().map_or(Ok(()), TableScan::take_up)
+    }
+
     /// Whether the current entry is the first of a block.
     #[inline]
     pub(super) fn begins_block(&self) -> bool {
@@ -72,16 +80,6 @@ impl Source {
         };
         let offset = scan.stored().map(|stored| stored.place.1);
         Error::corruption(scan.table().path(), offset, "data block: keys out of order")
-    }
-
-    /// Moves to the next entry.
-    #[inline]
-    fn next(&mut self) -> Result<()> {
-        if self.scan.as_mut().is_some_and(TableScan::step) {
-            self.load();
-            return Ok(());
-        }
-        self.next_block()
     }
 
     /// Moves to the first entry of the next block, in the next table if necessary.
@@ -157,7 +155,11 @@ impl Merge {
     /// Moves to the next entry; `index` is the source that came first.
     #[inline]
     pub(super) fn next(&mut self, index: usize) -> Result<()> {
-        self.sources[index].next()?;
+        let source = &mut self.sources[index];
+        if !source.scan.as_mut().is_some_and(TableScan::step) {
+            return self.skip_block(index);
+        }
+        source.load();
         self.tournament.replay(&self.sources);
         Ok(())
     }
@@ -166,6 +168,9 @@ impl Merge {
     pub(super) fn skip_block(&mut self, index: usize) -> Result<()> {
         self.sources[index].next_block()?;
         self.tournament.replay(&self.sources);
+        if self.first() != Some(index) {
+            self.sources[index].scan.iter_mut().for_each(TableScan::set_aside);
+        }
         Ok(())
     }
 }

@@ -65,6 +65,8 @@ pub struct Merged {
     pub dropped_shadowed: u64,
     /// Tombstones dropped because there was nothing left to hide.
     pub dropped_tombstones: u64,
+    /// Values that were removed because they had expired.
+    pub expired: u64,
     /// Bytes of the data blocks read.
     pub bytes_in: u64,
     /// Bytes of the tables written.
@@ -134,6 +136,7 @@ impl Runner<'_> {
         while let Some(index) = merge.first() {
             if merge.sources[index].begins_block() {
                 self.count_block(&merge, index)?;
+                merge.sources[index].take_up()?;
                 if self.take_block(&merge, index)? {
                     merge.skip_block(index)?;
                     continue;
@@ -188,6 +191,7 @@ impl Runner<'_> {
             true => Trailer::new(trailer.seqno(), ValueKind::Delete),
             false => trailer,
         };
+        self.merged.expired += u64::from(trailer != self.trailer);
         match self.judge.judge(trailer) {
             VersionVerdict::Keep(held) => {
                 if let Some(tombstone) = held {

@@ -110,11 +110,27 @@ impl Builder {
         assert!(!self.is_empty(), "a block has at least one entry");
         let size = self.size();
         assert!(size <= u64::from(CONTENT_SIZE_MAX), "block of {size} bytes");
-        let count = self.key_ends.len();
         let wide = is_wide(self.keys.len() as u64 - self.prefix_bytes(), self.values.len() as u64);
         let start = out.len();
         out.reserve(size as usize);
-        out.extend_from_slice(&(count as u32).to_le_bytes());
+        self.put_head(out, wide);
+        out.extend_from_slice(&self.values);
+        debug_assert_eq!((out.len() - start) as u64, size);
+        self.clear();
+    }
+
+    /// The content of a block with a single entry, up to where its value begins.
+    pub(crate) fn head_of(user: &[u8], trailer: Trailer, value_size: usize) -> Vec<u8> {
+        let (mut builder, mut head) = (Builder::new(), Vec::new());
+        builder.add(user, trailer, &[]);
+        builder.value_ends[0] = value_size;
+        builder.put_head(&mut head, is_wide(0, value_size as u64));
+        head
+    }
+
+    /// Appends everything but the values.
+    fn put_head(&self, out: &mut Vec<u8>, wide: bool) {
+        out.extend_from_slice(&(self.count() as u32).to_le_bytes());
         out.extend_from_slice(&[if wide { FLAG_WIDE } else { 0 }, 0]);
         out.extend_from_slice(&(self.prefix_size as u16).to_le_bytes());
         out.extend_from_slice(&self.keys[..self.prefix_size]);
@@ -130,9 +146,6 @@ impl Builder {
             out.extend_from_slice(&self.keys[key_start + self.prefix_size..end]);
             key_start = end;
         }
-        out.extend_from_slice(&self.values);
-        debug_assert_eq!((out.len() - start) as u64, size);
-        self.clear();
     }
 
     fn clear(&mut self) {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use super::{CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE};
+use super::{Builder, CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE, HUGE_SIZE};
 use crate::format::coding::ByteReader;
 use crate::format::key::{KEY_SIZE_MAX, Trailer};
 
@@ -136,6 +136,19 @@ impl Block {
     #[must_use]
     pub fn into_content(self) -> Vec<u8> {
         self.content.into_vec()
+    }
+
+    /// Whether it is a single entry with a huge value.
+    #[inline]
+    pub(crate) fn is_huge(&self) -> bool {
+        self.size() >= HUGE_SIZE && self.count == 1
+    }
+
+    /// Its first entry without the value: enough to keep a place in a merge.
+    #[cold]
+    pub(crate) fn stand_in(&self) -> Block {
+        let content = Builder::head_of(&self.user_key(0), self.trailer(0), 0);
+        Block::new(content).expect("it was just built")
     }
 
     /// The common prefix of all user keys in the block.

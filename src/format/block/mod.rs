@@ -17,6 +17,7 @@ mod seal;
 pub use build::Builder;
 pub use columns::origin;
 pub use content::{Block, PrefixPlace};
+pub(crate) use seal::stated_size;
 pub use seal::{
     BlockKind, Compression, Sealed, Sealer, TRAILER_SIZE, check, compression_of, unseal,
     unseal_into,
@@ -24,6 +25,9 @@ pub use seal::{
 
 /// Largest content of a block, in bytes: 1 GiB. A larger size in a file is damage.
 pub const CONTENT_SIZE_MAX: u32 = 1 << 30;
+
+/// From this size on, a value is too large to be copied in passing, or to be held while others have their turn.
+pub(crate) const HUGE_SIZE: usize = 2 << 20;
 
 /// Size of the header of a data or index block's content, before the common prefix.
 const HEADER_SIZE: usize = 8;

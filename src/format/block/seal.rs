@@ -1,9 +1,10 @@
 //! The stored form of a block: the stored bytes, followed by a trailer that describes them.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use lz4_flex::block::{
-    CompressTable, compress_into_with_table, decompress_into, get_maximum_output_size,
+    CompressTable, compress, compress_into_with_table, decompress_into, get_maximum_output_size,
 };
 
 use serde::Serialize;
@@ -53,6 +54,10 @@ pub enum Compression {
 /// What a trailer says instead of [`Compression::Lz4`] if the columns were arranged before.
 const LZ4_OF_COLUMNS: u8 = 2;
 
+/// How many samples of a huge value are compressed first, and their size.
+const SAMPLES: usize = 16;
+const SAMPLE_SIZE: usize = 128 << 10;
+
 /// Seals the blocks of one file.
 pub struct Sealer {
     id: FileId,
@@ -83,11 +88,43 @@ impl Sealer {
             out.extend_from_slice(content);
             Compression::None as u8
         });
-        out.extend_from_slice(&[kind as u8, compression, 0, 0]);
-        out.extend_from_slice(&(content.len() as u32).to_le_bytes());
-        let crc = coding::crc32(&[&out[start..]]) ^ coding::mix(self.id, offset);
-        out.extend_from_slice(&crc.to_le_bytes());
+        let trailer =
+            self.trailer((kind, compression, content.len()), [&out[start..], &[]], offset);
+        out.extend_from_slice(&trailer);
         (out.len() - start) as u32
+    }
+
+    /// The stored form of a data block whose content is `head` and a huge `value`, in parts, so that the value is not copied.
+    pub(crate) fn seal_huge<'v>(
+        &self,
+        head: Vec<u8>,
+        value: &'v [u8],
+        offset: u64,
+    ) -> [Cow<'v, [u8]>; 3] {
+        let size = head.len() + value.len();
+        let packed = (self.compression == Compression::Lz4).then(|| pack_huge(&head, value));
+        let (compression, head, rest) = match packed.flatten() {
+            Some((head, rest)) => (Compression::Lz4, head, Cow::Owned(rest)),
+            None => (Compression::None, head, Cow::Borrowed(value)),
+        };
+        let trailer =
+            self.trailer((BlockKind::Data, compression as u8, size), [&head, &rest], offset);
+        [head.into(), rest, trailer.to_vec().into()]
+    }
+
+    fn trailer(
+        &self,
+        (kind, compression, content_size): (BlockKind, u8, usize),
+        stored: [&[u8]; 2],
+        offset: u64,
+    ) -> [u8; TRAILER_SIZE] {
+        let mut trailer = [0; TRAILER_SIZE];
+        trailer[..2].copy_from_slice(&[kind as u8, compression]);
+        trailer[4..8].copy_from_slice(&(content_size as u32).to_le_bytes());
+        let crc =
+            coding::crc32(&[stored[0], stored[1], &trailer[..8]]) ^ coding::mix(self.id, offset);
+        trailer[8..].copy_from_slice(&crc.to_le_bytes());
+        trailer
     }
 
     /// Copies a sealed block, including its trailer, from `from_offset` in the file `from` to
@@ -120,6 +157,24 @@ impl Sealer {
         out.truncate(start + size.unwrap_or(0));
         size.map(|_| if is_arranged { LZ4_OF_COLUMNS } else { Compression::Lz4 as u8 })
     }
+}
+
+/// Compresses a huge value and the bytes before it into two parts of one LZ4 block, if that saves an eighth.
+fn pack_huge(head: &[u8], value: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let pack =
+        |bytes: &[u8]| Some(compress(bytes)).filter(|it| it.len() <= bytes.len() - bytes.len() / 8);
+    // Trying all of it in vain would take as much memory again.
+    let samples = value.chunks(value.len().div_ceil(SAMPLES));
+    samples.map(|part| &part[..part.len().min(SAMPLE_SIZE)]).find_map(pack)?;
+    let mut rest = pack(value)?;
+    // LZ4 begins with literal bytes, and `head` joins them. Their number is in the upper half of the first byte; if that is 15,
+    // the next bytes are added, up to one that is not 255.
+    let (literals, matched) = (usize::from(rest[0] >> 4), rest[0] & 15);
+    let more = if literals == 15 { rest[1..].iter().position(|byte| *byte < 255)? + 1 } else { 0 };
+    let literals = literals + rest.drain(..=more).skip(1).map(usize::from).sum::<usize>();
+    let more = (head.len() + literals).checked_sub(15)?;
+    let number = [vec![0xf0 | matched], vec![255; more / 255], vec![(more % 255) as u8]].concat();
+    Some(([&number, head].concat(), rest))
 }
 
 impl fmt::Debug for Sealer {
@@ -177,6 +232,11 @@ pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String
         ));
     }
     Ok(Sealed { kind, compression, is_arranged, content_size, stored })
+}
+
+/// The size of a stored block's content, if its trailer is to be believed.
+pub(crate) fn stated_size(bytes: &[u8]) -> u32 {
+    bytes.last_chunk::<8>().and_then(|end| ByteReader::new(end).u32()).unwrap_or(0)
 }
 
 /// What a trailer says of the compression, and whether the columns were arranged before.

@@ -271,3 +271,19 @@ fn hostile_sizes_are_refused() {
         assert!(found.contains(reason), "{found:?}, expected {reason:?}");
     }
 }
+
+/// Whatever number of literal bytes the compressed value begins with, and if it cannot be compressed.
+#[test]
+fn a_block_sealed_in_parts_has_the_same_content() {
+    let noise =
+        |count: u32| (0..count).map(|n| crate::format::filter::hash(&n.to_le_bytes()) as u8);
+    for literals in (0..600).chain([100_000]) {
+        let value: Vec<u8> = noise(literals).chain(std::iter::repeat(0)).take(70_000).collect();
+        let head = Builder::head_of(b"key", Trailer(0x101), value.len());
+        let sealed = Sealer::new(ID, Compression::Lz4).seal_huge(head, &value, 7).concat();
+        assert_eq!(sealed.len() < 2000, literals < 600);
+        let wanted = content(&[(b"key", 0x101, &value)]);
+        assert_eq!(stated_size(&sealed) as usize, wanted.len());
+        assert!(unseal(BlockKind::Data, sealed, ID, 7) == Ok(wanted), "{literals}");
+    }
+}

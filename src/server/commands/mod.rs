@@ -67,6 +67,8 @@ pub(crate) const ORDERED: u32 = 1 << 13;
 pub(crate) const HERE: u32 = 1 << 14;
 /// Concerns the cluster: only the leader runs it.
 pub(crate) const LEADER: u32 = 1 << 15;
+/// Its reply may have values in it.
+pub(crate) const VALUES: u32 = 1 << 16;
 /// Can do harm, so it needs the right to.
 pub(crate) const DANGEROUS: u32 = 1 << 12;
 

@@ -177,6 +177,7 @@ fn stats_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, Stri
         ("total_net_output_bytes", &value(&figures.written_bytes)),
         ("rejected_connections", &value(&figures.rejected)),
         ("evicted_clients", &value(&figures.evicted)),
+        ("expired_keys", &server.db.expired_count()),
         ("evicted_keys", &0),
         ("keyspace_hits", &value(&figures.hits)),
         ("keyspace_misses", &value(&figures.misses)),

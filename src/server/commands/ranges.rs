@@ -30,7 +30,7 @@ const fn whole(
 pub(crate) const COMMANDS: &[Command] = &[
     scanning(("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]"), scan, "Returns some keys, in order, and a cursor to continue with"),
     scanning(("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
-    scanning(("range", "from to [LIMIT count] [SIZE bytes] [REV] [KEYSONLY]"), range, "Returns the pairs from one key up to but excluding another, in order; an empty end means no limit"),
+    Command::new("generic", READ | SLOW | VALUES, NO_KEY, ("range", "from to [LIMIT count] [SIZE bytes] [REV] [KEYSONLY]"), range, "Returns the pairs from one key up to but excluding another, in order; an empty end means no limit"),
     scanning(("randomkey", ""), random, "Returns some key"),
     Command::new("generic", WRITE, TWO_KEYS, ("delrange", "from to"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
     whole(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
@@ -159,8 +159,10 @@ fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let (mut found, mut size) = (Vec::new(), 0);
     for pair in pairs.take(limit) {
         let (key, value) = pair?;
-        size += key.len() + PAIR_SIZE + if only_keys { 0 } else { value.len() };
+        let value_size = if only_keys { 0 } else { value.len() };
+        size += key.len() + PAIR_SIZE + value_size;
         check_answer(size)?;
+        call.data.count_value(value_size)?;
         found.push((key, (!only_keys).then_some(value)));
         if size as i64 >= size_max {
             break;

@@ -248,8 +248,10 @@ async fn talk(
     has_place: bool,
 ) {
     let mut socket = TimeoutStream::new(socket);
-    // Replies that a client does not read take memory.
-    socket.set_write_timeout(Some(SILENCE_MAX));
+    // Replies that a client does not read take memory. It counts as idle, too.
+    let idle_s = state.server.with(|server| server.parameters.timeout_s()).filter(|it| *it > 0);
+    socket
+        .set_write_timeout(Some(idle_s.map_or(SILENCE_MAX, Duration::from_secs).min(SILENCE_MAX)));
     let socket = Box::pin(socket);
     if !has_place {
         state.server.with(|server| count(&server.figures.rejected, 1));

@@ -2,13 +2,16 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Errand, EventLoop, Replica, TICK_MS, count};
+use super::{Errand, EventLoop, Pause, Replica, TICK_MS, count};
 
 /// The most unread output of a client that monitors all commands.
 const MONITORED_SIZE_MAX: usize = 32 << 20;
 
 /// A client that does not read its replies for this long is disconnected.
 const STALL_MS_MAX: u64 = 60_000;
+
+/// The same for one that is silent within a large request, while others wait for memory.
+const SILENCE_MS_MAX: u64 = 3000;
 
 impl EventLoop {
     /// Disconnects the largest clients when all of them together exceed the memory limit. A single
@@ -30,21 +33,24 @@ impl EventLoop {
         }
     }
 
-    /// Gives back memory that was claimed for large values, and lets others try again.
-    pub(super) fn release(&mut self, claimed: usize) {
-        if claimed > 0 {
-            self.state.large_values.release(claimed);
-            std::mem::take(&mut self.crowded).into_iter().for_each(|index| self.list(index));
+    /// Hands free memory to the clients that wait for it, in their order, and has the store make room for what they take.
+    pub(super) fn share_memory(&mut self) {
+        for index in std::mem::take(&mut self.crowded) {
+            let waits = self.connections[index].as_mut().filter(|it| it.pause == Pause::Crowded);
+            let Some(client) = waits.and_then(|it| it.client.as_mut()) else { continue };
+            match client.claim_memory(&self.state.large_values) {
+                true => self.list(index),
+                false => self.crowded.push(index),
+            }
+        }
+        if self.state.large_values.taken() > self.left_memory {
+            self.leave_memory();
         }
     }
 
-    /// Once a reply is built, only that is still in memory; and nothing once it is sent.
-    pub(super) fn keep_claim_of_output(&mut self, index: usize) {
-        let client = self.connections[index].as_mut().and_then(|it| it.client.as_mut());
-        let Some(client) = client else { return };
-        let kept = client.session.claimed.min(client.output.len());
-        let claimed = std::mem::replace(&mut client.session.claimed, kept);
-        self.release(claimed - kept);
+    fn leave_memory(&mut self) {
+        self.left_memory = self.clients_memory + self.state.large_values.taken();
+        self.state.db.leave_memory(self.left_memory as u64);
     }
 
     /// Does what commands have requested that concerns other clients or takes long.
@@ -119,7 +125,7 @@ impl EventLoop {
             // Deletes free their space only once they are in a table.
             self.state.wants_space.store(true, Ordering::Release);
         }
-        self.state.db.leave_memory(self.clients_memory as u64);
+        self.leave_memory();
         let is_lazy = self.state.parameters.get("appendfsync") == "no";
         if self.is_dirty && !is_lazy {
             self.is_dirty = false;
@@ -130,13 +136,18 @@ impl EventLoop {
             let Some(connection) = &mut self.connections[index] else { continue };
             let has_output = connection.has_output();
             let Some(client) = &mut connection.client else { continue };
+            client.is_active |= connection.pause == Pause::Crowded;
             client.tell_facts(now_ms);
             let active_ms = client.session.facts.lock().active_ms;
             let is_quiet = client.session.is_monitor || client.session.is_watching;
             let is_idle = timeout_ms > 0 && active_ms + timeout_ms < now_ms && !is_quiet;
             let since_ms = has_output.then(|| connection.stalled_ms.unwrap_or(now_ms));
             connection.stalled_ms = since_ms;
-            let is_stalled = since_ms.is_some_and(|since_ms| since_ms + STALL_MS_MAX < now_ms);
+            let is_in_the_way =
+                client.input.claim.held() > 0 && !self.crowded.is_empty() && !client.session.stays;
+            let is_silent = connection.pause == Pause::Input && active_ms + SILENCE_MS_MAX < now_ms;
+            let is_stalled = since_ms.is_some_and(|since_ms| since_ms + STALL_MS_MAX < now_ms)
+                || is_in_the_way && is_silent;
             if is_idle || is_stalled {
                 count(&self.state.figures.stalled, u64::from(is_stalled));
                 self.close(index);

@@ -25,7 +25,8 @@ impl TableWriter {
         let same_form = stored.compression == self.options.compression || stored.incompressible;
         if !good_size || !same_form {
             self.add_entries(block).map(|()| false)
-        } else if self.block.is_empty() || self.block.size() >= target as u64 / 2 {
+        } else if self.block.is_empty() || block.is_huge() || self.block.size() >= target as u64 / 2
+        {
             self.copy_block(stored).map(|()| true)
         } else {
             self.join_block(block).map(|()| false)

@@ -1,8 +1,11 @@
-//! Clients as applications use them: `tests/clients` connects to a server from Python and Node.
+//! Clients as applications use them: `tests/clients` connects to a server from Python, Node and Go.
 
 use std::process::Command;
 
 use super::served;
+
+/// Makes Go use the libraries that Debian installs.
+const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
 
 /// A Rust application: typed values, pipelines, and a transaction that is retried until no other client interferes.
 #[test]
@@ -83,13 +86,15 @@ fn applications_find_nothing_missing() {
             "clients.mjs",
             4,
         ),
+        ("go", &["list", "github.com/gomodule/redigo/redis"], "run clients.go", 1),
     ] {
-        let run = |args: &[&str]| Command::new(interpreter).args(args).current_dir(dir).output();
+        let run =
+            |args: &[&str]| Command::new(interpreter).args(args).envs(GO).current_dir(dir).output();
         if !run(probe).is_ok_and(|output| output.status.success()) {
             eprintln!("skipped: {interpreter} or its packages are not there for {script}");
             continue;
         }
-        let output = run(&[script, &port]).expect("it runs");
+        let output = run(&script.split(' ').chain([&*port]).collect::<Vec<_>>()).expect("it runs");
         let said = String::from_utf8_lossy(&output.stdout);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{script}: {said}{errors}");

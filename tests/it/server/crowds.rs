@@ -17,7 +17,7 @@ fn a_thousand_clients_log_in_at_once() {
     let password = String::from_utf8(made.expect("it runs").stdout).expect("text");
     let password = password.trim();
     let users = users.display().to_string();
-    let server = ServerProcess::start(&home.path().join("sand"), &["--users", &users]);
+    let mut server = ServerProcess::start(&home.path().join("sand"), &["--users", &users]);
     let began = Instant::now();
     let mut clients: Vec<Connection> = (0..1000).map(|_| server.connect()).collect();
     let login = request(&["AUTH", "app", password]);
@@ -31,6 +31,17 @@ fn a_thousand_clients_log_in_at_once() {
     assert!(client.ask(&["AUTH", "app", "x"]).starts_with("-WRONGPASS"));
     assert!(client.ask(&["AUTH", "ap", password]).starts_with("-WRONGPASS"));
     assert!(client.ask(&["GET", "a"]).starts_with("-NOAUTH"));
+    // Wrong passwords are slow each time: 500 take twenty seconds of a processor. But not if their clients have left,
+    let mut guesses = (0..).map(|n| request(&["AUTH", "app", &format!("guess {n}")]));
+    let began = Instant::now();
+    clients.drain(500..).zip(&mut guesses).for_each(|(mut client, guess)| client.send(&guess));
+    assert!(client.ask(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
+    // and not once the server is to end.
+    clients.iter_mut().zip(guesses).for_each(|(client, guess)| client.send(&guess));
+    let process = rustix::process::Pid::from_child(&server.process);
+    rustix::process::kill_process(process, rustix::process::Signal::TERM).expect("it is alive");
+    assert!(server.process.wait().expect("its end").success());
+    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
 /// Some libraries send a whole pipeline before they read the first reply.
@@ -49,45 +60,15 @@ fn a_pipeline_is_answered_however_long_it_is() {
         assert_eq!(client.answer(), b"+OK\r\n");
     }
     assert_eq!(client.ask(&["DBSIZE"]), format!(":{COUNT}\r\n"));
-}
-
-/// Each large value is in memory twice on its way. Clients that want one at the same moment wait for their turn.
-#[test]
-fn large_values_wait_for_memory() {
-    const SIZE: usize = 30_000_000;
-    let home = tempfile::tempdir().expect("a directory");
-    let store = home.path().join("sand");
-    // Incompressible.
-    let mut state = 1u64;
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        state.to_be_bytes()[0]
-    };
-    let value: Vec<u8> = (0..SIZE).map(|_| next()).collect();
-    let options = ["--memory", "64M"];
-    let mut server = ServerProcess::start(&store, &options);
-    let mut client = server.connect();
-    client.send(&request(&[&b"SET"[..], b"large", &value]));
-    assert_eq!(client.answer(), b"+OK\r\n");
-    client.ask(&["SET", "small", "1"]);
-    client.try_ask(&["SHUTDOWN"]);
-    server.process.wait().expect("its end");
-    let server = ServerProcess::start(&store, &options);
-    let mut clients: Vec<Connection> = (0..16).map(|_| server.connect()).collect();
-    clients.iter_mut().for_each(|client| client.send(&request(&["GET", "large"])));
-    std::thread::sleep(Duration::from_millis(100));
-    assert_eq!(server.connect().ask(&["GET", "small"]), "$1\r\n1\r\n");
-    let wanted = [format!("${SIZE}\r\n").as_bytes(), &value, b"\r\n"].concat();
-    std::thread::scope(|scope| {
-        let reads = |mut client: Connection| scope.spawn(move || client.answer());
-        let readers: Vec<_> = clients.into_iter().map(reads).collect();
-        assert!(readers.into_iter().all(|reader| reader.join().is_ok_and(|it| it == wanted)));
-    });
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.process.id()));
-    let status = status.expect("its state");
-    let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a figure");
-    let most: usize = most.trim().trim_end_matches(" kB").parse().expect("a number");
-    assert!(most < 300_000, "{most} kB for one value of 30 MB at a time");
+    // These answers, too, are more than all buffers take, and none is read before the last request is sent.
+    let part = request(&["ECHO", &value]).repeat(1000);
+    for _ in 0..COUNT / 1000 {
+        client.send(&part);
+    }
+    let wanted = format!("$100\r\n{value}\r\n");
+    for _ in 0..COUNT {
+        assert_eq!(client.answer(), wanted.as_bytes());
+    }
 }
 
 /// While the server is busy, the system accepts connections for it; without room for them, clients would try again only after a

@@ -10,15 +10,15 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use super::{ServerProcess, read_answer, request, served};
+use super::{ServerProcess, read_answer, request, served, until};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
 /// A response: status, headers and body.
-pub(super) struct HttpAnswer {
-    pub(super) status: u16,
+pub(crate) struct HttpAnswer {
+    pub(crate) status: u16,
     headers: String,
-    pub(super) body: String,
+    pub(crate) body: String,
 }
 
 impl HttpAnswer {
@@ -29,14 +29,14 @@ impl HttpAnswer {
 }
 
 /// Sends a request whose first line and headers are `head`.
-pub(super) fn ask(server: &ServerProcess, head: &str, body: &str) -> HttpAnswer {
+pub(crate) fn ask(server: &ServerProcess, head: &str, body: &str) -> HttpAnswer {
     let answer = ask_anybody(server.http.expect("HTTP"), head, body).expect("an answer");
     check_documented(head.lines().next().unwrap_or_default(), answer.status);
     answer
 }
 
 /// The same for any HTTP server, if there is one.
-pub(super) fn ask_anybody(port: u16, head: &str, body: &str) -> std::io::Result<HttpAnswer> {
+pub(crate) fn ask_anybody(port: u16, head: &str, body: &str) -> std::io::Result<HttpAnswer> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     let (line, headers) = head.split_once('\n').unwrap_or((head, ""));
     let headers = headers.lines().map(|line| format!("{line}\r\n")).collect::<String>();
@@ -303,6 +303,33 @@ fn too_many_clients_are_told_over_tls() {
     clients.pop();
     std::thread::sleep(std::time::Duration::from_millis(300));
     secured(server.port, &certificate).expect("a place");
+}
+
+/// After a minute, or sooner with a `timeout`; its socket goes as well.
+#[test]
+fn a_client_that_reads_nothing_is_disconnected_over_tls() {
+    let home = tempfile::tempdir().expect("a directory");
+    let [certificate, key] = made_certificate(home.path(), "tls");
+    let server = ServerProcess::start(
+        &home.path().join("sand"),
+        &["--tls-cert", &certificate, "--tls-key", &key],
+    );
+    let sockets = || {
+        let files =
+            std::fs::read_dir(format!("/proc/{}/fd", server.process.id())).expect("its files");
+        let files = files.flatten().filter_map(|file| file.path().read_link().ok());
+        files.filter(|file| file.to_string_lossy().starts_with("socket:")).count()
+    };
+    let mut client = secured(server.port, &certificate).expect("TLS");
+    let with_one_client = sockets();
+    for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "2"]] {
+        client.write_all(&request(words)).expect("sent");
+        assert_eq!(read_answer(&mut std::io::BufReader::new(&mut client)), b"+OK\r\n");
+    }
+    client = secured(server.port, &certificate).expect("TLS");
+    client.write_all(&request(&["GET", "k"]).repeat(200)).expect("sent");
+    // A client has its own socket, and a pair on the way to the event loop.
+    until("its sockets are closed", || (sockets() == with_one_client - 3).then_some(()));
 }
 
 /// An incomplete body is not stored.

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::doors::{ask, ask_anybody};
 use super::service::beach;
-use super::{Connection, ServerProcess};
+use super::{Companion, Connection, ServerProcess, free_port, until};
 
 /// A server whose store has a table to read.
 fn watched() -> (tempfile::TempDir, ServerProcess) {
@@ -96,14 +95,15 @@ fn the_dashboard_asks_only_for_what_there_is() {
 }
 
 /// Prometheus in its own process, which scrapes a server every second.
-struct Prometheus(std::process::Child, u16);
+struct Prometheus {
+    _process: Companion,
+    port: u16,
+}
 
 impl Prometheus {
-    fn start(home: &Path, server: &ServerProcess) -> Option<Prometheus> {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-        let port = free.expect("a port").port();
+    fn start(home: &Path, target: u16) -> Option<Prometheus> {
+        let port = free_port();
         let config = home.join("prometheus.yml");
-        let target = server.http.expect("HTTP");
         let text = format!(
             "scrape_configs: [{{job_name: beachdb, scrape_interval: 1s, scrape_timeout: 1s, \
              static_configs: [{{targets: ['127.0.0.1:{target}']}}]}}]"
@@ -113,14 +113,14 @@ impl Prometheus {
         command.arg(format!("--config.file={}", config.display()));
         command.arg(format!("--storage.tsdb.path={}", home.join("figures").display()));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        command.spawn().ok().map(|process| Prometheus(process, port))
+        Some(Prometheus { _process: Companion::start(&mut command, port)?, port })
     }
 
     /// The current result of a query, if it is not empty.
     fn answer(&self, question: &str) -> Option<String> {
         let coded: String = question.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        let answer = ask_anybody(self.1, &format!("GET /api/v1/query?query={coded}"), "").ok()?;
+        let answer =
+            ask_anybody(self.port, &format!("GET /api/v1/query?query={coded}"), "").ok()?;
         assert!(answer.status == 200 || answer.status == 503, "{question}: {}", answer.body);
         let answer: serde_json::Value = serde_json::from_str(&answer.body).ok()?;
         let result = &answer["data"]["result"];
@@ -129,20 +129,12 @@ impl Prometheus {
     }
 }
 
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Each query is repeated until it has a result, which takes a few seconds.
 #[test]
 fn every_panel_of_the_dashboard_shows_something() {
     let (home, server) = watched();
-    let Some(prometheus) = Prometheus::start(home.path(), &server) else {
-        return eprintln!("skipped: there is no prometheus here");
+    let Some(prometheus) = Prometheus::start(home.path(), server.http.expect("HTTP")) else {
+        return;
     };
     let (mut client, mut open, began) = (server.connect(), questions(), Instant::now());
     for round in 0.. {
@@ -155,5 +147,41 @@ fn every_panel_of_the_dashboard_shows_something() {
             break;
         }
         assert!(began.elapsed() < Duration::from_secs(60), "nothing is known of {open:#?}");
+    }
+}
+
+/// The usual dashboards for Redis get their figures from `redis_exporter`.
+#[test]
+fn the_exporter_for_redis_feeds_prometheus() {
+    let (home, server) = watched();
+    let mut client = server.connect();
+    (0..300).for_each(|n| drop(client.ask(&["SET", &format!("job:{n}"), "1"])));
+    let port = free_port();
+    let mut command = Command::new("prometheus-redis-exporter");
+    command.arg(format!("-redis.addr=127.0.0.1:{}", server.port));
+    command.arg(format!("-web.listen-address=127.0.0.1:{port}"));
+    command.args(["-count-keys=db0=job:*", "-check-keys-batch-size=50"]);
+    let Some(_exporter) = Companion::start(&mut command, port) else { return };
+    let Some(prometheus) = Prometheus::start(home.path(), port) else { return };
+    for question in [
+        "redis_up == 1",
+        "redis_exporter_last_scrape_error == 0",
+        "redis_db_keys == 1300",
+        "redis_keys_count == 300",
+        "redis_connected_clients > 1",
+        "redis_commands_processed_total > 300",
+        "redis_commands_total{cmd='set'} == 300",
+        "redis_commands_duration_seconds_total > 0",
+        "redis_memory_used_bytes > 0",
+        "redis_memory_used_rss_bytes > 0",
+        "redis_memory_max_bytes",
+        "redis_net_input_bytes_total > 0",
+        "redis_keyspace_hits_total",
+        "redis_expired_keys_total",
+        "redis_evicted_keys_total == 0",
+        "redis_cpu_user_seconds_total",
+        "redis_uptime_in_seconds",
+    ] {
+        until(question, || prometheus.answer(question));
     }
 }

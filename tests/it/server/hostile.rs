@@ -166,20 +166,23 @@ fn stuck_clients_are_no_ones_problem() {
     }
 }
 
-/// Forty clients send half of a large value and stop. Together that exceeds the server's memory for clients.
+/// Forty clients send half of a large transaction and stop. Together that exceeds the server's memory for clients.
 #[test]
 fn who_takes_too_much_memory_is_sent_away() {
     let (_home, server) = served(&["--durability", "none", "--memory", "64M"]);
     let mut kept = server.connect();
     assert_eq!(kept.ask(&["CLIENT", "NO-EVICT", "ON"]), "+OK\r\n");
     let half = "x".repeat(12 << 20);
+    kept.ask(&["MULTI"]);
+    (0..3).for_each(|_| assert_eq!(kept.ask(&["SET", "k", &half]), "+QUEUED\r\n"));
     kept.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{half}", 24 << 20).as_bytes());
-    let begin = format!("*3\r\n$3\r\nSET\r\n$1\r\nh\r\n${}\r\n{half}", 24 << 20);
+    let begin =
+        [request(&["MULTI"]), request(&["SET", "h", &half[..512 << 10]]).repeat(24)].concat();
     let halves: Vec<TcpStream> = (0..40)
         .map(|_| {
             let mut stream = TcpStream::connect(("127.0.0.1", server.port)).expect("a connection");
             // The server may have disconnected it before everything is sent.
-            let _ = stream.write_all(begin.as_bytes());
+            let _ = stream.write_all(&begin);
             stream
         })
         .collect();
@@ -188,7 +191,8 @@ fn who_takes_too_much_memory_is_sent_away() {
     assert!(evicted.is_some_and(|count| count.parse::<u64>().is_ok_and(|it| it > 30)), "{info}");
     assert!(memory(&server) < 200 << 20, "{} bytes", memory(&server));
     kept.send(format!("{half}\r\n").as_bytes());
-    assert_eq!(kept.answer(), b"+OK\r\n");
+    assert_eq!(kept.answer(), b"+QUEUED\r\n");
+    assert_eq!(kept.ask(&["EXEC"]).matches("+OK").count(), 4);
     drop(halves);
     // A single client may use more than the common limit.
     assert_eq!(server.connect().ask(&["SET", "large", &"x".repeat(100 << 20)]), "+OK\r\n");

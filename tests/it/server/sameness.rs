@@ -1,45 +1,37 @@
 //! The same commands sent to this server and to Redis get the same replies, byte for byte.
 //!
 //! `BEACH_COMPARED` sets the number of commands, `BEACH_SEED` selects them. Without a
-//! `redis-server` on the machine there is nothing to compare with, and the test says so.
+//! `redis-server` on the machine there is nothing to compare with, and the test says so. `BEACH_MODELS` names later
+//! versions of Redis and Valkey, with colons between them.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::SplitMix64;
 use beachdb::runtime::threads::ThreadRuntime;
 
-use super::{Connection, ServerProcess, read_answer, request};
+use super::{Companion, Connection, ServerProcess, free_port, read_answer, request};
 
-/// A Redis without persistence.
-struct RedisProcess(Child, u16);
-
-impl RedisProcess {
-    fn start(dir: &Path) -> Option<RedisProcess> {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?.port();
-        let port = free.to_string();
-        let mut command = Command::new("redis-server");
-        command.args(["--port", &port, "--save", "", "--appendonly", "no"]);
-        command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
-        let process = command.stdout(Stdio::null()).spawn().ok()?;
-        for _ in 0..200 {
-            if std::net::TcpStream::connect(("127.0.0.1", free)).is_ok() {
-                // Redis removes expired keys at any time, and may notify watchers only then.
-                Connection::to(free).ask(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
-                return Some(RedisProcess(process, free));
-            }
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
-        None
-    }
-}
-
-impl Drop for RedisProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// A Redis without persistence, and its port.
+fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
+    let port = free_port();
+    let mut command = Command::new(program);
+    command.args([
+        "--bind",
+        "127.0.0.1",
+        "--port",
+        &port.to_string(),
+        "--save",
+        "",
+        "--appendonly",
+        "no",
+    ]);
+    command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
+    let process = Companion::start(&mut command, port)?;
+    // Redis removes expired keys at any time, and may notify watchers only then.
+    Connection::to(port).ask(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    Some((process, port))
 }
 
 type Words = Vec<Vec<u8>>;
@@ -337,6 +329,20 @@ fn are_same(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     }
 }
 
+/// Whether later versions are known to differ from Redis 7.0 like this. The comparison then begins again with no keys.
+fn has_changed(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
+    let refuse = (ours.starts_with(b"-"), theirs.starts_with(b"-"));
+    match &words[0].to_ascii_uppercase()[..] {
+        // Valkey takes a start without an end.
+        b"BITCOUNT" if words.len() == 3 => true,
+        // They check the arguments even if there is no such key.
+        b"BITCOUNT" | b"BITPOS" | b"GETEX" => refuse.1,
+        // Other words for the same error.
+        b"MULTI" | b"WATCH" | b"NOSUCH" => refuse == (true, true),
+        _ => false,
+    }
+}
+
 /// A client's connections to both servers.
 struct Pair {
     ours: Connection,
@@ -391,11 +397,15 @@ fn shown(words: &Words) -> String {
 /// Three clients send the same to both servers, several commands at a time, and compare the replies.
 #[test]
 fn answers_are_those_of_redis() {
+    let further = std::env::var_os("BEACH_MODELS");
+    let further = further.iter().flat_map(std::env::split_paths);
+    compare_with(Path::new("redis-server"), false);
+    further.for_each(|program| compare_with(&program, true));
+}
+
+fn compare_with(program: &Path, is_later: bool) {
     let home = tempfile::tempdir().expect("a directory");
-    let Some(redis) = RedisProcess::start(home.path()) else {
-        eprintln!("there is no redis-server to compare with");
-        return;
-    };
+    let Some(redis) = redis(program, home.path()) else { return };
     let number = |name: &str, or: u64| {
         std::env::var(name).ok().map_or(or, |text| text.parse().expect("a number"))
     };
@@ -418,10 +428,15 @@ fn answers_are_those_of_redis() {
         let pair = &mut clients[client];
         pair.ours.send(&bytes);
         pair.theirs.send(&bytes);
+        let mut have_parted = false;
         for words in batch {
             let difference = pair.difference(&words);
             said.push((client, words));
-            if let Some((words, ours, theirs)) = difference {
+            if let Some((words, ours, theirs)) = difference.filter(|_| !have_parted) {
+                if is_later && has_changed(&words, &ours, &theirs) {
+                    have_parted = true;
+                    continue;
+                }
                 for (client, words) in said.iter().rev().take(60).rev() {
                     eprintln!("{client}: {}", shown(words));
                 }
@@ -431,7 +446,13 @@ fn answers_are_those_of_redis() {
                     shown(&words)
                 );
             }
-            compared += 1;
+            compared += u64::from(!have_parted);
+        }
+        for Pair { ours, theirs, queued } in clients.iter_mut().filter(|_| have_parted) {
+            queued.clear();
+            for words in [&["DISCARD"][..], &["UNWATCH"], &["SELECT", "0"], &["FLUSHALL"]] {
+                drop((ours.ask(words), theirs.ask(words)));
+            }
         }
         let kept = said.len().saturating_sub(200);
         said.drain(..kept);

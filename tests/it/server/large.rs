@@ -1,0 +1,133 @@
+//! Large values: clients take turns, nobody is turned away, and the server stays within its memory.
+
+use std::path::Path;
+
+use beachdb::runtime::inline::SplitMix64;
+use beachdb::{Db, Options, Strategy};
+
+use super::{Connection, ServerProcess, request, served};
+
+const MIB: usize = 1 << 20;
+const MEMORY: &[&str] = &["--memory", "64M", "--durability", "none"];
+
+/// Bytes that cannot be compressed.
+fn noise(size: usize) -> Vec<u8> {
+    let mut random = SplitMix64::new(1);
+    (0..size / 8).flat_map(|_| random.next_u64().to_le_bytes()).collect()
+}
+
+fn is_reply(reply: &[u8], value: &[u8]) -> bool {
+    reply.strip_suffix(b"\r\n").is_some_and(|reply| reply.ends_with(value))
+}
+
+/// The most memory that the server has had, without the pages of its program, in MiB.
+fn peak_mib(server: &ServerProcess) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.process.id()))
+        .expect("its state");
+    let kib = |name| {
+        let figure = status.lines().find_map(|line| line.strip_prefix(name)).expect("a figure");
+        figure.trim().trim_end_matches(" kB").parse::<usize>().expect("a number")
+    };
+    (kib("VmHWM:") - kib("RssFile:")) / 1024
+}
+
+fn at_once(server: &ServerProcess, clients: usize, work: impl Fn(&str, Connection) + Sync) {
+    std::thread::scope(|scope| {
+        for number in 0..clients {
+            let (client, work) = (server.connect(), &work);
+            scope.spawn(move || work(&number.to_string(), client));
+        }
+    });
+}
+
+/// A server that has to read this value of `large` from its disk.
+fn served_from_disk(store: &Path, value: &[u8]) -> beachdb::Result<ServerProcess> {
+    let db = Db::open(store)?;
+    db.put("large", value)?;
+    db.compact_all()?;
+    db.close()?;
+    Ok(ServerProcess::start(store, MEMORY))
+}
+
+/// Also if the value is small on disk, and whichever command reads it.
+#[test]
+fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
+    for value in [noise(30 * MIB), vec![7; 30 * MIB]] {
+        let home = tempfile::tempdir().expect("a directory");
+        let server = served_from_disk(home.path(), &value)?;
+        at_once(&server, 12, |name, mut client| {
+            client.send(&request(&[if name < "4" { "GET" } else { "MGET" }, "large"]));
+            assert_eq!(server.connect().ask(&["GET", "small"]), "$-1\r\n");
+            assert!(is_reply(&client.answer(), &value));
+        });
+        assert!(peak_mib(&server) < 128, "{} MiB", peak_mib(&server));
+    }
+    Ok(())
+}
+
+/// A write first fetches what it will look at.
+#[test]
+fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
+    let (home, value) = (tempfile::tempdir().expect("a directory"), vec![7; 40 * MIB]);
+    let server = served_from_disk(home.path(), &value)?;
+    let (mut writer, mut reader) = (server.connect(), server.connect());
+    assert_eq!(writer.ask(&["SETNX", "large", "1"]), ":0\r\n");
+    assert_eq!(reader.ask(&["EXISTS", "large"]), ":1\r\n");
+    reader.send(&request(&["GET", "large"]));
+    assert!(is_reply(&reader.answer(), &value));
+    Ok(())
+}
+
+/// Through log, memtables, flushes and merges, and back.
+#[test]
+fn writers_of_large_values_wait_for_memory() {
+    let ((_home, server), value) = (served(MEMORY), noise(8 * MIB));
+    at_once(&server, 16, |name, mut client| {
+        for round in 0..2 {
+            let key = format!("{name}:{round}");
+            client.send(&request(&[b"SET", key.as_bytes(), &value, b"EX", b"1000"]));
+            client.send(&request(&["GET", &key]));
+            assert_eq!(client.answer(), b"+OK\r\n");
+            assert!(is_reply(&client.answer(), &value));
+        }
+    });
+    assert_eq!(server.connect().ask(&["DBSIZE"]), ":32\r\n");
+    assert!(peak_mib(&server) < 128, "{} MiB", peak_mib(&server));
+}
+
+#[test]
+fn a_request_that_stops_half_way_gives_way() {
+    let (_home, server) = served(MEMORY);
+    let whole = request(&[&b"SET"[..], b"k", &vec![7; 40 * MIB]]);
+    let (mut stuck, mut next) = (server.connect(), server.connect());
+    stuck.send(&whole[..30 * MIB]);
+    assert_eq!(next.ask(&["SET", "smaller", &"x".repeat(2 * MIB)]), "+OK\r\n");
+    assert!(next.ask(&["INFO", "clients"]).contains("connected_clients:2"));
+    next.send(&whole);
+    assert_eq!((next.answer(), stuck.answer()), (b"+OK\r\n".to_vec(), Vec::new()));
+}
+
+/// Twelve tables that overlap, each with a value of 16 MiB in front: scanned in both directions, and merged.
+#[test]
+fn scans_and_merges_hold_one_huge_value_at_a_time() -> beachdb::Result<()> {
+    let home = tempfile::tempdir().expect("a directory");
+    let value = |key: u8| vec![key; 16 * MIB];
+    let db = Options::new().strategy(Strategy::Fifo { size_max: 1 << 40 }).open(home.path())?;
+    for key in 0..12 {
+        db.put([key], value(key))?;
+        db.put("last", [key])?;
+        db.flush()?;
+    }
+    let is_right = |pair: &(Vec<u8>, beachdb::Value)| *pair.1 == *value(pair.0[0]);
+    assert_eq!(db.iter().flatten().filter(is_right).count(), 12);
+    assert_eq!(db.iter().rev().flatten().filter(is_right).count(), 12);
+    db.close()?;
+    let server = ServerProcess::start(home.path(), MEMORY);
+    assert_eq!(server.connect().ask(&["DBSIZE"]), ":13\r\n");
+    let db = super::until("they are merged", || {
+        Db::open_read_only(home.path()).ok().filter(|db| db.stats().lifetime.compactions > 0)
+    });
+    assert_eq!(db.iter().flatten().filter(is_right).count(), 12);
+    assert!(peak_mib(&server) < 128, "{} MiB", peak_mib(&server));
+    Ok(())
+}
