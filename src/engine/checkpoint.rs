@@ -16,13 +16,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Db;
-use super::core::{Core, ReadPin};
 use super::counters::HandleCounters;
-use super::files::{Failure, Files};
+use super::db::Db;
+use super::files::{Failure, Files, or_here};
 use super::image::{self, Vacancy};
 use super::manifest::Manifest;
 use super::open;
+use super::reader::{ReadPin, StoreReader};
 use super::superversion::SuperVersion;
 use super::tables::TableFile;
 use super::wal::Wal;
@@ -67,7 +67,7 @@ pub(crate) enum TableSource<'a> {
 
 /// A checkpoint in progress.
 struct CheckpointBuilder<'a> {
-    core: &'a Core,
+    reader: &'a StoreReader,
     source: TableSource<'a>,
     /// The contents; entries newer than `seqno` do not count.
     view: Arc<SuperVersion>,
@@ -78,27 +78,40 @@ struct CheckpointBuilder<'a> {
 }
 
 impl Db {
-    /// Like [`Db::checkpoint`], with a choice of where the tables come from.
-    pub(crate) fn checkpoint_from(&self, dir: &Path, from: TableSource<'_>) -> Result<Checkpoint> {
-        self.core.checkpoint(dir, from)
+    /// Makes a checkpoint in `dir`, which must be missing or empty: an independent store, with its
+    /// own identity, that holds everything acknowledged so far, in whole batches. Durable when it
+    /// returns.
+    ///
+    /// Tables are hard-linked where the file system allows it, and copied otherwise; writers do not
+    /// wait for that. Also works on read-only and on poisoned handles.
+    ///
+    /// # Errors
+    /// [`crate::Error::InvalidArgument`] when `dir` holds anything else; [`crate::Error::Io`]. A
+    /// failed checkpoint is removed. If that fails too, or after a crash, the checkpoint can be
+    /// made again in the same directory.
+    pub fn checkpoint(&self, dir: impl AsRef<Path>) -> Result<Checkpoint> {
+        self.checkpoint_from(dir.as_ref(), TableSource::Links { earlier: None })
     }
-}
 
-impl Core {
-    /// Makes a store in `dir` with the current contents of this one.
-    pub(super) fn checkpoint(&self, dir: &Path, source: TableSource<'_>) -> Result<Checkpoint> {
-        self.check_turn()?;
-        let dir = open::or_here(dir);
-        make_room(&*self.options.vfs, dir)?;
+    /// Like [`Db::checkpoint`], with a choice of where the tables come from.
+    pub(crate) fn checkpoint_from(
+        &self,
+        dir: &Path,
+        source: TableSource<'_>,
+    ) -> Result<Checkpoint> {
+        self.reader.check_turn()?;
+        let dir = or_here(dir);
+        make_room(&*self.reader.options.vfs, dir)?;
         // Held together with the store's own directory, to link from one into the other.
-        let vfs = self.files.vfs.hold_dir(dir)?;
+        let vfs = self.reader.files.vfs.hold_dir(dir)?;
         let _lock = claim(&*vfs, dir)?;
         let (view, seqno, _pin) = self.moment();
-        let store = StoreId(self.files.runtime.random_u64());
-        let next = self.files.next_number();
-        let files = Arc::new(Files::new(&self.options, (&vfs, dir), store, next));
+        let store = StoreId(self.reader.files.runtime.random_u64());
+        let next = self.reader.files.next_number();
+        let files = Arc::new(Files::new(&self.reader.options, (&vfs, dir), store, next));
         let made = Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() };
-        let made = CheckpointBuilder { core: self, source, view, seqno, files, made }.run();
+        let made =
+            CheckpointBuilder { reader: &self.reader, source, view, seqno, files, made }.run();
         if made.is_err() {
             // Whatever cannot be removed is still covered by the marker.
             let _ = abandon(&*vfs, dir);
@@ -109,10 +122,10 @@ impl Core {
     /// The current view, its sequence number and the pin that keeps the range tombstones up to it, under the writing
     /// lock: during a write, the view may be ahead of the visible sequence number (an ingest publishes them one after
     /// the other) or behind it.
-    fn moment(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&Core>>) {
-        let _writing = self.writer.as_ref().map(|side| side.writing.lock());
-        let view = self.superversion.load_full();
-        let (seqno, pin) = self.latest(&view);
+    fn moment(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&StoreReader>>) {
+        let _writing = self.writer.as_ref().map(|writer| writer.writing.lock());
+        let view = self.reader.superversion.load_full();
+        let (seqno, pin) = self.reader.latest(&view);
         (view, seqno, pin)
     }
 }
@@ -148,7 +161,7 @@ impl CheckpointBuilder<'_> {
         let to = self.files.table_path(number);
         // If a compaction has ended in the meantime, it has its other name.
         let names = [names::table(number), names::table_obsolete(number)];
-        let own = names.map(|name| self.core.files.path(name));
+        let own = names.map(|name| self.reader.files.path(name));
         let linkable = match self.source {
             TableSource::Links { earlier } => {
                 own.into_iter().chain(earlier.map(|dir| dir.join(names::table(number)))).collect()
@@ -174,7 +187,7 @@ impl CheckpointBuilder<'_> {
         let immutables = self.view.immutables.iter().rev().map(|immutable| &immutable.memtable);
         // Rule 17: a checkpoint includes what was only in memory and in the log.
         let memtables = immutables.chain([&self.view.memtable]);
-        let compression = self.core.options.compression;
+        let compression = self.reader.options.compression;
         let write = |it| self.files.write_memtable(it, &[self.seqno], (0, &[]), compression);
         let tables = memtables.filter_map(|memtable| write(memtable).transpose());
         tables.map(|table| table.map(|table| (Level(0), table))).collect()
@@ -184,7 +197,7 @@ impl CheckpointBuilder<'_> {
     fn begin_store(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
         let files = &self.files;
         let log = files.create_log(Fill::Zeros, 0, 0)?;
-        let order = if self.core.has_plain_keys { COMPARATOR } else { STORE_ORDER };
+        let order = if self.reader.has_plain_keys { COMPARATOR } else { STORE_ORDER };
         let first = Edit {
             reason: Reason::Create,
             store: Some(StoreInfo {
@@ -198,7 +211,7 @@ impl CheckpointBuilder<'_> {
             ..Edit::default()
         };
         // The directory syncs in here make the table names durable before CURRENT.
-        Manifest::create(files, first, self.core.options.manifest_size)
+        Manifest::create(files, first, self.reader.options.manifest_size)
             .map_err(Failure::into_error)?;
         let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log);
         wal.mark()?;

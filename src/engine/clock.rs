@@ -10,35 +10,24 @@
 //! A replica must not use its own clock. With [`Clock::Written`], the time is the one last written, and only the caller
 //! advances it: what reads return and merges drop then depends on the log alone.
 
+use std::cell::Cell;
+use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::Db;
-use super::core::{Core, PoisonOnPanic, ReadPin, WriteSide};
-use super::files::Failure;
+use super::get::{self};
 use super::memtable::Memtable;
+use super::options::Clock;
+use super::reader::{ReadPin, StoreReader};
 use super::superversion::SuperVersion;
-use super::write::{Durability, Request};
-use super::{get, transaction};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::batch::{TIME_KEY, WriteBatch, read_time};
-use crate::runtime::{Priority, Step, Worker};
+use crate::format::batch::{TIME_KEY, read_time};
+use crate::runtime::Worker;
 use crate::table::Unwatched;
 use crate::types::SeqNo;
-
-/// The clock that decides whether a value has expired.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Clock {
-    /// The system clock, except that it never goes back.
-    #[default]
-    System,
-    /// The time last written with [`WriteBatch::set_time`]; 0 before the first.
-    Written,
-}
 
 /// The time of a read that began while the store's written time could not be read.
 pub(super) const UNKNOWN_MS: u64 = u64::MAX;
@@ -58,20 +47,20 @@ pub(super) struct ReadPoint {
 #[derive(Debug, Default)]
 pub(super) struct StoreClock {
     /// The last time written to the store.
-    written_ms: AtomicU64,
+    pub(super) written_ms: AtomicU64,
     /// The last one in its tables, which no crash can undo.
     in_tables_ms: AtomicU64,
     /// The latest time that a read or merge has relied on.
     seen_ms: AtomicU64,
     /// The latest deadline that a read has found passed: the time written must be at least this.
-    relied_ms: AtomicU64,
+    pub(super) relied_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
     behind_ms: AtomicU64,
     /// For values that expired by then no time has to be written: one is on stable storage, or the store is closed.
-    settled_ms: AtomicU64,
+    pub(super) settled_ms: AtomicU64,
     /// When the worker is to look, by the monotonic clock; 0 if it sleeps.
-    due_us: AtomicU64,
-    worker: OnceLock<Arc<dyn Worker>>,
+    pub(super) due_us: AtomicU64,
+    pub(super) worker: OnceLock<Arc<dyn Worker>>,
     /// Whether the written time could not be read yet.
     is_unread: AtomicBool,
     /// Held while the written time and the visible sequence number change together.
@@ -129,15 +118,6 @@ impl StoreClock {
         let time_ms = memtable.get(&TIME_KEY, SeqNo::MAX).and_then(|(_, value)| read_time(&value));
         time_ms.into_iter().for_each(|time_ms| self.in_tables_ms.store(time_ms, Ordering::Release));
     }
-
-    /// Gives a store that was just opened for writing its worker, which sleeps until a read finds something expired.
-    pub(super) fn start(core: &Arc<Core>) {
-        let weak = Arc::downgrade(core);
-        let step = move || weak.upgrade().map_or(Step::Idle, |core| core.clock_step());
-        let worker = core.files.runtime.spawn("beachdb-clock", Priority::Normal, Box::new(step));
-        // It is set only here.
-        let _ = core.clock.worker.set(worker);
-    }
 }
 
 fn time_of(view: &SuperVersion, seqno: SeqNo) -> Result<u64> {
@@ -145,38 +125,7 @@ fn time_of(view: &SuperVersion, seqno: SeqNo) -> Result<u64> {
     Ok(found.and_then(|found| read_time(found.bytes())).unwrap_or(0))
 }
 
-impl Db {
-    /// The store's time in milliseconds since 1970: values whose deadline is at or before it have expired.
-    #[must_use]
-    pub fn now_ms(&self) -> u64 {
-        self.core.now_ms()
-    }
-
-    /// How many milliseconds [`Db::now_ms`] is ahead of the system clock, if that was set back; 0 otherwise.
-    #[must_use]
-    pub fn ahead_ms(&self) -> u64 {
-        self.core.ahead_ms()
-    }
-
-    /// Attributes of a value that expires after this time: [`Db::now_ms`] plus `lifetime`.
-    ///
-    /// ```
-    /// # fn main() -> beachdb::Result<()> {
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # let db = beachdb::Db::open(dir.path())?;
-    /// let minute = std::time::Duration::from_secs(60);
-    /// db.put_with("lease", "ada", db.expiring_in(minute))?;
-    /// assert_eq!(db.get("lease")?.as_deref(), Some(&b"ada"[..]));
-    /// # Ok(()) }
-    /// ```
-    #[must_use]
-    pub fn expiring_in(&self, lifetime: Duration) -> Attributes {
-        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-        Attributes::expiring(self.now_ms().saturating_add(lifetime_ms))
-    }
-}
-
-impl Core {
+impl StoreReader {
     /// The store's time.
     #[inline]
     pub(super) fn now_ms(&self) -> u64 {
@@ -247,7 +196,7 @@ impl Core {
     }
 
     /// A consistent view, sequence number and time, for a read that may meet deadlines.
-    pub(super) fn present(&self) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&Core>>) {
+    pub(super) fn present(&self) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&StoreReader>>) {
         loop {
             let view = self.superversion.load_full();
             if self.is_in_forked_child() {
@@ -312,7 +261,7 @@ impl Core {
         }
         clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
         // A transaction commits the time with its own writes.
-        transaction::rely_on(self, now_ms);
+        rely_in_transaction(self, now_ms);
         // A read-only handle has no worker: there it holds for this handle only.
         let Some(worker) = clock.worker.get() else { return };
         // In this order, and in the worker the other way round, so that it misses no deadline.
@@ -322,68 +271,46 @@ impl Core {
             worker.wake();
         }
     }
+}
 
-    /// Writes the time if reads have found deadlines passed since it was last written. The leader of a group calls it first.
-    pub(super) fn write_due_time(&self, side: &WriteSide) {
-        if let Err(error) = self.write_time(side) {
-            // The group itself comes next, and reports it.
-            side.background_error.lock().get_or_insert(error);
-        }
+thread_local! {
+    /// The store whose transaction this thread is running; null if there is none.
+    static RUNNING_IN: Cell<*const StoreReader> = const { Cell::new(ptr::null()) };
+    /// The latest time at which that transaction found something expired; 0 if it did not.
+    static RELIED_ON_MS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Records that something had expired by `now_ms`, if this thread is running a transaction of this store.
+fn rely_in_transaction(reader: &StoreReader, now_ms: u64) {
+    if ptr::eq(RUNNING_IN.get(), reader) {
+        RELIED_ON_MS.set(RELIED_ON_MS.get().max(now_ms));
+    }
+}
+
+/// Whether this thread is running a transaction: a direct write from within would deadlock.
+#[inline]
+pub(super) fn is_in_transaction() -> bool {
+    !RUNNING_IN.get().is_null()
+}
+
+/// Marks this thread as running a transaction, until dropped.
+pub(super) struct WithinTransaction;
+
+impl WithinTransaction {
+    /// The latest time at which this thread's last transaction found something expired; 0 if it did not.
+    pub(super) fn relied_on_ms() -> u64 {
+        RELIED_ON_MS.get()
     }
 
-    fn write_time(&self, side: &WriteSide) -> Result<()> {
-        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
-        if self.clock.relied_ms.load(Ordering::SeqCst) <= written_ms {
-            return Ok(());
-        }
-        let mut batch = WriteBatch::new();
-        batch.set_time(self.now_ms());
-        let mut time = Request { batch, durability: Durability::Buffered, evaluate: None };
-        self.commit_group(side, &mut [&mut time]).map(drop)
+    pub(super) fn begin(reader: &StoreReader) -> WithinTransaction {
+        RUNNING_IN.set(reader);
+        RELIED_ON_MS.set(0);
+        WithinTransaction
     }
+}
 
-    /// One step of the worker.
-    fn clock_step(&self) -> Step {
-        let due_us = self.clock.due_us.load(Ordering::SeqCst);
-        let wait_us = due_us.saturating_sub(self.files.runtime.monotonic_us());
-        if wait_us > 0 {
-            return Step::After(wait_us);
-        }
-        self.clock.due_us.store(0, Ordering::SeqCst);
-        let Ok(side) = self.write_side() else { return Step::Idle };
-        let alarm = PoisonOnPanic(self, side);
-        // On a full disk, what has expired stays so for this handle only, and the next write reports the error.
-        if let Err(error) = self.settle_time(side)
-            && !side.poison.is_set()
-        {
-            self.background_failed(side, Failure::Refused(error));
-        }
-        std::mem::forget(alarm);
-        Step::Idle
-    }
-
-    /// Makes the time that reads have relied on durable, unless it is.
-    fn settle_time(&self, side: &WriteSide) -> Result<()> {
-        let settled_ms = self.clock.settled_ms.load(Ordering::Acquire);
-        let is_settled = self.clock.relied_ms.load(Ordering::SeqCst) <= settled_ms;
-        // An error that nobody was told yet is for the next write, which also has the time written.
-        if is_settled || side.has_background_error() {
-            return Ok(());
-        }
-        self.write_time(side)?;
-        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
-        self.sync()?;
-        self.clock.settled_ms.fetch_max(written_ms, Ordering::AcqRel);
-        Ok(())
-    }
-
-    /// The store is being closed: writes the time if it is still due, and never again.
-    pub(super) fn stop_clock(&self, side: &WriteSide) {
-        if let Some(worker) = self.clock.worker.get() {
-            worker.stop();
-        }
-        // On a full disk, closing does not fail because of it.
-        let _ = self.settle_time(side);
-        self.clock.settled_ms.store(u64::MAX, Ordering::Release);
+impl Drop for WithinTransaction {
+    fn drop(&mut self) {
+        RUNNING_IN.set(ptr::null());
     }
 }

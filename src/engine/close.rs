@@ -1,7 +1,6 @@
 //! Closing: flush and compact what the next open should not have to, sync, and write the log's last frames.
 
-use super::core::{Core, WriteSide};
-use super::open::LIVE_LOGS_MAX;
+use super::writer::StoreWriter;
 use crate::error::{Error, Result};
 use crate::runtime::Step;
 
@@ -13,49 +12,48 @@ const REPLAY_BYTES_MAX: u64 = 384 << 10;
 /// bytes. Otherwise it merges at least the new tables with each other.
 const CLOSING_COMPACTION_MAX: u64 = 16 << 20;
 
-impl Core {
+impl StoreWriter {
     /// Flushes if the next open would have much to replay, syncs, and closes.
     pub(super) fn close(&self) -> Result<()> {
         self.check_process()?;
-        let Some(side) = &self.writer else { return Ok(()) };
-        side.poison.check()?;
-        let closed = self.close_flushed(side);
+        self.poison.check()?;
+        let closed = self.close_flushed();
         if let Err(error) = &closed {
             // Dropping the handle must not mark the store as cleanly closed after an error.
-            side.poison.set(error);
+            self.poison.set(error);
         }
         closed
     }
 
-    fn close_flushed(&self, side: &WriteSide) -> Result<()> {
-        let tidied = self.tidy(side);
+    fn close_flushed(&self) -> Result<()> {
+        let tidied = self.tidy();
         // The log is still good, so buffered writes are made durable even if the rest failed.
         self.sync()?;
         tidied?;
-        self.finish(side)
+        self.finish()
     }
 
     /// Flushes and compacts what the next open should not have to: otherwise many short-lived processes in a
     /// row would replay ever more, and leave ever more tables.
-    fn tidy(&self, side: &WriteSide) -> Result<()> {
-        let flushes = self.should_flush(side);
+    fn tidy(&self) -> Result<()> {
+        let flushes = self.should_flush();
         let is_limited = flushes && self.is_far_behind();
         if is_limited {
             // Before the flush, after which the next compaction begins.
-            side.compactions.limit(CLOSING_COMPACTION_MAX);
+            self.compactions.limit(CLOSING_COMPACTION_MAX);
         }
         if flushes {
             self.flush()?;
         }
         // After an error, leave it to the next handle rather than wait for the retry.
-        let is_well = self.counters.background_errors.get() == 0 && !side.compactions.is_closing();
+        let is_well = self.counters.background_errors.get() == 0 && !self.compactions.is_closing();
         let has_flushed = flushes || self.counters.flushes.get() > 0;
         if has_flushed && is_well && (is_limited || !self.is_far_behind()) {
             // The flusher may not have come to that yet.
-            side.compactions.tree_changed();
+            self.compactions.tree_changed();
             // Only what is due: optional work runs only for callers that wait for all compactions.
-            side.wake_compactor();
-            self.wait_for_compactor(side, || side.compactions.is_up_to_date())?;
+            self.wake_compactor();
+            self.wait_for_compactor(|| self.compactions.is_up_to_date())?;
         }
         Ok(())
     }
@@ -67,31 +65,29 @@ impl Core {
 
     /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered.
     pub(super) fn close_quietly(&self) {
-        if let Some(side) = &self.writer {
-            // After an error the log is left as it is, and the next open recovers.
-            let _ = self.finish(side);
-        }
+        // After an error the log is left as it is, and the next open recovers.
+        let _ = self.finish();
     }
 
     /// Stops the workers and marks the log as closed.
-    fn finish(&self, side: &WriteSide) -> Result<()> {
-        self.stop_clock(side);
-        if let Some(worker) = side.queue.worker.get() {
+    fn finish(&self) -> Result<()> {
+        self.stop_clock();
+        if let Some(worker) = self.queue.worker.get() {
             worker.stop();
             // Submitted requests still get their results.
             while self.commit_step() == Step::Worked {}
         }
-        side.compactions.close();
-        for worker in [&side.compactor, &side.flusher] {
+        self.compactions.close();
+        for worker in [&self.compactor, &self.flusher] {
             if let Some(worker) = worker.get() {
                 worker.stop();
             }
         }
         self.tables.collect_garbage();
-        let mut writing = side.writing.lock();
+        let mut writing = self.writing.lock();
         // Rule 17: a store is never marked clean after an error.
-        side.poison.check()?;
-        if let Some(error) = side.background_error.lock().clone() {
+        self.poison.check()?;
+        if let Some(error) = self.background_error.lock().clone() {
             return Err(error);
         }
         // After a failed job, leave the log unclosed, so that the next open runs recovery.
@@ -100,13 +96,16 @@ impl Core {
         }
         let closed = writing.wal.close();
         // Whatever happens, this handle writes nothing more.
-        side.poison.set(&Error::Poisoned("the store was closed".to_owned()));
+        self.poison.set(&Error::Poisoned("the store was closed".to_owned()));
         closed
     }
 
     /// Whether the next open would have too much to replay, so that closing should flush.
-    fn should_flush(&self, side: &WriteSide) -> bool {
-        let logs = side.writing.lock().memtable_logs.len();
+    fn should_flush(&self) -> bool {
+        let logs = self.writing.lock().memtable_logs.len();
         self.recovery.replayed_bytes > REPLAY_BYTES_MAX || logs >= LIVE_LOGS_MAX
     }
 }
+
+/// With this many logs, a writing handle flushes, so that many short-lived processes in a row do not replay ever more.
+pub(super) const LIVE_LOGS_MAX: usize = 4;

@@ -8,11 +8,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::clock::{ReadPoint, UNKNOWN_MS};
-use super::core::{Core, ReadPin};
-use super::iter::known_kind;
 use super::merge::MergeIter;
+use super::reader::{ReadPin, StoreReader};
 use super::superversion::SuperVersion;
-use super::value::Value;
+use super::value::{Value, known_kind};
 use crate::error::Result;
 use crate::format::attributes::{ATTRIBUTES_SIZE, Attributes};
 use crate::format::key::Trailer;
@@ -41,7 +40,7 @@ use crate::types::{SeqNo, ValueKind};
 pub struct Cursor {
     merge: MergeIter,
     /// Keeps the store locked, and so its files in place, while the cursor may still open them.
-    core: Arc<Core>,
+    reader: Arc<StoreReader>,
     read_point: ReadPoint,
     bounds: KeyBounds,
     /// Cached [`KeyBounds::plain_below`]: most keys need no other check against the bounds.
@@ -56,7 +55,7 @@ pub struct Cursor {
     /// Whether the merge's current value is preceded by attributes.
     has_attributes: bool,
     ranges: Option<Box<RangeWalk>>,
-    _pin: Option<ReadPin<Arc<Core>>>,
+    _pin: Option<ReadPin<Arc<StoreReader>>>,
 }
 
 /// Skips what range tombstones delete.
@@ -112,22 +111,22 @@ enum At {
 }
 
 impl Cursor {
-    pub(super) fn new(core: &Arc<Core>, bounds: KeyBounds) -> Cursor {
-        let (view, at, _pin) = core.present();
-        Cursor::of(core, &view, at, bounds)
+    pub(super) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Cursor {
+        let (view, at, _pin) = reader.present();
+        Cursor::of(reader, &view, at, bounds)
     }
 
     /// A cursor over a view that holds everything up to the read point.
     pub(super) fn of(
-        core: &Arc<Core>,
+        reader: &Arc<StoreReader>,
         view: &Arc<SuperVersion>,
         at: ReadPoint,
         bounds: KeyBounds,
     ) -> Cursor {
-        let bounds = if core.has_plain_keys { bounds.plain() } else { bounds };
+        let bounds = if reader.has_plain_keys { bounds.plain() } else { bounds };
         Cursor {
             merge: MergeIter::of(view),
-            core: Arc::clone(core),
+            reader: Arc::clone(reader),
             read_point: at,
             plain_below: bounds.plain_below(),
             bounds,
@@ -140,7 +139,7 @@ impl Cursor {
                 let (view, last) = (Arc::clone(view), RangeTombstone::default());
                 Box::new(RangeWalk { view, last, met: 0 })
             }),
-            _pin: ReadPin::of(core, view, at.seqno),
+            _pin: ReadPin::of(reader, view, at.seqno),
         }
     }
 
@@ -187,7 +186,7 @@ impl Cursor {
     /// [`crate::Error::Corruption`] or [`crate::Error::Io`], here and below, when a table cannot be
     /// read. The cursor then has no position; a new seek tries again.
     pub fn first(&mut self) -> Result<()> {
-        self.core.check_process()?;
+        self.reader.check_process()?;
         self.at = At::Nowhere;
         match self.bounds.from() {
             Some((from, true)) => self.merge.seek(from, Trailer::FIRST)?,
@@ -203,7 +202,7 @@ impl Cursor {
     /// # Errors
     /// As [`Cursor::first`].
     pub fn last(&mut self) -> Result<()> {
-        self.core.check_process()?;
+        self.reader.check_process()?;
         self.at = At::Nowhere;
         match self.bounds.to() {
             Some((to, false)) => self.merge.seek_before(to, Trailer::FIRST)?,
@@ -222,7 +221,7 @@ impl Cursor {
         if !self.bounds.begins_before(&key) {
             return self.first();
         }
-        self.core.check_process()?;
+        self.reader.check_process()?;
         self.at = At::Nowhere;
         self.merge.seek(&key, Trailer::FIRST)?;
         self.skip_to_visible(false)
@@ -237,7 +236,7 @@ impl Cursor {
         if !self.bounds.ends_after(&key) {
             return self.last();
         }
-        self.core.check_process()?;
+        self.reader.check_process()?;
         self.at = At::Nowhere;
         self.merge.seek_before(&successor(&key), Trailer::FIRST)?;
         self.skip_back_to_visible()
@@ -336,7 +335,7 @@ impl Cursor {
         match self.merge.pass_expired(now_ms)? {
             // They stay expired, as if they had been looked at.
             Some(latest_ms) => {
-                self.core.is_there(Attributes::expiring(latest_ms), now_ms).map(drop)
+                self.reader.is_there(Attributes::expiring(latest_ms), now_ms).map(drop)
             }
             None => self.merge.next(),
         }
@@ -356,7 +355,7 @@ impl Cursor {
             return Ok(!kind.is_tombstone());
         }
         let (attributes, _) = Attributes::of(kind, self.merge.value());
-        self.core.is_there(attributes, self.read_point.now_ms)
+        self.reader.is_there(attributes, self.read_point.now_ms)
     }
 
     /// Moves from the merge's current entry, the oldest version of its key, back to the last pair
@@ -420,7 +419,7 @@ impl Cursor {
         }
         match &self.value {
             Some(value) if newest.kind() == Some(ValueKind::PutWith) => {
-                self.core.is_there(value.attributes(), self.read_point.now_ms)
+                self.reader.is_there(value.attributes(), self.read_point.now_ms)
             }
             value => Ok(value.is_some()),
         }

@@ -7,19 +7,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::memtable::Memtable;
 use super::options::Options;
 use crate::error::{Error, Result};
 use crate::format::edit::LogMeta;
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
-use crate::format::key::{self, Trailer};
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
-use crate::format::table::{Origin, TableMeta};
+use crate::format::table::Origin;
 use crate::format::{FORMAT_VERSION, names};
 use crate::record::WrittenFrame;
 use crate::runtime::Runtime;
-use crate::table::{Compression, TableOrigin, TableWriter, WriterOptions};
-use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
+use crate::table::{TableOrigin, TableWriter, WriterOptions};
+use crate::types::{FileId, FileNumber, Level, StoreId};
 use crate::vfs::{self, File, Fill, Vfs};
 
 /// A failed write step, classified by its consequence.
@@ -143,85 +140,6 @@ impl Files {
         Ok((number, TableWriter::new(file, options, origin)))
     }
 
-    /// Writes a memtable to an L0 table and names it; returns `None` if the memtable is empty. Old versions, and what
-    /// its range tombstones delete, are left out unless one of the `readers` (ascending) sees them. Entries newer than
-    /// the last reader are left out too.
-    pub(super) fn write_memtable(
-        &self,
-        memtable: &Arc<Memtable>,
-        readers: &[SeqNo],
-        (job, logs): (u64, &[FileNumber]),
-        compression: Compression,
-    ) -> Result<Option<TableMeta>> {
-        let options = WriterOptions { compression, ..WriterOptions::default() };
-        let upto = readers.last().copied().unwrap_or(SeqNo::MAX);
-        // Without the lock, for which the next range delete would wait.
-        let ranges = memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
-        let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
-        let (mut table, mut number) = (None, None);
-        let mut write = |user: &[u8], trailer: Trailer, value: &[u8]| {
-            if trailer.seqno() > upto {
-                return Ok(());
-            }
-            if table.is_none() {
-                let origin = (Origin::Flush, job);
-                let (made, mut writer) =
-                    self.create_table(origin, Level(0), logs, options.clone())?;
-                if ranges.is_some() {
-                    // Range tombstones of later memtables were not applied.
-                    let oldest = readers.first().copied().unwrap_or_default();
-                    writer.applied_upto = oldest.min(memtable.max_seqno());
-                }
-                (number, table) = (Some(made), Some(writer));
-            }
-            table.as_mut().map_or(Ok(()), |table| table.add(user, trailer, value))
-        };
-        let written = (|| {
-            let mut entries = memtable.iter();
-            entries.first();
-            // The previous entry in the memtable, which is a newer version if it has the same key.
-            let (mut newer_user, mut newer) = (Vec::new(), None::<SeqNo>);
-            while entries.valid() || tombstones.peek().is_some() {
-                let entry = entries.valid().then(|| entries.key());
-                let comes_first = |it: &RangeTombstone| {
-                    entry.is_none_or(|entry| key::compare((&it.from, it.trailer()), entry).is_lt())
-                };
-                if let Some(it) = tombstones.next_if(comes_first) {
-                    write(&it.from, it.trailer(), &it.to)?;
-                    continue;
-                }
-                let Some((user, trailer)) = entry else { break };
-                let seqno = trailer.seqno();
-                // Rule 13: a version is kept if some reader sees it and nothing newer.
-                let newer_version = newer.filter(|newer| newer_user == user && *newer <= upto);
-                let is_hidden = newer_version.is_some_and(|newer| {
-                    let first = readers.partition_point(|reader| *reader < seqno);
-                    readers.get(first).is_none_or(|reader| *reader >= newer)
-                });
-                let is_deleted = |it: &RangeTombstones| it.bury(user, seqno, readers);
-                if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
-                    write(user, trailer, entries.value())?;
-                }
-                if newer_user != user {
-                    newer_user.clear();
-                    newer_user.extend_from_slice(user);
-                }
-                newer = Some(seqno);
-                entries.next();
-            }
-            Ok(())
-        })();
-        let written = written.and_then(|()| {
-            let Some(table) = table else { return Ok(None) };
-            let table = table.finish()?;
-            self.name_table(table.number).map(|()| Some(table))
-        });
-        if let (Err(_), Some(number)) = (&written, number) {
-            self.remove_table(number);
-        }
-        written
-    }
-
     /// Gives a finished table its final name. An edit may add it once the directory is synced.
     pub(super) fn name_table(&self, number: FileNumber) -> Result<()> {
         self.vfs.rename(&self.path(names::table_temp(number)), &self.table_path(number))
@@ -252,8 +170,8 @@ impl Files {
         needed: u64,
         expected: u64,
     ) -> Result<(LogMeta, Arc<dyn File>)> {
-        let [needed, expected] = [needed, expected]
-            .map(|room| (FIRST_FRAME + room + super::wal::TAIL_ROOM).next_multiple_of(4096));
+        let [needed, expected] =
+            [needed, expected].map(|room| (FIRST_FRAME + room + TAIL_ROOM).next_multiple_of(4096));
         let size = self.log_size.max(needed);
         let mut meta = LogMeta { number: self.new_number(), id: self.new_id(), size };
         let path = self.log_path(meta.number);
@@ -333,3 +251,11 @@ pub(super) fn check_in_place(file: &dyn File, before: Option<WrittenFrame>) -> R
 
 /// The offset of the first frame in a log or manifest.
 pub(super) const FIRST_FRAME: u64 = HEADER_SIZE as u64;
+
+/// Space reserved for the frames after the last record: marks, the end, the pair of closes.
+pub(super) const TAIL_ROOM: u64 = 512;
+
+/// Replaces an empty path, the parent of a bare file name, by the current directory.
+pub(super) fn or_here(dir: &Path) -> &Path {
+    if dir.as_os_str().is_empty() { Path::new(".") } else { dir }
+}

@@ -3,62 +3,53 @@
 //! Order, each step durable before the next: table, directory, manifest edit, new view; then the
 //! logs can be removed. A crash in between leaves an orphan table or obsolete logs, never a gap.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use parking_lot::Mutex;
-
 use super::compaction::pick;
-use super::core::{Core, PoisonOnPanic, WriteSide, retry_us};
 use super::events::Event;
-use super::files::Failure;
+use super::files::{Failure, Files};
+use super::memtable::Memtable;
 use super::superversion::Immutable;
+use super::writer::{PoisonOnPanic, StoreWriter, retry_us};
 use crate::error::Result;
 use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
-use crate::format::table::TableMeta;
+use crate::format::key::{self, Trailer};
+use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::table::{Origin, TableMeta};
 use crate::runtime::Step;
-use crate::table::Compression;
-use crate::types::{FileNumber, Level};
-use crate::vfs::{File, Vfs};
-
-/// How much of a removed log is freed at a time, and the pause after that for other I/O.
-const PIECE_SIZE: u64 = 1 << 20;
-const PIECE_WAIT_US: u64 = 2000;
-
-/// How often that may fail, because the log is still being read, before the log is freed all at once.
-const TRIES_MAX: u32 = 100;
-
-/// Maximum number of removed logs that still take space; beyond that, the oldest is freed all at once.
-const REMOVED_LOGS_MAX: usize = 4;
+use crate::table::{Compression, WriterOptions};
+use crate::types::{FileNumber, Level, SeqNo};
 
 /// Maximum number of immutable memtables.
 const IMMUTABLES_MAX: usize = 2;
 
-impl Core {
+impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
     /// retried after a while, or as soon as a write has reported the failure.
     pub(super) fn flush_step(&self) -> Step {
-        let Ok(side) = self.write_side() else { return Step::Idle };
-        if side.poison.is_set() {
+        if self.check_turn().is_err() {
+            return Step::Idle;
+        }
+        if self.poison.is_set() {
             return Step::Idle;
         }
         let view = self.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = view.immutables.last().cloned() else {
-            return side.removed_logs.shrink();
+            return self.removed_logs.shrink();
         };
         drop(view);
-        let alarm = PoisonOnPanic(self, side);
-        let step = match self.flush_one(side, &oldest) {
+        let alarm = PoisonOnPanic(self);
+        let step = match self.flush_one(&oldest) {
             Ok(()) => {
-                side.failed_flushes.store(0, Ordering::Relaxed);
+                self.failed_flushes.store(0, Ordering::Relaxed);
                 Step::Worked
             }
             Err(failure) => {
-                let before = side.failed_flushes.fetch_add(1, Ordering::Relaxed);
-                self.background_failed(side, failure);
+                let before = self.failed_flushes.fetch_add(1, Ordering::Relaxed);
+                self.background_failed(failure);
                 Step::After(retry_us(before.saturating_add(1)))
             }
         };
@@ -66,24 +57,24 @@ impl Core {
         step
     }
 
-    pub(super) fn background_failed(&self, side: &WriteSide, failure: Failure) {
-        if let Err(error) = side.refused_or_poisoned(Err(failure)) {
+    pub(super) fn background_failed(&self, failure: Failure) {
+        if let Err(error) = self.refused_or_poisoned(Err(failure)) {
             self.counters.background_errors.add(1);
             self.report(&Event::JobFailed { error: error.to_string() });
-            *side.background_error.lock() = Some(error);
+            *self.background_error.lock() = Some(error);
         }
         self.notify_waiting();
     }
 
-    fn flush_one(&self, side: &WriteSide, immutable: &Arc<Immutable>) -> Result<(), Failure> {
-        let job = side.next_job.fetch_add(1, Ordering::Relaxed);
+    fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), Failure> {
+        let job = self.next_job.fetch_add(1, Ordering::Relaxed);
         let started = self.files.runtime.monotonic_us();
         let entries = immutable.memtable.entries();
         self.report(&Event::FlushBegun { job, entries });
         let mut table = None;
         if entries > 0 {
             // Before creating a file that an edit will name.
-            side.manifest.lock().mend()?;
+            self.manifest.lock().mend()?;
             table = self.write_table(job, immutable).map_err(Failure::Refused)?;
         }
         let counted = table.clone();
@@ -98,14 +89,14 @@ impl Core {
         };
         let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
-        self.install(side, edit, count, Some(immutable))?;
+        self.install(edit, count, Some(immutable))?;
         self.clock.flushed(&immutable.memtable);
         self.report(&Event::FlushEnded {
             job,
             table: counted.as_ref().map(|table| (table.number, table.size)),
             us: self.files.runtime.monotonic_us().saturating_sub(started),
         });
-        self.after_flush(side, immutable)
+        self.after_flush(immutable)
     }
 
     /// Writes the table and makes it and its name durable.
@@ -143,17 +134,17 @@ impl Core {
     }
 
     /// Cleans up after a flush, and writes the mark that records the edit in the log.
-    fn after_flush(&self, side: &WriteSide, immutable: &Immutable) -> Result<(), Failure> {
+    fn after_flush(&self, immutable: &Immutable) -> Result<(), Failure> {
         self.counters.flushes.add(1);
         for log in &immutable.logs {
-            side.removed_logs.remove(&*self.files.vfs, &self.files.log_path(*log));
+            self.removed_logs.remove(&*self.files.vfs, &self.files.log_path(*log));
         }
         // If a writer holds `writing`, perhaps waiting for this very flush, it writes the mark itself.
-        let Some(mut writing) = side.writing.try_lock() else { return Ok(()) };
+        let Some(mut writing) = self.writing.try_lock() else { return Ok(()) };
         if let Some(last) = immutable.logs.last() {
             writing.wal.forget_before(FileNumber(last.0.saturating_add(1)));
         }
-        if side.poison.is_set() {
+        if self.poison.is_set() {
             return Ok(());
         }
         writing.wal.mark().map_err(Failure::Poison)
@@ -161,34 +152,33 @@ impl Core {
 
     /// Flushes everything written so far, and returns when it is in tables.
     pub(super) fn flush(&self) -> Result<()> {
-        let side = self.write_side()?;
-        side.poison.check()?;
+        self.poison.check()?;
         {
-            let mut writing = side.writing.lock();
-            side.poison.check()?;
-            side.report_background_error()?;
+            let mut writing = self.writing.lock();
+            self.poison.check()?;
+            self.report_background_error()?;
             if !writing.memtable.memtable().is_empty() {
-                self.rotate(side, &mut writing, 0)?;
+                self.rotate(&mut writing, 0)?;
             }
         }
-        self.wait_for_flushes(side)?;
-        side.poison.check()
+        self.wait_for_flushes()?;
+        self.poison.check()
     }
 
     /// Waits until there is room for another immutable memtable.
-    pub(super) fn wait_for_memory(&self, side: &WriteSide) -> Result<()> {
-        self.stop_until(side, || self.superversion.load().immutables.len() < IMMUTABLES_MAX)
+    pub(super) fn wait_for_memory(&self) -> Result<()> {
+        self.stop_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
     }
 
     /// Before a huge write, which takes a memtable far beyond its size: waits until it fits into what all memtables may take,
     /// or until no other is left, and has the block cache make room.
     #[inline]
-    pub(super) fn make_room(&self, side: &WriteSide, size: usize) -> Result<()> {
+    pub(super) fn make_room(&self, size: usize) -> Result<()> {
         if size < HUGE_SIZE {
             return Ok(());
         }
         let most = self.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
-        self.stop_until(side, || {
+        self.stop_until(|| {
             let view = self.superversion.load();
             let taken: u64 = view.memtables().map(|memtable| memtable.size_bytes()).sum();
             view.immutables.is_empty() || taken + size as u64 <= most
@@ -198,68 +188,36 @@ impl Core {
         Ok(())
     }
 
-    fn stop_until(&self, side: &WriteSide, free: impl Fn() -> bool) -> Result<()> {
+    fn stop_until(&self, free: impl Fn() -> bool) -> Result<()> {
         if free() {
             return Ok(());
         }
         let started = self.files.runtime.monotonic_us();
-        let waited = self.wait_for_flushed(side, free);
+        let waited = self.wait_for_flushed(free);
         let us = self.files.runtime.monotonic_us().saturating_sub(started);
-        side.throttle.stalls.stop_count.add(1);
-        side.throttle.stalls.stop_us.add(us);
+        self.throttle.stalls.stop_count.add(1);
+        self.throttle.stalls.stop_us.add(us);
         self.report(&Event::Stopped { us });
         waited
     }
 
     /// Waits until every immutable memtable is flushed, or reports why that fails.
-    pub(super) fn wait_for_flushes(&self, side: &WriteSide) -> Result<()> {
-        self.wait_for_flushed(side, || self.superversion.load().immutables.is_empty())
+    pub(super) fn wait_for_flushes(&self) -> Result<()> {
+        self.wait_for_flushed(|| self.superversion.load().immutables.is_empty())
     }
 
-    fn wait_for_flushed(&self, side: &WriteSide, flushed: impl Fn() -> bool) -> Result<()> {
+    fn wait_for_flushed(&self, flushed: impl Fn() -> bool) -> Result<()> {
         loop {
-            self.wait_for(&side.flusher, || {
-                flushed() || side.has_background_error() || side.poison.is_set()
+            self.wait_for(&self.flusher, || {
+                flushed() || self.has_background_error() || self.poison.is_set()
             });
             if flushed() {
                 return Ok(());
             }
-            side.report_background_error()?;
-            side.poison.check()?;
+            self.report_background_error()?;
+            self.poison.check()?;
             // Another thread has already reported the failure, and the worker retries.
         }
-    }
-}
-
-/// Removed logs that still take space, each with the number of failures left until it is freed all at once.
-#[derive(Debug, Default)]
-pub(super) struct RemovedLogs(Mutex<Vec<(Arc<dyn File>, u32)>>);
-
-impl RemovedLogs {
-    /// Removes a log. If that fails, the next open removes it.
-    fn remove(&self, vfs: &dyn Vfs, path: &Path) {
-        // Closing the last handle blocks until all of it is freed, and that could hit a writer.
-        if let Ok(Some(file)) = vfs.remove_open(path) {
-            let mut logs = self.0.lock();
-            logs.push((file, TRIES_MAX));
-            let whole = (logs.len() > REMOVED_LOGS_MAX).then(|| logs.remove(0));
-            drop(logs);
-            drop(whole);
-        }
-    }
-
-    /// Frees one piece of a removed log.
-    fn shrink(&self) -> Step {
-        let mut logs = self.0.lock();
-        let Some((file, tries)) = logs.last_mut() else { return Step::Idle };
-        let left = file.shrink_removed(PIECE_SIZE);
-        *tries -= u32::from(left.is_err());
-        if matches!(left, Ok(0)) || *tries == 0 {
-            let done = logs.pop();
-            drop(logs);
-            drop(done);
-        }
-        Step::After(PIECE_WAIT_US)
     }
 }
 
@@ -269,6 +227,87 @@ fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
     add(&mut counters.flushes, 1);
     add(&mut counters.flushed_bytes, table.map_or(0, |table| table.size));
     add(&mut counters.user_bytes, table.map_or(0, |table| table.raw_bytes));
+}
+
+impl Files {
+    /// Writes a memtable to an L0 table and names it; returns `None` if the memtable is empty. Old versions, and what
+    /// its range tombstones delete, are left out unless one of the `readers` (ascending) sees them. Entries newer than
+    /// the last reader are left out too.
+    pub(super) fn write_memtable(
+        &self,
+        memtable: &Arc<Memtable>,
+        readers: &[SeqNo],
+        (job, logs): (u64, &[FileNumber]),
+        compression: Compression,
+    ) -> Result<Option<TableMeta>> {
+        let options = WriterOptions { compression, ..WriterOptions::default() };
+        let upto = readers.last().copied().unwrap_or(SeqNo::MAX);
+        // Without the lock, for which the next range delete would wait.
+        let ranges = memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
+        let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
+        let (mut table, mut number) = (None, None);
+        let mut write = |user: &[u8], trailer: Trailer, value: &[u8]| {
+            if trailer.seqno() > upto {
+                return Ok(());
+            }
+            if table.is_none() {
+                let origin = (Origin::Flush, job);
+                let (made, mut writer) =
+                    self.create_table(origin, Level(0), logs, options.clone())?;
+                if ranges.is_some() {
+                    // Range tombstones of later memtables were not applied.
+                    let oldest = readers.first().copied().unwrap_or_default();
+                    writer.applied_upto = oldest.min(memtable.max_seqno());
+                }
+                (number, table) = (Some(made), Some(writer));
+            }
+            table.as_mut().map_or(Ok(()), |table| table.add(user, trailer, value))
+        };
+        let written = (|| {
+            let mut entries = memtable.iter();
+            entries.first();
+            // The previous entry in the memtable, which is a newer version if it has the same key.
+            let (mut newer_user, mut newer) = (Vec::new(), None::<SeqNo>);
+            while entries.valid() || tombstones.peek().is_some() {
+                let entry = entries.valid().then(|| entries.key());
+                let comes_first = |it: &RangeTombstone| {
+                    entry.is_none_or(|entry| key::compare((&it.from, it.trailer()), entry).is_lt())
+                };
+                if let Some(it) = tombstones.next_if(comes_first) {
+                    write(&it.from, it.trailer(), &it.to)?;
+                    continue;
+                }
+                let Some((user, trailer)) = entry else { break };
+                let seqno = trailer.seqno();
+                // Rule 13: a version is kept if some reader sees it and nothing newer.
+                let newer_version = newer.filter(|newer| newer_user == user && *newer <= upto);
+                let is_hidden = newer_version.is_some_and(|newer| {
+                    let first = readers.partition_point(|reader| *reader < seqno);
+                    readers.get(first).is_none_or(|reader| *reader >= newer)
+                });
+                let is_deleted = |it: &RangeTombstones| it.bury(user, seqno, readers);
+                if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
+                    write(user, trailer, entries.value())?;
+                }
+                if newer_user != user {
+                    newer_user.clear();
+                    newer_user.extend_from_slice(user);
+                }
+                newer = Some(seqno);
+                entries.next();
+            }
+            Ok(())
+        })();
+        let written = written.and_then(|()| {
+            let Some(table) = table else { return Ok(None) };
+            let table = table.finish()?;
+            self.name_table(table.number).map(|()| Some(table))
+        });
+        if let (Err(_), Some(number)) = (&written, number) {
+            self.remove_table(number);
+        }
+        written
+    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
 //! Point reads: memtables, newest first, then tables; the first version found is the newest.
 
 use super::clock::ReadPoint;
-use super::core::Core;
-use super::iter::known_kind;
 use super::memtable::MemValue;
+use super::reader::StoreReader;
 use super::superversion::SuperVersion;
 use super::tables::TableFile;
-use super::value::Value;
+use super::value::{Value, known_kind};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::filter;
@@ -67,7 +66,7 @@ pub(super) trait Follow: Watch {
 
 impl Follow for Unwatched {}
 
-impl Core {
+impl StoreReader {
     /// The value of `key` at the snapshot, or the latest one.
     #[inline]
     pub(super) fn get(

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::files::FIRST_FRAME;
-use super::judge::{self, DroppedTail, LogFacts, LogVerdict};
+use super::judge::{self, LogFacts, LogVerdict};
 use super::memtable::{Memtable, MemtableWriter};
+use super::stats::{DroppedTail, Recovery};
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
-use crate::format::batch;
 use crate::format::edit::{Edit, LogMeta, StoreInfo};
 use crate::format::frame::{self, BatchPayload, FrameKind};
 use crate::format::header::{FileKind, Header};
@@ -19,6 +18,7 @@ use crate::format::keyspace::{Keyspace, STORE_ORDER};
 use crate::format::names::{self, FileName};
 use crate::format::state::State;
 use crate::format::table::COMPARATOR;
+use crate::format::{FORMAT_VERSION, batch};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, File, Vfs};
@@ -501,4 +501,22 @@ fn replay_batch(
     writer.insert_batch(first, batch)?;
     *last_seqno = last_seqno.plus(count);
     Ok(())
+}
+
+impl Recovery {
+    pub(super) fn created() -> Recovery {
+        Recovery { created: true, clean: true, logs: 1, ..Recovery::default() }
+    }
+
+    pub(super) fn of(image: &Image, clean: bool) -> Recovery {
+        Recovery {
+            created: false,
+            clean,
+            last_seqno: image.last_seqno,
+            logs: image.logs.len() as u64,
+            replayed_bytes: image.replayed_bytes,
+            dropped: image.dropped(),
+            network: None,
+        }
+    }
 }

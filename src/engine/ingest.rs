@@ -24,17 +24,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use builder::Ascending;
-pub use builder::TableBuilder;
-
 use super::compaction::Strategy;
-use super::core::{Core, WriteSide, Writing};
 use super::events::Event;
 use super::files::Failure;
 use super::manifest::Manifest;
 use super::memtable::Memtable;
 use super::superversion::SuperVersion;
 use super::throttle::Owed;
+use super::writer::{StoreWriter, Writing};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Counters, Edit, Reason};
@@ -44,6 +41,9 @@ use crate::format::names;
 use crate::format::table::{Origin, Properties, TableMeta};
 use crate::table::{Table, TableIter, TableWriter, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo, ValueKind};
+use builder::Ascending;
+
+pub use builder::TableBuilder;
 
 /// Table size, in bytes, for strategies where each table counts as a run.
 const RUN_SIZE: u64 = 1 << 30;
@@ -55,7 +55,7 @@ const MARGIN_MIN: u64 = 1000;
 ///
 /// Every entry is written once, bypassing log and memtable: much faster than writing batches, and as
 /// durable. Nothing is visible before [`IngestWriter::commit`], and dropping the writer without it
-/// discards everything. Made by [`Db::ingest_writer`](super::Db::ingest_writer).
+/// discards everything. Made by [`Db::ingest_writer`](crate::Db::ingest_writer).
 ///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
@@ -71,8 +71,7 @@ const MARGIN_MIN: u64 = 1000;
 /// # Ok(()) }
 /// ```
 pub struct IngestWriter<'a> {
-    core: &'a Core,
-    side: &'a WriteSide,
+    store: &'a StoreWriter,
     job: u64,
     started_us: u64,
     /// The sequence number of every entry.
@@ -88,15 +87,13 @@ pub struct IngestWriter<'a> {
 }
 
 impl<'a> IngestWriter<'a> {
-    pub(super) fn new(core: &'a Core) -> Result<IngestWriter<'a>> {
-        let side = core.write_side()?;
-        side.poison.check()?;
+    pub(super) fn new(store: &'a StoreWriter) -> Result<IngestWriter<'a>> {
+        store.poison.check()?;
         Ok(IngestWriter {
-            core,
-            side,
-            job: side.next_job.fetch_add(1, Ordering::Relaxed),
-            started_us: core.files.runtime.monotonic_us(),
-            seqno: ahead(core.visible_seqno(), 0)?,
+            store,
+            job: store.next_job.fetch_add(1, Ordering::Relaxed),
+            started_us: store.files.runtime.monotonic_us(),
+            seqno: ahead(store.visible_seqno(), 0)?,
             order: Ascending::default(),
             owed: Owed::default(),
             open: None,
@@ -147,25 +144,26 @@ impl<'a> IngestWriter<'a> {
     /// entries replace existing ones.
     ///
     /// # Errors
-    /// The first error of an earlier call; otherwise as [`Db::flush`](super::Db::flush). Nothing has then
+    /// The first error of an earlier call; otherwise as [`Db::flush`](crate::Db::flush). Nothing has then
     /// been added, unless the store was poisoned: in that case the outcome is known after reopening it.
     pub fn commit(mut self) -> Result<SeqNo> {
         self.check()?;
         self.finish_table()?;
         if self.made.is_empty() {
-            return Ok(self.core.visible_seqno());
+            return Ok(self.store.visible_seqno());
         }
+        self.store.check_turn()?;
         loop {
-            let last = self.core.visible_seqno();
+            let last = self.store.visible_seqno();
             if last >= self.seqno {
                 self.renumber(last)?;
             }
             // Flush now, while writers need not wait for it.
-            self.core.flush()?;
-            let mut writing = self.side.writing.lock();
-            self.side.poison.check()?;
+            self.store.flush()?;
+            let mut writing = self.store.writing.lock();
+            self.store.poison.check()?;
             if writing.last_seqno < self.seqno {
-                self.core.empty_memory(self.side, &mut writing)?;
+                self.store.empty_memory(&mut writing)?;
                 return self.install(&mut writing);
             }
         }
@@ -179,7 +177,7 @@ impl<'a> IngestWriter<'a> {
         self.check()?;
         self.order.check(key, value)?;
         let size = (key.len() + value.len()) as u64;
-        self.side.throttle.delay(&*self.core.files.runtime, &self.owed, size);
+        self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
         let added = self.append(key, kind, value);
         self.failed = added.clone().err();
         self.order.advance(key);
@@ -188,7 +186,7 @@ impl<'a> IngestWriter<'a> {
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         let size_max = match self.is_placed_deep() {
-            true => self.core.options.table_size,
+            true => self.store.options.table_size,
             false => RUN_SIZE,
         };
         if self.open.as_ref().is_some_and(|(_, writer)| writer.counted_bytes() >= size_max) {
@@ -203,7 +201,7 @@ impl<'a> IngestWriter<'a> {
 
     /// Whether the strategy uses levels below L0.
     fn is_placed_deep(&self) -> bool {
-        matches!(self.core.options.strategy, Strategy::Hybrid | Strategy::Leveled)
+        matches!(self.store.options.strategy, Strategy::Hybrid | Strategy::Leveled)
     }
 
     fn finish_table(&mut self) -> Result<()> {
@@ -239,14 +237,14 @@ impl<'a> IngestWriter<'a> {
     }
 
     fn create_table(&self) -> Result<(FileNumber, TableWriter)> {
-        let compression = self.core.options.compression;
+        let compression = self.store.options.compression;
         let options = WriterOptions { compression, ..WriterOptions::default() };
         // Its level is chosen only at the end.
-        self.core.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)
+        self.store.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)
     }
 
     fn rewrite(&self, old: &TableMeta, mut writer: TableWriter) -> Result<TableMeta> {
-        let files = &self.core.files;
+        let files = &self.store.files;
         let path = files.path(names::table_temp(old.number));
         let table = Table::open(&*files.vfs, &path, old, None)?;
         each_entry(Arc::new(table), &mut |key, kind, value| {
@@ -256,64 +254,64 @@ impl<'a> IngestWriter<'a> {
     }
 
     fn remove(&self, number: FileNumber) {
-        self.core.files.remove_table(number);
+        self.store.files.remove_table(number);
     }
 
     /// Adds the tables to the tree. All memtables are empty, and no writer is active.
     fn install(mut self, writing: &mut Writing) -> Result<SeqNo> {
-        let (core, side) = (self.core, self.side);
+        let store = self.store;
         let (tables, bytes) = (self.made.len() as u64, self.made.iter().map(|it| it.size).sum());
         // A mark follows, and must not fail for lack of space once the edit is durable.
-        side.refused_or_poisoned(writing.wal.reserve(0, &side.manifest))?;
-        side.refused_or_poisoned(self.publish(writing))?;
-        let us = core.files.runtime.monotonic_us().saturating_sub(self.started_us);
-        core.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
-        side.compactions.tree_changed();
-        core.update_pressure();
-        side.wake_compactor();
-        side.synced(writing.wal.mark())?;
+        store.refused_or_poisoned(writing.wal.reserve(0, &store.manifest))?;
+        store.refused_or_poisoned(self.publish(writing))?;
+        let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
+        store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
+        store.compactions.tree_changed();
+        store.update_pressure();
+        store.wake_compactor();
+        store.synced(writing.wal.mark())?;
         Ok(self.seqno)
     }
 
     /// Gives the tables their final names. Only now, when everything older is in tables: a repair
     /// without a manifest takes a named table as committed.
     fn name_tables(&self) -> Result<()> {
-        self.made.iter().try_for_each(|table| self.core.files.name_table(table.number))?;
-        self.core.files.sync_dir()
+        self.made.iter().try_for_each(|table| self.store.files.name_table(table.number))?;
+        self.store.files.sync_dir()
     }
 
     fn publish(&mut self, writing: &mut Writing) -> Result<(), Failure> {
-        let (core, side) = (self.core, self.side);
+        let store = self.store;
         // Rule 10: a table has its name when everything older is in tables, not before.
         self.name_tables().map_err(Failure::Refused)?;
-        let mut manifest = side.manifest.lock();
+        let mut manifest = store.manifest.lock();
         manifest.mend()?;
         // Until the view is published, the next job would be picked without the tables. Until the number is
         // visible, a job that merges them would drop versions that are still being read.
-        let _held = side.compactions.hold();
+        let _held = store.compactions.hold();
         let edit = self.edit(&manifest);
         let edit = match manifest.append(edit) {
             Ok(edit) => edit,
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
         self.made.clear();
-        let version = core.version_after(&manifest, &edit)?;
+        let version = store.version_after(&manifest, &edit)?;
         let (memtable, memtable_writer) = Memtable::new();
         writing.memtable = memtable_writer;
-        core.replace_view(|view| SuperVersion {
+        store.replace_view(|view| SuperVersion {
             memtable,
             immutables: view.immutables.clone(),
             version,
             frozen_at: None,
         });
         writing.last_seqno = self.seqno;
-        core.visible.store(self.seqno.0, Ordering::Release);
+        store.visible.store(self.seqno.0, Ordering::Release);
         Ok(())
     }
 
     fn edit(&self, manifest: &Manifest) -> Edit {
         let state = manifest.state();
-        let running = self.side.compactions.running();
+        let running = self.store.compactions.running();
         let level = |table: &TableMeta| match self.is_placed_deep() {
             true => place::level_for(&state.tree, table, running.as_ref()),
             false => Level(0),
@@ -360,12 +358,12 @@ impl Drop for IngestWriter<'_> {
         if !numbers.is_empty() {
             numbers.into_iter().for_each(|number| self.remove(number));
             // Their sequence number will be reused, so no crash may bring them back.
-            let _ = self.core.files.sync_dir();
+            let _ = self.store.files.sync_dir();
         }
     }
 }
 
-impl Core {
+impl StoreWriter {
     /// Ingests tables that were built elsewhere, all or none.
     pub(super) fn ingest(&self, paths: &[PathBuf]) -> Result<SeqNo> {
         let mut writer = IngestWriter::new(self)?;
@@ -411,17 +409,17 @@ impl Core {
 
     /// Flushes until all memtables are empty. Then only the live log is needed, and it holds no
     /// record.
-    fn empty_memory(&self, side: &WriteSide, writing: &mut Writing) -> Result<()> {
-        side.report_background_error()?;
+    fn empty_memory(&self, writing: &mut Writing) -> Result<()> {
+        self.report_background_error()?;
         if !writing.memtable.memtable().is_empty() {
-            self.rotate(side, writing, 0)?;
+            self.rotate(writing, 0)?;
         }
-        self.wait_for_flushes(side)?;
+        self.wait_for_flushes()?;
         // The flush worker cannot do this while this lock is held.
         if let Some(oldest) = writing.memtable_logs.first() {
             writing.wal.forget_before(*oldest);
         }
-        side.poison.check()
+        self.poison.check()
     }
 }
 

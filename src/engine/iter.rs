@@ -8,14 +8,12 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use super::clock::ReadPoint;
-use super::core::{Core, ReadPin};
 use super::cursor::Cursor;
+use super::reader::{ReadPin, StoreReader};
 use super::superversion::SuperVersion;
 use super::value::Value;
-use crate::error::{Error, Result};
-use crate::format::key::Trailer;
+use crate::error::Result;
 use crate::format::keyspace::KeyBounds;
-use crate::types::ValueKind;
 
 /// The visible pairs of a range in key order; [`DoubleEndedIterator`], so `.rev()` goes backwards
 /// and both ends can be used in turn.
@@ -24,9 +22,9 @@ use crate::types::ValueKind;
 /// lies between its two ends: taking a pair moves one of them, and [`Iter::seek`] moves the front. A
 /// read error is yielded once, as an `Err`, and ends the iterator.
 pub struct Iter {
-    _pin: Option<ReadPin<Arc<Core>>>,
+    _pin: Option<ReadPin<Arc<StoreReader>>>,
     view: Arc<SuperVersion>,
-    core: Arc<Core>,
+    reader: Arc<StoreReader>,
     at: ReadPoint,
     bounds: KeyBounds,
     /// Stays on the last pair taken: moving on at once could fail, and that pair would be lost.
@@ -48,22 +46,22 @@ pub struct Iter {
 }
 
 impl Iter {
-    pub(super) fn new(core: &Arc<Core>, bounds: KeyBounds) -> Iter {
-        let (view, at, _pin) = core.present();
-        Iter::of(core, view, at, bounds)
+    pub(super) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Iter {
+        let (view, at, _pin) = reader.present();
+        Iter::of(reader, view, at, bounds)
     }
 
     /// An iterator over a view, as of a read point.
     pub(super) fn of(
-        core: &Arc<Core>,
+        reader: &Arc<StoreReader>,
         view: Arc<SuperVersion>,
         at: ReadPoint,
         bounds: KeyBounds,
     ) -> Iter {
         Iter {
-            _pin: ReadPin::of(core, &view, at.seqno),
+            _pin: ReadPin::of(reader, &view, at.seqno),
             view,
-            core: Arc::clone(core),
+            reader: Arc::clone(reader),
             at,
             bounds,
             front: None,
@@ -97,7 +95,7 @@ impl Iter {
     }
 
     fn cursor(&self) -> Cursor {
-        Cursor::of(&self.core, &self.view, self.at, self.bounds.clone())
+        Cursor::of(&self.reader, &self.view, self.at, self.bounds.clone())
     }
 
     fn take_front(&mut self) -> Result<Option<(Vec<u8>, Value)>> {
@@ -169,14 +167,6 @@ impl Iter {
         self.failed |= taken.is_err();
         taken.transpose()
     }
-}
-
-/// Tables and logs are checked for unknown kinds when they are read; this is a second line of defence.
-pub(super) fn known_kind(trailer: Trailer) -> Result<ValueKind> {
-    trailer.kind().ok_or_else(|| Error::Unsupported {
-        path: "the store".into(),
-        what: format!("an entry of kind {}", trailer.0 as u8),
-    })
 }
 
 impl Iterator for Iter {

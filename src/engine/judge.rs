@@ -10,6 +10,7 @@
 
 use std::path::PathBuf;
 
+use super::stats::DroppedTail;
 use crate::error::Error;
 use crate::record::{Bad, LogScan};
 use crate::types::FileNumber;
@@ -53,19 +54,6 @@ pub(super) struct LogVerdict {
     pub(super) closed: bool,
     /// Tails that were dropped after a crash.
     pub(super) dropped: Vec<DroppedTail>,
-}
-
-/// An unsynced tail that was dropped after a crash; it held nothing acknowledged as durable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DroppedTail {
-    /// The log or manifest.
-    pub path: PathBuf,
-    /// Where its valid content ends.
-    pub offset: u64,
-    /// Number of bytes dropped, from there to the end of the file.
-    pub bytes: u64,
-    /// Why they were dropped.
-    pub reason: String,
 }
 
 /// Judges the logs, oldest first; `promised` is how far one of them is synced according to the manifest.

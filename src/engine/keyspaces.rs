@@ -12,10 +12,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use super::Db;
+use super::db::Db;
+use super::queue::Durability;
 use super::snapshot::Snapshot;
 use super::transaction::Transaction;
-use super::write::Durability;
 use crate::error::{Error, Result};
 use crate::format::keyspace::{DEFAULT_NAME, KeyBounds, Keyspace, StoredKey};
 
@@ -34,7 +34,7 @@ impl Db {
     /// and [`Db::write`].
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
         let found = self.snapshot().keyspace(name)?;
-        if found != Keyspace::NOWHERE || self.core.writer.is_none() {
+        if found != Keyspace::NOWHERE || self.writer.is_none() {
             return Ok(found);
         }
         let name = name.to_owned();
@@ -90,7 +90,7 @@ impl Snapshot {
         if self.iter().next().transpose()?.is_some() {
             found.push((DEFAULT_NAME.to_owned(), Keyspace::DEFAULT));
         }
-        if self.core.has_plain_keys {
+        if self.reader.has_plain_keys {
             return Ok(found);
         }
         let mut names = self.keyspace_names()?;
@@ -114,8 +114,8 @@ impl Snapshot {
     /// # Errors
     /// As [`Db::get`]; [`Error::Outdated`] for an old store with keys that begin with the keyspace marker.
     pub fn keyspace_names(&self) -> Result<BTreeMap<Keyspace, String>> {
-        if self.core.has_plain_keys {
-            return Err(Error::Outdated { path: self.core.files.dir.clone() });
+        if self.reader.has_plain_keys {
+            return Err(Error::Outdated { path: self.reader.files.dir.clone() });
         }
         let mut names = BTreeMap::from([(Keyspace::DEFAULT, DEFAULT_NAME.to_owned())]);
         for pair in self.prefix(Keyspace::SYSTEM.key(NAME)) {
@@ -125,8 +125,8 @@ impl Snapshot {
         }
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
         // Until the first new name, a snapshot may be too old to tell.
-        if self.core.last_keyspace.load(Ordering::Relaxed) > 0 {
-            self.core.last_keyspace.fetch_max(last, Ordering::Relaxed);
+        if self.reader.last_keyspace.load(Ordering::Relaxed) > 0 {
+            self.reader.last_keyspace.fetch_max(last, Ordering::Relaxed);
         }
         Ok(names)
     }
@@ -141,7 +141,7 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if let Some(number) = tx.get(name_key(name))? {
         return read_number(name, &number);
     }
-    let mut last = Keyspace(tx.core.last_keyspace.load(Ordering::Relaxed));
+    let mut last = Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed));
     if last == Keyspace::DEFAULT {
         last = Keyspace::SYSTEM;
         for pair in tx.prefix(Keyspace::SYSTEM.key(NAME)) {
@@ -156,7 +156,7 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if next >= Keyspace::NOWHERE {
         return Err(Error::InvalidArgument("the store has no keyspaces left".to_owned()));
     }
-    tx.core.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
+    tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
     tx.put(name_key(name), next.0.to_string());
     Ok(next)
 }

@@ -1,4 +1,4 @@
-//! Removing obsolete files: tables that a merge has replaced, and orphans of an interrupted job or a crash.
+//! Removing obsolete files: tables that a merge has replaced, and logs that were flushed.
 //!
 //! An obsolete table is renamed as soon as the edit that drops it is durable, older tables before newer
 //! ones: so a repair without the manifest never finds deleted data without the tombstone that hides it. The
@@ -7,16 +7,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::files::Files;
-use super::image;
+use parking_lot::Mutex;
+
 use super::tables::{TableFile, TableSpace};
-use crate::error::Result;
-use crate::format::names::{self, FileName};
-use crate::format::state::State;
+use crate::format::names;
 use crate::format::table::TableMeta;
-use crate::table::Table;
-use crate::types::FileNumber;
-use crate::vfs::Vfs;
+use crate::runtime::Step;
+use crate::vfs::{File, Vfs};
 
 impl TableSpace {
     /// Renames tables that an edit has removed, given newest first. After a failure the others keep
@@ -38,7 +35,7 @@ impl TableSpace {
 
 /// Renames tables that no edit names, given oldest first, and stops at the first failure. Returns the
 /// number renamed.
-fn set_aside(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
+pub(super) fn set_aside(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
     // Tables whose old names a power loss may bring back: that must not happen without the newer table that deletes from them.
     let mut unsynced: Vec<&TableMeta> = Vec::new();
     // Rule 14: a tombstone goes after the data that it deletes.
@@ -59,63 +56,44 @@ fn set_aside(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
     tables.len()
 }
 
-/// Does the same for orphans of an interrupted job: the inputs of a merge, or uncommitted tables.
-/// Returns whether there were any.
-fn set_left_over_aside(files: &Files, state: &State, names: &[String]) -> Result<bool> {
-    let mut tables = Vec::new();
-    for name in names {
-        // A table that cannot be read hides nothing.
-        if let FileName::Table(number) = names::parse(name)
-            && state.tree.table(number).is_none()
-            && let Ok((table, _)) = Table::open_file(&*files.vfs, &files.path(name))
-        {
-            tables.push(TableMeta { number, ..table.meta().clone() });
-        }
-    }
-    tables.sort_by_key(|table| table.max_seqno);
-    set_aside(&*files.vfs, &files.dir, &tables.iter().collect::<Vec<_>>());
-    if tables.is_empty() {
-        return Ok(false);
-    }
-    // The sequence numbers of uncommitted entries will be reused from now on.
-    files.sync_dir().map(|()| true)
-}
+/// How much of a removed log is freed at a time, and the pause after that for other I/O.
+const PIECE_SIZE: u64 = 1 << 20;
+const PIECE_WAIT_US: u64 = 2000;
 
-/// Removes BeachDB files that no edit names: tables and manifests of interrupted jobs, dropped logs,
-/// a half-written CURRENT. Older manifests are kept as history, and foreign files are left alone.
-///
-/// `names` are the directory's from before this handle created any.
-pub(super) fn remove_left_over(
-    files: &Files,
-    state: &State,
-    manifest: FileNumber,
-    mut names: Vec<String>,
-) -> Result<()> {
-    if set_left_over_aside(files, state, &names)? {
-        names = files.vfs.list(&files.dir)?;
-    }
-    for name in names {
-        let left_over = match names::parse(&name) {
-            FileName::Table(number) => state.tree.table(number).is_none(),
-            FileName::Log(number) => {
-                !state.logs.contains_key(&number)
-                    && image::log_is_left_over(&*files.vfs, &files.path(&name), files.store)?
-            }
-            // Older ones are history, but a store that was just created has none.
-            FileName::Manifest(number) => {
-                number > manifest || number < manifest && state.lineage.is_none()
-            }
-            FileName::TableAside(_) | FileName::CurrentTemp | FileName::CheckpointTemp => true,
-            FileName::Current | FileName::Lock | FileName::Other => false,
-        };
-        if !left_over {
-            continue;
-        }
-        match files.vfs.remove(&files.path(&name)) {
-            // A new CURRENT has replaced it.
-            Err(error) if error.is_not_found() => {}
-            removed => removed?,
+/// How often that may fail, because the log is still being read, before the log is freed all at once.
+const TRIES_MAX: u32 = 100;
+
+/// Maximum number of removed logs that still take space; beyond that, the oldest is freed all at once.
+const REMOVED_LOGS_MAX: usize = 4;
+
+/// Removed logs that still take space, each with the number of failures left until it is freed all at once.
+#[derive(Debug, Default)]
+pub(super) struct RemovedLogs(Mutex<Vec<(Arc<dyn File>, u32)>>);
+
+impl RemovedLogs {
+    /// Removes a log. If that fails, the next open removes it.
+    pub(super) fn remove(&self, vfs: &dyn Vfs, path: &Path) {
+        // Closing the last handle blocks until all of it is freed, and that could hit a writer.
+        if let Ok(Some(file)) = vfs.remove_open(path) {
+            let mut logs = self.0.lock();
+            logs.push((file, TRIES_MAX));
+            let whole = (logs.len() > REMOVED_LOGS_MAX).then(|| logs.remove(0));
+            drop(logs);
+            drop(whole);
         }
     }
-    Ok(())
+
+    /// Frees one piece of a removed log.
+    pub(super) fn shrink(&self) -> Step {
+        let mut logs = self.0.lock();
+        let Some((file, tries)) = logs.last_mut() else { return Step::Idle };
+        let left = file.shrink_removed(PIECE_SIZE);
+        *tries -= u32::from(left.is_err());
+        if matches!(left, Ok(0)) || *tries == 0 {
+            let done = logs.pop();
+            drop(logs);
+            drop(done);
+        }
+        Step::After(PIECE_WAIT_US)
+    }
 }

@@ -15,57 +15,44 @@ use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 
 use super::clock::StoreClock;
-use super::compaction::state::Compactions;
-use super::core::{Core, Poison, WriteSide, Writing};
+use super::close::LIVE_LOGS_MAX;
 use super::counters::HandleCounters;
 use super::events::Event;
-use super::files::{Failure, Files};
-use super::flush::RemovedLogs;
-use super::image::{self, CaughtUp, Image, Vacancy};
+use super::files::{Failure, Files, or_here};
+use super::image::{self, Image, Vacancy};
 use super::manifest::Manifest;
 use super::memtable::Memtable;
-use super::obsolete::remove_left_over;
 use super::options::Options;
+use super::orphans::remove_left_over;
+use super::reader::StoreReader;
 use super::recover;
 use super::snapshot::SnapshotList;
+use super::stats::Recovery;
 use super::superversion::SuperVersion;
 use super::tables::TableSpace;
-use super::throttle::Throttle;
 use super::version::Version;
 use super::wal::{Resumed, Wal};
-use super::write::CommitQueue;
-use super::{DroppedTail, Recovery};
-use crate::error::{Corruption, Error, Result};
-use crate::format::FORMAT_VERSION;
+use super::writer::{StoreWriter, Writing};
+use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::keyspace::STORE_ORDER;
-use crate::format::names::{self};
 use crate::format::state::State;
 use crate::format::table::TableMeta;
+use crate::format::{FORMAT_VERSION, names};
 use crate::record;
-use crate::runtime::{Priority, Runtime, Step};
+use crate::runtime::{Priority, Step};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, Fill, Lock, Vfs};
 
-/// With this many logs, a writing handle flushes, so that many short-lived processes in a row do not replay ever more.
-pub(super) const LIVE_LOGS_MAX: usize = 4;
-
-/// How often a reader retries because a writer changed the files in the meantime.
-const READ_ATTEMPTS_MAX: usize = 100;
-
-/// Microseconds between a reader's checks of something that looks damaged: the writer may have been
-/// preempted in the middle of a record.
-const LOOKS_APART_US: [u64; 3] = [1_000, 10_000, 40_000];
-
 /// Opens for reading and writing.
-pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<Core>> {
+pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let dir = or_here(dir);
     prepare_dir(&*options.vfs, dir, options.create)?;
     let vfs = options.vfs.hold_dir(dir)?;
     let pid = format!("{}\n", std::process::id());
     let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
     // Only under the lock can CURRENT be relied on.
-    let core = match record::read_current(&*vfs, dir)? {
+    let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
             let image = image::load(&*vfs, dir, number, Access::ReadWrite)?;
             resume((&vfs, dir), options, image, lock)?
@@ -75,101 +62,15 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<Core>> {
             create((&vfs, dir), options, lock)?
         }
     };
-    let core = Arc::new(core);
-    start_workers(&core);
-    core.report(&opened(&core.recovery));
-    core.flush_if_many_logs();
-    Ok(core)
+    let writer = Arc::new(writer);
+    start_workers(&writer);
+    writer.report(&opened(&writer.recovery));
+    writer.flush_if_many_logs();
+    Ok(writer)
 }
 
-/// Opens for reading: no lock, nothing written.
-pub(super) fn open_read_only(dir: &Path, options: Options) -> Result<Arc<Core>> {
-    let dir = or_here(dir);
-    if !options.vfs.exists(dir)? {
-        return Err(no_store(dir, "no such directory"));
-    }
-    let held = options.vfs.hold_dir(dir);
-    let vfs = held.map_err(|error| record::no_dir(&*options.vfs, dir, error))?;
-    let make = |image| read_core((&vfs, dir), &options, image);
-    read_until_sound(&*vfs, &*options.runtime, dir, make).map(Arc::new)
-}
-
-/// Replaces an empty path, the parent of a bare file name, by the current directory.
-pub(super) fn or_here(dir: &Path) -> &Path {
-    if dir.as_os_str().is_empty() { Path::new(".") } else { dir }
-}
-
-fn no_store(dir: &Path, detail: &str) -> Error {
+pub(super) fn no_store(dir: &Path, detail: &str) -> Error {
     Error::NoStore { path: dir.to_owned(), detail: detail.to_owned() }
-}
-
-/// What looks wrong to a reader, but may just be a write in progress.
-#[derive(PartialEq)]
-enum Wrong {
-    Tails(Vec<DroppedTail>),
-    Damage(Corruption),
-}
-
-/// Rechecks what looks wrong before a reader believes it.
-struct Recheck<'a> {
-    runtime: &'a dyn Runtime,
-    wrong: Option<Wrong>,
-    looks: usize,
-}
-
-impl Recheck<'_> {
-    /// Whether every check has found exactly this. If more checks are needed, waits until the next one is due.
-    fn confirm(&mut self, wrong: Wrong) -> bool {
-        if self.wrong.as_ref() != Some(&wrong) {
-            (self.wrong, self.looks) = (Some(wrong), 0);
-        }
-        let Some(&us) = LOOKS_APART_US.get(self.looks) else { return true };
-        self.looks += 1;
-        self.runtime.sleep_us(us);
-        false
-    }
-}
-
-/// Reads a store next to an active writer, and passes the result to `make`. Damage or a torn tail
-/// counts only if several reads find exactly the same, since it may be a write in progress. If a file
-/// disappears before it is opened, everything is read again.
-fn read_until_sound<T>(
-    vfs: &dyn Vfs,
-    runtime: &dyn Runtime,
-    dir: &Path,
-    mut make: impl FnMut(Image) -> Result<T>,
-) -> Result<T> {
-    let mut recheck = Recheck { runtime, wrong: None, looks: 0 };
-    for _ in 0..READ_ATTEMPTS_MAX {
-        let made = read_image(vfs, dir).and_then(|image| {
-            let dropped = image.dropped();
-            if dropped.is_empty() || recheck.confirm(Wrong::Tails(dropped)) {
-                return make(image).map(Some);
-            }
-            Ok(None)
-        });
-        match made {
-            Ok(Some(made)) => return Ok(made),
-            Ok(None) | Err(Error::Moved { .. }) => {}
-            Err(Error::Corruption(found)) => {
-                if recheck.confirm(Wrong::Damage(found.clone())) {
-                    return Err(Error::Corruption(found));
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Err(Error::Moved { path: dir.join(names::CURRENT) })
-}
-
-fn read_image(vfs: &dyn Vfs, dir: &Path) -> Result<Image> {
-    match record::read_current(vfs, dir)? {
-        Some(number) => image::load(vfs, dir, number, Access::Read),
-        None => {
-            image::vacancy(vfs, dir)?;
-            Err(no_store(dir, "it has no CURRENT"))
-        }
-    }
 }
 
 /// Makes sure that the directory holds a store or may hold one; creates it if allowed.
@@ -233,9 +134,9 @@ fn first_number(names: &[String]) -> FileNumber {
 }
 
 /// The file system that holds a store's directory, and the directory.
-type StoreDir<'a> = (&'a Arc<dyn Vfs>, &'a Path);
+pub(super) type StoreDir<'a> = (&'a Arc<dyn Vfs>, &'a Path);
 
-fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<Core> {
+fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<StoreWriter> {
     let store = StoreId(options.runtime.random_u64());
     let names = held.0.list(held.1)?;
     let files = Arc::new(Files::new(&options, held, store, first_number(&names)));
@@ -265,12 +166,19 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<C
         memtable: memtable_writer,
         last_seqno: SeqNo::ZERO,
     };
-    let side = write_side(manifest, writing, lock);
+    let own = Some((lock, &writing.wal));
     let recovery = Recovery::created();
-    core(options, files, counters, Some(side), memtable, (&State::default(), false), recovery)
+    let reader =
+        new_reader(options, files, counters, own, memtable, (&State::default(), false), recovery)?;
+    Ok(StoreWriter::new(reader, manifest, writing))
 }
 
-fn resume(held: StoreDir<'_>, options: Options, image: Image, lock: Box<dyn Lock>) -> Result<Core> {
+fn resume(
+    held: StoreDir<'_>,
+    options: Options,
+    image: Image,
+    lock: Box<dyn Lock>,
+) -> Result<StoreWriter> {
     if image.has_plain_keys() {
         return Err(Error::Outdated { path: held.1.to_owned() });
     }
@@ -311,8 +219,10 @@ fn resume(held: StoreDir<'_>, options: Options, image: Image, lock: Box<dyn Lock
         memtable: image.memtable_writer,
         last_seqno: image.last_seqno,
     };
-    let side = write_side(manifest, writing, lock);
-    core(options, files, counters, Some(side), image.memtable, (&state, false), recovery)
+    let own = Some((lock, &writing.wal));
+    let reader =
+        new_reader(options, files, counters, own, image.memtable, (&state, false), recovery)?;
+    Ok(StoreWriter::new(reader, manifest, writing))
 }
 
 /// Continues the log that was closed cleanly.
@@ -337,45 +247,16 @@ fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Imag
     Ok(Wal::resume(files, counters, (live.meta, Arc::clone(&live.file)), at))
 }
 
-fn write_side(manifest: Manifest, writing: Writing, lock: Box<dyn Lock>) -> WriteSide {
-    let edits = manifest.state().edits;
-    WriteSide {
-        queue: CommitQueue::default(),
-        writing: Mutex::new(writing),
-        manifest: Mutex::new(manifest),
-        poison: Poison::default(),
-        background_error: Mutex::new(None),
-        failed_flushes: AtomicU32::new(0),
-        flusher: OnceLock::new(),
-        removed_logs: RemovedLogs::default(),
-        compactor: OnceLock::new(),
-        compactions: Compactions::default(),
-        throttle: Throttle::default(),
-        // Every job appends an edit, so the number of edits is above all job ids so far.
-        next_job: AtomicU64::new(edits.saturating_add(1)),
-        lock,
-    }
-}
-
-fn read_core(held: StoreDir<'_>, options: &Options, image: Image) -> Result<Core> {
-    let next = image.next_number();
-    let files = Arc::new(Files::new(options, held, image.store.id, next));
-    let recovery = Recovery::of(&image, image.is_clean());
-    let counters = Arc::new(HandleCounters::default());
-    let state = (&image.state, image.has_plain_keys());
-    let memtable = Arc::clone(&image.memtable);
-    core(options.clone(), files, counters, None, memtable, state, recovery)
-}
-
-fn core(
+/// A writing handle brings its lock, and its log.
+pub(super) fn new_reader(
     options: Options,
     files: Arc<Files>,
     counters: Arc<HandleCounters>,
-    writer: Option<WriteSide>,
+    writer: Option<(Box<dyn Lock>, &Wal)>,
     memtable: Arc<Memtable>,
     (state, has_plain_keys): (&State, bool),
     recovery: Recovery,
-) -> Result<Core> {
+) -> Result<StoreReader> {
     let tables = Arc::new(TableSpace::new(&options, &files, writer.is_none()));
     let version = Arc::new(Version::from_state(state, &Version::default(), &tables)?);
     let recovery = Recovery { network: files.vfs.network_name(&files.dir), ..recovery };
@@ -383,19 +264,18 @@ fn core(
     let frozen_at = writer.is_none().then_some(recovery.last_seqno);
     let view = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
     let clock = StoreClock::default();
-    let is_dirty = writer.as_ref().is_some_and(|side| side.writing.lock().wal.is_dirty());
+    let is_dirty = writer.as_ref().is_some_and(|(_, wal)| wal.is_dirty());
     clock.read(&view, recovery.last_seqno, !is_dirty)?;
     tables.budget.share_with_memtables(&view, 0);
-    Ok(Core {
+    Ok(StoreReader {
         options,
         files,
         tables,
         counters,
         recovery,
         has_plain_keys,
-        last_image: Mutex::default(),
         lifetime: Mutex::new(state.counters),
-        writer,
+        lock: writer.map(|(lock, _)| lock),
         superversion: ArcSwap::from_pointee(view),
         tree: Mutex::new(()),
         tree_changed: Condvar::new(),
@@ -416,99 +296,42 @@ fn opened(recovery: &Recovery) -> Event {
     }
 }
 
-fn start_workers(core: &Arc<Core>) {
-    let Some(side) = &core.writer else { return };
-    let runtime = &core.files.runtime;
-    let weak = Arc::downgrade(core);
-    let step = move || weak.upgrade().map_or(Step::Idle, |core| core.flush_step());
-    let flusher = runtime.spawn("beachdb-flush", Priority::Normal, Box::new(step));
-    let weak = Arc::downgrade(core);
-    let step = move || weak.upgrade().map_or(Step::Idle, |core| core.compaction_step());
-    let compactor = runtime.spawn("beachdb-compact", Priority::Patient, Box::new(step));
-    let weak = Arc::downgrade(core);
-    let step = move || weak.upgrade().map_or(Step::Idle, |core| core.commit_step());
-    let committer = runtime.spawn("beachdb-commit", Priority::Normal, Box::new(step));
-    // Each is set only here.
-    let _ = side.queue.worker.set(committer);
-    let _ = core.tables.collector.set(Arc::downgrade(&compactor));
-    let _ = side.flusher.set(flusher);
-    let _ = side.compactor.set(compactor);
-    StoreClock::start(core);
+fn start_workers(writer: &Arc<StoreWriter>) {
+    let start = |place: &OnceLock<_>, name, priority, step: fn(&StoreWriter) -> Step| {
+        let weak = Arc::downgrade(writer);
+        let step = move || weak.upgrade().map_or(Step::Idle, |writer| step(&writer));
+        Arc::downgrade(
+            place.get_or_init(|| writer.files.runtime.spawn(name, priority, Box::new(step))),
+        )
+    };
+    start(&writer.flusher, "beachdb-flush", Priority::Normal, StoreWriter::flush_step);
+    let compactor = start(
+        &writer.compactor,
+        "beachdb-compact",
+        Priority::Patient,
+        StoreWriter::compaction_step,
+    );
+    start(&writer.queue.worker, "beachdb-commit", Priority::Normal, StoreWriter::commit_step);
+    start(&writer.clock.worker, "beachdb-clock", Priority::Normal, StoreWriter::clock_step);
+    // It is set only here.
+    let _ = writer.tables.collector.set(compactor);
     // Even without writes there is work to do when values expire, and where ranges were deleted.
     let has_work =
         |table: &TableMeta| table.expiry.half_ms < u64::MAX || !table.ranges.tombstones.is_empty();
-    if core.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
-        side.wake_compactor();
+    if writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
+        writer.wake_compactor();
     }
 }
 
-impl Core {
-    /// Moves a read-only handle to the current state of the store. Does nothing on a writing handle.
-    /// The first time, everything is read again: most handles never look twice, and remember nothing for it.
-    pub(super) fn refresh(&self) -> Result<()> {
-        if self.writer.is_some() {
-            return Ok(());
-        }
-        let dir = &self.files.dir;
-        let mut last = self.last_image.lock();
-        *last = last.take().and_then(|image| self.catch_up(image));
-        if last.is_some() {
-            return Ok(());
-        }
-        *last = read_until_sound(&*self.files.vfs, &*self.files.runtime, dir, |image| {
-            if image.store.id != self.files.store {
-                let detail = "another store has taken its place".to_owned();
-                return Err(Error::NoStore { path: dir.clone(), detail });
-            }
-            self.show(&image)?;
-            Ok(image.remembered())
-        })?;
-        Ok(())
-    }
-
-    /// Reads only what is new since the last refresh, and shows it; `None` if the whole store has to be read.
-    fn catch_up(&self, mut image: Image) -> Option<Image> {
-        let shown = image.read_upto();
-        for us in [0].into_iter().chain(LOOKS_APART_US) {
-            if us > 0 {
-                self.files.runtime.sleep_us(us);
-            }
-            match image.catch_up(&*self.files.vfs, &self.files.dir) {
-                Ok(CaughtUp::Fully) => {
-                    let is_shown = image.read_upto() == shown || self.show(&image).is_ok();
-                    return is_shown.then_some(image);
-                }
-                Ok(CaughtUp::Partly) => {}
-                Ok(CaughtUp::Lost) | Err(_) => return None,
-            }
-        }
-        None
-    }
-
-    /// Replaces the view of a read-only handle by what was read.
-    fn show(&self, image: &Image) -> Result<()> {
-        let previous = Arc::clone(&self.superversion.load().version);
-        let version = Arc::new(Version::from_state(&image.state, &previous, &self.tables)?);
-        // A checkpoint of this handle needs numbers above those of its tables.
-        self.files.raise_next(image.next_number());
-        *self.lifetime.lock() = image.state.counters;
-        let (memtable, frozen_at) = (Arc::clone(&image.memtable), Some(image.last_seqno));
-        let view = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
-        let _held = self.clock.hold();
-        self.clock.read(&view, image.last_seqno, false)?;
-        self.replace_view(|_| view);
-        Ok(())
-    }
-
+impl StoreWriter {
     /// Flushes after many crashes in a row: perhaps no process ever gets to close the store.
     fn flush_if_many_logs(&self) {
-        let Some(side) = &self.writer else { return };
-        let mut writing = side.writing.lock();
+        let mut writing = self.writing.lock();
         if self.recovery.clean || writing.memtable_logs.len() <= LIVE_LOGS_MAX {
             return;
         }
-        if let Err(error) = self.rotate(side, &mut writing, 0) {
-            *side.background_error.lock() = Some(error);
+        if let Err(error) = self.rotate(&mut writing, 0) {
+            *self.background_error.lock() = Some(error);
         }
     }
 }

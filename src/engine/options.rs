@@ -1,13 +1,9 @@
 //! Options for opening a store: few settings, with defaults that fit most uses.
 
-use std::path::Path;
 use std::sync::Arc;
 
-use super::Db;
-use super::clock::Clock;
 use super::compaction::Strategy;
 use super::events::{Events, Listener};
-use crate::error::Result;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::table::Compression;
@@ -201,26 +197,14 @@ impl Options {
         self.runtime = runtime;
         self
     }
+}
 
-    /// Opens the store in `dir` for reading and writing, and recovers it if the last writer did not
-    /// close it.
-    ///
-    /// # Errors
-    /// [`crate::Error::Locked`] while another handle has it open for writing,
-    /// [`crate::Error::NoStore`] if there is none (and none may be created),
-    /// [`crate::Error::Corruption`] if a file is damaged in a way that no crash explains. In all
-    /// these cases nothing has been changed.
-    pub fn open(self, dir: impl AsRef<Path>) -> Result<Db> {
-        Db::open_with(dir.as_ref(), self)
-    }
-
-    /// Opens the store in `dir` read-only: takes no lock, writes nothing, works alongside a writer,
-    /// and sees the store as of now.
-    ///
-    /// # Errors
-    /// As [`Options::open`], and [`crate::Error::Moved`] if a writer keeps removing files faster
-    /// than they can be opened.
-    pub fn open_read_only(self, dir: impl AsRef<Path>) -> Result<Db> {
-        Db::open_read_only_with(dir.as_ref(), self)
-    }
+/// The clock that decides whether a value has expired.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Clock {
+    /// The system clock, except that it never goes back.
+    #[default]
+    System,
+    /// The time last written with [`WriteBatch::set_time`]; 0 before the first.
+    Written,
 }

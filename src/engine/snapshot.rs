@@ -7,10 +7,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::clock::ReadPoint;
-use super::core::Core;
 use super::cursor::Cursor;
 use super::get::{Found, get};
 use super::iter::Iter;
+use super::reader::StoreReader;
 use super::superversion::SuperVersion;
 use super::value::Value;
 use crate::error::Result;
@@ -89,27 +89,27 @@ impl SnapshotList {
 /// It sees whole batches only, and values that had not expired by then. Compaction keeps every version that it can see.
 #[derive(Debug)]
 pub struct Snapshot {
-    pub(super) core: Arc<Core>,
+    pub(super) reader: Arc<StoreReader>,
     at: ReadPoint,
     /// On a read-only handle, the view it reads: the writer's compactions do not know of this pin.
     view: Option<Arc<SuperVersion>>,
 }
 
 impl Snapshot {
-    pub(super) fn new(core: &Arc<Core>) -> Snapshot {
-        if core.is_in_forked_child() {
+    pub(super) fn new(reader: &Arc<StoreReader>) -> Snapshot {
+        if reader.is_in_forked_child() {
             // Every read will be refused, and a thread that does not exist here may hold the locks below.
-            let at = ReadPoint { seqno: core.visible_seqno(), now_ms: 0 };
-            return Snapshot { core: Arc::clone(core), at, view: None };
+            let at = ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 };
+            return Snapshot { reader: Arc::clone(reader), at, view: None };
         }
-        let frozen = core.writer.is_none().then(|| core.present());
-        let (is_known, _held) = core.hold_time();
-        let at = core.snapshots.pin(|| match &frozen {
+        let frozen = reader.lock.is_none().then(|| reader.present());
+        let (is_known, _held) = reader.hold_time();
+        let at = reader.snapshots.pin(|| match &frozen {
             Some((_, at, _)) => *at,
             // The time comes first, so that a value renewed by then is seen.
-            None => ReadPoint { now_ms: core.ms_if(is_known), seqno: core.visible_seqno() },
+            None => ReadPoint { now_ms: reader.ms_if(is_known), seqno: reader.visible_seqno() },
         });
-        Snapshot { core: Arc::clone(core), at, view: frozen.map(|(view, ..)| view) }
+        Snapshot { reader: Arc::clone(reader), at, view: frozen.map(|(view, ..)| view) }
     }
 
     /// The last sequence number it sees.
@@ -121,7 +121,7 @@ impl Snapshot {
     /// Returns the value of `key` at this snapshot, or `None`.
     ///
     /// # Errors
-    /// As [`super::Db::get`].
+    /// As [`crate::Db::get`].
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
         Ok(self.find(&key.stored())?.map(Found::into_value))
     }
@@ -129,7 +129,7 @@ impl Snapshot {
     /// Passes the value of `key` at this snapshot to `read` and returns the result, or `None`.
     ///
     /// # Errors
-    /// As [`super::Db::get_with`].
+    /// As [`crate::Db::get_with`].
     pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
         Ok(self.find(&key.stored())?.map(|found| read(found.bytes())))
     }
@@ -137,7 +137,7 @@ impl Snapshot {
     /// Returns the value of `key` at this snapshot, or `None`, if that takes no disk read.
     ///
     /// # Errors
-    /// As [`super::Db::get_in_memory`].
+    /// As [`crate::Db::get_in_memory`].
     pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
         crate::table::from_memory(|| self.get(key)).0
     }
@@ -145,17 +145,17 @@ impl Snapshot {
     #[inline]
     fn find(&self, key: &[u8]) -> Result<Option<Found>> {
         let Some(view) = &self.view else {
-            return self.core.get(key, Some(self.at), &mut Unwatched);
+            return self.reader.get(key, Some(self.at), &mut Unwatched);
         };
-        let Some(key) = self.core.as_stored(key) else { return Ok(None) };
+        let Some(key) = self.reader.as_stored(key) else { return Ok(None) };
         let found = get(view, key, self.at.seqno, &mut Unwatched)?;
-        self.core.unless_expired(found, self.at.now_ms)
+        self.reader.unless_expired(found, self.at.now_ms)
     }
 
     /// Returns the values of `keys` at this snapshot, in the same order.
     ///
     /// # Errors
-    /// As [`super::Db::get`].
+    /// As [`crate::Db::get`].
     pub fn multi_get<K: Key>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -181,7 +181,7 @@ impl Snapshot {
         self.iter_within(KeyBounds::prefix(prefix))
     }
 
-    /// Every pair of the store, like [`Db::everything`](super::Db::everything).
+    /// Every pair of the store, like [`Db::everything`](crate::Db::everything).
     #[must_use]
     pub fn everything(&self) -> Iter {
         self.iter_within(KeyBounds::everything())
@@ -202,22 +202,22 @@ impl Snapshot {
     fn iter_within(&self, bounds: KeyBounds) -> Iter {
         // The iterator pins the current files, which have every version that this snapshot sees, so
         // it may outlive the snapshot.
-        Iter::of(&self.core, self.seen(), self.at, bounds)
+        Iter::of(&self.reader, self.seen(), self.at, bounds)
     }
 
     pub(super) fn cursor_of(&self, bounds: KeyBounds) -> Cursor {
-        Cursor::of(&self.core, &self.seen(), self.at, bounds)
+        Cursor::of(&self.reader, &self.seen(), self.at, bounds)
     }
 
     fn seen(&self) -> Arc<SuperVersion> {
-        self.view.clone().unwrap_or_else(|| self.core.superversion.load_full())
+        self.view.clone().unwrap_or_else(|| self.reader.superversion.load_full())
     }
 }
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        if !self.core.is_in_forked_child() {
-            self.core.snapshots.unpin_point(self.at);
+        if !self.reader.is_in_forked_child() {
+            self.reader.snapshots.unpin_point(self.at);
         }
     }
 }

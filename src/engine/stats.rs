@@ -1,24 +1,12 @@
 //! Statistics of a store, for its users.
 
-use std::sync::Arc;
+use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::Db;
-use super::core::Core;
-use super::files::FIRST_FRAME;
-use super::superversion::SuperVersion;
-use super::tables::TableFile;
-use super::version::Tables;
-use crate::error::Result;
 use crate::format::edit;
-use crate::format::key::Trailer;
-use crate::format::ranges::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
-
-/// Deleted ranges that an estimate looks at, per table of ranges.
-const SPANS_MAX: usize = 100;
 
 /// Totals over the tables of one level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -201,153 +189,36 @@ impl Stats {
     }
 }
 
-impl Db {
-    /// Free and total space, in bytes, of the file system that holds the store, if the system reports them.
-    #[must_use]
-    pub fn disk_space(&self) -> Option<(u64, u64)> {
-        self.core.files.vfs.space(&self.core.files.dir)
-    }
-
-    /// A histogram of log sync times: the number of syncs in each bucket, given the buckets' inclusive upper bounds in
-    /// microseconds. The last count is for those beyond all bounds.
-    #[must_use]
-    pub fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
-        self.core.counters.sync_counts(bounds_us)
-    }
-
-    /// How many expired values the merges of this handle have removed.
-    #[cfg(feature = "server")]
-    pub(crate) fn expired_count(&self) -> u64 {
-        self.core.counters.expired.get()
-    }
-
-    /// Reserves part of [`memory_size`](crate::Options::memory_size) for the program itself, at the expense of the block cache.
-    pub fn leave_memory(&self, bytes: u64) {
-        self.core.tables.budget.leave(bytes);
-    }
+/// What recovery found when the store was opened.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Recovery {
+    /// Whether this call created the store.
+    pub created: bool,
+    /// Whether the last writer closed the store cleanly; true for a store that was just created.
+    pub clean: bool,
+    /// The last sequence number found.
+    pub last_seqno: SeqNo,
+    /// Number of logs read.
+    pub logs: u64,
+    /// Log bytes replayed into the memtable.
+    pub replayed_bytes: u64,
+    /// Unsynced tails that were dropped after a crash; they held nothing acknowledged as durable.
+    pub dropped: Vec<DroppedTail>,
+    /// The network file system that holds the store, if any. Locks and syncs may be weaker there: a second writer
+    /// may get in, and a power loss may take acknowledged writes. Prefer a local disk.
+    pub network: Option<&'static str>,
 }
 
-impl Core {
-    pub(super) fn stats(&self) -> Stats {
-        let view = self.superversion.load();
-        let mut stats = Stats {
-            last_seqno: self.seqno_of(&view),
-            immutable_memtables: view.immutables.len() as u64,
-            cache_bytes: self.tables.budget.cache.size(),
-            reads: self.tables.budget.reads(),
-            writes: self.counters.writes.get(),
-            wal_bytes: self.counters.wal_bytes.get(),
-            syncs: self.counters.syncs.get(),
-            sync_us: self.counters.sync_us.get(),
-            flushes: self.counters.flushes.get(),
-            sync_times: self.counters.sync_times(),
-            compactions: self.counters.compactions.get(),
-            moves: self.counters.moves.get(),
-            compacted_bytes_in: self.counters.compacted_bytes_in.get(),
-            compacted_bytes_out: self.counters.compacted_bytes_out.get(),
-            dropped_shadowed: self.counters.dropped_shadowed.get(),
-            dropped_tombstones: self.counters.dropped_tombstones.get(),
-            blocks_copied: self.counters.blocks_copied.get(),
-            debt_bytes: self.debt(&view.version).bytes,
-            read_amplification: view.version.runs().len() as u64,
-            space_amplification: self.space_amplification(&view),
-            background_errors: self.counters.background_errors.get(),
-            lifetime: *self.lifetime.lock(),
-            ..Stats::default()
-        };
-        let mut memtables = 0;
-        for memtable in view.memtables() {
-            memtables += memtable.allocated_bytes();
-            stats.memtable_entries += memtable.entries();
-            stats.memtable_bytes += memtable.size_bytes();
-        }
-        stats.memory = self.tables.budget.memory(memtables);
-        for (level, tables) in stats.levels.iter_mut().zip(&view.version.levels) {
-            tables.iter().for_each(|table| level.add(&table.meta));
-        }
-        let (snapshots, oldest) = self.snapshots.summary();
-        (stats.snapshots, stats.oldest_snapshot) = (snapshots as u64, oldest);
-        self.writer_stats(&mut stats);
-        stats
-    }
-
-    fn space_amplification(&self, view: &SuperVersion) -> Option<f64> {
-        let version = &view.version;
-        let size = |run: &Tables| run.iter().map(|file| file.meta.size).sum::<u64>();
-        let largest = version.runs().iter().max_by_key(|run| size(run))?;
-        let all = version.tables().map(|file| file.meta.size).sum::<u64>() as f64;
-        let entries = largest.iter().map(|file| file.meta.entries).sum::<u64>().max(1);
-        let tombstones = version.tables().map(|file| file.meta.tombstones).sum::<u64>();
-        let kept = entries.saturating_sub(tombstones) as f64 / entries as f64;
-        // Copied first: a writer waits for a memtable's lock, and the size may need the index of a table that is not open yet.
-        let copied = |ranges: &RangeTombstones| {
-            let spans = ranges.spans().take(SPANS_MAX);
-            spans.map(|it| (it.from.to_vec(), it.to.to_vec(), it.seqno)).collect::<Vec<_>>()
-        };
-        let mut spans = version.ranges().map(copied).unwrap_or_default();
-        for ranges in view.memtables().filter_map(|memtable| memtable.ranges()) {
-            spans.extend(copied(&ranges.read()));
-        }
-        let mut deleted = 0;
-        for (from, to, seqno) in &spans {
-            let to = (!to.is_empty()).then_some(&to[..]);
-            let older = largest.iter().filter(|file| file.meta.max_seqno < *seqno);
-            // An unreadable table fails where it is read.
-            deleted += size_between(older, Some(from), to).unwrap_or(0);
-        }
-        let kept = size(largest).saturating_sub(deleted) as f64 * kept;
-        Some(all / kept.max(all / 1000.0))
-    }
-
-    fn writer_stats(&self, stats: &mut Stats) {
-        let Some(side) = &self.writer else { return };
-        stats.background_error =
-            side.background_error.lock().as_ref().map(|error| error.to_string());
-        stats.stalls = side.throttle.stats();
-        stats.compacting_bytes = side.compactions.progress();
-        let manifest = side.manifest.lock();
-        let logs = manifest.state().logs.values();
-        stats.logs = Some((
-            logs.len() as u64,
-            logs.map(|log| log.end.map_or(log.meta.size, |end| end.max(FIRST_FRAME))).sum(),
-        ));
-        stats.manifest = Some(manifest.position());
-        stats.lifetime = manifest.state().counters;
-    }
-}
-
-impl Core {
-    /// Size, in bytes, of the data blocks that may hold keys from `from` (inclusive) to `to` (exclusive).
-    pub(super) fn approximate_size(&self, from: Option<&[u8]>, to: Option<&[u8]>) -> Result<u64> {
-        size_between(self.superversion.load_full().version.tables(), from, to)
-    }
-}
-
-/// The same for some of the tables.
-fn size_between<'a>(
-    files: impl Iterator<Item = &'a Arc<TableFile>>,
-    from: Option<&[u8]>,
-    to: Option<&[u8]>,
-) -> Result<u64> {
-    let mut size = 0;
-    for file in files {
-        let (smallest, largest) = (&file.meta.smallest.user, &file.meta.largest.user);
-        let begins = from.is_none_or(|from| from <= smallest.as_slice());
-        let ends = to.is_none_or(|to| largest.as_slice() < to);
-        if begins && ends {
-            size += file.meta.size;
-            continue;
-        }
-        if from.is_some_and(|from| largest.as_slice() < from)
-            || to.is_some_and(|to| smallest.as_slice() >= to)
-        {
-            continue;
-        }
-        let table = file.table()?;
-        let place = |user: &[u8]| table.place_of(user, Trailer::FIRST);
-        let start = from.map_or(Ok(0), |from| place(from).map(|place| place.start))?;
-        let end = to.map_or(Ok(file.meta.filter.offset), |to| place(to).map(|place| place.end))?;
-        size += end.saturating_sub(start);
-    }
-    Ok(size)
+/// An unsynced tail that was dropped after a crash; it held nothing acknowledged as durable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DroppedTail {
+    /// The log or manifest.
+    pub path: PathBuf,
+    /// Where its valid content ends.
+    pub offset: u64,
+    /// Number of bytes dropped, from there to the end of the file.
+    pub bytes: u64,
+    /// Why they were dropped.
+    pub reason: String,
 }

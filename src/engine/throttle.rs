@@ -8,15 +8,10 @@
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use super::compaction::Debt;
-use super::compaction::pick;
-use super::core::Core;
 use super::counters::Counter;
 use super::events::Event;
 use super::stats::StallStats;
-use super::version::Version;
-#[cfg(feature = "server")]
-use super::wal::Wal;
+use super::writer::StoreWriter;
 use crate::runtime::Runtime;
 
 /// The fixed-point representation of a pressure of one.
@@ -124,40 +119,18 @@ fn pressure(part: u64, limit: u64) -> u64 {
     over.saturating_mul(ONE).div_ceil((limit - free).max(1)).min(PRESSURE_MAX)
 }
 
-#[cfg(feature = "server")]
-impl super::Db {
-    /// Whether a buffered write of a batch of `size` bytes may have to wait for the disk.
-    pub(crate) fn may_wait(&self, size: usize) -> bool {
-        let Some(side) = &self.core.writer else { return false };
-        let is_full = || {
-            let writing = side.writing.lock();
-            writing.memtable.memtable().size_bytes() >= self.core.options.memtable_size
-                || !writing.wal.has_room_for(Wal::record_size(size as u64))
-        };
-        side.throttle.is_slowing() || is_full()
-    }
-}
-
-impl Core {
-    /// The compaction debt of a version.
-    pub(super) fn debt(&self, version: &Version) -> Debt {
-        // Cached, since it depends only on the shape and the options.
-        let debt = || pick::debt(self.options.strategy, &version.shape(), &self.limits());
-        *version.debt.get_or_init(debt)
-    }
-
+impl StoreWriter {
     /// Recomputes the pressure, after each change of the tree and as a job makes progress.
     pub(super) fn update_pressure(&self) {
-        let Some(side) = &self.writer else { return };
         let view = self.superversion.load();
         let debt = self.debt(&view.version);
-        let left = debt.bytes.saturating_sub(side.compactions.progress());
-        let before = side.throttle.is_slowing();
-        side.throttle.set_debt(left, debt.limit);
+        let left = debt.bytes.saturating_sub(self.compactions.progress());
+        let before = self.throttle.is_slowing();
+        self.throttle.set_debt(left, debt.limit);
         // One immutable memtable causes no pressure, a second one does.
         let waiting = view.immutables.iter().map(|it| it.memtable.size_bytes()).sum();
-        side.throttle.set_memory(waiting, self.options.memtable_size.saturating_mul(7) / 2);
-        let slowed = side.throttle.is_slowing();
+        self.throttle.set_memory(waiting, self.options.memtable_size.saturating_mul(7) / 2);
+        let slowed = self.throttle.is_slowing();
         if slowed != before {
             self.report(&Event::Slowed { slowed });
         }

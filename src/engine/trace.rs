@@ -8,9 +8,9 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::core::Core;
 use super::get::{Follow, Found};
 use super::memtable::MemValue;
+use super::reader::StoreReader;
 use super::superversion::SuperVersion;
 use super::tables::TableFile;
 use super::value::Value;
@@ -143,8 +143,8 @@ struct Tracer<'r, W> {
     trace: Option<Trace>,
 }
 
-impl Core {
-    /// Like [`Core::get`], with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
+impl StoreReader {
+    /// Like [`StoreReader::get`], with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
     pub(super) fn get_traced(
         &self,
         key: &[u8],
@@ -237,18 +237,6 @@ fn found(trailer: Trailer, stored_size: usize) -> TraceOutcome {
     let (seqno, kind) = (trailer.seqno(), trailer.kind());
     let before = if kind == Some(ValueKind::PutWith) { ATTRIBUTES_SIZE } else { 0 };
     TraceOutcome::Found { seqno, kind, value_size: stored_size.saturating_sub(before) as u64 }
-}
-
-#[cfg(feature = "server")]
-impl super::Db {
-    /// Like [`Db::get`](super::Db::get), with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
-    pub(crate) fn get_watched(
-        &self,
-        key: impl crate::Key,
-        is_wanted: impl Fn(u64) -> bool,
-    ) -> (Option<Trace>, Result<Option<Value>>) {
-        self.core.get_traced(&key.stored(), false, is_wanted)
-    }
 }
 
 impl<W: Fn(u64) -> bool> Follow for Tracer<'_, W> {

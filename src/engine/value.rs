@@ -4,7 +4,9 @@ use std::fmt;
 use std::ops::Deref;
 
 use super::memtable::MemValue;
+use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
+use crate::format::key::Trailer;
 use crate::table::BlockValue;
 use crate::types::ValueKind;
 
@@ -86,4 +88,12 @@ impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "b\"{}\"", self.escape_ascii())
     }
+}
+
+/// Tables and logs are checked for unknown kinds when they are read; this is a second line of defence.
+pub(super) fn known_kind(trailer: Trailer) -> Result<ValueKind> {
+    trailer.kind().ok_or_else(|| Error::Unsupported {
+        path: "the store".into(),
+        what: format!("an entry of kind {}", trailer.0 as u8),
+    })
 }

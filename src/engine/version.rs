@@ -243,7 +243,7 @@ mod tests {
     fn no_reader_collects_range_tombstones() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;
-        let collected = || db.core.superversion.load().version.ranges.get().cloned().flatten();
+        let collected = || db.reader.superversion.load().version.ranges.get().cloned().flatten();
         db.put("a", "1")?;
         db.flush()?;
         // While it is there, nothing is compacted.

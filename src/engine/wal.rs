@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use super::counters::HandleCounters;
-use super::files::{FIRST_FRAME, Failure, Files, check_in_place};
+use super::files::{FIRST_FRAME, Failure, Files, TAIL_ROOM, check_in_place};
 use super::manifest::Manifest;
 use crate::error::Result;
 use crate::format::edit::{Edit, LogMeta, Reason};
@@ -23,9 +23,6 @@ use crate::format::frame::{self, ClosePayload, EndPayload, FrameKind, MarkPayloa
 use crate::record::{Writer, WrittenFrame};
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::{self, File, Fill};
-
-/// Space reserved for the frames after the last record: marks, the end, the pair of closes.
-pub(super) const TAIL_ROOM: u64 = 512;
 
 /// Syncs count as frequent if there is at least one per this many bytes of log.
 const BYTES_PER_SYNC: u64 = 64 << 10;

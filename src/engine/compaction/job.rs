@@ -13,12 +13,12 @@ use super::pick::{self, Pick};
 use super::run::{self, MergePlan, Merged, Older};
 use super::state::{CompactionState, JobRange, Manual};
 use super::{Action, Cause, Job, Limits, Strategy, TreeShape, tiered};
-use crate::engine::clock::Clock;
-use crate::engine::core::{Core, PoisonOnPanic, WriteSide, retry_us};
 use crate::engine::events::Event;
 use crate::engine::files::Failure;
+use crate::engine::options::Clock;
 use crate::engine::tables::TableFile;
 use crate::engine::version::Version;
+use crate::engine::writer::{PoisonOnPanic, StoreWriter, retry_us};
 use crate::error::{Error, Result};
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::table::{Origin, TableMeta};
@@ -34,37 +34,37 @@ const SYNC_BYTES: u64 = 8 << 20;
 const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
 const EXPIRY_WAIT_MIN_MS: u64 = 1000;
 
-impl Core {
+impl StoreWriter {
     /// One step of the compaction worker: one job, if one is due.
     pub(in crate::engine) fn compaction_step(&self) -> Step {
         self.tables.collect_garbage();
-        let Ok(side) = self.write_side() else { return Step::Idle };
-        if side.poison.is_set() || side.compactions.is_closing() {
+        if self.check_turn().is_err() {
             return Step::Idle;
         }
-        let (next, version) = match self.next_job(side) {
+        if self.poison.is_set() || self.compactions.is_closing() {
+            return Step::Idle;
+        }
+        let (next, version) = match self.next_job() {
             Ok(next) => next,
             Err(none) => return none,
         };
-        let alarm = PoisonOnPanic(self, side);
+        let alarm = PoisonOnPanic(self);
         let done = match &next {
-            Pick::Job(job) => self.run_job(side, job, &version).map(|()| Step::Worked),
-            Pick::LookInto(tables) => {
-                self.look_into(side, &version, tables).map_err(Failure::Refused)
-            }
+            Pick::Job(job) => self.run_job(job, &version).map(|()| Step::Worked),
+            Pick::LookInto(tables) => self.look_into(&version, tables).map_err(Failure::Refused),
         };
         // This may be the last version that names the inputs.
         drop(version);
         self.tables.collect_garbage();
-        let step = self.job_ended(side, done);
+        let step = self.job_ended(done);
         std::mem::forget(alarm);
         step
     }
 
     /// What is due next and the version that it applies to, or, if nothing is, the worker's next step.
     /// The state stays locked meanwhile, so no change of the tree is missed.
-    fn next_job(&self, side: &WriteSide) -> Result<(Pick, Arc<Version>), Step> {
-        let mut state = side.compactions.state.lock();
+    fn next_job(&self) -> Result<(Pick, Arc<Version>), Step> {
+        let mut state = self.compactions.state.lock();
         if state.held > 0 || state.stopped {
             return Err(Step::Idle);
         }
@@ -73,7 +73,7 @@ impl Core {
             return Err(Step::After(wait));
         }
         let version = Arc::clone(&self.superversion.load().version);
-        let (limits, shape) = (self.limits(), version.shape());
+        let (limits, shape) = (self.limits(self.compactions.is_awaited()), version.shape());
         if let Some(next) = self.pick_next(&mut state, &shape, &limits) {
             if let Pick::Job(job) = &next {
                 state.running = Some(span(job, &version));
@@ -149,19 +149,9 @@ impl Core {
         }
     }
 
-    pub(in crate::engine) fn limits(&self) -> Limits {
-        Limits {
-            memtable_size: self.options.memtable_size,
-            table_size: self.options.table_size,
-            oldest_snapshot: self.snapshots.summary().1.unwrap_or(SeqNo::MAX),
-            now_ms: self.horizon_ms(),
-            idle: self.writer.as_ref().is_some_and(|side| side.compactions.is_awaited()),
-        }
-    }
-
-    fn job_ended(&self, side: &WriteSide, done: Result<Step, Failure>) -> Step {
-        let cancelled = side.compactions.end_job();
-        let mut state = side.compactions.state.lock();
+    fn job_ended(&self, done: Result<Step, Failure>) -> Step {
+        let cancelled = self.compactions.end_job();
+        let mut state = self.compactions.state.lock();
         let failure = match done {
             Ok(step) => {
                 state.failures = 0;
@@ -171,7 +161,7 @@ impl Core {
             }
             Err(failure) => failure,
         };
-        if side.compactions.is_closing() && matches!(failure, Failure::Refused(_)) {
+        if self.compactions.is_closing() && matches!(failure, Failure::Refused(_)) {
             return Step::Idle;
         }
         if cancelled && matches!(failure, Failure::Refused(Error::Poisoned(_))) {
@@ -182,14 +172,14 @@ impl Core {
         let wait = retry_us(state.failures);
         state.retry_at_us = self.files.runtime.monotonic_us().saturating_add(wait);
         drop(state);
-        self.background_failed(side, failure);
+        self.background_failed(failure);
         // Only now, so that waiting threads get the actual error first.
-        side.compactions.state.lock().stopped |= damaged;
+        self.compactions.state.lock().stopped |= damaged;
         Step::After(wait)
     }
 
-    fn run_job(&self, side: &WriteSide, job: &Job, version: &Version) -> Result<(), Failure> {
-        let id = side.next_job.fetch_add(1, Ordering::Relaxed);
+    fn run_job(&self, job: &Job, version: &Version) -> Result<(), Failure> {
+        let id = self.next_job.fetch_add(1, Ordering::Relaxed);
         let inputs = inputs_of(job, version);
         let started = self.files.runtime.monotonic_us();
         let numbers: Vec<_> = inputs.iter().map(|file| file.meta.number).collect();
@@ -204,8 +194,8 @@ impl Core {
         let merged = match job.action {
             Action::Merge => {
                 // Before creating files that an edit will name.
-                side.manifest.lock().mend()?;
-                Some(self.merge(side, id, job, version).map_err(Failure::Refused)?)
+                self.manifest.lock().mend()?;
+                Some(self.merge(id, job, version).map_err(Failure::Refused)?)
             }
             Action::Drop => {
                 // Tables renamed earlier must not come back once the tombstones that deleted them are gone.
@@ -235,7 +225,7 @@ impl Core {
             }
         };
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
-        self.install(side, edit, count, None)?;
+        self.install(edit, count, None)?;
         if job.action != Action::Move {
             self.tables.retire(&inputs);
         }
@@ -252,13 +242,13 @@ impl Core {
             dropped_tombstones: merged.dropped_tombstones,
             us,
         });
-        self.leave_mark(side)
+        self.leave_mark()
     }
 
     /// Merges the inputs into new tables, and makes them and their names durable.
-    fn merge(&self, side: &WriteSide, id: u64, job: &Job, version: &Version) -> Result<Merged> {
+    fn merge(&self, id: u64, job: &Job, version: &Version) -> Result<Merged> {
         let mut made = Vec::new();
-        let merged = self.merge_into(side, id, job, version, &mut made);
+        let merged = self.merge_into(id, job, version, &mut made);
         // Rule 8: tables have their names before an edit names them.
         let merged = merged.and_then(|merged| {
             merged.tables.iter().try_for_each(|table| self.files.name_table(table.number))?;
@@ -272,7 +262,6 @@ impl Core {
 
     fn merge_into(
         &self,
-        side: &WriteSide,
         id: u64,
         job: &Job,
         version: &Version,
@@ -303,7 +292,7 @@ impl Core {
             Ok(table.1)
         };
         let mut pause = |merged: &Merged, key: &[u8]| {
-            side.compactions.progress.fetch_add(run::PAUSE_SIZE, Ordering::Relaxed);
+            self.compactions.progress.fetch_add(run::PAUSE_SIZE, Ordering::Relaxed);
             self.report(&Event::Merging {
                 job: id,
                 key: key.to_vec(),
@@ -311,7 +300,7 @@ impl Core {
                 dropped_tombstones: merged.dropped_tombstones,
             });
             self.update_pressure();
-            match side.compactions.is_cancelled() || side.poison.is_set() {
+            match self.compactions.is_cancelled() || self.poison.is_set() {
                 true => Err(stopped()),
                 false => Ok(()),
             }
@@ -342,71 +331,59 @@ impl Core {
         from: Option<Vec<u8>>,
         to: Option<Vec<u8>>,
     ) -> Result<()> {
-        let side = self.write_side()?;
         self.flush()?;
         let upto = self.visible_seqno();
         let (now_ms, done) = (self.horizon_ms(), AtomicBool::new(false));
         let manual = Arc::new(Manual { from, to, upto, now_ms, done });
         {
-            let mut state = side.compactions.state.lock();
+            let mut state = self.compactions.state.lock();
             state.up_to_date = false;
             state.retry_at_us = 0;
             state.manual.push_back(Arc::clone(&manual));
         }
         let done = || manual.done.load(Ordering::Acquire);
-        let waited = self.wait_for_compactor(side, done);
+        let waited = self.wait_for_compactor(done);
         if !done() {
-            side.compactions.state.lock().manual.retain(|other| !Arc::ptr_eq(other, &manual));
+            self.compactions.state.lock().manual.retain(|other| !Arc::ptr_eq(other, &manual));
         }
         waited
     }
 
     /// Waits until no compaction is due.
     pub(in crate::engine) fn wait_for_compactions(&self) -> Result<()> {
-        let side = self.write_side()?;
-        self.wait_for_flushes(side)?;
-        self.wait_for_compactions_of(side)
-    }
-
-    pub(in crate::engine) fn wait_for_compactions_of(&self, side: &WriteSide) -> Result<()> {
-        side.compactions.waiting.fetch_add(1, Ordering::AcqRel);
+        self.wait_for_flushes()?;
+        self.compactions.waiting.fetch_add(1, Ordering::AcqRel);
         {
-            let mut state = side.compactions.state.lock();
+            let mut state = self.compactions.state.lock();
             state.up_to_date = false;
             // A thread is waiting, so retry now.
             state.retry_at_us = 0;
         }
-        let waited = self.wait_for_compactor(side, || side.compactions.is_up_to_date());
-        side.compactions.waiting.fetch_sub(1, Ordering::AcqRel);
+        let waited = self.wait_for_compactor(|| self.compactions.is_up_to_date());
+        self.compactions.waiting.fetch_sub(1, Ordering::AcqRel);
         waited
     }
 
     /// Cancels the running job, and makes waiting threads return.
     pub(in crate::engine) fn stop_compactions(&self) {
-        if let Some(side) = &self.writer {
-            side.compactions.close();
-            self.notify_waiting();
-        }
+        self.compactions.close();
+        self.notify_waiting();
     }
 
-    pub(in crate::engine) fn wait_for_compactor(
-        &self,
-        side: &WriteSide,
-        done: impl Fn() -> bool,
-    ) -> Result<()> {
-        let damaged = || side.compactions.state.lock().stopped;
-        let closing = || side.compactions.is_closing();
-        let failed = || side.has_background_error() || side.poison.is_set() || damaged();
+    pub(in crate::engine) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
+        let damaged = || self.compactions.state.lock().stopped;
+        let closing = || self.compactions.is_closing();
+        let failed = || self.has_background_error() || self.poison.is_set() || damaged();
         loop {
-            self.wait_for(&side.compactor, || done() || failed() || closing());
+            self.wait_for(&self.compactor, || done() || failed() || closing());
             if done() {
                 return Ok(());
             }
             if closing() {
                 return Err(stopped());
             }
-            side.report_background_error()?;
-            side.poison.check()?;
+            self.report_background_error()?;
+            self.poison.check()?;
             if damaged() {
                 let detail = "a compaction found damage; check the store to see where";
                 return Err(Error::corruption(&self.files.dir, None, detail));
@@ -493,16 +470,6 @@ fn count_merge(counters: &mut Counters, merged: &Merged) {
     add(&mut counters.compactions, 1);
     add(&mut counters.compacted_bytes_in, merged.bytes_in);
     add(&mut counters.compacted_bytes_out, merged.bytes_out);
-}
-
-#[cfg(feature = "server")]
-impl crate::engine::Db {
-    /// Starts compactions that an earlier process left due; otherwise they wait for the next flush.
-    pub(crate) fn begin_compactions(&self) {
-        if let Ok(side) = self.core.write_side() {
-            side.wake_compactor();
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::waste::{TableWaste, newest_range};
-use crate::engine::core::{Core, WriteSide};
 use crate::engine::tables::TableFile;
 use crate::engine::version::Version;
+use crate::engine::writer::StoreWriter;
 use crate::error::{Error, Result};
 use crate::format::block::BlockKind;
 use crate::format::ranges::RangeTombstones;
@@ -18,16 +18,15 @@ use crate::types::{FileNumber, SeqNo};
 /// If nobody waits for them, looks take at most one part in this many of the time.
 const TIME_SHARE: u64 = 10;
 
-impl Core {
+impl StoreWriter {
     /// Looks into tables, and returns the compaction worker's next step.
     pub(super) fn look_into(
         &self,
-        side: &WriteSide,
         version: &Version,
         tables: &BTreeSet<FileNumber>,
     ) -> Result<Step> {
         let began = self.files.runtime.monotonic_us();
-        let (shape, limits) = (version.shape(), self.limits());
+        let (shape, limits) = (version.shape(), self.limits(self.compactions.is_awaited()));
         let files = version.tables().filter(|file| tables.contains(&file.meta.number));
         let found = files.map(|file| {
             let newest = newest_range(&shape, &limits, &file.meta);
@@ -42,7 +41,7 @@ impl Core {
         });
         let found = found.collect::<Result<Vec<_>>>()?;
         let took = self.files.runtime.monotonic_us().saturating_sub(began);
-        let mut state = side.compactions.state.lock();
+        let mut state = self.compactions.state.lock();
         state.known.extend(found);
         Ok(if state.up_to_date { Step::After(took * TIME_SHARE) } else { Step::Worked })
     }

@@ -1,11 +1,11 @@
+use super::*;
 use crate::Db;
+use crate::engine::db::Db;
 use crate::engine::get::get;
 use crate::engine::options::Options;
 use crate::runtime::inline::InlineRuntime;
 use crate::table::Unwatched;
 use crate::vfs::sim::SimVfs;
-
-use super::*;
 
 fn open() -> Db {
     let runtime = Arc::new(InlineRuntime::new(1));
@@ -20,12 +20,12 @@ fn a_view_from_before_an_ingest_sees_no_write_from_behind_it() -> Result<()> {
     let db = open();
     db.put("a", "before")?;
     db.flush()?;
-    let view = db.core.superversion.load_full();
+    let view = db.reader.superversion.load_full();
     let mut writer = db.ingest_writer()?;
     writer.put("b", "ingested")?;
     writer.commit()?;
     db.put("c", "behind")?;
-    let seqno = db.core.seqno_of(&view);
+    let seqno = db.reader.seqno_of(&view);
     let found =
         |key: &str| get(&view, key.as_bytes(), seqno, &mut Unwatched).expect("a read").is_some();
     assert_eq!(["a", "b", "c"].map(found), [true, false, false]);
@@ -63,7 +63,7 @@ fn no_compaction_begins_between_the_view_of_an_ingest_and_its_number() -> Result
     let runtime = InlineRuntime::new(1);
     let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(runtime.clone()));
     let db = options.open("/db").expect("a store");
-    let side = db.core.write_side()?;
+    let store = db.writer()?;
     for value in ["1", "2", "3"] {
         db.put("k", value)?;
         db.flush()?;
@@ -71,9 +71,9 @@ fn no_compaction_begins_between_the_view_of_an_ingest_and_its_number() -> Result
     let mut writer = db.ingest_writer()?;
     writer.put("k", "ingested")?;
     writer.finish_table()?;
-    assert!(writer.publish(&mut side.writing.lock()).is_ok());
+    assert!(writer.publish(&mut store.writing.lock()).is_ok());
     assert_eq!(db.tables().len(), 4);
-    side.wake_compactor();
+    store.wake_compactor();
     runtime.run_until_idle();
     assert_eq!((db.tables().len(), db.stats().dropped_shadowed), (1, 3));
     let found = db.snapshot().get("k")?;
