@@ -17,8 +17,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::engine::checkpoint::{TableSource, check_vacant};
-use crate::engine::open::create_dir;
+use crate::engine::{TableSource, check_vacant, create_dir};
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
 use crate::inspect::check::check;

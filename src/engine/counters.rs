@@ -11,42 +11,42 @@ use super::stats::SyncTimes;
 
 /// A counter that only increases. Relaxed, since it is only for statistics and nothing depends on its order.
 #[derive(Debug, Default)]
-pub(super) struct Counter(AtomicU64);
+pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
-    pub(super) fn add(&self, count: u64) {
+    pub(crate) fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    pub(super) fn get(&self) -> u64 {
+    pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// What a handle has done since the store was opened.
 #[derive(Debug, Default)]
-pub(super) struct HandleCounters {
-    pub(super) writes: Counter,
-    pub(super) wal_bytes: Counter,
-    pub(super) flushes: Counter,
-    pub(super) background_errors: Counter,
-    pub(super) compactions: Counter,
-    pub(super) moves: Counter,
-    pub(super) compacted_bytes_in: Counter,
-    pub(super) compacted_bytes_out: Counter,
-    pub(super) dropped_shadowed: Counter,
-    pub(super) dropped_tombstones: Counter,
-    pub(super) expired: Counter,
-    pub(super) blocks_copied: Counter,
-    pub(super) syncs: Counter,
-    pub(super) sync_us: Counter,
+pub(crate) struct HandleCounters {
+    pub(crate) writes: Counter,
+    pub(crate) wal_bytes: Counter,
+    pub(crate) flushes: Counter,
+    pub(crate) background_errors: Counter,
+    pub(crate) compactions: Counter,
+    pub(crate) moves: Counter,
+    pub(crate) compacted_bytes_in: Counter,
+    pub(crate) compacted_bytes_out: Counter,
+    pub(crate) dropped_shadowed: Counter,
+    pub(crate) dropped_tombstones: Counter,
+    pub(crate) expired: Counter,
+    pub(crate) blocks_copied: Counter,
+    pub(crate) syncs: Counter,
+    pub(crate) sync_us: Counter,
     sync_times: Mutex<Option<Histogram<u64>>>,
 }
 
 impl HandleCounters {
     /// Counts a compaction: `tables` is the number of input tables, `merged` what was read and
     /// written, if anything.
-    pub(super) fn compacted(&self, action: Action, tables: u64, merged: Option<&Merged>) {
+    pub(crate) fn compacted(&self, action: Action, tables: u64, merged: Option<&Merged>) {
         if action == Action::Move {
             self.moves.add(tables);
         }
@@ -60,7 +60,7 @@ impl HandleCounters {
         self.blocks_copied.add(merged.blocks_copied);
     }
 
-    pub(super) fn sync(&self, us: u64) {
+    pub(crate) fn sync(&self, us: u64) {
         self.syncs.add(1);
         self.sync_us.add(us);
         let mut times = self.sync_times.lock();
@@ -73,7 +73,7 @@ impl HandleCounters {
         }
     }
 
-    pub(super) fn sync_times(&self) -> SyncTimes {
+    pub(crate) fn sync_times(&self) -> SyncTimes {
         let times = self.sync_times.lock();
         let Some(times) = &*times else { return SyncTimes::default() };
         SyncTimes {
@@ -84,7 +84,7 @@ impl HandleCounters {
     }
 
     /// A histogram of sync times: one count per inclusive upper bound, then one for those beyond all bounds.
-    pub(super) fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
+    pub(crate) fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
         let mut counts = vec![0; bounds_us.len() + 1];
         for times in self.sync_times.lock().iter() {
             for step in times.iter_recorded() {

@@ -162,12 +162,12 @@ pub trait Listener: Send + Sync + fmt::Debug {
 
 /// The listener, if any.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Events {
-    pub(super) listener: Option<Arc<dyn Listener>>,
+pub(crate) struct Events {
+    pub(crate) listener: Option<Arc<dyn Listener>>,
 }
 
 impl Events {
-    pub(super) fn report(&self, event: &Event) {
+    pub(crate) fn report(&self, event: &Event) {
         trace(event);
         if let Some(listener) = &self.listener {
             listener.event(event);
@@ -176,7 +176,7 @@ impl Events {
 
     /// Whether the listener wants the next write reported.
     #[inline]
-    pub(super) fn wants_writes(&self) -> bool {
+    pub(crate) fn wants_writes(&self) -> bool {
         self.listener.as_ref().is_some_and(|listener| listener.wants_writes())
     }
 }

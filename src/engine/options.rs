@@ -22,21 +22,21 @@ use crate::vfs::os::OsVfs;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub(super) create: bool,
-    pub(super) memtable_size: u64,
-    pub(super) memory_size: u64,
-    pub(super) cache_size: Option<u64>,
-    pub(super) open_files_max: usize,
-    pub(super) compression: Compression,
-    pub(super) strategy: Strategy,
-    pub(super) table_size: u64,
-    pub(super) filters: bool,
-    pub(super) manifest_size: u64,
-    pub(super) log_size: u64,
-    pub(super) clock: Clock,
-    pub(super) events: Events,
-    pub(super) vfs: Arc<dyn Vfs>,
-    pub(super) runtime: Arc<dyn Runtime>,
+    pub(crate) create: bool,
+    pub(crate) memtable_size: u64,
+    pub(crate) memory_size: u64,
+    pub(crate) cache_size: Option<u64>,
+    pub(crate) open_files_max: usize,
+    pub(crate) compression: Compression,
+    pub(crate) strategy: Strategy,
+    pub(crate) table_size: u64,
+    pub(crate) filters: bool,
+    pub(crate) manifest_size: u64,
+    pub(crate) log_size: u64,
+    pub(crate) clock: Clock,
+    pub(crate) events: Events,
+    pub(crate) vfs: Arc<dyn Vfs>,
+    pub(crate) runtime: Arc<dyn Runtime>,
 }
 
 impl Default for Options {

@@ -15,7 +15,7 @@
 use std::cmp::Ordering;
 
 /// A sorted source, positioned on an entry or at its end.
-pub(super) trait Contender {
+pub(crate) trait Contender {
     /// Eight bytes that order most entries; `None` at the end of the source. See [`head`].
     fn head(&self) -> Option<u64>;
 
@@ -27,7 +27,7 @@ pub(super) trait Contender {
 /// The head of a user key: the eight bytes after the first `skip`, big-endian, padded with zeros.
 /// All keys of all contenders must share their first `skip` bytes.
 #[inline]
-pub(super) fn head(user: &[u8], skip: usize) -> u64 {
+pub(crate) fn head(user: &[u8], skip: usize) -> u64 {
     let rest = user.get(skip..).unwrap_or_default();
     if let Some(bytes) = rest.first_chunk() {
         return u64::from_be_bytes(*bytes);
@@ -40,7 +40,7 @@ pub(super) fn head(user: &[u8], skip: usize) -> u64 {
 }
 
 /// Length of the common prefix of two keys. All keys between a smallest and a largest key share it.
-pub(super) fn common_size(a: &[u8], b: &[u8]) -> usize {
+pub(crate) fn common_size(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
@@ -71,7 +71,7 @@ impl Seat {
 
 /// The state of the matches. Does not own the sources: every call must be given the same ones.
 #[derive(Debug)]
-pub(super) struct Tournament {
+pub(crate) struct Tournament {
     /// Losers by node: the root is 1, the children of `n` are `2n` and `2n + 1`, and source `i`
     /// enters at `count + i`. Node 0 holds the winner.
     seats: Vec<Seat>,
@@ -81,12 +81,12 @@ pub(super) struct Tournament {
 
 impl Tournament {
     /// A tournament without sources.
-    pub(super) fn new() -> Tournament {
+    pub(crate) fn new() -> Tournament {
         Tournament { seats: Vec::new(), mask: 0 }
     }
 
     /// Plays all matches: `forward` lets the smallest entry win, otherwise the largest wins.
-    pub(super) fn begin<C: Contender>(&mut self, sources: &[C], forward: bool) {
+    pub(crate) fn begin<C: Contender>(&mut self, sources: &[C], forward: bool) {
         self.mask = if forward { 0 } else { u64::MAX };
         self.seats.clear();
         self.seats.resize(sources.len().max(1), EMPTY);
@@ -108,14 +108,14 @@ impl Tournament {
 
     /// The source whose entry comes first; `None` when all are at their ends.
     #[inline]
-    pub(super) fn winner(&self) -> Option<usize> {
+    pub(crate) fn winner(&self) -> Option<usize> {
         let seat = self.seats.first()?;
         (!seat.is_done()).then_some(seat.index())
     }
 
     /// Finds the next winner after the winner has moved.
     #[inline(always)]
-    pub(super) fn replay<C: Contender>(&mut self, sources: &[C]) {
+    pub(crate) fn replay<C: Contender>(&mut self, sources: &[C]) {
         let count = self.seats.len();
         let index = self.seats[0].index();
         let Some(source) = sources.get(index) else { return };
@@ -130,7 +130,7 @@ impl Tournament {
     }
 
     /// The source that would win without the current winner; `None` when no other has an entry.
-    pub(super) fn runner_up<C: Contender>(&self, sources: &[C]) -> Option<usize> {
+    pub(crate) fn runner_up<C: Contender>(&self, sources: &[C]) -> Option<usize> {
         let count = self.seats.len();
         let mut best = EMPTY;
         let mut node = (count + self.seats.first()?.index()) / 2;

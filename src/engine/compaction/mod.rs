@@ -1,7 +1,7 @@
 //! Compaction: merges tables, so that reads search fewer of them and space is reclaimed.
 //!
-//! `pick` is pure: it takes the tree's shape and returns one job; what else it has to know of a table, `look`
-//! finds out. The merge itself (`run`, `merge`, `drops`) reads and writes tables, independent of the store; `job`
+//! `pick` is pure: it takes the tree's shape and returns one job; what else it has to know of a table, `write/look`
+//! finds out. The merge itself (`run`, `merge`, `drops`) reads and writes tables, independent of the store; `write/compact`
 //! runs one job of an open store and installs its result with a single manifest edit.
 //!
 //! Invariants:
@@ -11,10 +11,9 @@
 //!   table for each key: what stays above is newer than what moves down.
 //! - A crash at any point leaves the tree as it was before the edit or after it.
 
-pub(super) mod job;
-pub(super) mod pick;
+pub(crate) mod pick;
 pub mod run;
-pub(super) mod state;
+pub(crate) mod state;
 
 mod cuts;
 mod deleted;
@@ -25,13 +24,12 @@ mod fifo;
 mod hybrid;
 mod join;
 mod leveled;
-mod look;
 mod range;
 mod slice;
 mod steps;
-mod tiered;
+pub(crate) mod tiered;
 mod tombstones;
-mod waste;
+pub(crate) mod waste;
 
 #[cfg(test)]
 mod picking;
@@ -68,38 +66,38 @@ pub enum Strategy {
 
 /// The tables of a tree as a picker sees them: L0 newest first, every other level by key.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TreeShape<'a> {
-    pub(super) levels: [Vec<&'a TableMeta>; Level::COUNT],
+pub(crate) struct TreeShape<'a> {
+    pub(crate) levels: [Vec<&'a TableMeta>; Level::COUNT],
     /// The range tombstones that still delete something.
-    pub(super) ranges: Option<&'a RangeTombstones>,
+    pub(crate) ranges: Option<&'a RangeTombstones>,
 }
 
 /// What a picker considers besides the shape.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(crate) struct Limits {
     /// Memtable size, in bytes, that triggers a flush.
-    pub(super) memtable_size: u64,
+    pub(crate) memtable_size: u64,
     /// Target size of an output table, in bytes.
-    pub(super) table_size: u64,
+    pub(crate) table_size: u64,
     /// The oldest live snapshot; [`SeqNo::MAX`](crate::types::SeqNo::MAX) if there is none.
-    pub(super) oldest_snapshot: SeqNo,
+    pub(crate) oldest_snapshot: SeqNo,
     /// Values that expired by this time are expired for all readers and can be dropped.
-    pub(super) now_ms: u64,
+    pub(crate) now_ms: u64,
     /// Whether a caller is waiting for compactions to finish. If so, jobs that could wait also run.
     ///
     /// This costs some extra rewriting while the store is small.
-    pub(super) idle: bool,
+    pub(crate) idle: bool,
 }
 
 /// One compaction job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Job {
-    pub(super) cause: Cause,
-    pub(super) action: Action,
+pub(crate) struct Job {
+    pub(crate) cause: Cause,
+    pub(crate) action: Action,
     /// The tables that it takes out of the tree: those of L0 newest first, then level by level.
-    pub(super) inputs: Vec<(Level, FileNumber)>,
+    pub(crate) inputs: Vec<(Level, FileNumber)>,
     /// The level of its output tables.
-    pub(super) output: Level,
+    pub(crate) output: Level,
 }
 
 /// What a compaction does with its input tables.
@@ -151,9 +149,9 @@ impl fmt::Display for Cause {
 
 /// How far compaction is behind, which decides how much writers are throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Debt {
+pub(crate) struct Debt {
     /// Bytes that compactions still have to read until none is due.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// The debt, in bytes, at which the pressure on writers is one; up to half of it, writers are not throttled.
-    pub(super) limit: u64,
+    pub(crate) limit: u64,
 }

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use super::range::Wanted;
+use super::range::{self, Wanted};
 use super::slice::KeySpan;
 use super::waste::{self, KnownWaste};
-use super::{Debt, Job, Limits, Strategy, TreeShape};
-use super::{deleted, fifo, hybrid, join, leveled, range, tiered};
+use super::{Debt, Job, Limits, Strategy, TreeShape, deleted, fifo, hybrid, join, leveled, tiered};
 use crate::types::{FileNumber, Level};
 
 /// Number of tables to look into in one step.
@@ -17,14 +16,14 @@ const LOOKS: usize = 100;
 
 /// What the compaction worker does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Pick {
+pub(crate) enum Pick {
     Job(Job),
     /// Find out what merging each of these tables would free.
     LookInto(BTreeSet<FileNumber>),
 }
 
 /// The most urgent job, if one is due.
-pub(super) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(crate) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     deleted::pick(shape, limits).or_else(|| match strategy {
         Strategy::Hybrid => hybrid::pick(shape, limits),
         Strategy::Leveled => leveled::pick(shape, limits),
@@ -34,7 +33,7 @@ pub(super) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -
 }
 
 /// What is left to do when no job is due: it saves space and files, and can wait.
-pub(super) fn pick_rest(
+pub(crate) fn pick_rest(
     strategy: Strategy,
     shape: &TreeShape<'_>,
     limits: &Limits,
@@ -54,7 +53,7 @@ pub(super) fn pick_rest(
 /// without unneeded tombstones and older versions; `None` when that is done.
 ///
 /// Call it until it returns `None`. Tables with only newer entries are left alone.
-pub(super) fn pick_range(
+pub(crate) fn pick_range(
     shape: &TreeShape<'_>,
     limits: &Limits,
     known: &KnownWaste,
@@ -73,7 +72,7 @@ fn look_into(tables: impl Iterator<Item = FileNumber>) -> Option<Pick> {
 ///
 /// A flushed table is usually merged soon, and compressed then: doing it twice costs more time than the space is
 /// worth. But a table that overlaps no other moves to the bottom without a rewrite, and with FIFO it is never merged.
-pub(in crate::engine) fn flush_compresses(
+pub(crate) fn flush_compresses(
     strategy: Strategy,
     shape: &TreeShape<'_>,
     from: &[u8],
@@ -90,7 +89,7 @@ pub(in crate::engine) fn flush_compresses(
 }
 
 /// The compaction debt.
-pub(in crate::engine) fn debt(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Debt {
+pub(crate) fn debt(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Debt {
     match strategy {
         Strategy::Hybrid => hybrid::debt(shape, limits),
         Strategy::Leveled => leveled::debt(shape, limits),

@@ -14,12 +14,12 @@ use crate::types::SeqNo;
 
 /// What is to be compacted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted<'k> {
+pub(crate) struct Wanted<'k> {
     /// Inclusive; `None` for no lower bound.
-    pub(super) from: Option<&'k [u8]>,
+    pub(crate) from: Option<&'k [u8]>,
     /// Exclusive; `None` for no upper bound.
-    pub(super) to: Option<&'k [u8]>,
-    pub(super) upto: SeqNo,
+    pub(crate) to: Option<&'k [u8]>,
+    pub(crate) upto: SeqNo,
 }
 
 impl Wanted<'_> {
@@ -31,7 +31,7 @@ impl Wanted<'_> {
     }
 }
 
-pub(super) fn pick(
+pub(crate) fn pick(
     shape: &TreeShape<'_>,
     limits: &Limits,
     known: &KnownWaste,

@@ -28,7 +28,7 @@ use crate::types::{SeqNo, ValueKind};
 pub use super::drops::Older;
 
 /// Bytes of input between two calls of `pause`.
-pub(super) const PAUSE_SIZE: u64 = 256 << 10;
+pub(crate) const PAUSE_SIZE: u64 = 256 << 10;
 
 /// Describes a merge.
 pub struct MergePlan<'a> {

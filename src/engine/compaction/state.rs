@@ -12,52 +12,52 @@ use crate::types::{Level, SeqNo};
 
 /// The state of a store's compactions.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct Compactions {
-    pub(super) state: Mutex<CompactionState>,
+pub(crate) struct Compactions {
+    pub(crate) state: Mutex<CompactionState>,
     /// The store is being closed: a running job is cancelled.
     closing: AtomicBool,
     /// The running job takes too long and is to be cancelled.
     cancelled: AtomicBool,
     /// Bytes read so far by the running job.
-    pub(super) progress: AtomicU64,
+    pub(crate) progress: AtomicU64,
     /// Number of threads waiting until nothing is due. While there are any, optional jobs run too.
-    pub(super) waiting: AtomicU64,
+    pub(crate) waiting: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct CompactionState {
-    pub(super) manual: VecDeque<Arc<Manual>>,
-    pub(super) running: Option<JobRange>,
+pub(crate) struct CompactionState {
+    pub(crate) manual: VecDeque<Arc<Manual>>,
+    pub(crate) running: Option<JobRange>,
     /// Number of guards that keep the next job from starting.
-    pub(super) held: u32,
+    pub(crate) held: u32,
     /// Nothing was due at the last check, and the tree has not changed since.
-    pub(super) up_to_date: bool,
+    pub(crate) up_to_date: bool,
     /// Number of consecutive failed jobs, and when the next may be tried.
-    pub(super) failures: u32,
-    pub(super) retry_at_us: u64,
+    pub(crate) failures: u32,
+    pub(crate) retry_at_us: u64,
     /// A job found damage: no job runs before the store is reopened.
-    pub(super) stopped: bool,
+    pub(crate) stopped: bool,
     /// Only jobs up to this many bytes start: the handle is about to close, and what is due would take too long.
-    pub(super) size_max: Option<u64>,
+    pub(crate) size_max: Option<u64>,
     /// A job that could wait was done while somebody may have waited.
-    pub(super) has_tidied: bool,
+    pub(crate) has_tidied: bool,
     /// What merging single tables would free.
-    pub(super) known: KnownWaste,
+    pub(crate) known: KnownWaste,
 }
 
 /// A request to merge a key range into one run.
 #[derive(Debug)]
-pub(super) struct Manual {
-    pub(super) from: Option<Vec<u8>>,
-    pub(super) to: Option<Vec<u8>>,
-    pub(super) upto: SeqNo,
+pub(crate) struct Manual {
+    pub(crate) from: Option<Vec<u8>>,
+    pub(crate) to: Option<Vec<u8>>,
+    pub(crate) upto: SeqNo,
     /// Values that expire later are kept: otherwise there might always be more to do.
-    pub(super) now_ms: u64,
-    pub(super) done: AtomicBool,
+    pub(crate) now_ms: u64,
+    pub(crate) done: AtomicBool,
 }
 
 impl Manual {
-    pub(super) fn wanted(&self) -> Wanted<'_> {
+    pub(crate) fn wanted(&self) -> Wanted<'_> {
         Wanted { from: self.from.as_deref(), to: self.to.as_deref(), upto: self.upto }
     }
 }
@@ -65,14 +65,14 @@ impl Manual {
 /// The key range and output level of the running job: there, nothing may enter the tree at or above
 /// that level, except newer tables in L0.
 #[derive(Clone, Debug)]
-pub(in crate::engine) struct JobRange {
-    pub(in crate::engine) output: Level,
-    pub(in crate::engine) smallest: Vec<u8>,
-    pub(in crate::engine) largest: Vec<u8>,
+pub(crate) struct JobRange {
+    pub(crate) output: Level,
+    pub(crate) smallest: Vec<u8>,
+    pub(crate) largest: Vec<u8>,
 }
 
 /// Keeps jobs from starting until it is dropped.
-pub(in crate::engine) struct CompactionPause<'a>(&'a Compactions);
+pub(crate) struct CompactionPause<'a>(&'a Compactions);
 
 impl Drop for CompactionPause<'_> {
     fn drop(&mut self) {
@@ -82,60 +82,60 @@ impl Drop for CompactionPause<'_> {
 
 impl Compactions {
     /// The tree has changed: something may be due.
-    pub(in crate::engine) fn tree_changed(&self) {
+    pub(crate) fn tree_changed(&self) {
         self.state.lock().up_to_date = false;
     }
 
-    pub(in crate::engine) fn is_up_to_date(&self) -> bool {
+    pub(crate) fn is_up_to_date(&self) -> bool {
         self.state.lock().up_to_date
     }
 
     /// The range of the running job.
-    pub(in crate::engine) fn running(&self) -> Option<JobRange> {
+    pub(crate) fn running(&self) -> Option<JobRange> {
         self.state.lock().running.clone()
     }
 
     /// Keeps jobs from starting while the guard lives, for other changes to the tree. A running job
     /// continues.
-    pub(in crate::engine) fn hold(&self) -> CompactionPause<'_> {
+    pub(crate) fn hold(&self) -> CompactionPause<'_> {
         self.state.lock().held += 1;
         CompactionPause(self)
     }
 
     /// From now on, starts only jobs of at most `size_max` bytes; cancels a running one.
-    pub(in crate::engine) fn limit(&self, size_max: u64) {
+    pub(crate) fn limit(&self, size_max: u64) {
         let mut state = self.state.lock();
         state.size_max = Some(size_max);
         self.cancelled.store(state.running.is_some(), Ordering::Release);
     }
 
     /// Whether the running job should end early.
-    pub(super) fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         self.is_closing() || self.cancelled.load(Ordering::Acquire)
     }
 
     /// The job has ended; whether it had been cancelled to make room for smaller ones.
-    pub(super) fn end_job(&self) -> bool {
+    pub(crate) fn end_job(&self) -> bool {
         self.state.lock().running = None;
         self.progress.store(0, Ordering::Relaxed);
         self.cancelled.swap(false, Ordering::AcqRel)
     }
 
     /// Cancels a running job and keeps others from starting.
-    pub(in crate::engine) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closing.store(true, Ordering::Release);
     }
 
-    pub(in crate::engine) fn progress(&self) -> u64 {
+    pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 
-    pub(super) fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         self.waiting.load(Ordering::Acquire) > 0
     }
 
     /// Whether no more jobs start.
-    pub(in crate::engine) fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
     }
 }

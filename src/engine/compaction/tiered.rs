@@ -15,13 +15,13 @@ const SIMILAR: u64 = 2;
 const RUN_SIZE_MAX: u64 = 1 << 30;
 
 /// Merges the newest four adjacent runs of similar size.
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     merge_similar(shape, limits.memtable_size / 4, RUN_SIZE_MAX)
 }
 
 /// The same for any strategy, with jobs of at most `size_max` bytes: keeps new tables from piling up while larger jobs
 /// are due.
-pub(super) fn pick_little(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
+pub(crate) fn pick_little(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
     merge_similar(shape, size_max / 16, size_max)
 }
 
@@ -43,7 +43,7 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
 }
 
 /// The debt: runs as small as a flush, beyond those that make a merge due.
-pub(super) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
+pub(crate) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
     let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIMILAR);
     let sizes = shape.levels[0].iter().map(|table| table.size).filter(|size| is_small(*size));
     more_pressing(runs_debt(sizes.clone().count(), sizes.sum()), (0, 1))

@@ -15,20 +15,20 @@ use crate::types::{FileNumber, SeqNo};
 
 /// What a look into a table has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct TableWaste {
+pub(crate) struct TableWaste {
     /// Entries at least that a newer version of the same key hides.
-    pub(super) older: u64,
+    pub(crate) older: u64,
     /// Bytes deleted by range tombstones.
-    pub(super) deleted: u64,
+    pub(crate) deleted: u64,
     /// The newest of those that were considered.
-    pub(super) ranges_upto: SeqNo,
+    pub(crate) ranges_upto: SeqNo,
 }
 
 /// What is known of the tables.
-pub(super) type KnownWaste = BTreeMap<FileNumber, TableWaste>;
+pub(crate) type KnownWaste = BTreeMap<FileNumber, TableWaste>;
 
 /// Merges a table into the bottom, or rewrites it there, if that frees at least a quarter of what it reads.
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits, known: &KnownWaste) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits, known: &KnownWaste) -> Option<Job> {
     let wasted = |table: &TableMeta| {
         let older = u128::from(table.size) * u128::from(older(table, limits, known));
         let deleted = known.get(&table.number).map_or(0, |found| found.deleted);
@@ -44,13 +44,13 @@ pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits, known: &KnownWaste) -
 }
 
 /// Number of older versions that a merge of this table would drop, as far as is known.
-pub(super) fn older(table: &TableMeta, limits: &Limits, known: &KnownWaste) -> u64 {
+pub(crate) fn older(table: &TableMeta, limits: &Limits, known: &KnownWaste) -> u64 {
     let found = known.get(&table.number).filter(|_| is_free(table, limits.oldest_snapshot));
     found.map_or(0, |found| found.older)
 }
 
 /// The tables to look into.
-pub(super) fn unknown(
+pub(crate) fn unknown(
     shape: &TreeShape<'_>,
     limits: &Limits,
     known: &KnownWaste,
@@ -82,7 +82,7 @@ fn may_have_older(table: &TableMeta) -> bool {
 }
 
 /// The newest range tombstone that a rewrite of this table would apply to it, if there is one.
-pub(super) fn newest_range(
+pub(crate) fn newest_range(
     shape: &TreeShape<'_>,
     limits: &Limits,
     table: &TableMeta,

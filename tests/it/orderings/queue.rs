@@ -1,4 +1,4 @@
-//! The queue of waiting writers (`engine/write`): one leads and commits for all who wait, then
+//! The queue of waiting writers (`engine/write/queue`): one leads and commits for all who wait, then
 //! hands leadership on.
 //!
 //! The model has the engine's two kinds of locks, and the engine's steps in the same order. There is no lock

@@ -278,7 +278,7 @@ fn face(root: &Source) -> BTreeMap<String, String> {
     names
 }
 
-/// The module path of a file: `src/engine/flush.rs` is `engine::flush`, and every binary is `bin`.
+/// The module path of a file: `src/engine/stats.rs` is `engine::stats`, and every binary is `bin`.
 fn module_path(file: &str) -> Vec<String> {
     let inner = file.trim_start_matches("src/").trim_end_matches(".rs");
     if inner.starts_with("bin/") {

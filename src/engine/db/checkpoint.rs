@@ -1,0 +1,315 @@
+//! Checkpoints: a consistent copy of the store as an independent store in another directory.
+//!
+//! Its tables are hard links to the original's (copies where the file system cannot link); memtables
+//! are written to tables in L0. The original does not change, and afterwards neither store needs the
+//! other: tables are immutable, and removing one link leaves the other.
+//!
+//! Invariants:
+//! - The view and its sequence number are taken under the writing lock and pinned. The rest holds
+//!   no lock, so writers do not wait for any I/O done here.
+//! - Sequence numbers are kept: the new store continues from the checkpoint's.
+//! - A marker file is created before the first table and removed after CURRENT is written, each step
+//!   durable before the next. A crash in between leaves no store, but a directory in which the
+//!   checkpoint can be made again; without the marker, tables without CURRENT would look like damage.
+//! - CURRENT is written last: when it exists, so does everything else.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::Db;
+use crate::engine::counters::HandleCounters;
+use crate::engine::open::image::{self, Vacancy};
+use crate::engine::open::{self};
+use crate::engine::read::reader::{ReadPin, StoreReader};
+use crate::engine::tree::files::{Failure, Files, or_here};
+use crate::engine::tree::superversion::SuperVersion;
+use crate::engine::tree::tables::TableFile;
+use crate::engine::write::manifest::Manifest;
+use crate::engine::write::wal::Wal;
+use crate::error::{Error, Result};
+use crate::format::FORMAT_VERSION;
+use crate::format::edit::{Edit, Reason, StoreInfo};
+use crate::format::keyspace::STORE_ORDER;
+use crate::format::names::{self, FileName};
+use crate::format::table::{COMPARATOR, TableMeta};
+use crate::record;
+use crate::table::Table;
+use crate::types::{Level, SeqNo, StoreId};
+use crate::vfs::{self, Access, Advice, File, Fill, Lock, Vfs};
+
+/// Bytes copied with one read and one write.
+const COPY_SIZE: usize = 1 << 20;
+
+/// A checkpoint that was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Checkpoint {
+    /// Its store id.
+    pub store: StoreId,
+    /// The last sequence number in it.
+    pub last_seqno: SeqNo,
+    /// Number of tables.
+    pub tables: u64,
+    /// How many of them are hard links, which take no extra space.
+    pub linked: u64,
+    /// Total size of its tables, in bytes.
+    pub table_bytes: u64,
+}
+
+/// How a checkpoint gets its tables.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TableSource<'a> {
+    /// Hard links to the store's own tables, or else to those of an `earlier` checkpoint; copies of the rest.
+    Links { earlier: Option<&'a Path> },
+    /// Copies only, so that damage to one store's files does not affect the other.
+    Copies,
+}
+
+/// A checkpoint in progress.
+struct CheckpointBuilder<'a> {
+    reader: &'a StoreReader,
+    source: TableSource<'a>,
+    /// The contents; entries newer than `seqno` do not count.
+    view: Arc<SuperVersion>,
+    seqno: SeqNo,
+    /// The new store's directory.
+    files: Arc<Files>,
+    made: Checkpoint,
+}
+
+impl Db {
+    /// Makes a checkpoint in `dir`, which must be missing or empty: an independent store, with its
+    /// own identity, that holds everything acknowledged so far, in whole batches. Durable when it
+    /// returns.
+    ///
+    /// Tables are hard-linked where the file system allows it, and copied otherwise; writers do not
+    /// wait for that. Also works on read-only and on poisoned handles.
+    ///
+    /// # Errors
+    /// [`crate::Error::InvalidArgument`] when `dir` holds anything else; [`crate::Error::Io`]. A
+    /// failed checkpoint is removed. If that fails too, or after a crash, the checkpoint can be
+    /// made again in the same directory.
+    pub fn checkpoint(&self, dir: impl AsRef<Path>) -> Result<Checkpoint> {
+        self.checkpoint_from(dir.as_ref(), TableSource::Links { earlier: None })
+    }
+
+    /// Like [`Db::checkpoint`], with a choice of where the tables come from.
+    pub(crate) fn checkpoint_from(
+        &self,
+        dir: &Path,
+        source: TableSource<'_>,
+    ) -> Result<Checkpoint> {
+        self.reader.check_turn()?;
+        let dir = or_here(dir);
+        make_room(&*self.reader.options.vfs, dir)?;
+        // Held together with the store's own directory, to link from one into the other.
+        let vfs = self.reader.files.vfs.hold_dir(dir)?;
+        let _lock = claim(&*vfs, dir)?;
+        let (view, seqno, _pin) = self.moment();
+        let store = StoreId(self.reader.files.runtime.random_u64());
+        let next = self.reader.files.next_number();
+        let files = Arc::new(Files::new(&self.reader.options, (&vfs, dir), store, next));
+        let made = Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() };
+        let made =
+            CheckpointBuilder { reader: &self.reader, source, view, seqno, files, made }.run();
+        if made.is_err() {
+            // Whatever cannot be removed is still covered by the marker.
+            let _ = abandon(&*vfs, dir);
+        }
+        made
+    }
+
+    /// The current view, its sequence number and the pin that keeps the range tombstones up to it, under the writing
+    /// lock: during a write, the view may be ahead of the visible sequence number (an ingest publishes them one after
+    /// the other) or behind it.
+    fn moment(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&StoreReader>>) {
+        let _writing = self.writer.as_ref().map(|writer| writer.writing.lock());
+        let view = self.reader.superversion.load_full();
+        let (seqno, pin) = self.reader.latest(&view);
+        (view, seqno, pin)
+    }
+}
+
+impl CheckpointBuilder<'_> {
+    fn run(mut self) -> Result<Checkpoint> {
+        mark(&*self.files.vfs, &self.files.dir)?;
+        let mut tables = self.share_tables()?;
+        tables.extend(self.write_memtables()?);
+        self.made.tables = tables.len() as u64;
+        self.made.table_bytes = tables.iter().map(|(_, table)| table.size).sum();
+        self.begin_store(tables)?;
+        self.unmark();
+        Ok(self.made)
+    }
+
+    fn share_tables(&mut self) -> Result<Vec<(Level, TableMeta)>> {
+        let view = Arc::clone(&self.view);
+        let mut tables = Vec::new();
+        for (level, files) in (0u8..).map(Level).zip(&view.version.levels) {
+            for table in files.iter() {
+                self.made.linked += u64::from(self.share(table)?);
+                tables.push((level, TableMeta::clone(&table.meta)));
+            }
+        }
+        Ok(tables)
+    }
+
+    /// Links or copies a table into the new store, and returns whether it was linked.
+    fn share(&self, table: &TableFile) -> Result<bool> {
+        let vfs = &*self.files.vfs;
+        let number = table.meta.number;
+        let to = self.files.table_path(number);
+        // If a compaction has ended in the meantime, it has its other name.
+        let names = [names::table(number), names::table_obsolete(number)];
+        let own = names.map(|name| self.reader.files.path(name));
+        let linkable = match self.source {
+            TableSource::Links { earlier } => {
+                own.into_iter().chain(earlier.map(|dir| dir.join(names::table(number)))).collect()
+            }
+            TableSource::Copies => Vec::new(),
+        };
+        let is_meant = |file: Arc<dyn File>| Table::check_file(&*file, &table.meta).is_ok();
+        for from in linkable {
+            match vfs.link(&from, &to) {
+                Ok(()) if vfs.open(&to, Access::Read).is_ok_and(is_meant) => return Ok(true),
+                // On a read-only handle, the writer may have removed the name, or a restore may have
+                // given it to another file; the right file is still open here.
+                Ok(()) => vfs.remove(&to)?,
+                Err(error) if vfs::cannot_link(&error) || error.is_not_found() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        copy(&*table.open_file()?, vfs, &to).map(|()| false)
+    }
+
+    /// Writes the memtables to tables, oldest first.
+    fn write_memtables(&self) -> Result<Vec<(Level, TableMeta)>> {
+        let immutables = self.view.immutables.iter().rev().map(|immutable| &immutable.memtable);
+        // Rule 17: a checkpoint includes what was only in memory and in the log.
+        let memtables = immutables.chain([&self.view.memtable]);
+        let compression = self.reader.options.compression;
+        let write = |it| self.files.write_memtable(it, &[self.seqno], (0, &[]), compression);
+        let tables = memtables.filter_map(|memtable| write(memtable).transpose());
+        tables.map(|table| table.map(|table| (Level(0), table))).collect()
+    }
+
+    /// Writes an empty log, a manifest with everything, and CURRENT, as for a new store, and closes it at once.
+    fn begin_store(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
+        let files = &self.files;
+        let log = files.create_log(Fill::Zeros, 0, 0)?;
+        let order = if self.reader.has_plain_keys { COMPARATOR } else { STORE_ORDER };
+        let first = Edit {
+            reason: Reason::Create,
+            store: Some(StoreInfo {
+                id: files.store,
+                comparator: order.to_owned(),
+                format_version: FORMAT_VERSION,
+            }),
+            last_seqno: Some(self.seqno),
+            logs_added: vec![log.0],
+            tables_added: tables,
+            ..Edit::default()
+        };
+        // The directory syncs in here make the table names durable before CURRENT.
+        Manifest::create(files, first, self.reader.options.manifest_size)
+            .map_err(Failure::into_error)?;
+        let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log);
+        wal.mark()?;
+        wal.close()?;
+        wal.sync_written()
+    }
+
+    /// The store is complete. If the marker stays, or a crash brings it back, it means nothing beside
+    /// CURRENT, and is removed when the store is first opened for writing.
+    fn unmark(&self) {
+        let _ = self.files.vfs.remove(&self.files.path(names::CHECKPOINT_TEMP));
+        let _ = self.files.sync_dir();
+    }
+}
+
+/// Makes sure that the directory exists and is empty, apart from an unfinished store or checkpoint.
+fn make_room(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    if vfs.exists(dir)? { check_vacant(vfs, dir) } else { open::create_dir(vfs, dir) }
+}
+
+/// Locks the directory against others.
+fn claim(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
+    let pid = format!("{}\n", std::process::id());
+    let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
+    // Another process may have been faster.
+    check_vacant(vfs, dir)?;
+    Ok(lock)
+}
+
+/// Checks that a checkpoint can be made in a directory.
+pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    let taken = |why: &str| {
+        let detail = format!("no checkpoint can be made in {}: {why}", dir.display());
+        Err(Error::InvalidArgument(detail))
+    };
+    match record::read_current(vfs, dir) {
+        Ok(None) => {}
+        Ok(Some(_)) => return taken("it holds a store"),
+        Err(Error::NoStore { detail, .. }) => return taken(&detail),
+        Err(error) => return Err(error),
+    }
+    match image::vacancy(vfs, dir)? {
+        Vacancy::Free | Vacancy::Unfinished => Ok(()),
+        Vacancy::Taken(name) => taken(&format!("it holds {name}")),
+    }
+}
+
+/// Creates the marker durably, then removes what an interrupted attempt left.
+fn mark(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    let mark = dir.join(names::CHECKPOINT_TEMP);
+    if !vfs.exists(&mark)? {
+        vfs.create(&mark)?;
+    }
+    vfs.sync_dir(dir)?;
+    clear(vfs, dir)
+}
+
+fn clear(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    for name in vfs.list(dir)? {
+        match names::parse(&name) {
+            FileName::Table(_)
+            | FileName::TableAside(_)
+            | FileName::Log(_)
+            | FileName::Manifest(_)
+            | FileName::CurrentTemp => vfs.remove(&dir.join(name))?,
+            FileName::Current | FileName::CheckpointTemp | FileName::Lock | FileName::Other => {}
+        }
+    }
+    Ok(())
+}
+
+/// Removes what a failed attempt made. CURRENT goes first, durably, so that no crash leaves it
+/// without the files that it refers to; the marker goes last.
+fn abandon(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    let current = dir.join(names::CURRENT);
+    if vfs.exists(&current)? {
+        vfs.remove(&current)?;
+        vfs.sync_dir(dir)?;
+    }
+    clear(vfs, dir)?;
+    vfs.sync_dir(dir)?;
+    vfs.remove(&dir.join(names::CHECKPOINT_TEMP))
+}
+
+/// Copies a file. Makes the copy's content durable, but not its name.
+fn copy(source: &dyn File, vfs: &dyn Vfs, to: &Path) -> Result<()> {
+    let target = vfs.create(to)?;
+    let mut buffer = vec![0; COPY_SIZE];
+    let mut offset = 0;
+    loop {
+        let read = source.read_at(&mut buffer, offset)?;
+        target.write_at(&buffer[..read], offset)?;
+        offset += read as u64;
+        if read < buffer.len() {
+            target.sync()?;
+            // Drop it from the page cache, so that a verification reads from disk.
+            target.advise(Advice::Done);
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Collects the statistics of an open store.
+
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+use super::Db;
+use crate::engine::read::reader::StoreReader;
+use crate::engine::stats::Stats;
+use crate::engine::tree::files::FIRST_FRAME;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::version::Tables;
+use crate::engine::write::writer::StoreWriter;
+use crate::error::Result;
+use crate::format::key::Trailer;
+use crate::format::keyspace::{Key, KeyBounds};
+use crate::format::ranges::RangeTombstones;
+use crate::format::table::TableMeta;
+use crate::types::Level;
+
+/// Deleted ranges that an estimate looks at, per table of ranges.
+const SPANS_MAX: usize = 100;
+
+impl Db {
+    /// Statistics: levels, memory, logs, syncs. In a forked child, where nothing can be read, all are 0.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        if self.reader.is_in_forked_child() {
+            return Stats::default();
+        }
+        let mut stats = self.reader.stats();
+        self.writer.iter().for_each(|writer| writer.add_stats(&mut stats));
+        stats
+    }
+
+    /// Approximately how many bytes the keys in `range` take in tables; `..` is the whole store. Counts
+    /// whole blocks, with old versions and tombstones, but no memtables.
+    ///
+    /// # Errors
+    /// As [`Db::get`], when the index of a table at the edge of the range cannot be read.
+    pub fn approximate_size<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<u64> {
+        let (from, to) = KeyBounds::range_or_everything(range).outer();
+        let view = self.reader.superversion.load_full();
+        size_between(view.version.tables(), from.as_deref(), to.as_deref())
+    }
+
+    /// The tables of the tree: L0 newest first, then level by level in key order.
+    #[must_use]
+    pub fn tables(&self) -> Vec<(Level, TableMeta)> {
+        let view = self.reader.superversion.load();
+        let levels = (0u8..).zip(&view.version.levels);
+        levels
+            .flat_map(|(level, tables)| {
+                tables.iter().map(move |table| (Level(level), TableMeta::clone(&table.meta)))
+            })
+            .collect()
+    }
+
+    /// Free and total space, in bytes, of the file system that holds the store, if the system reports them.
+    #[must_use]
+    pub fn disk_space(&self) -> Option<(u64, u64)> {
+        self.reader.files.vfs.space(&self.reader.files.dir)
+    }
+
+    /// A histogram of log sync times: the number of syncs in each bucket, given the buckets' inclusive upper bounds in
+    /// microseconds. The last count is for those beyond all bounds.
+    #[must_use]
+    pub fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
+        self.reader.counters.sync_counts(bounds_us)
+    }
+
+    /// Reserves part of [`memory_size`](crate::Options::memory_size) for the program itself, at the expense of the block cache.
+    pub fn leave_memory(&self, bytes: u64) {
+        self.reader.tables.budget.leave(bytes);
+    }
+}
+
+impl StoreReader {
+    fn stats(&self) -> Stats {
+        let view = self.superversion.load();
+        let mut stats = Stats {
+            last_seqno: self.seqno_of(&view),
+            immutable_memtables: view.immutables.len() as u64,
+            cache_bytes: self.tables.budget.cache.size(),
+            reads: self.tables.budget.reads(),
+            writes: self.counters.writes.get(),
+            wal_bytes: self.counters.wal_bytes.get(),
+            syncs: self.counters.syncs.get(),
+            sync_us: self.counters.sync_us.get(),
+            flushes: self.counters.flushes.get(),
+            sync_times: self.counters.sync_times(),
+            compactions: self.counters.compactions.get(),
+            moves: self.counters.moves.get(),
+            compacted_bytes_in: self.counters.compacted_bytes_in.get(),
+            compacted_bytes_out: self.counters.compacted_bytes_out.get(),
+            dropped_shadowed: self.counters.dropped_shadowed.get(),
+            dropped_tombstones: self.counters.dropped_tombstones.get(),
+            blocks_copied: self.counters.blocks_copied.get(),
+            debt_bytes: self.debt(&view.version).bytes,
+            read_amplification: view.version.runs().len() as u64,
+            space_amplification: self.space_amplification(&view),
+            background_errors: self.counters.background_errors.get(),
+            lifetime: *self.lifetime.lock(),
+            ..Stats::default()
+        };
+        let mut memtables = 0;
+        for memtable in view.memtables() {
+            memtables += memtable.allocated_bytes();
+            stats.memtable_entries += memtable.entries();
+            stats.memtable_bytes += memtable.size_bytes();
+        }
+        stats.memory = self.tables.budget.memory(memtables);
+        for (level, tables) in stats.levels.iter_mut().zip(&view.version.levels) {
+            tables.iter().for_each(|table| level.add(&table.meta));
+        }
+        let (snapshots, oldest) = self.snapshots.summary();
+        (stats.snapshots, stats.oldest_snapshot) = (snapshots as u64, oldest);
+        stats
+    }
+
+    fn space_amplification(&self, view: &SuperVersion) -> Option<f64> {
+        let version = &view.version;
+        let size = |run: &Tables| run.iter().map(|file| file.meta.size).sum::<u64>();
+        let largest = version.runs().iter().max_by_key(|run| size(run))?;
+        let all = version.tables().map(|file| file.meta.size).sum::<u64>() as f64;
+        let entries = largest.iter().map(|file| file.meta.entries).sum::<u64>().max(1);
+        let tombstones = version.tables().map(|file| file.meta.tombstones).sum::<u64>();
+        let kept = entries.saturating_sub(tombstones) as f64 / entries as f64;
+        // Copied first: a writer waits for a memtable's lock, and the size may need the index of a table that is not open yet.
+        let copied = |ranges: &RangeTombstones| {
+            let spans = ranges.spans().take(SPANS_MAX);
+            spans.map(|it| (it.from.to_vec(), it.to.to_vec(), it.seqno)).collect::<Vec<_>>()
+        };
+        let mut spans = version.ranges().map(copied).unwrap_or_default();
+        for ranges in view.memtables().filter_map(|memtable| memtable.ranges()) {
+            spans.extend(copied(&ranges.read()));
+        }
+        let mut deleted = 0;
+        for (from, to, seqno) in &spans {
+            let to = (!to.is_empty()).then_some(&to[..]);
+            let older = largest.iter().filter(|file| file.meta.max_seqno < *seqno);
+            // An unreadable table fails where it is read.
+            deleted += size_between(older, Some(from), to).unwrap_or(0);
+        }
+        let kept = size(largest).saturating_sub(deleted) as f64 * kept;
+        Some(all / kept.max(all / 1000.0))
+    }
+}
+
+impl StoreWriter {
+    fn add_stats(&self, stats: &mut Stats) {
+        stats.background_error =
+            self.background_error.lock().as_ref().map(|error| error.to_string());
+        stats.stalls = self.throttle.stats();
+        stats.compacting_bytes = self.compactions.progress();
+        let manifest = self.manifest.lock();
+        let logs = manifest.state().logs.values();
+        stats.logs = Some((
+            logs.len() as u64,
+            logs.map(|log| log.end.map_or(log.meta.size, |end| end.max(FIRST_FRAME))).sum(),
+        ));
+        stats.manifest = Some(manifest.position());
+        stats.lifetime = manifest.state().counters;
+    }
+}
+
+/// Size, in bytes, of the data blocks that may hold keys from `from` (inclusive) to `to` (exclusive).
+fn size_between<'a>(
+    files: impl Iterator<Item = &'a Arc<TableFile>>,
+    from: Option<&[u8]>,
+    to: Option<&[u8]>,
+) -> Result<u64> {
+    let mut size = 0;
+    for file in files {
+        let (smallest, largest) = (&file.meta.smallest.user, &file.meta.largest.user);
+        let begins = from.is_none_or(|from| from <= smallest.as_slice());
+        let ends = to.is_none_or(|to| largest.as_slice() < to);
+        if begins && ends {
+            size += file.meta.size;
+            continue;
+        }
+        if from.is_some_and(|from| largest.as_slice() < from)
+            || to.is_some_and(|to| smallest.as_slice() >= to)
+        {
+            continue;
+        }
+        let table = file.table()?;
+        let place = |user: &[u8]| table.place_of(user, Trailer::FIRST);
+        let start = from.map_or(Ok(0), |from| place(from).map(|place| place.start))?;
+        let end = to.map_or(Ok(file.meta.filter.offset), |to| place(to).map(|place| place.end))?;
+        size += end.saturating_sub(start);
+    }
+    Ok(size)
+}

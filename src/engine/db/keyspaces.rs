@@ -1,0 +1,170 @@
+//! The names of keyspaces: ordinary pairs in the store's own keyspace, so that logs, snapshots and checkpoints
+//! include them like everything else.
+//!
+//! A name keeps its number forever, and a keyspace exists as long as it has a key. So a handle to a keyspace that was
+//! emptied still refers to the same keyspace as its name.
+//!
+//! A new name gets the number after the highest one. The writing handle reads all names for its first new one, and
+//! remembers the highest number from then on: only transactions assign numbers, one transaction at a time. If one of them
+//! fails, its number is left out. The exception is a cluster, where names that another server assigned arrive as plain
+//! pairs: a new leader reads all names ([`Snapshot::keyspace_names`]) before it assigns any.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use super::Db;
+use crate::engine::read::snapshot::Snapshot;
+use crate::engine::write::queue::Durability;
+use crate::engine::write::transaction::Transaction;
+use crate::error::{Error, Result};
+use crate::format::keyspace::{DEFAULT_NAME, KeyBounds, Keyspace, StoredKey};
+
+/// The prefix of the keys that hold names; the values are the numbers, in decimal.
+const NAME: &str = "keyspace ";
+
+impl Db {
+    /// Returns the keyspace with this name: 1 to 255 bytes, no control characters. An unknown name is assigned a
+    /// number now, and is listed once it has a key. On a read-only handle, an unknown keyspace is empty,
+    /// and stays so: ask for it again after a [`Db::refresh`].
+    ///
+    /// `default` is the keyspace of plain keys, and `#7` the one with this number, whatever its name.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] for an invalid name, and for a number that no keyspace has; otherwise as [`Db::get`]
+    /// and [`Db::write`].
+    pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
+        let found = self.snapshot().keyspace(name)?;
+        if found != Keyspace::NOWHERE || self.writer.is_none() {
+            return Ok(found);
+        }
+        let name = name.to_owned();
+        // Anything written there comes later in the log, so it cannot survive without the name.
+        self.transact_with(Durability::Buffered, move |tx| number_of(tx, &name))
+    }
+
+    /// The keyspaces that have a key; see [`Snapshot::keyspaces`].
+    ///
+    /// # Errors
+    /// As [`Db::get`].
+    pub fn keyspaces(&self) -> Result<Vec<(String, Keyspace)>> {
+        self.snapshot().keyspaces()
+    }
+}
+
+impl Transaction {
+    /// Returns the keyspace with this name; see [`Db::keyspace`]. A new one exists only if the transaction commits.
+    ///
+    /// # Errors
+    /// As [`Db::keyspace`].
+    pub fn keyspace(&mut self, name: &str) -> Result<Keyspace> {
+        Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
+        name.parse().or_else(|_| number_of(self, name))
+    }
+}
+
+impl Snapshot {
+    /// Returns the keyspace with this name; see [`Db::keyspace`]. One that did not exist yet is empty.
+    ///
+    /// # Errors
+    /// As [`Db::keyspace`].
+    pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
+        Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
+        if let Ok(keyspace) = name.parse() {
+            // An unused number may later be assigned to a new keyspace.
+            let is_taken = keyspace == Keyspace::DEFAULT
+                || self.prefix(keyspace).next().transpose()?.is_some()
+                || self.keyspace_names()?.contains_key(&keyspace);
+            let unknown = || Error::InvalidArgument(format!("no keyspace has the number {name}"));
+            return is_taken.then_some(keyspace).ok_or_else(unknown);
+        }
+        let number = self.get(name_key(name))?;
+        number.map_or(Ok(Keyspace::NOWHERE), |number| read_number(name, &number))
+    }
+
+    /// The keyspaces that have a key, with their names, the default one first; `#7` if the name is lost.
+    ///
+    /// # Errors
+    /// As [`Db::get`].
+    pub fn keyspaces(&self) -> Result<Vec<(String, Keyspace)>> {
+        let mut found = Vec::new();
+        if self.iter().next().transpose()?.is_some() {
+            found.push((DEFAULT_NAME.to_owned(), Keyspace::DEFAULT));
+        }
+        if self.reader.has_plain_keys {
+            return Ok(found);
+        }
+        let mut names = self.keyspace_names()?;
+        let mut cursor = self.cursor_of(KeyBounds::everything());
+        cursor.seek(Keyspace::SYSTEM.end())?;
+        while cursor.valid() {
+            let Some((keyspace, _)) = Keyspace::parse(cursor.key()) else {
+                // Only a malformed file has such a key.
+                cursor.next()?;
+                continue;
+            };
+            let name = names.remove(&keyspace).unwrap_or_else(|| keyspace.to_string());
+            found.push((name, keyspace));
+            cursor.seek(keyspace.end())?;
+        }
+        Ok(found)
+    }
+
+    /// The names of all keyspaces, with or without keys.
+    ///
+    /// # Errors
+    /// As [`Db::get`]; [`Error::Outdated`] for an old store with keys that begin with the keyspace marker.
+    pub fn keyspace_names(&self) -> Result<BTreeMap<Keyspace, String>> {
+        if self.reader.has_plain_keys {
+            return Err(Error::Outdated { path: self.reader.files.dir.clone() });
+        }
+        let mut names = BTreeMap::from([(Keyspace::DEFAULT, DEFAULT_NAME.to_owned())]);
+        for pair in self.prefix(Keyspace::SYSTEM.key(NAME)) {
+            let (key, number) = pair?;
+            let name = String::from_utf8_lossy(&key[NAME.len()..]).into_owned();
+            names.insert(read_number(&name, &number)?, name);
+        }
+        let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
+        // Until the first new name, a snapshot may be too old to tell.
+        if self.reader.last_keyspace.load(Ordering::Relaxed) > 0 {
+            self.reader.last_keyspace.fetch_max(last, Ordering::Relaxed);
+        }
+        Ok(names)
+    }
+}
+
+fn name_key(name: &str) -> StoredKey {
+    Keyspace::SYSTEM.key(format!("{NAME}{name}"))
+}
+
+/// The number of a name, assigned now if it has none.
+fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
+    if let Some(number) = tx.get(name_key(name))? {
+        return read_number(name, &number);
+    }
+    let mut last = Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed));
+    if last == Keyspace::DEFAULT {
+        last = Keyspace::SYSTEM;
+        for pair in tx.prefix(Keyspace::SYSTEM.key(NAME)) {
+            last = last.max(read_number(name, &pair?.1)?);
+        }
+    }
+    let mut next = Keyspace(last.0 + 1);
+    // A number whose name was lost to damage is not reused.
+    while next < Keyspace::NOWHERE && tx.prefix(next).next().transpose()?.is_some() {
+        next.0 += 1;
+    }
+    if next >= Keyspace::NOWHERE {
+        return Err(Error::InvalidArgument("the store has no keyspaces left".to_owned()));
+    }
+    tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
+    tx.put(name_key(name), next.0.to_string());
+    Ok(next)
+}
+
+fn read_number(name: &str, digits: &[u8]) -> Result<Keyspace> {
+    let number = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
+    let number = number.filter(|it| (Keyspace::SYSTEM.0 + 1..Keyspace::NOWHERE.0).contains(it));
+    number.map(Keyspace).ok_or_else(|| {
+        Error::InvalidArgument(format!("the number of the keyspace {name:?} is invalid"))
+    })
+}

@@ -1,0 +1,258 @@
+//! The handle that programs hold: everything public, in terms of a reader and a writer.
+
+pub(super) mod checkpoint;
+mod figures;
+mod keyspaces;
+#[cfg(feature = "server")]
+mod serving;
+mod writes;
+
+use std::ops::RangeBounds;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::open::image::Image;
+use super::open::{self, read_only};
+use super::options::Options;
+use super::read::cursor::Cursor;
+use super::read::get::Found;
+use super::read::iter::Iter;
+use super::read::reader::StoreReader;
+use super::read::snapshot::Snapshot;
+use super::read::trace::Trace;
+use super::read::value::Value;
+use super::stats::Recovery;
+use super::write::writer::StoreWriter;
+use crate::error::Result;
+use crate::format::attributes::Attributes;
+use crate::format::keyspace::{Key, KeyBounds};
+use crate::table::Unwatched;
+
+/// An open store. Share it between threads in an [`Arc`]; every method takes `&self`.
+///
+/// Dropping it closes the store without a sync: durable writes stay durable, and buffered ones stay
+/// buffered. [`Db::close`] syncs and reports errors.
+pub struct Db {
+    /// Present only on writing handles.
+    pub(super) writer: Option<Arc<StoreWriter>>,
+    pub(super) reader: Arc<StoreReader>,
+    /// What a read-only handle has read, to continue from there. Held while it is refreshed.
+    last_image: Mutex<Option<Image>>,
+}
+
+impl Options {
+    /// Opens the store in `dir` for reading and writing, and recovers it if the last writer did not
+    /// close it.
+    ///
+    /// # Errors
+    /// [`crate::Error::Locked`] while another handle has it open for writing,
+    /// [`crate::Error::NoStore`] if there is none (and none may be created),
+    /// [`crate::Error::Corruption`] if a file is damaged in a way that no crash explains. In all
+    /// these cases nothing has been changed.
+    pub fn open(self, dir: impl AsRef<Path>) -> Result<Db> {
+        let writer = open::open(dir.as_ref(), self)?;
+        let reader = Arc::clone(&writer.reader);
+        Ok(Db { writer: Some(writer), reader, last_image: Mutex::default() })
+    }
+
+    /// Opens the store in `dir` read-only: takes no lock, writes nothing, works alongside a writer,
+    /// and sees the store as of now.
+    ///
+    /// # Errors
+    /// As [`Options::open`], and [`crate::Error::Moved`] if a writer keeps removing files faster
+    /// than they can be opened.
+    pub fn open_read_only(self, dir: impl AsRef<Path>) -> Result<Db> {
+        let reader = read_only::open_read_only(dir.as_ref(), self)?;
+        Ok(Db { writer: None, reader, last_image: Mutex::default() })
+    }
+}
+
+impl Db {
+    /// Opens the store in `dir` for reading and writing, creating it if the directory is missing or
+    /// empty. To change settings, use [`Options`].
+    ///
+    /// # Errors
+    /// As [`Options::open`].
+    pub fn open(dir: impl AsRef<Path>) -> Result<Db> {
+        Options::new().open(dir)
+    }
+
+    /// Opens the store in `dir` read-only: takes no lock, writes nothing, and works alongside a
+    /// writer. The handle shows the store as of now until [`Db::refresh`].
+    ///
+    /// # Errors
+    /// As [`Options::open_read_only`].
+    pub fn open_read_only(dir: impl AsRef<Path>) -> Result<Db> {
+        Options::new().open_read_only(dir)
+    }
+
+    /// Moves a read-only handle to the current state of the store; its snapshots and iterators do
+    /// not move. Does nothing on a writing handle, which always shows the latest state. With nothing new it costs next to
+    /// nothing.
+    ///
+    /// # Errors
+    /// As [`Db::open_read_only`]; the handle then keeps its old state.
+    pub fn refresh(&self) -> Result<()> {
+        match self.writer {
+            Some(_) => Ok(()),
+            None => self.reader.refresh(&mut self.last_image.lock()),
+        }
+    }
+
+    /// Returns the value of `key`, or `None` if the key is absent. The value is pinned, not copied.
+    ///
+    /// # Errors
+    /// [`crate::Error::Corruption`] or [`crate::Error::Io`] when a table that may hold the key
+    /// cannot be read: `None` always means that the key is absent. [`crate::Error::InvalidArgument`]
+    /// for a key of more than 65,535 bytes.
+    pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
+        Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(Found::into_value))
+    }
+
+    /// Passes the value of `key` to `read` and returns the result, or `None` if the key is absent. The
+    /// value is only borrowed: cheaper than [`Db::get`] for a value that is copied or looked at once.
+    ///
+    /// # Errors
+    /// As [`Db::get`].
+    pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
+        Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(|found| read(found.bytes())))
+    }
+
+    /// Like [`Db::get`], with a trace: every memtable and table that was searched or skipped, and
+    /// why. If the read fails, the trace ends where it failed.
+    ///
+    /// # Errors
+    /// As [`Db::get`].
+    pub fn get_traced(&self, key: impl Key) -> (Trace, Result<Option<Value>>) {
+        let (trace, found) = self.reader.get_traced(&key.stored(), true, |_| true);
+        (trace.unwrap_or_default(), found)
+    }
+
+    /// Returns the values of `keys`, in the same order, all from one snapshot.
+    ///
+    /// # Errors
+    /// As [`Db::get`].
+    pub fn multi_get<K: Key>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Option<Value>>> {
+        self.snapshot().multi_get(keys)
+    }
+
+    /// Returns the value of `key`, or `None`, if that takes no disk read.
+    ///
+    /// # Errors
+    /// [`Error::NotInMemory`] if it takes one; otherwise as [`Db::get`].
+    pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
+        crate::table::from_memory(|| self.get(key)).0
+    }
+
+    /// Takes a snapshot: the store as of now.
+    #[must_use]
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot::new(&self.reader)
+    }
+
+    /// Every pair of the default keyspace in key order, as of now.
+    #[must_use]
+    pub fn iter(&self) -> Iter {
+        Iter::new(&self.reader, KeyBounds::all())
+    }
+
+    /// The pairs with a key in `range`, as of now.
+    #[must_use]
+    pub fn range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Iter {
+        Iter::new(&self.reader, KeyBounds::range(range))
+    }
+
+    /// The pairs whose key begins with `prefix`, as of now.
+    #[must_use]
+    pub fn prefix(&self, prefix: impl Key) -> Iter {
+        Iter::new(&self.reader, KeyBounds::prefix(prefix))
+    }
+
+    /// Every pair of the store as of now, in all keyspaces including its own, under stored keys
+    /// ([`StoredKey::from_stored`](crate::StoredKey::from_stored)). Meant for comparing or copying stores.
+    #[must_use]
+    pub fn everything(&self) -> Iter {
+        Iter::new(&self.reader, KeyBounds::everything())
+    }
+
+    /// A cursor over every pair of the default keyspace, as of now, not yet positioned. The cheapest way to
+    /// read many pairs.
+    #[must_use]
+    pub fn cursor(&self) -> Cursor {
+        Cursor::new(&self.reader, KeyBounds::all())
+    }
+
+    /// A cursor over the pairs with a key in `range`, as of now.
+    #[must_use]
+    pub fn cursor_within<K: Key, R: RangeBounds<K>>(&self, range: R) -> Cursor {
+        Cursor::new(&self.reader, KeyBounds::range(range))
+    }
+
+    /// The store's time in milliseconds since 1970: values whose deadline is at or before it have expired.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.reader.now_ms()
+    }
+
+    /// How many milliseconds [`Db::now_ms`] is ahead of the system clock, if that was set back; 0 otherwise.
+    #[must_use]
+    pub fn ahead_ms(&self) -> u64 {
+        self.reader.ahead_ms()
+    }
+
+    /// Attributes of a value that expires after this time: [`Db::now_ms`] plus `lifetime`.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let db = beachdb::Db::open(dir.path())?;
+    /// let minute = std::time::Duration::from_secs(60);
+    /// db.put_with("lease", "ada", db.expiring_in(minute))?;
+    /// assert_eq!(db.get("lease")?.as_deref(), Some(&b"ada"[..]));
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn expiring_in(&self, lifetime: Duration) -> Attributes {
+        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+        Attributes::expiring(self.now_ms().saturating_add(lifetime_ms))
+    }
+
+    /// What recovery found when the store was opened.
+    #[must_use]
+    pub fn recovery(&self) -> &Recovery {
+        &self.reader.recovery
+    }
+
+    /// Closes the store: flushes if the next open would have much to replay, syncs buffered writes,
+    /// and marks the log as closed. It stays locked while an iterator, a cursor or a snapshot of it is left.
+    ///
+    /// # Errors
+    /// As [`Db::write`]. The store is closed even then, and the next open recovers it.
+    pub fn close(self) -> Result<()> {
+        self.writer.as_ref().map_or(Ok(()), |writer| writer.close())
+    }
+}
+
+impl Drop for Db {
+    fn drop(&mut self) {
+        let Some(writer) = &self.writer else { return };
+        if writer.is_in_forked_child() {
+            // Everything here belongs to the parent: close nothing, and wait for no thread, since threads do not survive a fork.
+            std::mem::forget(Arc::clone(writer));
+            return;
+        }
+        writer.close_quietly();
+    }
+}
+
+impl std::fmt::Debug for Db {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Db").field("dir", &self.reader.files.dir).finish_non_exhaustive()
+    }
+}

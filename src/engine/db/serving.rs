@@ -1,0 +1,53 @@
+//! What the server needs beyond the public face.
+
+use super::Db;
+use crate::engine::read::trace::Trace;
+use crate::engine::read::value::Value;
+use crate::engine::write::wal::Wal;
+use crate::error::Result;
+
+impl Db {
+    /// Runs `read`, which may read no block from a table that is larger than this. If it needs one, the block's size is returned
+    /// instead of its error.
+    pub(crate) fn sparing<T>(
+        size_max: u64,
+        read: impl FnOnce() -> Result<T>,
+    ) -> std::result::Result<Result<T>, u64> {
+        match crate::table::without_larger_blocks(size_max, read) {
+            (_, Some(size)) => Err(size),
+            (done, None) => Ok(done),
+        }
+    }
+
+    /// How many expired values the merges of this handle have removed.
+    pub(crate) fn expired_count(&self) -> u64 {
+        self.reader.counters.expired.get()
+    }
+
+    /// Whether a buffered write of a batch of `size` bytes may have to wait for the disk.
+    pub(crate) fn may_wait(&self, size: usize) -> bool {
+        let Some(writer) = &self.writer else { return false };
+        let is_full = || {
+            let writing = writer.writing.lock();
+            writing.memtable.memtable().size_bytes() >= self.reader.options.memtable_size
+                || !writing.wal.has_room_for(Wal::record_size(size as u64))
+        };
+        writer.throttle.is_slowing() || is_full()
+    }
+
+    /// Like [`Db::get`], with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
+    pub(crate) fn get_watched(
+        &self,
+        key: impl crate::Key,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> (Option<Trace>, Result<Option<Value>>) {
+        self.reader.get_traced(&key.stored(), false, is_wanted)
+    }
+
+    /// Starts compactions that an earlier process left due; otherwise they wait for the next flush.
+    pub(crate) fn begin_compactions(&self) {
+        if let Ok(writer) = self.writer() {
+            writer.wake_compactor();
+        }
+    }
+}

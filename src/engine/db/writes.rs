@@ -1,0 +1,311 @@
+//! What only a writing handle can do.
+
+use std::ops::RangeBounds;
+use std::path::Path;
+
+use super::Db;
+use crate::engine::read::value::Value;
+use crate::engine::write::ingest::IngestWriter;
+use crate::engine::write::queue::Durability;
+use crate::engine::write::transaction::Transaction;
+use crate::engine::write::writer::StoreWriter;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::batch::WriteBatch;
+use crate::format::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
+use crate::types::SeqNo;
+
+impl Db {
+    /// The only way to the writer for a call that may wait for other writers.
+    pub(super) fn writer(&self) -> Result<&StoreWriter> {
+        self.reader.check_turn()?;
+        self.writer.as_deref().ok_or(Error::ReadOnly)
+    }
+
+    /// Stores a key-value pair; durable ([`Durability::Sync`]) when it returns.
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn put(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<SeqNo> {
+        let mut batch = WriteBatch::new();
+        batch.put(key, value);
+        self.write(batch, Durability::Sync)
+    }
+
+    /// Stores a key-value pair with attributes (a deadline, a tag); durable when it returns.
+    ///
+    /// For every read that begins at or after the deadline the key is absent. The store's clock decides, and
+    /// never goes back. [`Value::attributes`] returns the attributes.
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn put_with(
+        &self,
+        key: impl Key,
+        value: impl AsRef<[u8]>,
+        attributes: Attributes,
+    ) -> Result<SeqNo> {
+        let mut batch = WriteBatch::new();
+        batch.put_with(key, value, attributes);
+        self.write(batch, Durability::Sync)
+    }
+
+    /// Deletes a key, whether or not it exists; durable when it returns.
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn delete(&self, key: impl Key) -> Result<SeqNo> {
+        let mut batch = WriteBatch::new();
+        batch.delete(key);
+        self.write(batch, Durability::Sync)
+    }
+
+    /// Deletes all keys in a range with a single operation, however many there are; durable when it returns.
+    ///
+    /// Compaction reclaims the space; tables in which everything is deleted are dropped without a merge.
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn delete_range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<SeqNo> {
+        let mut batch = WriteBatch::new();
+        batch.delete_range(range);
+        self.write(batch, Durability::Sync)
+    }
+
+    /// Deletes all keys that begin with `prefix`, like [`Db::delete_range`].
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn delete_prefix(&self, prefix: impl Key) -> Result<SeqNo> {
+        let mut batch = WriteBatch::new();
+        batch.delete_prefix(prefix);
+        self.write(batch, Durability::Sync)
+    }
+
+    /// Commits a batch atomically and returns the sequence number of its last operation.
+    ///
+    /// # Errors
+    /// [`crate::Error::InvalidArgument`] when a limit is exceeded, and [`crate::Error::Io`] when
+    /// the log cannot grow (a full disk): nothing was written, and later writes may succeed. If the
+    /// append or the sync itself fails, the outcome is unknown: this write fails, and every later
+    /// one fails with [`crate::Error::Poisoned`] until the store is reopened. A failed background
+    /// flush is reported by the next write, which then writes nothing.
+    pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
+        self.writer()?.write(batch, durability)
+    }
+
+    /// Runs a transaction: if `work` returns `Ok`, all its writes are committed atomically and durably; if it
+    /// returns an error, nothing changes. Transactions are serializable: each sees the result of all earlier
+    /// writes, and no other write comes in between.
+    ///
+    /// `work` runs when its turn comes, possibly on another writer's thread, while all other writers wait: keep it
+    /// short. It may run more than once: a read that needs the disk fails, the next writer gets the turn, and `work`
+    /// runs again once the data is in memory. It may read the store directly, but must write only through the
+    /// transaction.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let db = beachdb::Db::open(dir.path())?;
+    /// db.put("ada", "7")?;
+    /// let moved = db.transact(|tx| -> beachdb::Result<bool> {
+    ///     let Some(value) = tx.get("ada")? else { return Ok(false) };
+    ///     tx.put("bob", value).delete("ada");
+    ///     Ok(true)
+    /// })?;
+    /// assert!(moved && db.get("ada")?.is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// That of `work`, and as [`Db::write`].
+    pub fn transact<T, E, F>(&self, work: F) -> Result<T, E>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.transact_with(Durability::Sync, work)
+    }
+
+    /// Like [`Db::transact`], with a choice of durability: with [`Durability::Buffered`], neither what it
+    /// wrote nor what it read need be on stable storage when it returns.
+    ///
+    /// # Errors
+    /// As [`Db::transact`].
+    pub fn transact_with<T, E, F>(&self, durability: Durability, work: F) -> Result<T, E>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.writer()?.transact(durability, work)
+    }
+
+    /// Runs a transaction for a caller that must never block, such as an event loop: returns immediately, and
+    /// calls `done` with the result, on another thread, once everything is durable. `done` may submit more
+    /// transactions; a blocking write in it fails.
+    ///
+    /// Everything it reads must be in memory: otherwise `done` gets [`Error::NotInMemory`] and nothing has
+    /// changed. Then read the keys on a thread that may block, and submit the transaction again.
+    ///
+    /// Nothing limits how many are waiting, and each takes some memory until its turn: that is up to the caller.
+    ///
+    /// # Errors
+    /// As [`Db::write`], when the transaction was not accepted; `done` is then never called.
+    pub fn submit<T, E, F>(
+        &self,
+        durability: Durability,
+        work: F,
+        done: impl FnOnce(Result<T, E>) + Send + 'static,
+    ) -> Result<()>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.writer()?.submit_transaction(durability, work, done)
+    }
+
+    /// Sets `key` to `new` (`None` deletes it) if its value is `old` (`None`: if it is absent), and returns
+    /// whether it was. As with [`Db::put`], the new value has no deadline.
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn compare_and_set(
+        &self,
+        key: impl Key,
+        old: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<bool> {
+        let key = StoredKey::from_stored(key.stored());
+        let [old, new] = [old, new].map(|bytes| bytes.map(<[u8]>::to_vec));
+        self.transact(move |tx| {
+            let is_old = tx.get(&key)?.as_deref() == old.as_deref();
+            match &new {
+                Some(new) if is_old => tx.put(&key, new),
+                None if is_old => tx.delete(&key),
+                _ => tx,
+            };
+            Ok(is_old)
+        })
+    }
+
+    /// Stores a key-value pair if the key is absent, and returns whether it was.
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn put_if_absent(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<bool> {
+        self.compare_and_set(key, None, Some(value.as_ref()))
+    }
+
+    /// Adds `by` to the decimal number stored under `key` (0 if absent) and returns the sum. The deadline and tag are
+    /// kept.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] when the value is not an integer from −2⁶³ to 2⁶³ − 1 in canonical form, or the sum is
+    /// out of range; nothing is changed then. Otherwise as [`Db::write`].
+    pub fn increment(&self, key: impl Key, by: i64) -> Result<i64> {
+        let key = StoredKey::from_stored(key.stored());
+        self.transact(move |tx| {
+            let found = tx.get(&key)?;
+            let attributes = found.as_ref().map(Value::attributes).unwrap_or_default();
+            // Canonical form only: `007` is an identifier, or a mistake.
+            let number = |old: &[u8]| {
+                let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
+                (number.to_string().as_bytes() == old).then_some(number)
+            };
+            let old = found.as_deref().map_or(Some(0), number);
+            let wrong = |what: &str| {
+                let stored = key.stored();
+                let key = Keyspace::split(&stored).1.escape_ascii();
+                Error::InvalidArgument(format!("{what} \"{key}\""))
+            };
+            let old: i64 = old.ok_or_else(|| wrong("there is no integer under"))?;
+            let sum = old.checked_add(by).ok_or_else(|| wrong("the sum is too large for"))?;
+            tx.put_with(&key, sum.to_string(), attributes);
+            Ok(sum)
+        })
+    }
+
+    /// Makes everything written so far durable.
+    ///
+    /// # Errors
+    /// As [`Db::write`]; a failed sync poisons the store.
+    pub fn sync(&self) -> Result<()> {
+        self.writer()?.sync()
+    }
+
+    /// Flushes everything in memory to tables, and returns when that is done.
+    ///
+    /// # Errors
+    /// As [`Db::write`]. When it fails, everything is still in the logs.
+    pub fn flush(&self) -> Result<()> {
+        self.writer()?.flush()
+    }
+
+    /// Merges everything in `range` into one sorted run, dropping the tombstones and old versions that no
+    /// snapshot needs, and returns when that is done; `..` is the whole store, with all keyspaces. Memtables
+    /// are flushed first; data written meanwhile may stay where it is.
+    ///
+    /// Takes as long as reading and rewriting the range, and needs as much free space as the tables
+    /// being merged. After a crash, each merge has taken effect completely or not at all.
+    ///
+    /// # Errors
+    /// As [`Db::flush`], and [`crate::Error::Corruption`] when a table in the range is damaged:
+    /// that table is then left as it is.
+    pub fn compact<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<()> {
+        let (from, to) = KeyBounds::range_or_everything(range).outer();
+        self.writer()?.compact(from, to)
+    }
+
+    /// Merges the whole store, as [`Db::compact`] does with a range.
+    ///
+    /// # Errors
+    /// As [`Db::compact`].
+    pub fn compact_all(&self) -> Result<()> {
+        self.compact::<&str, _>(..)
+    }
+
+    /// Waits until all background work that is due is done: memtables flushed, the tree in shape.
+    ///
+    /// # Errors
+    /// As [`Db::compact`].
+    pub fn wait_for_compactions(&self) -> Result<()> {
+        self.writer()?.wait_for_compactions()
+    }
+
+    /// Cancels the running compaction, which leaves the tree as it was before that job, and starts no
+    /// more of them on this handle. Reads, writes and flushes continue.
+    ///
+    /// For a program that has to exit while another of its threads is in [`Db::compact`] or
+    /// [`Db::wait_for_compactions`]: those calls return [`crate::Error::Poisoned`], and the store can
+    /// be closed.
+    pub fn stop_compactions(&self) {
+        self.writer.iter().for_each(|writer| writer.stop_compactions());
+    }
+
+    /// Begins an ingest: ascending keys are written directly to tables, bypassing the log, and
+    /// become part of the store atomically.
+    ///
+    /// # Errors
+    /// [`crate::Error::ReadOnly`] and [`crate::Error::Poisoned`].
+    pub fn ingest_writer(&self) -> Result<IngestWriter<'_>> {
+        IngestWriter::new(self.writer()?)
+    }
+
+    /// Adds tables built with [`TableBuilder`] to the store, atomically and durably, and returns their
+    /// sequence number. They may come in any order. If a key already exists, the table's entry
+    /// replaces it.
+    ///
+    /// The files are read, verified and copied; they are not needed afterwards.
+    ///
+    /// # Errors
+    /// [`crate::Error::InvalidArgument`] when two tables overlap; [`crate::Error::NotOurs`] and
+    /// [`crate::Error::Corruption`] for the files; otherwise as [`IngestWriter::commit`].
+    pub fn ingest<P: AsRef<Path>>(&self, files: impl IntoIterator<Item = P>) -> Result<SeqNo> {
+        let files: Vec<_> = files.into_iter().map(|path| path.as_ref().to_owned()).collect();
+        self.writer()?.ingest(&files)
+    }
+}

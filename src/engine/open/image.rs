@@ -1,0 +1,522 @@
+//! Reads CURRENT, manifest and logs, and judges them, without changing anything. Shared by writing
+//! and read-only handles.
+
+mod catch_up;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::judge::{self, LogFacts, LogVerdict};
+use crate::engine::memtable::{Memtable, MemtableWriter};
+use crate::engine::stats::{DroppedTail, Recovery};
+use crate::engine::tree::files::FIRST_FRAME;
+use crate::error::{Error, Result};
+use crate::format::edit::{Edit, LogMeta, StoreInfo};
+use crate::format::frame::{self, BatchPayload, FrameKind};
+use crate::format::header::{FileKind, Header};
+use crate::format::keyspace::{Keyspace, STORE_ORDER};
+use crate::format::names::{self, FileName};
+use crate::format::state::State;
+use crate::format::table::COMPARATOR;
+use crate::format::{FORMAT_VERSION, batch};
+use crate::record::{self, LogScan};
+use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::vfs::{Access, File, Vfs};
+
+pub(super) use catch_up::CaughtUp;
+
+/// A store as its files describe it, found to be undamaged.
+pub(crate) struct Image {
+    pub(super) store: StoreInfo,
+    pub(super) state: State,
+    pub(super) manifest_header: Header,
+    pub(super) manifest_file: Arc<dyn File>,
+    /// Where the manifest's valid content ends.
+    pub(super) manifest_end: u64,
+    /// How far it is known to be on stable storage.
+    pub(super) manifest_promised: u64,
+    pub(super) manifest_tail: Option<DroppedTail>,
+    pub(super) logs: Vec<OpenLog>,
+    pub(super) verdict: LogVerdict,
+    pub(super) memtable: Arc<Memtable>,
+    pub(super) memtable_writer: MemtableWriter,
+    pub(super) last_seqno: SeqNo,
+    /// Log bytes replayed into the memtable.
+    pub(super) replayed_bytes: u64,
+    /// The directory listing.
+    pub(super) names: Vec<String>,
+    /// What identifies the files and what was read of them; empty until [`Image::remembered`].
+    traces: Vec<u32>,
+}
+
+/// A log the manifest names.
+pub(super) struct OpenLog {
+    pub(super) meta: LogMeta,
+    pub(super) file: Arc<dyn File>,
+    pub(super) facts: LogFacts,
+    /// The end of its last replayed record; 0 if it has none.
+    pub(super) records_end: u64,
+}
+
+impl Image {
+    /// Whether the last writer closed the store cleanly, and it has not changed since.
+    pub(super) fn is_clean(&self) -> bool {
+        let close = self.logs.last().and_then(|log| log.facts.scan.closed.as_ref());
+        let manifest = (self.manifest_header.number, self.manifest_end);
+        self.verdict.closed
+            && self.manifest_tail.is_none()
+            && close.is_some_and(|close| (close.manifest, close.manifest_synced) == manifest)
+    }
+
+    /// Whether the store dates from before keyspaces.
+    pub(super) fn is_older(&self) -> bool {
+        self.store.comparator != STORE_ORDER
+    }
+
+    /// Whether older versions of this program can still open the store.
+    pub(super) fn is_of_older_format(&self) -> bool {
+        self.is_older() || self.manifest_header.version < FORMAT_VERSION
+    }
+
+    /// Whether it is from before keyspaces, and has keys that would be mistaken for those of a keyspace.
+    pub(super) fn has_plain_keys(&self) -> bool {
+        let mut entries = self.memtable.iter();
+        entries.last();
+        let in_log = entries.valid() && Keyspace::has_prefix(entries.key().0);
+        let mut tables = self.state.tables();
+        self.is_older() && (in_log || tables.any(|(_, it)| Keyspace::has_prefix(&it.largest.user)))
+    }
+
+    /// The unsynced tails that were dropped.
+    pub(super) fn dropped(&self) -> Vec<DroppedTail> {
+        self.verdict.dropped.iter().chain(&self.manifest_tail).cloned().collect()
+    }
+
+    /// The first file number above all that were seen.
+    pub(super) fn next_number(&self) -> FileNumber {
+        let seen = self.names.iter().filter_map(|name| names::parse(name).number());
+        let above = seen.map(|number| number.0.saturating_add(1)).max().unwrap_or(1);
+        // Rule 10: new numbers are above every one seen on disk.
+        FileNumber(self.state.next_file.0.max(above))
+    }
+}
+
+/// The state of a directory without CURRENT.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Vacancy {
+    /// Empty, or a store whose creation was interrupted: one may be created here.
+    Free,
+    /// An interrupted checkpoint: it may be made again here.
+    Unfinished,
+    /// Other files.
+    Taken(String),
+}
+
+/// Examines a directory without CURRENT.
+///
+/// # Errors
+/// [`Error::Corruption`] if CURRENT must have existed: there is a table, or a log with a frame.
+pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
+    let missing = |name: &str| {
+        Error::corruption(dir.join(names::CURRENT), None, format!("it is missing beside {name}"))
+    };
+    let mut taken = None;
+    let names = vfs.list(dir)?;
+    // In a checkpoint, tables are created before CURRENT.
+    let unfinished = names.iter().any(|name| name == names::CHECKPOINT_TEMP);
+    for name in names {
+        match names::parse(&name) {
+            FileName::Table(_) | FileName::TableAside(_) | FileName::Log(_) if unfinished => {}
+            // Rule 9: next to these files, a missing CURRENT is damage. A store whose creation was
+            // interrupted can be created again.
+            FileName::Table(_) | FileName::TableAside(_) => return Err(missing(&name)),
+            FileName::Log(_) if !log_is_blank(vfs, &dir.join(&name))? => {
+                return Err(missing(&name));
+            }
+            FileName::Other => taken = Some(name),
+            FileName::Log(_)
+            | FileName::Manifest(_)
+            | FileName::Current
+            | FileName::CurrentTemp
+            | FileName::CheckpointTemp
+            | FileName::Lock => {}
+        }
+    }
+    let vacant = if unfinished { Vacancy::Unfinished } else { Vacancy::Free };
+    Ok(taken.map_or(vacant, Vacancy::Taken))
+}
+
+/// Whether a log has no frames: only a header, or not even that.
+fn log_is_blank(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
+    let file = vfs.open(path, Access::Read)?;
+    match record::read_header(&*file, FileKind::Wal) {
+        Ok(header) => {
+            let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))?;
+            Ok(!has_frames(&scan))
+        }
+        Err(error @ Error::Io { .. }) => Err(error),
+        // Without a header no frame can be verified; zeros are blank, anything else is not.
+        Err(_) => is_zero_from(&*file, FIRST_FRAME),
+    }
+}
+
+/// Whether all bytes from `offset` on are zero. Reads piece by piece, since a foreign file may be huge.
+fn is_zero_from(file: &dyn File, mut offset: u64) -> Result<bool> {
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        let read = file.read_at(&mut buffer, offset)?;
+        if buffer[..read].iter().any(|&byte| byte != 0) {
+            return Ok(false);
+        }
+        if read < buffer.len() {
+            return Ok(true);
+        }
+        offset += read as u64;
+    }
+}
+
+/// Whether an unnamed log belongs to this store and can be removed: it was dropped, or created and
+/// never used. Logs of other stores, or with unreadable headers, are left alone.
+pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Result<bool> {
+    let file = vfs.open(path, Access::Read)?;
+    match record::read_header(&*file, FileKind::Wal) {
+        Ok(header) if header.store == store => Ok(true),
+        Err(error @ Error::Io { .. }) => Err(error),
+        // Perhaps from an interrupted creation of this store, which used another id.
+        Ok(_) => log_is_blank(vfs, path),
+        Err(_) => Ok(begins_as_ours(&*file)? && log_is_blank(vfs, path)?),
+    }
+}
+
+/// Whether a file with an incomplete header can be a log that was being created: it begins with
+/// zeros, or with a prefix of the magic.
+fn begins_as_ours(file: &dyn File) -> Result<bool> {
+    let magic = FileKind::Wal.magic();
+    let mut start = [0; 8];
+    let read = file.read_at(&mut start, 0)?;
+    Ok(start == [0; 8] || start[..read] == magic[..read])
+}
+
+fn has_frames(scan: &LogScan) -> bool {
+    scan.valid_end > FIRST_FRAME || scan.first_bad.as_ref().is_some_and(|bad| bad.frames_after > 0)
+}
+
+/// Reads and judges the store whose CURRENT names manifest `number`.
+pub(crate) fn load(vfs: &dyn Vfs, dir: &Path, number: FileNumber, access: Access) -> Result<Image> {
+    let manifest = read_manifest(vfs, dir, number, access)?;
+    load_state(vfs, dir, access, &manifest).map_err(|error| match error {
+        Error::Corruption(_) => older_manifest(vfs, dir, &manifest).unwrap_or(error),
+        other => other,
+    })
+}
+
+/// When files do not match the manifest, checks whether the manifest itself has lost its end. Any
+/// log of the store may prove that, even one that this manifest does not name.
+fn older_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Option<Error> {
+    let mut marks = None;
+    for name in vfs.list(dir).ok()? {
+        let FileName::Log(_) = names::parse(&name) else { continue };
+        let Ok(file) = vfs.open(&dir.join(name), Access::Read) else { continue };
+        let Ok(header) = record::read_header(&*file, FileKind::Wal) else { continue };
+        if header.store == manifest.store.id
+            && let Ok(scan) = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))
+        {
+            marks = marks.max(scan.manifest_promise);
+        }
+    }
+    manifest.judge(marks).err()
+}
+
+/// Reads and judges the files that a manifest names, and then the manifest's own tail.
+fn load_state(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    access: Access,
+    manifest: &LoadedManifest,
+) -> Result<Image> {
+    let (state, store) = (&manifest.state, &manifest.store);
+    let names = vfs.list(dir)?;
+    check_tables_exist(dir, state, &names)?;
+
+    let (memtable, memtable_writer) = Memtable::new();
+    let mut replay =
+        Replay { memtable_writer, last_seqno: state.last_seqno, bytes: 0, records_end: 0 };
+    let mut logs: Vec<OpenLog> = Vec::new();
+    let mut gapless = true;
+    for log in state.logs.values() {
+        let mut log = open_log(vfs, dir, store.id, log.clone(), access, |file, header, end| {
+            replay.log(file, header, end, gapless)
+        })?;
+        log.records_end = replay.records_end;
+        // Rule 4: replay stops at the first hole.
+        gapless &= log.facts.is_complete();
+        logs.push(log);
+    }
+    let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
+    let manifest_tail = manifest.judge(marks)?;
+    let facts: Vec<LogFacts> = logs.iter().map(|log| log.facts.clone()).collect();
+    let verdict = judge::judge_logs(&facts, state.log_synced)?;
+    check_unnamed_logs(vfs, dir, store.id, state, &names)?;
+    Ok(Image {
+        store: store.clone(),
+        state: state.clone(),
+        manifest_header: manifest.header,
+        manifest_file: Arc::clone(&manifest.file),
+        manifest_end: manifest.scan.valid_end,
+        manifest_promised: judge::manifest_promised(manifest.header.number, &manifest.scan, marks),
+        manifest_tail,
+        logs,
+        verdict,
+        memtable,
+        last_seqno: replay.last_seqno,
+        replayed_bytes: replay.bytes,
+        memtable_writer: replay.memtable_writer,
+        names,
+        traces: Vec::new(),
+    })
+}
+
+/// A manifest that was read up to the first bad frame, and the state that its edits add up to.
+struct LoadedManifest {
+    path: PathBuf,
+    file: Arc<dyn File>,
+    header: Header,
+    scan: LogScan,
+    state: State,
+    store: StoreInfo,
+}
+
+impl LoadedManifest {
+    fn judge(&self, marks: Option<(FileNumber, u64)>) -> Result<Option<DroppedTail>> {
+        judge::judge_manifest(&self.path, self.header.number, &self.scan, marks)
+    }
+}
+
+/// Opens a file that another one names: if it is missing, that is damage.
+fn open_named(vfs: &dyn Vfs, path: &Path, access: Access, by: &str) -> Result<Arc<dyn File>> {
+    vfs.open(path, access).map_err(|error| {
+        if error.is_not_found() {
+            Error::corruption(path, None, format!("it is missing, but {by} names it"))
+        } else {
+            error
+        }
+    })
+}
+
+fn read_manifest(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    number: FileNumber,
+    access: Access,
+) -> Result<LoadedManifest> {
+    let path = dir.join(names::manifest(number));
+    let file = open_named(vfs, &path, access, "CURRENT")?;
+    let header = record::read_header(&*file, FileKind::Manifest).map_err(ours_by_name)?;
+    if header.number != number {
+        let detail = format!("its header says it is manifest {}", header.number);
+        return Err(Error::corruption(path, 0, detail));
+    }
+    let mut state = State::default();
+    let scan = record::scan_log(&*file, &header, None, &mut |offset, kind, payload| {
+        apply_edit(&mut state, kind, payload)
+            .map_err(|reason| Error::corruption(&path, offset, reason))
+    })?;
+    // First judge it by its own promises: half a manifest names the wrong tables and logs.
+    judge::judge_manifest(&path, number, &scan, None)?;
+    let store = check_store(&path, &header, &state)?;
+    Ok(LoadedManifest { path, file, header, scan, state, store })
+}
+
+fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), String> {
+    if kind != FrameKind::Edit {
+        return Err(format!("a frame of kind {kind} in a manifest"));
+    }
+    let edit = Edit::decode(payload)?;
+    edit.tables_added.iter().try_for_each(|(_, table)| table.check())?;
+    state.apply(&edit)
+}
+
+/// A file that has the expected name but not our format is damaged.
+fn ours_by_name(error: Error) -> Error {
+    match error {
+        Error::NotOurs { path, detail, .. } => Error::corruption(path, 0, detail),
+        other => other,
+    }
+}
+
+fn check_store(path: &Path, header: &Header, state: &State) -> Result<StoreInfo> {
+    let Some(store) = state.store.clone() else {
+        return Err(Error::corruption(path, FIRST_FRAME, "no edit says which store this is"));
+    };
+    if store.id != header.store {
+        let detail = format!("its header is of store {}, its edits of {}", header.store, store.id);
+        return Err(Error::corruption(path, 0, detail));
+    }
+    if ![COMPARATOR, STORE_ORDER].contains(&store.comparator.as_str()) {
+        let what = format!("comparator {:?}", store.comparator);
+        return Err(Error::Unsupported { path: path.to_owned(), what });
+    }
+    Ok(store)
+}
+
+fn check_tables_exist(dir: &Path, state: &State, names: &[String]) -> Result<()> {
+    for (level, table) in state.tables() {
+        let name = names::table(table.number);
+        if names.binary_search(&name).is_err() {
+            let detail = format!("it is missing, but the manifest has it in {level}");
+            return Err(Error::corruption(dir.join(name), None, detail));
+        }
+    }
+    Ok(())
+}
+
+fn open_log(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    store: StoreId,
+    log: crate::format::state::LogState,
+    access: Access,
+    scan: impl FnOnce(&dyn File, &Header, Option<u64>) -> Result<LogScan>,
+) -> Result<OpenLog> {
+    let meta = log.meta;
+    let path = dir.join(names::log(meta.number));
+    let file = open_named(vfs, &path, access, "the manifest")?;
+    let size = file.size()?;
+    // Rule 3: a log is at least as large as the manifest says.
+    if size < meta.size {
+        let detail = format!("it has {size} bytes, the manifest says {}", meta.size);
+        return Err(Error::corruption(path, size, detail));
+    }
+    let header = record::read_header(&*file, FileKind::Wal).map_err(ours_by_name)?;
+    // Rule 3: the log is the one that the manifest names.
+    let is_meant = (header.id, header.store, header.number) == (meta.id, store, meta.number);
+    if !is_meant {
+        let detail = format!(
+            "a foreign or older file: log {} with id {} of store {}, not log {} with id {} of {}",
+            header.number, header.id, header.store, meta.number, meta.id, store
+        );
+        return Err(Error::corruption(path, 0, detail));
+    }
+    let scan = scan(&*file, &header, log.end)?;
+    let facts = LogFacts { path, number: meta.number, recorded_end: log.end, scan };
+    Ok(OpenLog { meta, file, facts, records_end: 0 })
+}
+
+/// Checks for a log of this store that has a frame but that no edit ever named or dropped: then
+/// this is not the store's latest manifest.
+fn check_unnamed_logs(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    store: StoreId,
+    state: &State,
+    names: &[String],
+) -> Result<()> {
+    for name in names {
+        let FileName::Log(number) = names::parse(name) else { continue };
+        if number <= state.logs_dropped_upto || state.logs.contains_key(&number) {
+            continue;
+        }
+        let path = dir.join(name);
+        let file = match vfs.open(&path, Access::Read) {
+            Ok(file) => file,
+            // With an active writer: created and dropped since the manifest was read.
+            Err(error) if error.is_not_found() => continue,
+            Err(error) => return Err(error),
+        };
+        let header = match record::read_header(&*file, FileKind::Wal) {
+            Ok(header) => header,
+            Err(error @ Error::Io { .. }) => return Err(error),
+            Err(_) => continue,
+        };
+        let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))?;
+        if header.store == store && has_frames(&scan) {
+            let detail = "it holds records of this store, but the manifest does not name it";
+            return Err(Error::corruption(path, FIRST_FRAME, detail));
+        }
+    }
+    Ok(())
+}
+
+/// Replays logs into a memtable.
+struct Replay {
+    memtable_writer: MemtableWriter,
+    last_seqno: SeqNo,
+    bytes: u64,
+    /// The end of the last record in the log being read.
+    records_end: u64,
+}
+
+impl Replay {
+    /// Scans a log; replays it up to the first bad frame if all logs before it were complete.
+    fn log(
+        &mut self,
+        file: &dyn File,
+        header: &Header,
+        end: Option<u64>,
+        gapless: bool,
+    ) -> Result<LogScan> {
+        self.records_end = 0;
+        let scan = record::scan_log(file, header, end, &mut |offset, kind, payload| {
+            let taken = match kind {
+                FrameKind::Batch if gapless => {
+                    self.records_end = offset + frame::frame_size(payload.len()) as u64;
+                    self.batch(payload)
+                }
+                FrameKind::Batch | FrameKind::Mark | FrameKind::Close | FrameKind::End => Ok(()),
+                FrameKind::Edit | FrameKind::Gap => {
+                    Err(format!("a frame of kind {kind} in a live log"))
+                }
+            };
+            taken.map_err(|reason| Error::corruption(file.path(), offset, reason))
+        })?;
+        if gapless {
+            self.bytes += scan.valid_end - FIRST_FRAME;
+        }
+        Ok(scan)
+    }
+
+    fn batch(&mut self, payload: &[u8]) -> Result<(), String> {
+        replay_batch(&mut self.memtable_writer, &mut self.last_seqno, payload)?;
+        // Nobody reads the memtable before it is complete.
+        self.memtable_writer.publish_ranges(|| Some(Vec::new()));
+        Ok(())
+    }
+}
+
+/// Inserts the batch of a record, which must follow the last sequence number so far.
+fn replay_batch(
+    writer: &mut MemtableWriter,
+    last_seqno: &mut SeqNo,
+    payload: &[u8],
+) -> Result<(), String> {
+    let BatchPayload { first, batch } = BatchPayload::decode(payload)?;
+    let expected = last_seqno.plus(1);
+    if first != expected {
+        return Err(format!("it begins with seqno {first}, expected {expected}"));
+    }
+    let count = u64::from(batch::validate(batch)?);
+    if count > SeqNo::MAX.0 - last_seqno.0 {
+        return Err(format!("{count} operations from seqno {first} exceed the highest seqno"));
+    }
+    writer.insert_batch(first, batch)?;
+    *last_seqno = last_seqno.plus(count);
+    Ok(())
+}
+
+impl Recovery {
+    pub(super) fn created() -> Recovery {
+        Recovery { created: true, clean: true, logs: 1, ..Recovery::default() }
+    }
+
+    pub(super) fn of(image: &Image, clean: bool) -> Recovery {
+        Recovery {
+            created: false,
+            clean,
+            last_seqno: image.last_seqno,
+            logs: image.logs.len() as u64,
+            replayed_bytes: image.replayed_bytes,
+            dropped: image.dropped(),
+            network: None,
+        }
+    }
+}

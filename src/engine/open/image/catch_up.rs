@@ -1,0 +1,194 @@
+//! Catching up with a writer: reads only what it has appended since the last look.
+//!
+//! That works while the manifest and the logs are the very files that were read, and still hold what was read there. After
+//! anything else, such as a flush that dropped a log, a crash, or a restored copy, the store has to be read as a whole.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Image, apply_edit, check_tables_exist, check_unnamed_logs, open_log, replay_batch};
+use crate::engine::tree::files::FIRST_FRAME;
+use crate::error::{Error, Result};
+use crate::format::coding::crc32;
+use crate::format::frame::{self, ClosePayload, Decoded, FrameKind, MarkPayload};
+use crate::record;
+use crate::types::{FileId, SeqNo};
+use crate::vfs::{Access, File, Vfs};
+
+/// Bytes read at first, which is enough if nothing is new, and then at once.
+const READ_SIZES: (usize, usize) = (4 << 10, 256 << 10);
+
+/// How much before its end identifies what was read of a file.
+const TRACE_SIZE: u64 = 64 << 10;
+
+/// The result of looking for something new.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum CaughtUp {
+    /// Everything that was written by then has been read.
+    Fully,
+    /// Something may just be being written: look again.
+    Partly,
+    /// The files have changed in another way: read all of them.
+    Lost,
+}
+
+impl Image {
+    /// Keeps what is needed to catch up from here. `None` if that is not possible.
+    pub(crate) fn remembered(self) -> Option<Image> {
+        let traces = self.trace().ok()?;
+        Some(Image { traces, ..self })
+    }
+
+    /// How far the store was read: this changes with everything new.
+    pub(crate) fn read_upto(&self) -> (SeqNo, u64) {
+        (self.last_seqno, self.manifest_end)
+    }
+
+    /// Reads what was appended. Only after [`CaughtUp::Fully`] it is known to be sound, and after an error or
+    /// [`CaughtUp::Lost`] this image is of no use any more.
+    ///
+    /// # Errors
+    /// Whatever is wrong, perhaps only because the writer was faster.
+    pub(crate) fn catch_up(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
+        let manifest = self.manifest_header;
+        let is_current = record::read_current(vfs, dir)? == Some(manifest.number);
+        let is_same = !self.traces.is_empty() && self.trace()? == self.traces;
+        if !is_current || !is_same || !self.dropped().is_empty() {
+            return Ok(CaughtUp::Lost);
+        }
+        let (file, state) = (Arc::clone(&self.manifest_file), &mut self.state);
+        let mut is_whole =
+            read_frames(&*file, manifest.id, &mut self.manifest_end, |kind, payload| {
+                apply_edit(state, kind, payload)
+            })?;
+        self.names = vfs.list(dir)?;
+        check_tables_exist(dir, &self.state, &self.names)?;
+        check_unnamed_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
+        // An ingest takes a sequence number without a record.
+        self.last_seqno = self.last_seqno.max(self.state.last_seqno);
+        is_whole &= match self.read_logs(vfs, dir)? {
+            Some(is_whole) => is_whole,
+            None => return Ok(CaughtUp::Lost),
+        };
+        self.traces = self.trace()?;
+        Ok(if is_whole { CaughtUp::Fully } else { CaughtUp::Partly })
+    }
+
+    /// Replays what was appended to the logs, and returns whether that was complete; `None` if they are not the logs that
+    /// were read, with new ones after them.
+    fn read_logs(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<Option<bool>> {
+        if self.state.logs.len() < self.logs.len() {
+            return Ok(None);
+        }
+        let manifest = (self.manifest_header.number, self.manifest_end);
+        for (index, now) in self.state.logs.values().enumerate() {
+            if index == self.logs.len() {
+                let none = |file: &dyn File, header: &_, _| {
+                    record::scan_log(file, header, Some(FIRST_FRAME), &mut |_, _, _| Ok(()))
+                };
+                self.logs.push(open_log(vfs, dir, self.store.id, now.clone(), Access::Read, none)?);
+            }
+            let log = &mut self.logs[index];
+            if (log.meta.id, log.facts.recorded_end) != (now.meta.id, now.end) {
+                return Ok(None);
+            }
+            if log.facts.is_complete() {
+                continue;
+            }
+            let (writer, last_seqno) = (&mut self.memtable_writer, &mut self.last_seqno);
+            let scan = &mut log.facts.scan;
+            let (mut marked, mut has_ended) = (None, false);
+            let is_whole =
+                read_frames(&*log.file, scan.header.id, &mut scan.valid_end, |kind, payload| {
+                    match kind {
+                        FrameKind::Batch => {
+                            replay_batch(writer, last_seqno, payload)?;
+                            // The memtable is being read, and nobody knows at which sequence numbers.
+                            writer.publish_ranges(|| None);
+                        }
+                        FrameKind::Mark => {
+                            let mark = MarkPayload::decode(payload)?;
+                            marked = marked.max(Some((mark.manifest, mark.manifest_synced)));
+                        }
+                        FrameKind::Close => {
+                            let close = ClosePayload::decode(payload)?;
+                            marked = marked.max(Some((close.manifest, close.manifest_synced)));
+                        }
+                        FrameKind::End => has_ended = true,
+                        FrameKind::Edit | FrameKind::Gap => {
+                            return Err(format!("a frame of kind {kind} in a live log"));
+                        }
+                    }
+                    Ok(())
+                })?;
+            scan.ended = has_ended;
+            // Rule 2: the records after a mark come after the edits that it promises.
+            if !is_whole || marked > Some(manifest) {
+                return Ok(Some(false));
+            }
+            // Rule 4: replay stops at the first hole.
+            if !has_ended {
+                return Ok(Some(index + 1 == self.state.logs.len()));
+            }
+        }
+        Ok(Some(true))
+    }
+
+    /// A checksum of each file's header and of the end of what was read; empty if a file has lost its name.
+    fn trace(&self) -> Result<Vec<u32>> {
+        let logs = self.logs.iter().map(|log| (&log.file, log.facts.scan.valid_end));
+        let mut traces = Vec::new();
+        for (file, end) in [(&self.manifest_file, self.manifest_end)].into_iter().chain(logs) {
+            if !file.is_in_place()? {
+                return Ok(Vec::new());
+            }
+            let size = end.min(TRACE_SIZE);
+            let (mut header, mut last) = ([0; FIRST_FRAME as usize], vec![0; size as usize]);
+            file.read_at(&mut header, 0)?;
+            file.read_at(&mut last, end - size)?;
+            traces.push(crc32(&[&header, &last]));
+        }
+        Ok(traces)
+    }
+}
+
+/// Passes the frames from `end` on to `on_frame`, and moves `end` after them. Returns whether nothing but unused space
+/// follows.
+fn read_frames(
+    file: &dyn File,
+    id: FileId,
+    end: &mut u64,
+    mut on_frame: impl FnMut(FrameKind, &[u8]) -> Result<(), String>,
+) -> Result<bool> {
+    let (mut buffer, mut wanted) = (Vec::new(), READ_SIZES.0);
+    loop {
+        buffer.resize(wanted, 0);
+        let read = file.read_at(&mut buffer, *end)?;
+        let mut bytes = &buffer[..read];
+        if bytes.is_empty() {
+            return Ok(true);
+        }
+        let is_full = bytes.len() == wanted;
+        let start = *end;
+        let next = loop {
+            match frame::decode(bytes, id, *end) {
+                Decoded::Frame { kind, payload, size, .. } => {
+                    on_frame(kind, payload)
+                        .map_err(|reason| Error::corruption(file.path(), *end, reason))?;
+                    *end += size as u64;
+                    bytes = &bytes[size..];
+                }
+                Decoded::Zeros => return Ok(true),
+                Decoded::Torn { size } => break size.unwrap_or_default(),
+                Decoded::Damaged { .. } => return Ok(false),
+            }
+        };
+        if !is_full {
+            return Ok(bytes.is_empty());
+        }
+        if start == *end && next <= wanted {
+            return Ok(false);
+        }
+        wanted = next.max(READ_SIZES.1);
+    }
+}

@@ -1,0 +1,188 @@
+//! Tells torn tails from damage, by what logs and manifest say was synced.
+//!
+//! Pure. A crash can only destroy bytes that were never promised to be durable. So bytes that do not verify are damage
+//! 1. if any frame promises that they were on stable storage,
+//! 2. if a single flipped bit explains them, and a lost or lone sector does not: a power loss
+//!    leaves old, torn or missing sectors, but does not flip bits,
+//! 3. if they lie after the end of a log that recovery or rotation has recorded.
+//!
+//! Everything else is an unsynced tail: the log ends before it.
+
+use std::path::PathBuf;
+
+use crate::engine::stats::DroppedTail;
+use crate::engine::tree::files::FIRST_FRAME;
+use crate::error::Error;
+use crate::record::{Bad, LogScan};
+use crate::types::FileNumber;
+
+/// What is known about a log before it is judged.
+#[derive(Clone, Debug)]
+pub(super) struct LogFacts {
+    pub(super) path: PathBuf,
+    pub(super) number: FileNumber,
+    /// Its end, if an earlier recovery has recorded it.
+    pub(super) recorded_end: Option<u64>,
+    pub(super) scan: LogScan,
+}
+
+impl LogFacts {
+    /// Whether any frame verifies, even after a bad one.
+    fn has_frames(&self) -> bool {
+        self.scan.valid_end > FIRST_FRAME
+            || self.scan.first_bad.as_ref().is_some_and(|bad| bad.frames_after > 0)
+    }
+
+    /// Whether it still has all its records, so that replay may continue with the next log.
+    pub(super) fn is_complete(&self) -> bool {
+        match self.recorded_end {
+            Some(end) => self.scan.first_bad.is_none() && self.scan.valid_end == end,
+            None => self.scan.ended,
+        }
+    }
+
+    fn damage(&self, offset: u64, detail: impl Into<String>) -> Error {
+        Error::corruption(&self.path, offset, detail)
+    }
+}
+
+/// The verdict on a set of logs without damage.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LogVerdict {
+    /// How many logs count, from the oldest on; the last of these may end early.
+    pub(super) live: usize,
+    /// Whether the last log was closed cleanly and nothing was dropped.
+    pub(super) closed: bool,
+    /// Tails that were dropped after a crash.
+    pub(super) dropped: Vec<DroppedTail>,
+}
+
+/// Judges the logs, oldest first; `promised` is how far one of them is synced according to the manifest.
+pub(super) fn judge_logs(
+    logs: &[LogFacts],
+    promised: Option<(FileNumber, u64)>,
+) -> Result<LogVerdict, Error> {
+    let mut verdict = LogVerdict { live: logs.len(), closed: false, dropped: Vec::new() };
+    for (index, log) in logs.iter().enumerate() {
+        let later = &logs[index + 1..];
+        if let Some(end) = log.recorded_end {
+            check_recorded_end(log, end)?;
+            continue;
+        }
+        let by_manifest = promised.filter(|(number, _)| *number == log.number);
+        let promised = log.scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto));
+        check_promised(log, promised)?;
+        if log.scan.ended && log.scan.first_bad.is_none() {
+            continue;
+        }
+        check_flipped(log.scan.first_bad.as_ref(), log)?;
+        if log.scan.ended {
+            return Err(log.damage(log.scan.valid_end, "bytes after the end of a finished log"));
+        }
+        // Rule 4: a log is strict once a later one promises that it was synced.
+        if let Some(next) = later.iter().find(|next| next.scan.promised > 0) {
+            let detail = format!(
+                "the log breaks off here, but log {} says that it was synced to its end",
+                next.number
+            );
+            return Err(log.damage(log.scan.valid_end, detail));
+        }
+        // This is the last log that counts: whatever follows, in this log or later ones, was never
+        // promised.
+        verdict.live = index + 1;
+        verdict.closed = later.is_empty() && log.scan.closed.is_some();
+        verdict.dropped.extend(dropped_tail(log));
+        verdict.dropped.extend(later.iter().filter(|log| log.has_frames()).map(whole_log));
+        for log in later {
+            check_flipped(log.scan.first_bad.as_ref(), log)?;
+        }
+        return Ok(verdict);
+    }
+    Ok(verdict)
+}
+
+/// A log with a recorded end must be valid up to exactly that byte.
+fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
+    match &log.scan.first_bad {
+        Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
+        None if log.scan.valid_end != end => {
+            let detail = format!("the log ends here, but its recovered end is {end:#x}");
+            Err(log.damage(log.scan.valid_end, detail))
+        }
+        None => Ok(()),
+    }
+}
+
+fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
+    // Rule 1: the log is valid at least as far as any frame promises.
+    if promised <= log.scan.valid_end {
+        return Ok(());
+    }
+    let what = log.scan.first_bad.as_ref().map_or("zeros", |bad| bad.detail.as_str());
+    let detail = format!("{what}, although everything before {promised:#x} was synced");
+    Err(log.damage(log.scan.valid_end, detail))
+}
+
+fn check_flipped(bad: Option<&Bad>, log: &LogFacts) -> Result<(), Error> {
+    // Rule 1: a crash tears and loses sectors, but does not flip bits.
+    match bad.filter(|bad| bad.flipped.is_some()) {
+        Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
+        None => Ok(()),
+    }
+}
+
+fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
+    let bad = log.scan.first_bad.as_ref()?;
+    let reason = match bad.frames_after {
+        0 => format!("torn tail: {}", bad.detail),
+        count => format!("unsynced writes out of order, {count} frames behind: {}", bad.detail),
+    };
+    let bytes = log.scan.size - bad.offset;
+    Some(DroppedTail { path: log.path.clone(), offset: bad.offset, bytes, reason })
+}
+
+fn whole_log(log: &LogFacts) -> DroppedTail {
+    let offset = FIRST_FRAME;
+    let bytes = log.scan.size - offset;
+    let reason = "unsynced, and the log before it breaks off".to_owned();
+    DroppedTail { path: log.path.clone(), offset, bytes, reason }
+}
+
+/// How far a manifest is known to be on stable storage, by its own promises and by the `marks` in
+/// the logs.
+pub(super) fn manifest_promised(
+    number: FileNumber,
+    scan: &LogScan,
+    marks: Option<(FileNumber, u64)>,
+) -> u64 {
+    let marked = marks.filter(|(marked, _)| *marked == number);
+    scan.promised.max(marked.map_or(0, |(_, upto)| upto))
+}
+
+/// Judges the manifest's tail by its own promises and by the `marks` in the logs.
+pub(super) fn judge_manifest(
+    path: &std::path::Path,
+    number: FileNumber,
+    scan: &LogScan,
+    marks: Option<(FileNumber, u64)>,
+) -> Result<Option<DroppedTail>, Error> {
+    // Rule 2: marks in the logs promise how far the manifest was synced.
+    if let Some((marked, _)) = marks.filter(|(marked, _)| *marked > number) {
+        let detail = format!("it is older than the store: a log knows of manifest {marked}");
+        return Err(Error::corruption(path, None, detail));
+    }
+    let promised = manifest_promised(number, scan, marks);
+    if let Some(bad) = &scan.first_bad {
+        if promised > bad.offset || bad.flipped.is_some() {
+            return Err(Error::corruption(path, bad.offset, &bad.detail));
+        }
+        let (offset, bytes) = (bad.offset, scan.size - bad.offset);
+        let reason = format!("torn tail: {}", bad.detail);
+        return Ok(Some(DroppedTail { path: path.to_owned(), offset, bytes, reason }));
+    }
+    if promised > scan.valid_end {
+        let detail = format!("it ends here, but was synced up to {promised:#x}");
+        return Err(Error::corruption(path, scan.valid_end, detail));
+    }
+    Ok(None)
+}

@@ -1,0 +1,342 @@
+//! Opening: creating a store, resuming a closed one, recovering an unclosed one.
+//!
+//! Invariants:
+//! - Nothing is written before the lock is held and the directory is known to be a BeachDB store or free for one.
+//! - Reopening after a clean close writes only the pid in LOCK.
+//! - After a crash, everything replayed is made durable (`recover`), and the ends of the logs are
+//!   recorded in the manifest, before the store can be used. Nothing is appended after a torn tail.
+//! - Orphans are removed only after all of that has succeeded.
+
+pub(super) mod image;
+mod judge;
+mod orphans;
+pub(super) mod read_only;
+mod recover;
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use parking_lot::{Condvar, Mutex};
+
+use super::counters::HandleCounters;
+use super::events::Event;
+use super::memtable::Memtable;
+use super::options::Options;
+use super::read::clock::StoreClock;
+use super::read::reader::StoreReader;
+use super::read::snapshot::SnapshotList;
+use super::stats::Recovery;
+use super::tree::files::{Failure, Files, or_here};
+use super::tree::superversion::SuperVersion;
+use super::tree::tables::TableSpace;
+use super::tree::version::Version;
+use super::write::close::LIVE_LOGS_MAX;
+use super::write::manifest::Manifest;
+use super::write::wal::{Resumed, Wal};
+use super::write::writer::{StoreWriter, Writing};
+use crate::error::{Error, Result};
+use crate::format::edit::{Edit, Reason, StoreInfo};
+use crate::format::keyspace::STORE_ORDER;
+use crate::format::state::State;
+use crate::format::table::TableMeta;
+use crate::format::{FORMAT_VERSION, names};
+use crate::record;
+use crate::runtime::{Priority, Step};
+use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::vfs::{Access, Fill, Lock, Vfs};
+use image::{Image, Vacancy};
+use orphans::remove_left_over;
+
+/// Opens for reading and writing.
+pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
+    let dir = or_here(dir);
+    prepare_dir(&*options.vfs, dir, options.create)?;
+    let vfs = options.vfs.hold_dir(dir)?;
+    let pid = format!("{}\n", std::process::id());
+    let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
+    // Only under the lock can CURRENT be relied on.
+    let writer = match record::read_current(&*vfs, dir)? {
+        Some(number) => {
+            let image = image::load(&*vfs, dir, number, Access::ReadWrite)?;
+            resume((&vfs, dir), options, image, lock)?
+        }
+        None => {
+            check_free(&*vfs, dir)?;
+            create((&vfs, dir), options, lock)?
+        }
+    };
+    let writer = Arc::new(writer);
+    start_workers(&writer);
+    writer.report(&opened(&writer.recovery));
+    writer.flush_if_many_logs();
+    Ok(writer)
+}
+
+pub(super) fn no_store(dir: &Path, detail: &str) -> Error {
+    Error::NoStore { path: dir.to_owned(), detail: detail.to_owned() }
+}
+
+/// Makes sure that the directory holds a store or may hold one; creates it if allowed.
+fn prepare_dir(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
+    if !vfs.exists(dir)? {
+        if !create {
+            return Err(no_store(dir, "no such directory"));
+        }
+        return create_dir(vfs, dir);
+    }
+    if record::read_current(vfs, dir)?.is_some() {
+        return Ok(());
+    }
+    match check_creatable(vfs, dir, create) {
+        // Another process was creating the store, which looked damaged until it had its CURRENT.
+        Err(_) if record::read_current(vfs, dir)?.is_some() => Ok(()),
+        checked => checked,
+    }
+}
+
+fn check_creatable(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
+    if create {
+        return check_free(vfs, dir);
+    }
+    image::vacancy(vfs, dir)?;
+    Err(no_store(dir, "it has no CURRENT"))
+}
+
+/// Creates the directory and missing parents, and makes their names durable.
+pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    let mut made = Vec::new();
+    for ancestor in dir.ancestors() {
+        if ancestor.as_os_str().is_empty() || vfs.exists(ancestor)? {
+            break;
+        }
+        made.push(ancestor);
+    }
+    vfs.create_dir_all(dir)?;
+    // Rule 9: creating a store makes its name durable too.
+    for path in made {
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        vfs.sync_dir(parent.unwrap_or(Path::new(".")))?;
+    }
+    Ok(())
+}
+
+fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    match image::vacancy(vfs, dir)? {
+        Vacancy::Free => Ok(()),
+        Vacancy::Unfinished => Err(no_store(dir, "it holds a checkpoint that was not finished")),
+        Vacancy::Taken(name) => {
+            Err(no_store(dir, &format!("it holds other files ({name}) and no CURRENT")))
+        }
+    }
+}
+
+/// The first number above those of a partly created store.
+fn first_number(names: &[String]) -> FileNumber {
+    let seen = names.iter().filter_map(|name| names::parse(name).number());
+    FileNumber(seen.map(|number| number.0.saturating_add(1)).max().unwrap_or(1))
+}
+
+/// The file system that holds a store's directory, and the directory.
+pub(super) type StoreDir<'a> = (&'a Arc<dyn Vfs>, &'a Path);
+
+fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<StoreWriter> {
+    let store = StoreId(options.runtime.random_u64());
+    let names = held.0.list(held.1)?;
+    let files = Arc::new(Files::new(&options, held, store, first_number(&names)));
+    let counters = Arc::new(HandleCounters::default());
+    // It will either be synced often or stay small, so filling it with zeros pays off.
+    let log = files.create_log(Fill::Zeros, 0, 0)?;
+    let first = Edit {
+        reason: Reason::Create,
+        store: Some(StoreInfo {
+            id: store,
+            comparator: STORE_ORDER.to_owned(),
+            format_version: FORMAT_VERSION,
+        }),
+        last_seqno: Some(SeqNo::ZERO),
+        logs_added: vec![log.0],
+        ..Edit::default()
+    };
+    let manifest =
+        Manifest::create(&files, first, options.manifest_size).map_err(Failure::into_error)?;
+    let mut wal = Wal::fresh(&files, &counters, log);
+    wal.mark()?;
+    remove_left_over(&files, manifest.state(), manifest.position().0, names)?;
+    let (memtable, memtable_writer) = Memtable::new();
+    let writing = Writing {
+        memtable_logs: vec![wal.number()],
+        wal,
+        memtable: memtable_writer,
+        last_seqno: SeqNo::ZERO,
+    };
+    let own = Some((lock, &writing.wal));
+    let recovery = Recovery::created();
+    let reader =
+        new_reader(options, files, counters, own, memtable, (&State::default(), false), recovery)?;
+    Ok(StoreWriter::new(reader, manifest, writing))
+}
+
+fn resume(
+    held: StoreDir<'_>,
+    options: Options,
+    image: Image,
+    lock: Box<dyn Lock>,
+) -> Result<StoreWriter> {
+    if image.has_plain_keys() {
+        return Err(Error::Outdated { path: held.1.to_owned() });
+    }
+    let next = image.next_number();
+    let files = Arc::new(Files::new(&options, held, image.store.id, next));
+    let counters = Arc::new(HandleCounters::default());
+    let clean = image.is_clean();
+    let recovery = Recovery::of(&image, clean);
+    let mut state = image.state.clone();
+    if let Some(store) = state.store.as_mut().filter(|_| image.is_of_older_format()) {
+        (store.comparator, store.format_version) = (STORE_ORDER.to_owned(), FORMAT_VERSION);
+    }
+    let mut manifest = Manifest::resume(
+        &files,
+        Arc::clone(&image.manifest_file),
+        &image.manifest_header,
+        state,
+        image.manifest_end,
+        options.manifest_size,
+    );
+    if image.is_of_older_format() {
+        // Older versions of this program would read its manifest, but not what is written from now on. The new one, which
+        // is started before that, they refuse.
+        manifest.distrust_tail();
+    }
+    // Rule 7: nothing is appended after a torn tail.
+    let wal = if clean {
+        resume_clean(&files, &counters, &image)?
+    } else {
+        recover::recover(&files, &counters, &mut manifest, &image)?
+    };
+    manifest.mend().map_err(Failure::into_error)?;
+    remove_left_over(&files, manifest.state(), manifest.position().0, image.names)?;
+    let state = manifest.state().clone();
+    let writing = Writing {
+        memtable_logs: state.logs.keys().copied().collect(),
+        wal,
+        memtable: image.memtable_writer,
+        last_seqno: image.last_seqno,
+    };
+    let own = Some((lock, &writing.wal));
+    let reader =
+        new_reader(options, files, counters, own, image.memtable, (&state, false), recovery)?;
+    Ok(StoreWriter::new(reader, manifest, writing))
+}
+
+/// Continues the log that was closed cleanly.
+fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Image) -> Result<Wal> {
+    let Some((live, older)) = image.logs.split_last() else {
+        // Cannot happen: `is_clean` has checked the last log.
+        return Err(Error::corruption(&files.dir, None, "a closed store without a log"));
+    };
+    let scan = &live.facts.scan;
+    // A promise in the live log covers the older ones too.
+    let unsynced: Vec<_> = older
+        .iter()
+        .filter(|log| log.facts.recorded_end.is_none() && scan.promised == 0)
+        .map(|log| (log.meta.number, Arc::clone(&log.file)))
+        .collect();
+    let at = Resumed {
+        end: scan.valid_end,
+        synced_upto: scan.promised,
+        dirty: !unsynced.is_empty() || live.records_end > scan.promised,
+        unsynced,
+    };
+    Ok(Wal::resume(files, counters, (live.meta, Arc::clone(&live.file)), at))
+}
+
+/// A writing handle brings its lock, and its log.
+pub(super) fn new_reader(
+    options: Options,
+    files: Arc<Files>,
+    counters: Arc<HandleCounters>,
+    writer: Option<(Box<dyn Lock>, &Wal)>,
+    memtable: Arc<Memtable>,
+    (state, has_plain_keys): (&State, bool),
+    recovery: Recovery,
+) -> Result<StoreReader> {
+    let tables = Arc::new(TableSpace::new(&options, &files, writer.is_none()));
+    let version = Arc::new(Version::from_state(state, &Version::default(), &tables)?);
+    let recovery = Recovery { network: files.vfs.network_name(&files.dir), ..recovery };
+    let visible = AtomicU64::new(recovery.last_seqno.0);
+    let frozen_at = writer.is_none().then_some(recovery.last_seqno);
+    let view = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
+    let clock = StoreClock::default();
+    let is_dirty = writer.as_ref().is_some_and(|(_, wal)| wal.is_dirty());
+    clock.read(&view, recovery.last_seqno, !is_dirty)?;
+    tables.budget.share_with_memtables(&view, 0);
+    Ok(StoreReader {
+        options,
+        files,
+        tables,
+        counters,
+        recovery,
+        has_plain_keys,
+        lifetime: Mutex::new(state.counters),
+        lock: writer.map(|(lock, _)| lock),
+        superversion: ArcSwap::from_pointee(view),
+        tree: Mutex::new(()),
+        tree_changed: Condvar::new(),
+        visible,
+        clock,
+        snapshots: SnapshotList::default(),
+        last_keyspace: AtomicU32::new(0),
+    })
+}
+
+fn opened(recovery: &Recovery) -> Event {
+    Event::Opened {
+        clean: recovery.clean,
+        logs: recovery.logs,
+        replayed_bytes: recovery.replayed_bytes,
+        dropped_tails: recovery.dropped.len() as u64,
+        network: recovery.network,
+    }
+}
+
+fn start_workers(writer: &Arc<StoreWriter>) {
+    let start = |place: &OnceLock<_>, name, priority, step: fn(&StoreWriter) -> Step| {
+        let weak = Arc::downgrade(writer);
+        let step = move || weak.upgrade().map_or(Step::Idle, |writer| step(&writer));
+        Arc::downgrade(
+            place.get_or_init(|| writer.files.runtime.spawn(name, priority, Box::new(step))),
+        )
+    };
+    start(&writer.flusher, "beachdb-flush", Priority::Normal, StoreWriter::flush_step);
+    let compactor = start(
+        &writer.compactor,
+        "beachdb-compact",
+        Priority::Patient,
+        StoreWriter::compaction_step,
+    );
+    start(&writer.queue.worker, "beachdb-commit", Priority::Normal, StoreWriter::commit_step);
+    start(&writer.clock.worker, "beachdb-clock", Priority::Normal, StoreWriter::clock_step);
+    // It is set only here.
+    let _ = writer.tables.collector.set(compactor);
+    // Even without writes there is work to do when values expire, and where ranges were deleted.
+    let has_work =
+        |table: &TableMeta| table.expiry.half_ms < u64::MAX || !table.ranges.tombstones.is_empty();
+    if writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
+        writer.wake_compactor();
+    }
+}
+
+impl StoreWriter {
+    /// Flushes after many crashes in a row: perhaps no process ever gets to close the store.
+    fn flush_if_many_logs(&self) {
+        let mut writing = self.writing.lock();
+        if self.recovery.clean || writing.memtable_logs.len() <= LIVE_LOGS_MAX {
+            return;
+        }
+        if let Err(error) = self.rotate(&mut writing, 0) {
+            *self.background_error.lock() = Some(error);
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Removing what an interrupted job or a crash has left behind.
+
+use super::image;
+use crate::engine::tree::files::Files;
+use crate::engine::tree::obsolete::set_aside;
+use crate::error::Result;
+use crate::format::names::{self, FileName};
+use crate::format::state::State;
+use crate::format::table::TableMeta;
+use crate::table::Table;
+use crate::types::FileNumber;
+
+/// Removes BeachDB files that no edit names: tables and manifests of interrupted jobs, dropped logs,
+/// a half-written CURRENT. Older manifests are kept as history, and foreign files are left alone.
+///
+/// `names` are the directory's from before this handle created any.
+pub(super) fn remove_left_over(
+    files: &Files,
+    state: &State,
+    manifest: FileNumber,
+    mut names: Vec<String>,
+) -> Result<()> {
+    if set_left_over_aside(files, state, &names)? {
+        names = files.vfs.list(&files.dir)?;
+    }
+    for name in names {
+        let left_over = match names::parse(&name) {
+            FileName::Table(number) => state.tree.table(number).is_none(),
+            FileName::Log(number) => {
+                !state.logs.contains_key(&number)
+                    && image::log_is_left_over(&*files.vfs, &files.path(&name), files.store)?
+            }
+            // Older ones are history, but a store that was just created has none.
+            FileName::Manifest(number) => {
+                number > manifest || number < manifest && state.lineage.is_none()
+            }
+            FileName::TableAside(_) | FileName::CurrentTemp | FileName::CheckpointTemp => true,
+            FileName::Current | FileName::Lock | FileName::Other => false,
+        };
+        if !left_over {
+            continue;
+        }
+        match files.vfs.remove(&files.path(&name)) {
+            // A new CURRENT has replaced it.
+            Err(error) if error.is_not_found() => {}
+            removed => removed?,
+        }
+    }
+    Ok(())
+}
+
+/// Renames the orphans of an interrupted job: the inputs of a merge, or uncommitted tables.
+/// Returns whether there were any.
+fn set_left_over_aside(files: &Files, state: &State, names: &[String]) -> Result<bool> {
+    let mut tables = Vec::new();
+    for name in names {
+        // A table that cannot be read hides nothing.
+        if let FileName::Table(number) = names::parse(name)
+            && state.tree.table(number).is_none()
+            && let Ok((table, _)) = Table::open_file(&*files.vfs, &files.path(name))
+        {
+            tables.push(TableMeta { number, ..table.meta().clone() });
+        }
+    }
+    tables.sort_by_key(|table| table.max_seqno);
+    set_aside(&*files.vfs, &files.dir, &tables.iter().collect::<Vec<_>>());
+    if tables.is_empty() {
+        return Ok(false);
+    }
+    // The sequence numbers of uncommitted entries will be reused from now on.
+    files.sync_dir().map(|()| true)
+}

@@ -1,0 +1,125 @@
+//! Recovery after a crash: replayed writes are made durable before the store can be used.
+//!
+//! Records that no promise covers may exist only in the page cache. Worse, if a sync by an earlier
+//! process failed, the kernel may have marked the pages clean: they can still be read, but another
+//! sync would succeed without writing them. So such records are not synced in place, but written again
+//! to the new log, and a manifest with such a tail is replaced by a new one.
+//!
+//! Order: add the new log to the manifest; write and sync the records in it, without a promise, since
+//! that would cover the old logs too; append the edit that ends the old logs where they are durable;
+//! then write the mark. After a crash before that edit, the old logs are as they were, and the new log
+//! after them does not count.
+
+use std::sync::Arc;
+
+use super::image::{Image, OpenLog};
+use crate::engine::counters::HandleCounters;
+use crate::engine::tree::files::{FIRST_FRAME, Failure, Files};
+use crate::engine::write::manifest::Manifest;
+use crate::engine::write::wal::Wal;
+use crate::error::{Error, Result};
+use crate::format::edit::{Edit, Reason};
+use crate::format::frame::FrameKind;
+use crate::record;
+use crate::types::SeqNo;
+use crate::vfs::Fill;
+
+/// Bytes of records that are rewritten with one write.
+const CHUNK_SIZE: usize = 4 << 20;
+
+/// With more records than this, in bytes, filling their log with zeros first does not pay off.
+const ZEROS_SIZE_MAX: u64 = 1 << 20;
+
+/// Makes replayed writes durable and starts a new log.
+pub(super) fn recover(
+    files: &Arc<Files>,
+    counters: &Arc<HandleCounters>,
+    manifest: &mut Manifest,
+    image: &Image,
+) -> Result<Wal> {
+    if image.manifest_tail.is_some() || image.manifest_promised < image.manifest_end {
+        manifest.distrust_tail();
+    }
+    let doubtful: u64 = image.logs.iter().map(|log| doubtful_size(image, log)).sum();
+    let fill = if doubtful > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
+    let log = files.create_log(fill, doubtful, 0)?;
+    let added = vec![log.0];
+    let mut wal = Wal::fresh(files, counters, log);
+    let mut edit = Edit { reason: Reason::Recovery, ..Edit::default() };
+    if doubtful > 0 {
+        let edit = Edit { logs_added: added, ..edit.clone() };
+        manifest.append(edit).map_err(Failure::into_error)?;
+        write_again(&mut wal, image)?;
+        // Rule 7: replayed writes are durable before they can be read.
+        wal.sync_written()?;
+    } else {
+        edit.logs_added = added;
+    }
+    // Rule 4: the edit that adds the next log records where the old ones end.
+    end_logs(&mut edit, image);
+    manifest.append(edit).map_err(Failure::into_error)?;
+    if doubtful > 0 {
+        wal.promise();
+    }
+    wal.mark()?;
+    Ok(wal)
+}
+
+/// How far a log is known to be on stable storage.
+fn durable_end(image: &Image, log: &OpenLog) -> u64 {
+    let scan = &log.facts.scan;
+    let number = log.meta.number;
+    // A promise about a later log covers the older ones too.
+    let mut later = image.logs.iter().filter(|later| later.meta.number > number);
+    let by_manifest = image.state.log_synced;
+    if by_manifest.is_some_and(|(promised, _)| promised > number)
+        || later.any(|later| later.facts.scan.promised > 0)
+    {
+        return scan.valid_end;
+    }
+    let by_manifest = by_manifest.filter(|(promised, _)| *promised == number);
+    scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto)).max(FIRST_FRAME)
+}
+
+/// Size of the part of a log with replayed records that no promise covers.
+fn doubtful_size(image: &Image, log: &OpenLog) -> u64 {
+    match log.facts.recorded_end {
+        Some(_) => 0,
+        None => log.records_end.saturating_sub(durable_end(image, log)),
+    }
+}
+
+/// Records the end of each log in the edit.
+fn end_logs(edit: &mut Edit, image: &Image) {
+    for (index, log) in image.logs.iter().enumerate() {
+        let number = log.meta.number;
+        match (log.facts.recorded_end, index < image.verdict.live) {
+            (Some(_), _) => {}
+            // It has no records: the handle that created it wrote nothing.
+            (None, true) if log.records_end == 0 => edit.logs_dropped.push(number),
+            (None, true) => edit.logs_ended.push((number, durable_end(image, log))),
+            // After the first hole nothing counts, but the file stays until the flush.
+            (None, false) => edit.logs_ended.push((number, FIRST_FRAME)),
+        }
+    }
+}
+
+/// Copies the records that no promise covers to the new log.
+fn write_again(wal: &mut Wal, image: &Image) -> Result<()> {
+    for log in image.logs.iter().filter(|log| doubtful_size(image, log) > 0) {
+        let end = durable_end(image, log);
+        let header = &log.facts.scan.header;
+        record::scan_log(&*log.file, header, None, &mut |offset, kind, payload| {
+            if kind != FrameKind::Batch || offset < end || offset >= log.records_end {
+                return Ok(());
+            }
+            let Some((first, batch)) = payload.split_first_chunk() else {
+                let detail = "a batch record without a sequence number";
+                return Err(Error::corruption(log.file.path(), offset, detail));
+            };
+            wal.push_batch(SeqNo(u64::from_le_bytes(*first)), batch);
+            if wal.pending_size() > CHUNK_SIZE { wal.write() } else { Ok(()) }
+        })?;
+    }
+    wal.write()
+}

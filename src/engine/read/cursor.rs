@@ -1,0 +1,439 @@
+//! A cursor: a position among the visible pairs that lends key and value without copying.
+//!
+//! Invariants: a cursor pins its superversion and its sequence number when it is made; it never
+//! visits a key twice in one direction, and never a tombstone; after an error it has no position
+//! until the next seek.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::clock::{ReadPoint, UNKNOWN_MS};
+use super::merge::MergeIter;
+use super::reader::{ReadPin, StoreReader};
+use super::value::{Value, known_kind};
+use crate::engine::tree::superversion::SuperVersion;
+use crate::error::Result;
+use crate::format::attributes::{ATTRIBUTES_SIZE, Attributes};
+use crate::format::key::Trailer;
+use crate::format::keyspace::KeyBounds;
+use crate::format::ranges::{Covered, RangeTombstone};
+use crate::types::{SeqNo, ValueKind};
+
+/// A position among the key-value pairs of a consistent view of the store. Starts without a position.
+///
+/// The cheapest way to read many pairs: key and value are borrowed, nothing is copied or allocated
+/// from pair to pair, and a cursor can be repositioned any number of times.
+///
+/// ```
+/// # fn main() -> beachdb::Result<()> {
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let db = beachdb::Db::open(dir.path().join("sand"))?;
+/// # db.put(b"shell", b"white")?;
+/// let mut cursor = db.cursor();
+/// cursor.seek(b"s")?;
+/// while cursor.valid() {
+///     println!("{:?} = {:?}", cursor.key(), cursor.value());
+///     cursor.next()?;
+/// }
+/// # Ok(()) }
+/// ```
+pub struct Cursor {
+    merge: MergeIter,
+    /// Keeps the store locked, and so its files in place, while the cursor may still open them.
+    reader: Arc<StoreReader>,
+    read_point: ReadPoint,
+    bounds: KeyBounds,
+    /// Cached [`KeyBounds::plain_below`]: most keys need no other check against the bounds.
+    plain_below: u8,
+    at: At,
+    /// The current key, as it is stored.
+    key: Vec<u8>,
+    /// Size of its keyspace prefix.
+    prefix_size: usize,
+    /// Its value, when the merge has moved past it.
+    value: Option<Value>,
+    /// Whether the merge's current value is preceded by attributes.
+    has_attributes: bool,
+    ranges: Option<Box<RangeWalk>>,
+    _pin: Option<ReadPin<Arc<StoreReader>>>,
+}
+
+/// Skips what range tombstones delete.
+struct RangeWalk {
+    view: Arc<SuperVersion>,
+    /// The last tombstone met.
+    last: RangeTombstone,
+    /// Consecutive versions that it deleted.
+    met: u32,
+}
+
+/// After this many deleted versions in a row, seeking to the end of the range pays off.
+const MET_MAX: u32 = 4;
+
+/// After this many versions of one key, seeking to the wanted one pays off.
+const PASSED_MAX: u32 = 8;
+
+impl RangeWalk {
+    /// Whether a tombstone that `seqno` sees deletes this version.
+    fn deletes(&mut self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
+        let RangeTombstone { seqno: newest, .. } = self.last;
+        if self.last.touches(key, key) && newest > version.seqno() {
+            self.met += 1;
+            return true;
+        }
+        let make = |it: Covered<'_>| RangeTombstone {
+            from: it.from.to_vec(),
+            to: it.to.to_vec(),
+            seqno: it.seqno,
+        };
+        let found = self.view.covered(key, seqno, make);
+        let Some(found) = found.filter(|found| found.seqno > version.seqno()) else { return false };
+        (self.last, self.met) = (found, 1);
+        true
+    }
+
+    /// The tombstone, if it is worth seeking to the end of its range.
+    fn long(&mut self) -> Option<&RangeTombstone> {
+        (self.met >= MET_MAX).then(|| {
+            self.met = 0;
+            &self.last
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum At {
+    Nowhere,
+    /// The merge is on the pair itself.
+    Forward,
+    /// The merge is before all versions of the key, since going back it meets the newest last.
+    Backward,
+}
+
+impl Cursor {
+    pub(crate) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Cursor {
+        let (view, at, _pin) = reader.present();
+        Cursor::of(reader, &view, at, bounds)
+    }
+
+    /// A cursor over a view that holds everything up to the read point.
+    pub(crate) fn of(
+        reader: &Arc<StoreReader>,
+        view: &Arc<SuperVersion>,
+        at: ReadPoint,
+        bounds: KeyBounds,
+    ) -> Cursor {
+        let bounds = if reader.has_plain_keys { bounds.plain() } else { bounds };
+        Cursor {
+            merge: MergeIter::of(view),
+            reader: Arc::clone(reader),
+            read_point: at,
+            plain_below: bounds.plain_below(),
+            bounds,
+            at: At::Nowhere,
+            key: Vec::new(),
+            prefix_size: 0,
+            value: None,
+            has_attributes: false,
+            ranges: view.has_ranges().then(|| {
+                let (view, last) = (Arc::clone(view), RangeTombstone::default());
+                Box::new(RangeWalk { view, last, met: 0 })
+            }),
+            _pin: ReadPin::of(reader, view, at.seqno),
+        }
+    }
+
+    /// Whether the cursor is on a pair.
+    #[must_use]
+    #[inline]
+    pub fn valid(&self) -> bool {
+        self.at != At::Nowhere
+    }
+
+    /// The current key; empty if the cursor is not on a pair.
+    #[must_use]
+    #[inline]
+    pub fn key(&self) -> &[u8] {
+        if self.valid() { &self.key[self.prefix_size..] } else { &[] }
+    }
+
+    /// The current value; empty if the cursor is not on a pair.
+    #[must_use]
+    #[inline]
+    pub fn value(&self) -> &[u8] {
+        match self.at {
+            At::Forward if self.has_attributes => &self.merge.value()[ATTRIBUTES_SIZE..],
+            At::Forward => self.merge.value(),
+            At::Backward => self.value.as_deref().unwrap_or_default(),
+            At::Nowhere => &[],
+        }
+    }
+
+    /// The current value, pinned so that it outlives the cursor's next move; `None` if the cursor is not on a pair.
+    #[must_use]
+    pub fn value_pinned(&self) -> Option<Value> {
+        match self.at {
+            At::Forward if self.has_attributes => self.merge.value_pinned(ValueKind::PutWith),
+            At::Forward => self.merge.value_pinned(ValueKind::Put),
+            At::Backward => self.value.clone(),
+            At::Nowhere => None,
+        }
+    }
+
+    /// Moves to the first pair, if there is one.
+    ///
+    /// # Errors
+    /// [`crate::Error::Corruption`] or [`crate::Error::Io`], here and below, when a table cannot be
+    /// read. The cursor then has no position; a new seek tries again.
+    pub fn first(&mut self) -> Result<()> {
+        self.reader.check_process()?;
+        self.at = At::Nowhere;
+        match self.bounds.from() {
+            Some((from, true)) => self.merge.seek(from, Trailer::FIRST)?,
+            Some((from, false)) => self.merge.seek(from, Trailer::LAST)?,
+            None => self.merge.first()?,
+        }
+        self.skip_lower_bound()?;
+        self.skip_to_visible(false)
+    }
+
+    /// Moves to the last pair, if there is one.
+    ///
+    /// # Errors
+    /// As [`Cursor::first`].
+    pub fn last(&mut self) -> Result<()> {
+        self.reader.check_process()?;
+        self.at = At::Nowhere;
+        match self.bounds.to() {
+            Some((to, false)) => self.merge.seek_before(to, Trailer::FIRST)?,
+            Some((to, true)) => self.merge.seek_before(&successor(to), Trailer::FIRST)?,
+            None => self.merge.last()?,
+        }
+        self.skip_back_to_visible()
+    }
+
+    /// Moves to the first pair at or after `key`, within the cursor's keyspace, if there is one.
+    ///
+    /// # Errors
+    /// As [`Cursor::first`].
+    pub fn seek(&mut self, key: impl AsRef<[u8]>) -> Result<()> {
+        let key = self.bounds.stored(key.as_ref());
+        if !self.bounds.begins_before(&key) {
+            return self.first();
+        }
+        self.reader.check_process()?;
+        self.at = At::Nowhere;
+        self.merge.seek(&key, Trailer::FIRST)?;
+        self.skip_to_visible(false)
+    }
+
+    /// Moves to the last pair at or before `key`, if there is one.
+    ///
+    /// # Errors
+    /// As [`Cursor::first`].
+    pub fn seek_back(&mut self, key: impl AsRef<[u8]>) -> Result<()> {
+        let key = self.bounds.stored(key.as_ref());
+        if !self.bounds.ends_after(&key) {
+            return self.last();
+        }
+        self.reader.check_process()?;
+        self.at = At::Nowhere;
+        self.merge.seek_before(&successor(&key), Trailer::FIRST)?;
+        self.skip_back_to_visible()
+    }
+
+    /// Moves to the next pair; after the last one, the cursor is no longer [`valid`](Cursor::valid).
+    ///
+    /// # Errors
+    /// As [`Cursor::first`].
+    #[inline]
+    #[allow(clippy::should_implement_trait)] // It lends the current pair, and it can fail.
+    pub fn next(&mut self) -> Result<()> {
+        match std::mem::replace(&mut self.at, At::Nowhere) {
+            At::Forward => self.merge.next()?,
+            At::Backward => self.merge.seek(&self.key, Trailer::LAST)?,
+            At::Nowhere => return Ok(()),
+        }
+        self.skip_to_visible(true)
+    }
+
+    /// Moves to the previous pair; before the first one, the cursor is no longer [`valid`](Cursor::valid).
+    ///
+    /// # Errors
+    /// As [`Cursor::first`].
+    #[inline]
+    pub fn prev(&mut self) -> Result<()> {
+        match std::mem::replace(&mut self.at, At::Nowhere) {
+            At::Forward => self.merge.seek_before(&self.key, Trailer::FIRST)?,
+            At::Backward => {}
+            At::Nowhere => return Ok(()),
+        }
+        self.skip_back_to_visible()
+    }
+
+    /// A seek past a key's versions still finds one that has the very last trailer.
+    fn skip_lower_bound(&mut self) -> Result<()> {
+        let Some((from, false)) = self.bounds.from() else { return Ok(()) };
+        while self.merge.key().is_some_and(|(user, _)| user == from) {
+            self.merge.next()?;
+        }
+        Ok(())
+    }
+
+    /// Moves from the merge's current entry to the first visible pair; `done` means that versions
+    /// of `key` are to be skipped.
+    #[inline]
+    fn skip_to_visible(&mut self, mut done: bool) -> Result<()> {
+        let mut passed = 0;
+        while let Some((user, trailer)) = self.merge.key() {
+            let is_too_new = trailer.seqno() > self.read_point.seqno;
+            if is_too_new || done && user == self.key.as_slice() {
+                if is_too_new && user != self.key.as_slice() {
+                    self.key.clear();
+                    self.key.extend_from_slice(user);
+                    (done, passed) = (false, 0);
+                }
+                passed += 1;
+                if passed % PASSED_MAX > 0 {
+                    self.merge.next()?;
+                } else if is_too_new {
+                    self.merge.advance(&self.key, Trailer::seek(self.read_point.seqno))?;
+                } else {
+                    self.merge.advance(&self.key, Trailer::LAST)?;
+                }
+                continue;
+            }
+            let is_plain = user.first().is_some_and(|first| *first < self.plain_below);
+            if !is_plain && !self.bounds.ends_after(user) {
+                return Ok(());
+            }
+            self.key.clear();
+            self.key.extend_from_slice(user);
+            let is_usual = trailer.kind() == Some(ValueKind::Put) && self.ranges.is_none();
+            self.has_attributes = false;
+            if is_usual || self.has_value(trailer)? {
+                self.prefix_size = if is_plain { 0 } else { self.bounds.prefix_size(&self.key) };
+                self.at = At::Forward;
+                return Ok(());
+            }
+            done = true;
+            match self.ranges.as_mut().and_then(|ranges| ranges.long()) {
+                Some(range) => self.merge.skip(range)?,
+                None if self.has_attributes => self.pass_expired()?,
+                None => self.merge.next()?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves forward from an entry that has expired.
+    fn pass_expired(&mut self) -> Result<()> {
+        let now_ms = self.read_point.now_ms;
+        if now_ms == UNKNOWN_MS {
+            return self.merge.next();
+        }
+        match self.merge.pass_expired(now_ms)? {
+            // They stay expired, as if they had been looked at.
+            Some(latest_ms) => {
+                self.reader.is_there(Attributes::expiring(latest_ms), now_ms).map(drop)
+            }
+            None => self.merge.next(),
+        }
+    }
+
+    /// Whether the merge's current entry is a value that is neither deleted nor expired.
+    #[inline(never)]
+    fn has_value(&mut self, trailer: Trailer) -> Result<bool> {
+        let kind = known_kind(trailer)?;
+        if let Some(ranges) = &mut self.ranges
+            && ranges.deletes(&self.key, trailer, self.read_point.seqno)
+        {
+            return Ok(false);
+        }
+        self.has_attributes = kind == ValueKind::PutWith;
+        if !self.has_attributes {
+            return Ok(!kind.is_tombstone());
+        }
+        let (attributes, _) = Attributes::of(kind, self.merge.value());
+        self.reader.is_there(attributes, self.read_point.now_ms)
+    }
+
+    /// Moves from the merge's current entry, the oldest version of its key, back to the last pair
+    /// whose newest visible version is not a tombstone.
+    fn skip_back_to_visible(&mut self) -> Result<()> {
+        loop {
+            let Some((user, _)) = self.merge.key() else { return Ok(()) };
+            if !self.bounds.begins_before(user) {
+                return Ok(());
+            }
+            self.key.clear();
+            self.key.extend_from_slice(user);
+            if self.take_newest()? {
+                self.prefix_size = self.bounds.prefix_size(&self.key);
+                self.at = At::Backward;
+                return Ok(());
+            }
+            if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.long()) {
+                self.merge.skip(range)?;
+            }
+        }
+    }
+
+    /// The merge's current value; `None` if it is a tombstone.
+    fn value_if_put(&self, trailer: Trailer) -> Result<Option<Value>> {
+        Ok(match known_kind(trailer)? {
+            ValueKind::Delete | ValueKind::DeleteRange => None,
+            kind @ (ValueKind::Put | ValueKind::PutWith) => self.merge.value_pinned(kind),
+        })
+    }
+
+    /// Goes back over the versions of `key`, oldest first, and keeps the value of the newest
+    /// visible one; `false` if there is none, or a tombstone.
+    fn take_newest(&mut self) -> Result<bool> {
+        self.value = None;
+        let mut newest = Trailer::LAST;
+        let mut passed = 0;
+        while let Some((user, trailer)) = self.merge.key() {
+            if user != self.key.as_slice() {
+                break;
+            }
+            passed += 1;
+            if passed == PASSED_MAX {
+                self.merge.seek(&self.key, Trailer::seek(self.read_point.seqno))?;
+                let found = self.merge.key().filter(|(user, _)| *user == self.key.as_slice());
+                if let Some((_, trailer)) = found {
+                    (newest, self.value) = (trailer, self.value_if_put(trailer)?);
+                }
+                self.merge.seek_before(&self.key, Trailer::FIRST)?;
+                break;
+            }
+            if trailer.seqno() <= self.read_point.seqno {
+                (newest, self.value) = (trailer, self.value_if_put(trailer)?);
+            }
+            self.merge.prev()?;
+        }
+        if let Some(ranges) = &mut self.ranges
+            && ranges.deletes(&self.key, newest, self.read_point.seqno)
+        {
+            self.value = None;
+        }
+        match &self.value {
+            Some(value) if newest.kind() == Some(ValueKind::PutWith) => {
+                self.reader.is_there(value.attributes(), self.read_point.now_ms)
+            }
+            value => Ok(value.is_some()),
+        }
+    }
+}
+
+/// The smallest key greater than `key`.
+fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+impl fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = self.valid().then(|| self.key.escape_ascii().to_string());
+        f.debug_struct("Cursor").field("seqno", &self.read_point.seqno).field("key", &key).finish()
+    }
+}

@@ -1,0 +1,214 @@
+//! Point reads: memtables, newest first, then tables; the first version found is the newest.
+
+use super::clock::ReadPoint;
+use super::reader::StoreReader;
+use super::value::{Value, known_kind};
+use crate::engine::memtable::MemValue;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::engine::tree::tables::TableFile;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::filter;
+use crate::format::key::{KEY_SIZE_MAX, Trailer};
+use crate::format::keyspace::Keyspace;
+use crate::table::{BlockEntry, Unwatched, Watch};
+use crate::types::{SeqNo, ValueKind};
+
+/// A value that was found, pinned in its place.
+pub(crate) struct Found {
+    place: FoundPlace,
+    kind: ValueKind,
+}
+
+enum FoundPlace {
+    Memtable(MemValue),
+    Block(BlockEntry),
+}
+
+impl Found {
+    #[inline]
+    fn stored(&self) -> &[u8] {
+        match &self.place {
+            FoundPlace::Memtable(value) => value,
+            FoundPlace::Block(entry) => entry.value(),
+        }
+    }
+
+    /// The value, borrowed.
+    #[inline]
+    pub(crate) fn bytes(&self) -> &[u8] {
+        Attributes::of(self.kind, self.stored()).1
+    }
+
+    /// The value, pinned.
+    pub(crate) fn into_value(self) -> Value {
+        match self.place {
+            FoundPlace::Memtable(value) => Value::memtable(value, self.kind),
+            FoundPlace::Block(entry) => Value::block(entry.into_value(), self.kind),
+        }
+    }
+}
+
+/// Observes the steps of a read; see [`Watch`].
+pub(crate) trait Follow: Watch {
+    /// A memtable was searched, with this result.
+    #[inline(always)]
+    fn memtable(&mut self, _found: Option<&(Trailer, MemValue)>) {}
+
+    /// A table comes next; it is skipped if everything in it is too new.
+    #[inline(always)]
+    fn table(&mut self, _file: &TableFile, _is_too_new: bool) {}
+
+    /// The read of a key in this view, at this sequence number, has ended.
+    #[inline(always)]
+    fn end(&mut self, _view: &SuperVersion, _key: &[u8], _seqno: SeqNo) {}
+}
+
+impl Follow for Unwatched {}
+
+impl StoreReader {
+    /// The value of `key` at the snapshot, or the latest one.
+    #[inline]
+    pub(crate) fn get(
+        &self,
+        key: &[u8],
+        snapshot: Option<ReadPoint>,
+        watch: &mut impl Follow,
+    ) -> Result<Option<Found>> {
+        self.check_process()?;
+        let view = self.superversion.load();
+        let seqno = snapshot.map_or_else(|| self.seqno_of(&view), |at| at.seqno);
+        if self.has_plain_keys || snapshot.is_none() && view.memtable.ranges().is_some() {
+            return self.get_with_care(key, snapshot, watch);
+        }
+        let found = get(&view, key, seqno, watch);
+        if !matches!(&found, Ok(Some(found)) if found.kind == ValueKind::PutWith) {
+            return found;
+        }
+        self.unless_expired_at(key, found?, snapshot)
+    }
+
+    /// The slow path, for a store from before keyspaces, and where a range tombstone may be dropped during the read.
+    #[inline(never)]
+    fn get_with_care(
+        &self,
+        key: &[u8],
+        snapshot: Option<ReadPoint>,
+        watch: &mut impl Follow,
+    ) -> Result<Option<Found>> {
+        let Some(key) = self.as_stored(key) else { return Ok(None) };
+        let view = self.superversion.load();
+        let (seqno, pin) = match snapshot {
+            Some(at) => (at.seqno, None),
+            None => self.latest(&view),
+        };
+        let found = get(&view, key, seqno, watch)?;
+        drop(pin);
+        self.unless_expired_at(key, found, snapshot)
+    }
+
+    /// The value that was found at the snapshot, or as the latest one, unless it has expired.
+    #[inline(never)]
+    fn unless_expired_at(
+        &self,
+        key: &[u8],
+        found: Option<Found>,
+        snapshot: Option<ReadPoint>,
+    ) -> Result<Option<Found>> {
+        if let Some(at) = snapshot {
+            return self.unless_expired(found, at.now_ms);
+        }
+        let had_value = found.is_some();
+        let found = self.unless_expired(found, self.read_ms())?;
+        if found.is_some() || !had_value {
+            return Ok(found);
+        }
+        // It may have been renewed after it was found but before it expired.
+        let (view, at, _pin) = self.present();
+        self.unless_expired(get(&view, key, at.seqno, &mut Unwatched)?, at.now_ms)
+    }
+
+    /// The value that was found, unless it has expired by `now_ms`.
+    #[inline]
+    pub(crate) fn unless_expired(
+        &self,
+        found: Option<Found>,
+        now_ms: u64,
+    ) -> Result<Option<Found>> {
+        match found {
+            Some(found) if found.kind == ValueKind::PutWith => {
+                let (attributes, _) = Attributes::of(found.kind, found.stored());
+                Ok(self.is_there(attributes, now_ms)?.then_some(found))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// The key as this store has it: a store from before keyspaces has no prefixes, and only the default keyspace.
+    #[inline]
+    pub(super) fn as_stored<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        match self.has_plain_keys {
+            true => {
+                Some(Keyspace::split(key)).filter(|it| it.0 == Keyspace::DEFAULT).map(|it| it.1)
+            }
+            false => Some(key),
+        }
+    }
+}
+
+/// The value of `key` in a view at a sequence number, expired or not.
+#[inline]
+pub(crate) fn get(
+    view: &SuperVersion,
+    key: &[u8],
+    seqno: SeqNo,
+    watch: &mut impl Follow,
+) -> Result<Option<Found>> {
+    check_key(key)?;
+    let found = find(view, key, seqno, watch);
+    watch.end(view, key, seqno);
+    let Some((trailer, place)) = found? else { return Ok(None) };
+    let kind = known_kind(trailer)?;
+    let is_value = !kind.is_tombstone() && !view.deletes(key, trailer, seqno);
+    Ok(is_value.then_some(Found { place, kind }))
+}
+
+/// The newest version of `key` that is visible at `seqno`, a value or a tombstone.
+#[inline]
+fn find(
+    view: &SuperVersion,
+    key: &[u8],
+    seqno: SeqNo,
+    watch: &mut impl Follow,
+) -> Result<Option<(Trailer, FoundPlace)>> {
+    for memtable in view.memtables() {
+        let found = memtable.get(key, seqno);
+        watch.memtable(found.as_ref());
+        if let Some((trailer, value)) = found {
+            return Ok(Some((trailer, FoundPlace::Memtable(value))));
+        }
+    }
+    let mut hash = None;
+    for file in view.version.candidates(key) {
+        let is_too_new = file.meta.min_seqno > seqno;
+        watch.table(file, is_too_new);
+        if is_too_new {
+            continue;
+        }
+        let hash = *hash.get_or_insert_with(|| filter::hash(key));
+        let guard = file.for_one_read()?;
+        let Some(table) = guard.as_ref() else { continue };
+        if let Some((trailer, entry)) = table.get_watched(key, seqno, hash, watch)? {
+            return Ok(Some((trailer, FoundPlace::Block(entry))));
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn check_key(key: &[u8]) -> Result<()> {
+    if key.len() > KEY_SIZE_MAX {
+        let detail = format!("key has {} bytes, limit is {KEY_SIZE_MAX}", key.len());
+        return Err(Error::InvalidArgument(detail));
+    }
+    Ok(())
+}

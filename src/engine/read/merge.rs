@@ -1,0 +1,433 @@
+//! Merges several sorted sources into one, in either direction.
+//!
+//! Invariants: a merge yields every entry that was in its superversion when it was created, in order and each
+//! once; it pins that superversion. Moving from entry to entry allocates nothing and touches no reference counts.
+//! Only the source that comes first holds a huge value, so that memory does not grow with the number of sources.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use super::value::Value;
+use crate::engine::memtable::MemtableIter;
+use crate::engine::tournament::{self, Contender, Tournament};
+use crate::engine::tree::superversion::SuperVersion;
+use crate::engine::tree::tables::TableFile;
+use crate::error::Result;
+use crate::format::key::{self, Trailer};
+use crate::format::ranges::RangeTombstone;
+use crate::table::TableIter;
+use crate::types::ValueKind;
+
+/// One sorted source of internal keys.
+struct SortedSource {
+    /// Length of the prefix that all keys of all sources share.
+    skip: usize,
+    place: SourceIter,
+}
+
+enum SourceIter {
+    Memtable(MemtableIter),
+    RunIter(RunIter),
+}
+
+/// An iterator over a sorted run, whose tables are opened one after the other.
+struct RunIter {
+    view: Arc<SuperVersion>,
+    /// Which run of the version.
+    run: usize,
+    /// Which table of the run, and where in it.
+    index: usize,
+    table: Option<TableIter>,
+}
+
+/// The target of a seek.
+#[derive(Clone, Copy)]
+enum SeekTarget<'a> {
+    First,
+    Last,
+    /// The first entry at or after the key.
+    From(&'a [u8], Trailer),
+    /// The last entry before the key.
+    Before(&'a [u8], Trailer),
+}
+
+impl RunIter {
+    fn new(view: &Arc<SuperVersion>, run: usize) -> RunIter {
+        RunIter { view: Arc::clone(view), run, index: 0, table: None }
+    }
+
+    fn tables(&self) -> &[Arc<TableFile>] {
+        &self.view.version.runs()[self.run]
+    }
+
+    fn go(&mut self, target: SeekTarget<'_>) -> Result<()> {
+        let tables = self.tables();
+        let count = tables.len();
+        let index = match target {
+            SeekTarget::First => 0,
+            SeekTarget::Last => count - 1,
+            SeekTarget::From(user, trailer) => tables.partition_point(|table| {
+                key::compare(table.meta.largest.as_pair(), (user, trailer)).is_lt()
+            }),
+            SeekTarget::Before(user, trailer) => {
+                let begun = tables.partition_point(|table| {
+                    key::compare(table.meta.smallest.as_pair(), (user, trailer)).is_lt()
+                });
+                // No table begins before the key, so there is nothing before it.
+                begun.checked_sub(1).unwrap_or(count)
+            }
+        };
+        self.open(index, target)
+    }
+
+    /// Moves to a position in table `index`; there is none after the last table.
+    fn open(&mut self, index: usize, target: SeekTarget<'_>) -> Result<()> {
+        let Some(file) = self.tables().get(index).cloned() else {
+            self.table = None;
+            return Ok(());
+        };
+        // Taken out first, so that no position is left after an error. The same table's iterator is reused.
+        let mut table = match self.table.take() {
+            Some(table) if self.index == index => table,
+            _ => TableIter::new(file.table()?),
+        };
+        match target {
+            SeekTarget::First => table.first(),
+            SeekTarget::Last => table.last(),
+            SeekTarget::From(user, trailer) => table.seek(user, trailer),
+            SeekTarget::Before(user, trailer) => table.seek_before(user, trailer),
+        }?;
+        self.index = index;
+        self.table = Some(table);
+        Ok(())
+    }
+
+    #[inline]
+    fn next(&mut self) -> Result<()> {
+        let Some(table) = &mut self.table else { return Ok(()) };
+        table.next()?;
+        if table.valid() { Ok(()) } else { self.open(self.index + 1, SeekTarget::First) }
+    }
+
+    #[inline]
+    fn prev(&mut self) -> Result<()> {
+        let Some(table) = &mut self.table else { return Ok(()) };
+        table.prev()?;
+        if table.valid() {
+            return Ok(());
+        }
+        match self.index.checked_sub(1) {
+            Some(index) => self.open(index, SeekTarget::Last),
+            None => Ok(()),
+        }
+    }
+
+    /// Passes data blocks whose entries have all expired, as [`TableIter::pass_expired`] does, if there is nothing below
+    /// that they hide.
+    fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
+        let file = &self.tables()[self.index];
+        let begins_block = self.table.as_ref().is_some_and(TableIter::begins_block);
+        let may_pass = begins_block && file.meta.expiry.first_ms <= now_ms;
+        if !may_pass || self.view.version.has_below(file) {
+            return Ok(None);
+        }
+        let Some(table) = &mut self.table else { return Ok(None) };
+        let passed = table.pass_expired(now_ms)?;
+        if !table.valid() {
+            self.open(self.index + 1, SeekTarget::First)?;
+        }
+        Ok(passed)
+    }
+
+    /// Skips what the tombstone deletes, table by table; does not skip within a table that has newer entries.
+    fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
+        let RangeTombstone { from, to, seqno } = range;
+        let tables = self.tables();
+        let is_older = |index: usize| tables[index].meta.max_seqno < *seqno;
+        let mut index = self.index;
+        if forward {
+            let ends = |index: usize| to.is_empty() || tables[index].meta.largest.user < *to;
+            while index < tables.len() && is_older(index) && ends(index) {
+                index += 1;
+            }
+            let is_within = index < tables.len() && is_older(index);
+            return match is_within && tables[index].meta.smallest.user < *to {
+                true => self.open(index, SeekTarget::From(to, Trailer::FIRST)),
+                false if index > self.index => self.open(index, SeekTarget::First),
+                false => Ok(()),
+            };
+        }
+        while is_older(index) && tables[index].meta.smallest.user >= *from {
+            let Some(before) = index.checked_sub(1) else {
+                self.table = None;
+                return Ok(());
+            };
+            index = before;
+        }
+        match is_older(index) && tables[index].meta.largest.user >= *from {
+            true => self.open(index, SeekTarget::Before(from, Trailer::FIRST)),
+            false if index < self.index => self.open(index, SeekTarget::Last),
+            false => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn valid(&self) -> Option<&TableIter> {
+        self.table.as_ref().filter(|table| table.valid())
+    }
+}
+
+impl SortedSource {
+    fn go(&mut self, target: SeekTarget<'_>) -> Result<()> {
+        match &mut self.place {
+            SourceIter::Memtable(memtable) => {
+                match target {
+                    SeekTarget::First => memtable.first(),
+                    SeekTarget::Last => memtable.last(),
+                    SeekTarget::From(user, trailer) => memtable.seek(user, trailer),
+                    SeekTarget::Before(user, trailer) => memtable.seek_before(user, trailer),
+                }
+                Ok(())
+            }
+            SourceIter::RunIter(run) => run.go(target),
+        }
+    }
+
+    #[inline]
+    fn next(&mut self) -> Result<()> {
+        match &mut self.place {
+            SourceIter::RunIter(run) => run.next(),
+            SourceIter::Memtable(memtable) => {
+                memtable.next();
+                Ok(())
+            }
+        }
+    }
+
+    #[inline]
+    fn prev(&mut self) -> Result<()> {
+        match &mut self.place {
+            SourceIter::RunIter(run) => run.prev(),
+            SourceIter::Memtable(memtable) => {
+                memtable.prev();
+                Ok(())
+            }
+        }
+    }
+
+    /// Skips what the tombstone deletes, if the source is in its range and that is cheap.
+    fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
+        let RangeTombstone { from, to, .. } = range;
+        if !self.key().is_some_and(|(user, _)| range.touches(user, user)) {
+            return Ok(());
+        }
+        match &mut self.place {
+            SourceIter::RunIter(run) => run.skip(range, forward),
+            SourceIter::Memtable(memtable) if memtable.is_older(range) => {
+                match forward {
+                    true if to.is_empty() => memtable.leave(),
+                    true => memtable.seek(to, Trailer::FIRST),
+                    false => memtable.seek_before(from, Trailer::FIRST),
+                }
+                Ok(())
+            }
+            SourceIter::Memtable(_) => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn key(&self) -> Option<(&[u8], Trailer)> {
+        match &self.place {
+            SourceIter::RunIter(run) => run.valid().map(TableIter::key),
+            SourceIter::Memtable(memtable) => memtable.valid().then(|| memtable.key()),
+        }
+    }
+
+    #[inline]
+    fn value(&self) -> &[u8] {
+        match &self.place {
+            SourceIter::RunIter(run) => run.valid().map_or(&[], TableIter::value),
+            SourceIter::Memtable(memtable) => memtable.value(),
+        }
+    }
+
+    #[inline]
+    fn table(&mut self) -> Option<&mut TableIter> {
+        match &mut self.place {
+            SourceIter::RunIter(run) => run.table.as_mut(),
+            SourceIter::Memtable(_) => None,
+        }
+    }
+
+    fn value_pinned(&self, kind: ValueKind) -> Option<Value> {
+        match &self.place {
+            SourceIter::RunIter(run) => {
+                run.valid().map(|table| Value::block(table.value_pinned(), kind))
+            }
+            SourceIter::Memtable(memtable) => Some(Value::memtable(memtable.value_pinned(), kind)),
+        }
+    }
+}
+
+impl Contender for SortedSource {
+    #[inline]
+    fn head(&self) -> Option<u64> {
+        self.key().map(|(user, _)| tournament::head(user, self.skip))
+    }
+
+    fn order(&self, other: &SortedSource) -> Ordering {
+        match (self.key(), other.key()) {
+            (Some(a), Some(b)) => key::compare(a, b),
+            (a, b) => b.is_some().cmp(&a.is_some()),
+        }
+    }
+}
+
+/// A merge of sources: internal keys in order, each once.
+pub(crate) struct MergeIter {
+    sources: Vec<SortedSource>,
+    tournament: Tournament,
+    forward: bool,
+    /// Whether any source has come to a huge value so far.
+    has_huge: bool,
+}
+
+impl MergeIter {
+    /// Merges everything in a superversion. An empty memtable is left out: it has nothing visible
+    /// yet.
+    pub(crate) fn of(view: &Arc<SuperVersion>) -> MergeIter {
+        let memtables = view.memtables().filter(|memtable| !memtable.is_empty());
+        let mut sources: Vec<_> = memtables
+            .map(|memtable| SortedSource { skip: 0, place: SourceIter::Memtable(memtable.iter()) })
+            .collect();
+        // A memtable may receive keys with any prefix.
+        let skip = if sources.is_empty() { view.version.common_size() } else { 0 };
+        for run in 0..view.version.runs().len() {
+            sources
+                .push(SortedSource { skip, place: SourceIter::RunIter(RunIter::new(view, run)) });
+        }
+        MergeIter { sources, tournament: Tournament::new(), forward: true, has_huge: false }
+    }
+
+    /// Moves to the very first entry, ready for [`MergeIter::next`].
+    pub(crate) fn first(&mut self) -> Result<()> {
+        self.go(SeekTarget::First, true)
+    }
+
+    /// Moves to the very last entry, ready for [`MergeIter::prev`].
+    pub(crate) fn last(&mut self) -> Result<()> {
+        self.go(SeekTarget::Last, false)
+    }
+
+    /// Moves to the first entry at or after the key, ready for [`MergeIter::next`].
+    pub(crate) fn seek(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
+        self.go(SeekTarget::From(user, trailer), true)
+    }
+
+    /// Moves to the last entry before the key, ready for [`MergeIter::prev`].
+    pub(super) fn seek_before(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
+        self.go(SeekTarget::Before(user, trailer), false)
+    }
+
+    /// The current internal key.
+    #[inline]
+    pub(crate) fn key(&self) -> Option<(&[u8], Trailer)> {
+        self.sources[self.tournament.winner()?].key()
+    }
+
+    /// The current value, as it is stored.
+    #[inline]
+    pub(crate) fn value(&self) -> &[u8] {
+        self.tournament.winner().map_or(&[], |winner| self.sources[winner].value())
+    }
+
+    /// The current value, pinned, as one of this kind.
+    pub(super) fn value_pinned(&self, kind: ValueKind) -> Option<Value> {
+        self.sources[self.tournament.winner()?].value_pinned(kind)
+    }
+
+    /// Moves forward. Only after [`MergeIter::first`] or [`MergeIter::seek`].
+    #[inline]
+    pub(crate) fn next(&mut self) -> Result<()> {
+        debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
+        let Some(winner) = self.tournament.winner() else { return Ok(()) };
+        let moved = self.sources[winner].next();
+        self.replay(winner, moved)
+    }
+
+    /// Moves forward past entries that have expired, if that is cheap, and returns their latest deadline. Only after
+    /// [`MergeIter::first`] or [`MergeIter::seek`].
+    pub(super) fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
+        let Some(winner) = self.tournament.winner() else { return Ok(None) };
+        let SourceIter::RunIter(run) = &mut self.sources[winner].place else { return Ok(None) };
+        let passed = run.pass_expired(now_ms);
+        if !matches!(passed, Ok(None)) {
+            self.replay(winner, passed.as_ref().map(drop).map_err(Clone::clone))?;
+        }
+        passed
+    }
+
+    /// Moves forward too: seeks only in the source of the current entry. The other sources may still be before the target.
+    pub(crate) fn advance(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
+        debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
+        let Some(winner) = self.tournament.winner() else { return Ok(()) };
+        let moved = self.sources[winner].go(SeekTarget::From(user, trailer));
+        self.replay(winner, moved)
+    }
+
+    /// Moves backward. Only after [`MergeIter::last`] or [`MergeIter::seek_before`].
+    #[inline]
+    pub(super) fn prev(&mut self) -> Result<()> {
+        debug_assert!(!self.forward, "a merge keeps its direction until it is placed anew");
+        let Some(winner) = self.tournament.winner() else { return Ok(()) };
+        let moved = self.sources[winner].prev();
+        self.replay(winner, moved)
+    }
+
+    /// Moves on in the current direction, past what a range tombstone deletes, as far as that is cheap.
+    pub(super) fn skip(&mut self, range: &RangeTombstone) -> Result<()> {
+        let forward = self.forward;
+        self.move_all(|source| source.skip(range, forward))
+    }
+
+    fn go(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
+        self.forward = forward;
+        self.move_all(|source| source.go(target))
+    }
+
+    fn move_all(&mut self, step: impl Fn(&mut SortedSource) -> Result<()>) -> Result<()> {
+        for source in &mut self.sources {
+            step(source).inspect_err(|_| self.tournament = Tournament::new())?;
+            if let Some(table) = source.table().filter(|table| table.holds_huge()) {
+                table.set_aside();
+                self.has_huge = true;
+            }
+        }
+        self.tournament.begin(&self.sources, self.forward);
+        if self.has_huge { self.hold_only_first() } else { Ok(()) }
+    }
+
+    /// Finds the next entry after one source has moved.
+    #[inline(always)]
+    fn replay(&mut self, source: usize, moved: Result<()>) -> Result<()> {
+        if moved.is_err() {
+            self.tournament = Tournament::new();
+            return moved;
+        }
+        self.tournament.replay(&self.sources);
+        if self.has_huge || self.sources[source].table().is_some_and(|table| table.holds_huge()) {
+            return self.hold_only_first();
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn hold_only_first(&mut self) -> Result<()> {
+        self.has_huge = true;
+        let Some(first) = self.tournament.winner() else { return Ok(()) };
+        let others = self.sources.iter_mut().enumerate().filter(|(index, _)| *index != first);
+        others.filter_map(|(_, source)| source.table()).for_each(TableIter::set_aside);
+        let taken = self.sources[first].table().map_or(Ok(()), TableIter::take_up);
+        taken.inspect_err(|_| self.tournament = Tournament::new())
+    }
+}

@@ -1,0 +1,11 @@
+//! Reading: a get, or a merge of all sources, in one superversion at one sequence number and time. Nothing here writes.
+
+pub(super) mod clock;
+pub(super) mod cursor;
+pub(super) mod get;
+pub(super) mod iter;
+mod merge;
+pub(super) mod reader;
+pub(super) mod snapshot;
+pub(super) mod trace;
+pub(super) mod value;

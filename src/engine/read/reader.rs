@@ -1,0 +1,189 @@
+//! What every handle has, and all that snapshots, iterators and transactions hold: nothing here can write.
+//!
+//! Readers take no lock: they load `superversion`, then `visible`.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use parking_lot::{Condvar, Mutex};
+
+use super::clock::{self, StoreClock};
+use super::snapshot::SnapshotList;
+use crate::engine::compaction::{Debt, Limits, pick};
+use crate::engine::counters::HandleCounters;
+use crate::engine::events::Event;
+use crate::engine::options::Options;
+use crate::engine::stats::Recovery;
+use crate::engine::tree::files::Files;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::engine::tree::tables::TableSpace;
+use crate::engine::tree::version::Version;
+use crate::error::{Error, Result};
+use crate::format::edit;
+use crate::types::SeqNo;
+use crate::vfs::Lock;
+
+pub(crate) struct StoreReader {
+    // Constant after open.
+    pub(crate) options: Options,
+    pub(crate) files: Arc<Files>,
+    pub(crate) tables: Arc<TableSpace>,
+    pub(crate) counters: Arc<HandleCounters>,
+    pub(crate) recovery: Recovery,
+    /// The store dates from before keyspaces, and has keys that would be mistaken for those of one.
+    pub(crate) has_plain_keys: bool,
+    /// The store's lifetime totals when it was read; a writing handle's manifest has newer ones.
+    pub(crate) lifetime: Mutex<edit::Counters>,
+
+    // Replaced as a whole, under `tree`.
+    pub(crate) superversion: ArcSwap<SuperVersion>,
+    /// Guards replacing the superversion; waited on with `tree_changed`.
+    pub(crate) tree: Mutex<()>,
+    pub(crate) tree_changed: Condvar,
+
+    /// The last sequence number that reads see. It and all before it are in the memtable and, if
+    /// asked for, durable.
+    pub(crate) visible: AtomicU64,
+    pub(crate) clock: StoreClock,
+    pub(crate) snapshots: SnapshotList,
+    /// The highest number of a keyspace so far; 0 until a transaction has read all names. See `keyspaces`.
+    pub(crate) last_keyspace: AtomicU32,
+
+    /// Present only on writing handles, and held until the last handle and the last snapshot are gone.
+    pub(crate) lock: Option<Box<dyn Lock>>,
+}
+
+/// Pins a sequence number for a read.
+pub(crate) struct ReadPin<C: Deref<Target = StoreReader>>(C, SeqNo);
+
+impl ReadPin<Arc<StoreReader>> {
+    /// Pins it for an iterator over a view. The caller must keep the number valid during this call.
+    pub(crate) fn of(reader: &Arc<StoreReader>, view: &SuperVersion, seqno: SeqNo) -> Option<Self> {
+        let has_ranges = view.memtables().any(|memtable| memtable.ranges().is_some());
+        (has_ranges && reader.has_pins()).then(|| {
+            reader.snapshots.pin_again(seqno);
+            ReadPin(Arc::clone(reader), seqno)
+        })
+    }
+}
+
+impl<C: Deref<Target = StoreReader>> Drop for ReadPin<C> {
+    fn drop(&mut self) {
+        if self.0.has_pins() {
+            self.0.snapshots.unpin(self.1);
+        }
+    }
+}
+
+impl StoreReader {
+    pub(crate) fn visible_seqno(&self) -> SeqNo {
+        SeqNo(self.visible.load(Ordering::Acquire))
+    }
+
+    /// The last sequence number that a read of this view sees. The view is loaded first: it then
+    /// holds everything up to that number, or ends at a rotation in between, which is a consistent
+    /// state too.
+    pub(crate) fn seqno_of(&self, view: &SuperVersion) -> SeqNo {
+        view.frozen_at.unwrap_or_else(|| self.visible_seqno())
+    }
+
+    /// The last sequence number that a read of this view sees, and the pin that keeps the range tombstones up to it.
+    ///
+    /// A memtable keeps a range tombstone only while a known reader needs it. The sequence number is read before
+    /// checking for tombstones: any added later are newer.
+    #[inline]
+    pub(crate) fn latest(&self, view: &SuperVersion) -> (SeqNo, Option<ReadPin<&StoreReader>>) {
+        let seqno = self.seqno_of(view);
+        if view.memtable.ranges().is_none() || !self.has_pins() {
+            return (seqno, None);
+        }
+        let seqno = self.snapshots.pin_seqno(|| self.visible_seqno());
+        (seqno, Some(ReadPin(self, seqno)))
+    }
+
+    /// Whether reads pin their sequence numbers: not on a read-only handle, whose views do not change, and not in a forked
+    /// child, where nothing can be read and a thread that does not exist may hold the lock of the list.
+    fn has_pins(&self) -> bool {
+        self.lock.as_ref().is_some_and(|lock| lock.is_held())
+    }
+
+    /// The sequence numbers of all current and possible reads, ascending.
+    pub(crate) fn readers(&self) -> Vec<SeqNo> {
+        let mut readers = self.snapshots.seqnos();
+        readers.push(self.visible_seqno());
+        readers
+    }
+
+    /// # Errors
+    /// In a forked child, and inside a transaction: this thread has the turn, so waiting for the writers would never end.
+    pub(crate) fn check_turn(&self) -> Result<()> {
+        self.check_process()?;
+        match clock::is_in_transaction() && self.lock.is_some() {
+            true => Err(written_past_transaction()),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether this is a forked child of the process that has the store open for writing. The worker threads do not
+    /// exist here, locks may be held by threads that do not either, and the files belong to the parent.
+    #[inline]
+    pub(crate) fn is_in_forked_child(&self) -> bool {
+        self.lock.as_ref().is_some_and(|lock| !lock.is_held())
+    }
+
+    /// # Errors
+    /// In a forked child, where this handle must not do anything.
+    #[inline]
+    pub(crate) fn check_process(&self) -> Result<()> {
+        if self.is_in_forked_child() { Err(opened_by_parent()) } else { Ok(()) }
+    }
+
+    /// Replaces the superversion by the result of `change`.
+    pub(crate) fn replace_view(&self, change: impl FnOnce(&SuperVersion) -> SuperVersion) {
+        let _tree = self.tree.lock();
+        let next = change(&self.superversion.load());
+        self.tables.budget.share_with_memtables(&next, 0);
+        self.superversion.store(Arc::new(next));
+        self.tree_changed.notify_all();
+    }
+
+    /// The compaction debt of a version.
+    pub(crate) fn debt(&self, version: &Version) -> Debt {
+        // Cached, since it depends only on the shape and the options.
+        let debt = || pick::debt(self.options.strategy, &version.shape(), &self.limits(false));
+        *version.debt.get_or_init(debt)
+    }
+
+    pub(crate) fn limits(&self, idle: bool) -> Limits {
+        Limits {
+            memtable_size: self.options.memtable_size,
+            table_size: self.options.table_size,
+            oldest_snapshot: self.snapshots.summary().1.unwrap_or(SeqNo::MAX),
+            now_ms: self.horizon_ms(),
+            idle,
+        }
+    }
+
+    pub(crate) fn report(&self, event: &Event) {
+        self.options.events.report(event);
+    }
+}
+
+#[cold]
+fn written_past_transaction() -> Error {
+    let detail = "inside a transaction, write through the transaction, not to the store";
+    Error::InvalidArgument(detail.to_owned())
+}
+
+#[cold]
+fn opened_by_parent() -> Error {
+    Error::Poisoned("this process was forked after the store was opened".to_owned())
+}
+
+impl std::fmt::Debug for StoreReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StoreReader").field("dir", &self.files.dir).finish_non_exhaustive()
+    }
+}

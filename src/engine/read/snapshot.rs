@@ -1,0 +1,223 @@
+//! Snapshots: pinned sequence numbers.
+
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::clock::ReadPoint;
+use super::cursor::Cursor;
+use super::get::{Found, get};
+use super::iter::Iter;
+use super::reader::StoreReader;
+use super::value::Value;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::error::Result;
+use crate::format::keyspace::{Key, KeyBounds};
+use crate::table::Unwatched;
+use crate::types::SeqNo;
+
+/// The pinned read points.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotList {
+    /// How often each is pinned. Many may have the same sequence number, each with its own time.
+    pinned: Mutex<BTreeMap<ReadPoint, usize>>,
+}
+
+/// The time of a pin that does not look at the tree again, and so does not care what has expired.
+const NO_TIME_MS: u64 = u64::MAX;
+
+impl SnapshotList {
+    /// Pins the current read point. It is taken with the list locked, so that whoever reads the list
+    /// afterwards sees either the pin, or a visible sequence number and a time at or below it.
+    pub(crate) fn pin(&self, present: impl FnOnce() -> ReadPoint) -> ReadPoint {
+        let mut pinned = self.pinned.lock();
+        let moment = present();
+        // Rule 13: whatever drops versions knows of every snapshot.
+        *pinned.entry(moment).or_default() += 1;
+        moment
+    }
+
+    /// Like `pin`, for a read that does not look at the tree again.
+    pub(super) fn pin_seqno(&self, visible: impl FnOnce() -> SeqNo) -> SeqNo {
+        self.pin(|| ReadPoint { seqno: visible(), now_ms: NO_TIME_MS }).seqno
+    }
+
+    /// Like `pin_seqno`, for one that is already pinned, or past which nobody can write in the meantime.
+    pub(super) fn pin_again(&self, seqno: SeqNo) {
+        self.pin_seqno(|| seqno);
+    }
+
+    /// The earliest time at which any live snapshot or later read looks.
+    pub(crate) fn horizon_ms(&self, now_ms: impl FnOnce() -> u64) -> u64 {
+        let pinned = self.pinned.lock();
+        pinned.keys().map(|at| at.now_ms).fold(now_ms(), u64::min)
+    }
+
+    /// Undoes `pin_seqno` or `pin_again`.
+    pub(super) fn unpin(&self, seqno: SeqNo) {
+        self.unpin_point(ReadPoint { seqno, now_ms: NO_TIME_MS });
+    }
+
+    fn unpin_point(&self, at: ReadPoint) {
+        let mut pinned = self.pinned.lock();
+        if let Some(count) = pinned.get_mut(&at) {
+            *count -= 1;
+            if *count == 0 {
+                pinned.remove(&at);
+            }
+        }
+    }
+
+    /// The pinned sequence numbers, ascending.
+    pub(crate) fn seqnos(&self) -> Vec<SeqNo> {
+        let mut seqnos: Vec<SeqNo> = self.pinned.lock().keys().map(|at| at.seqno).collect();
+        seqnos.dedup();
+        seqnos
+    }
+
+    /// The number of live snapshots, and the oldest.
+    pub(crate) fn summary(&self) -> (usize, Option<SeqNo>) {
+        let pinned = self.pinned.lock();
+        (pinned.values().sum(), pinned.keys().next().map(|at| at.seqno))
+    }
+}
+
+/// A consistent, read-only view of the store at one point in time, unaffected by later writes.
+///
+/// It sees whole batches only, and values that had not expired by then. Compaction keeps every version that it can see.
+#[derive(Debug)]
+pub struct Snapshot {
+    pub(crate) reader: Arc<StoreReader>,
+    at: ReadPoint,
+    /// On a read-only handle, the view it reads: the writer's compactions do not know of this pin.
+    view: Option<Arc<SuperVersion>>,
+}
+
+impl Snapshot {
+    pub(crate) fn new(reader: &Arc<StoreReader>) -> Snapshot {
+        if reader.is_in_forked_child() {
+            // Every read will be refused, and a thread that does not exist here may hold the locks below.
+            let at = ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 };
+            return Snapshot { reader: Arc::clone(reader), at, view: None };
+        }
+        let frozen = reader.lock.is_none().then(|| reader.present());
+        let (is_known, _held) = reader.hold_time();
+        let at = reader.snapshots.pin(|| match &frozen {
+            Some((_, at, _)) => *at,
+            // The time comes first, so that a value renewed by then is seen.
+            None => ReadPoint { now_ms: reader.ms_if(is_known), seqno: reader.visible_seqno() },
+        });
+        Snapshot { reader: Arc::clone(reader), at, view: frozen.map(|(view, ..)| view) }
+    }
+
+    /// The last sequence number it sees.
+    #[must_use]
+    pub fn seqno(&self) -> SeqNo {
+        self.at.seqno
+    }
+
+    /// Returns the value of `key` at this snapshot, or `None`.
+    ///
+    /// # Errors
+    /// As [`crate::Db::get`].
+    pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
+        Ok(self.find(&key.stored())?.map(Found::into_value))
+    }
+
+    /// Passes the value of `key` at this snapshot to `read` and returns the result, or `None`.
+    ///
+    /// # Errors
+    /// As [`crate::Db::get_with`].
+    pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
+        Ok(self.find(&key.stored())?.map(|found| read(found.bytes())))
+    }
+
+    /// Returns the value of `key` at this snapshot, or `None`, if that takes no disk read.
+    ///
+    /// # Errors
+    /// As [`crate::Db::get_in_memory`].
+    pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
+        crate::table::from_memory(|| self.get(key)).0
+    }
+
+    #[inline]
+    fn find(&self, key: &[u8]) -> Result<Option<Found>> {
+        let Some(view) = &self.view else {
+            return self.reader.get(key, Some(self.at), &mut Unwatched);
+        };
+        let Some(key) = self.reader.as_stored(key) else { return Ok(None) };
+        let found = get(view, key, self.at.seqno, &mut Unwatched)?;
+        self.reader.unless_expired(found, self.at.now_ms)
+    }
+
+    /// Returns the values of `keys` at this snapshot, in the same order.
+    ///
+    /// # Errors
+    /// As [`crate::Db::get`].
+    pub fn multi_get<K: Key>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Option<Value>>> {
+        keys.into_iter().map(|key| self.get(key)).collect()
+    }
+
+    /// Every pair of the default keyspace, in key order.
+    #[must_use]
+    pub fn iter(&self) -> Iter {
+        self.iter_within(KeyBounds::all())
+    }
+
+    /// The pairs with a key in `range`.
+    #[must_use]
+    pub fn range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Iter {
+        self.iter_within(KeyBounds::range(range))
+    }
+
+    /// The pairs whose key begins with `prefix`.
+    #[must_use]
+    pub fn prefix(&self, prefix: impl Key) -> Iter {
+        self.iter_within(KeyBounds::prefix(prefix))
+    }
+
+    /// Every pair of the store, like [`Db::everything`](crate::Db::everything).
+    #[must_use]
+    pub fn everything(&self) -> Iter {
+        self.iter_within(KeyBounds::everything())
+    }
+
+    /// A cursor over every pair of the default keyspace; not yet positioned. The cheapest way to read many pairs.
+    #[must_use]
+    pub fn cursor(&self) -> Cursor {
+        self.cursor_of(KeyBounds::all())
+    }
+
+    /// A cursor over the pairs with a key in `range`.
+    #[must_use]
+    pub fn cursor_within<K: Key, R: RangeBounds<K>>(&self, range: R) -> Cursor {
+        self.cursor_of(KeyBounds::range(range))
+    }
+
+    fn iter_within(&self, bounds: KeyBounds) -> Iter {
+        // The iterator pins the current files, which have every version that this snapshot sees, so
+        // it may outlive the snapshot.
+        Iter::of(&self.reader, self.seen(), self.at, bounds)
+    }
+
+    pub(crate) fn cursor_of(&self, bounds: KeyBounds) -> Cursor {
+        Cursor::of(&self.reader, &self.seen(), self.at, bounds)
+    }
+
+    fn seen(&self) -> Arc<SuperVersion> {
+        self.view.clone().unwrap_or_else(|| self.reader.superversion.load_full())
+    }
+}
+
+impl Drop for Snapshot {
+    fn drop(&mut self) {
+        if !self.reader.is_in_forked_child() {
+            self.reader.snapshots.unpin_point(self.at);
+        }
+    }
+}

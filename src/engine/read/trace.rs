@@ -1,0 +1,316 @@
+//! Tracing a read: every memtable and table that it searches or skips, and why.
+//!
+//! A traced read runs the same code as any other, compiled with a watcher that records each step;
+//! for ordinary reads the watcher does nothing.
+
+use std::cell::Cell;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::get::{Follow, Found};
+use super::reader::StoreReader;
+use super::value::Value;
+use crate::engine::memtable::MemValue;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::engine::tree::tables::TableFile;
+use crate::error::Result;
+use crate::format::attributes::ATTRIBUTES_SIZE;
+use crate::format::key::Trailer;
+use crate::format::table::FOOTER_SIZE;
+use crate::runtime::Runtime;
+use crate::table::{BlockEntry, Leaf, Watch};
+use crate::types::{FileNumber, Level, SeqNo, ValueKind};
+
+/// The steps of a get, in order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Trace {
+    /// The last sequence number that the read sees.
+    pub seqno: SeqNo,
+    /// The memtables and tables that it searched or skipped.
+    pub steps: Vec<TraceStep>,
+    /// The sequence number of the range tombstone that hides the version found.
+    pub deleted_by: Option<SeqNo>,
+    /// Total time in nanoseconds.
+    pub ns: u64,
+}
+
+/// One memtable or table that a get searched or skipped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TraceStep {
+    /// The memtable or table.
+    pub place: TracePlace,
+    /// The outcome.
+    pub outcome: TraceOutcome,
+    /// The data block that was searched, if any.
+    pub block: Option<TraceBlock>,
+    /// Bytes read from the file: the block, and what opening the table took if it was closed.
+    pub bytes_read: u64,
+    /// Whether the table had to be opened: footer, filter and index were read.
+    pub was_opened: bool,
+    /// Time in nanoseconds; 0 for tables skipped by their key range.
+    pub ns: u64,
+}
+
+/// Where a read looks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TracePlace {
+    /// The memtable that takes writes.
+    Memtable,
+    /// An immutable memtable; 0 is the newest.
+    Immutable(usize),
+    /// A table.
+    Table {
+        /// Its level.
+        level: Level,
+        /// The number in its name.
+        number: FileNumber,
+        /// Its path.
+        path: PathBuf,
+    },
+    /// All tables of a level below L0, none of which can hold the key.
+    Level(Level, usize),
+}
+
+/// The outcome of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "outcome", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TraceOutcome {
+    /// The key is outside the table's key range; nothing was read.
+    OutOfRange,
+    /// Everything in the table is newer than the read.
+    TooNew,
+    /// The filter ruled the key out.
+    FilterNegative,
+    /// The filter let the key pass, but the key is not there.
+    FalsePositive,
+    /// It was searched, and has no version of the key that the read sees.
+    Absent,
+    /// A version was found, and the read ended.
+    Found {
+        /// Its sequence number.
+        seqno: SeqNo,
+        /// A value or a tombstone; `None` for an unknown kind.
+        #[serde(serialize_with = "crate::types::kind")]
+        kind: Option<ValueKind>,
+        /// Size of the value in bytes.
+        value_size: u64,
+    },
+    /// It could not be read, and the read ended with an error.
+    Failed,
+}
+
+/// A data block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct TraceBlock {
+    /// Its position in the index.
+    #[serde(rename = "block")]
+    pub position: usize,
+    /// Its offset in the file.
+    pub offset: u64,
+    /// Its size in the file.
+    pub size: u64,
+    /// Whether it was in the block cache.
+    pub cached: bool,
+}
+
+thread_local! {
+    /// The buffer of the last read's steps, reused by this thread's next read.
+    static SPARE: Cell<Steps> = const { Cell::new(Vec::new()) };
+}
+
+/// The steps of a read; steps into a table come with its number.
+type Steps = Vec<(Option<FileNumber>, TraceStep)>;
+
+/// Records the steps of a read. They become a trace only if `is_wanted` says so, given the read's duration in nanoseconds.
+struct Tracer<'r, W> {
+    runtime: &'r dyn Runtime,
+    began: u64,
+    /// When the previous step ended.
+    last: u64,
+    memtables: usize,
+    /// Steps into tables get their places at the end of the read, and only if a trace is wanted.
+    steps: Steps,
+    has_filter: bool,
+    /// Also time the steps that cannot have taken long. Reading the clock is most of the cost of tracing.
+    is_exact: bool,
+    is_wanted: W,
+    trace: Option<Trace>,
+}
+
+impl StoreReader {
+    /// Like [`StoreReader::get`], with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
+    pub(crate) fn get_traced(
+        &self,
+        key: &[u8],
+        is_exact: bool,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> (Option<Trace>, Result<Option<Value>>) {
+        let runtime = &*self.options.runtime;
+        let began = runtime.monotonic_ns();
+        let mut tracer = Tracer {
+            runtime,
+            began,
+            last: began,
+            memtables: 0,
+            steps: SPARE.take(),
+            has_filter: false,
+            is_exact,
+            is_wanted,
+            trace: None,
+        };
+        let found = self.get(key, None, &mut tracer);
+        tracer.steps.clear();
+        SPARE.set(tracer.steps);
+        (tracer.trace, found.map(|found| found.map(Found::into_value)))
+    }
+}
+
+impl<W> Tracer<'_, W> {
+    fn lap(&mut self, is_long: bool) -> u64 {
+        if !self.is_exact && !is_long {
+            return 0;
+        }
+        let now = self.runtime.monotonic_ns();
+        let lap = now.saturating_sub(self.last);
+        self.last = now;
+        lap
+    }
+
+    /// Ends the current step.
+    fn table_ends(&mut self, outcome: TraceOutcome) {
+        let has_read = self.steps.last().is_some_and(|(_, step)| step.bytes_read > 0);
+        let ns = self.lap(has_read);
+        if let Some((_, step)) = self.steps.last_mut() {
+            (step.outcome, step.ns) = (outcome, ns);
+        }
+    }
+
+    /// All steps, with the skipped tables filled in.
+    fn all_steps(&mut self, view: &SuperVersion) -> Vec<TraceStep> {
+        let is_over = self.steps.last().is_some_and(|(_, step)| {
+            matches!(step.outcome, TraceOutcome::Found { .. } | TraceOutcome::Failed)
+        });
+        let mut steps = Vec::new();
+        let mut taken = self.steps.drain(..).peekable();
+        while let Some((_, step)) = taken.next_if(|(number, _)| number.is_none()) {
+            steps.push(step);
+        }
+        let top = view.version.levels[0].iter().map(std::slice::from_ref);
+        let below = view.version.levels[1..].iter().map(AsRef::as_ref);
+        let levels = std::iter::repeat_n(0, view.version.levels[0].len()).chain(1u8..);
+        for (level, tables) in levels.zip(top.chain(below)) {
+            if is_over && taken.peek().is_none() {
+                break;
+            }
+            let level = Level(level);
+            let next = taken.peek().and_then(|(number, _)| *number);
+            let looked_into = tables.iter().find(|table| Some(table.meta.number) == next);
+            match (looked_into.and_then(|table| Some((table, taken.next()?))), tables) {
+                (Some((table, (_, step))), _) => {
+                    steps.push(TraceStep { place: table_place(level, table), ..step });
+                }
+                (None, []) => {}
+                (None, [table]) => steps.push(passed(table_place(level, table))),
+                (None, tables) => steps.push(passed(TracePlace::Level(level, tables.len()))),
+            }
+        }
+        steps
+    }
+}
+
+fn passed(place: TracePlace) -> TraceStep {
+    let outcome = TraceOutcome::OutOfRange;
+    TraceStep { place, outcome, block: None, bytes_read: 0, was_opened: false, ns: 0 }
+}
+
+fn table_place(level: Level, file: &TableFile) -> TracePlace {
+    TracePlace::Table { level, number: file.meta.number, path: file.path() }
+}
+
+fn found(trailer: Trailer, stored_size: usize) -> TraceOutcome {
+    let (seqno, kind) = (trailer.seqno(), trailer.kind());
+    let before = if kind == Some(ValueKind::PutWith) { ATTRIBUTES_SIZE } else { 0 };
+    TraceOutcome::Found { seqno, kind, value_size: stored_size.saturating_sub(before) as u64 }
+}
+
+impl<W: Fn(u64) -> bool> Follow for Tracer<'_, W> {
+    fn memtable(&mut self, hit: Option<&(Trailer, MemValue)>) {
+        let outcome = match hit {
+            Some((trailer, value)) => found(*trailer, value.len()),
+            None => TraceOutcome::Absent,
+        };
+        let place = match self.memtables {
+            0 => TracePlace::Memtable,
+            number => TracePlace::Immutable(number - 1),
+        };
+        self.memtables += 1;
+        let ns = self.lap(false);
+        self.steps.push((None, TraceStep { outcome, ns, ..passed(place) }));
+    }
+
+    fn table(&mut self, file: &TableFile, is_too_new: bool) {
+        // `Failed` until a later call says otherwise: errors are not reported to the watcher.
+        let outcome = if is_too_new { TraceOutcome::TooNew } else { TraceOutcome::Failed };
+        let was_opened = !is_too_new && !file.is_open();
+        let root = file.meta.root().unwrap_or(file.meta.index);
+        let size = FOOTER_SIZE as u64 + u64::from(root.size);
+        let bytes_read = if was_opened { size } else { 0 };
+        let step = passed(TracePlace::Level(Level(0), 1));
+        let step = TraceStep { outcome, bytes_read, was_opened, ..step };
+        self.steps.push((Some(file.meta.number), step));
+    }
+
+    fn end(&mut self, view: &SuperVersion, key: &[u8], seqno: SeqNo) {
+        let ns = self.last.saturating_sub(self.began);
+        if !(self.is_wanted)(ns) {
+            return;
+        }
+        let steps = self.all_steps(view);
+        let newest = view.covered(key, seqno, |covered| covered.seqno);
+        let deleted_by = newest.filter(|newest| match steps.last().map(|it| it.outcome) {
+            Some(TraceOutcome::Found { seqno: version, .. }) => *newest > version,
+            _ => false,
+        });
+        self.trace = Some(Trace { seqno, steps, deleted_by, ns });
+    }
+}
+
+impl<W> Watch for Tracer<'_, W> {
+    fn read(&mut self, bytes: u64) {
+        if let Some((_, step)) = self.steps.last_mut() {
+            step.bytes_read += bytes;
+        }
+    }
+
+    fn filter(&mut self, exists: bool, may_contain: bool) {
+        self.has_filter = exists;
+        if !may_contain {
+            self.table_ends(TraceOutcome::FilterNegative);
+        }
+    }
+
+    fn block(&mut self, leaf: &Leaf, position: usize, cached: bool) {
+        let Some((_, step)) = self.steps.last_mut() else { return };
+        let handle = leaf.handle(position);
+        let (offset, size) = (handle.offset, u64::from(handle.size));
+        step.block = Some(TraceBlock { position, offset, size, cached });
+        step.bytes_read += if cached { 0 } else { size };
+    }
+
+    fn found(&mut self, trailer: Trailer, entry: &BlockEntry) {
+        self.table_ends(found(trailer, entry.value().len()));
+    }
+
+    fn absent(&mut self, false_positive: bool) {
+        self.table_ends(match false_positive && self.has_filter {
+            true => TraceOutcome::FalsePositive,
+            false => TraceOutcome::Absent,
+        });
+    }
+}

@@ -1,0 +1,99 @@
+//! A value pinned in its memtable or block, not copied.
+
+use std::fmt;
+use std::ops::Deref;
+
+use crate::engine::memtable::MemValue;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::key::Trailer;
+use crate::table::BlockValue;
+use crate::types::ValueKind;
+
+/// The bytes of a value. It keeps its whole memtable or block in memory; to keep a small value for
+/// long, copy it with `to_vec`.
+#[derive(Clone)]
+pub struct Value(ValueSource, ValueKind);
+
+#[derive(Clone)]
+enum ValueSource {
+    Memtable(MemValue),
+    Block(BlockValue),
+}
+
+impl Value {
+    pub(crate) fn memtable(value: MemValue, kind: ValueKind) -> Value {
+        Value(ValueSource::Memtable(value), kind)
+    }
+
+    pub(crate) fn block(value: BlockValue, kind: ValueKind) -> Value {
+        Value(ValueSource::Block(value), kind)
+    }
+
+    /// The value's deadline and tag.
+    #[must_use]
+    pub fn attributes(&self) -> Attributes {
+        Attributes::of(self.1, self.stored()).0
+    }
+
+    fn stored(&self) -> &[u8] {
+        match &self.0 {
+            ValueSource::Memtable(value) => value,
+            ValueSource::Block(value) => value,
+        }
+    }
+}
+
+impl Deref for Value {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        Attributes::of(self.1, self.stored()).1
+    }
+}
+
+impl AsRef<[u8]> for Value {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Value) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Value {}
+
+impl PartialEq<[u8]> for Value {
+    fn eq(&self, other: &[u8]) -> bool {
+        **self == *other
+    }
+}
+
+impl PartialEq<&[u8]> for Value {
+    fn eq(&self, other: &&[u8]) -> bool {
+        **self == **other
+    }
+}
+
+impl<const N: usize> PartialEq<&[u8; N]> for Value {
+    fn eq(&self, other: &&[u8; N]) -> bool {
+        **self == other[..]
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "b\"{}\"", self.escape_ascii())
+    }
+}
+
+/// Tables and logs are checked for unknown kinds when they are read; this is a second line of defence.
+pub(super) fn known_kind(trailer: Trailer) -> Result<ValueKind> {
+    trailer.kind().ok_or_else(|| Error::Unsupported {
+        path: "the store".into(),
+        what: format!("an entry of kind {}", trailer.0 as u8),
+    })
+}

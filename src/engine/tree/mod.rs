@@ -1,0 +1,9 @@
+//! The files of an open store, and which of them make up the tree at each moment. Knows neither readers nor writers.
+
+mod budget;
+pub(super) mod files;
+pub(super) mod obsolete;
+mod on_demand;
+pub(super) mod superversion;
+pub(super) mod tables;
+pub(super) mod version;

@@ -1,0 +1,80 @@
+//! Superversions: the memtable, the immutable memtables and the version that a read searches, behind one pointer.
+
+use std::sync::Arc;
+
+use super::version::Version;
+use crate::engine::memtable::Memtable;
+use crate::format::key::Trailer;
+use crate::format::ranges::Covered;
+use crate::types::{FileNumber, SeqNo};
+
+/// A memtable that takes no more writes and waits to be flushed.
+#[derive(Debug)]
+pub(crate) struct Immutable {
+    pub(crate) memtable: Arc<Memtable>,
+    /// The logs that feed it, which are kept until it is in a table.
+    pub(crate) logs: Vec<FileNumber>,
+    /// The last sequence number in it.
+    pub(crate) last_seqno: SeqNo,
+}
+
+/// A consistent set of everything that can hold a key. Immutable; replaced as a whole.
+#[derive(Debug)]
+pub(crate) struct SuperVersion {
+    pub(crate) memtable: Arc<Memtable>,
+    /// Newest first.
+    pub(crate) immutables: Vec<Arc<Immutable>>,
+    pub(crate) version: Arc<Version>,
+    /// On a read-only handle, the sequence number that it shows; a writing handle shows the latest visible one.
+    pub(crate) frozen_at: Option<SeqNo>,
+}
+
+impl SuperVersion {
+    /// This view with a newer memtable on top.
+    pub(crate) fn under(&self, newer: Arc<Memtable>) -> SuperVersion {
+        let memtable = Arc::clone(&self.memtable);
+        let own = Immutable { memtable, logs: Vec::new(), last_seqno: SeqNo::MAX };
+        let immutables = std::iter::once(Arc::new(own)).chain(self.immutables.iter().cloned());
+        SuperVersion {
+            memtable: newer,
+            immutables: immutables.collect(),
+            version: Arc::clone(&self.version),
+            frozen_at: None,
+        }
+    }
+
+    /// Passes the newest range tombstone that covers a key and is visible at `seqno`, if any, to `make`.
+    #[inline]
+    pub(crate) fn covered<T>(
+        &self,
+        key: &[u8],
+        seqno: SeqNo,
+        make: impl Fn(Covered<'_>) -> T,
+    ) -> Option<T> {
+        let in_memory = self.memtables().find_map(|memtable| {
+            let ranges = memtable.ranges()?.read();
+            ranges.over(key, seqno).map(&make)
+        });
+        in_memory.or_else(|| self.version.ranges()?.over(key, seqno).map(make))
+    }
+
+    /// Whether a range tombstone that is visible at `seqno` deletes this version.
+    #[inline]
+    pub(crate) fn deletes(&self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
+        let newest = self.covered(key, seqno, |covered| covered.seqno);
+        newest.is_some_and(|newest| newest > version.seqno())
+    }
+
+    /// Whether there are any range tombstones.
+    #[inline]
+    pub(crate) fn has_ranges(&self) -> bool {
+        self.memtables().any(|memtable| memtable.ranges().is_some())
+            || self.version.ranges().is_some()
+    }
+
+    /// All memtables, newest first.
+    pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+        let immutables = self.immutables.iter().map(|immutable| &immutable.memtable);
+        std::iter::once(&self.memtable).chain(immutables)
+    }
+}

@@ -1,0 +1,310 @@
+//! The table files of the tree, opened when they are read. Filter and index of a table stay in memory while there is room
+//! for them; its file can be closed meanwhile, because a process may not have as many open.
+//!
+//! Invariants:
+//! - A table's file is removed only when it is obsolete, and the last version that names it and its last reader are gone.
+//! - A closed table or file is reopened by its next reader.
+//! - A read-only handle opens the files of its tables up front and keeps them, because the writer may remove them. All such
+//!   handles of a process together keep at most three quarters of the files that it may have open. The tables beyond that
+//!   are opened when they are read; if the writer has removed one by then, that read fails with [`Error::Moved`].
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use arc_swap::Guard;
+use parking_lot::Mutex;
+
+use super::budget::Budget;
+use super::files::Files;
+use super::on_demand::{Closable, OnDemand};
+use crate::engine::options::Options;
+use crate::error::{Error, Result};
+use crate::format::names;
+use crate::format::table::TableMeta;
+use crate::runtime::{Worker, limits};
+use crate::table::{self, Table, TablePart};
+use crate::types::FileNumber;
+use crate::vfs::{Access, Advice, File, Fill, Vfs};
+
+/// What tables need to be opened.
+#[derive(Debug)]
+pub(crate) struct TableSpace {
+    pub(crate) vfs: Arc<dyn Vfs>,
+    pub(crate) dir: PathBuf,
+    /// The memory of the store, and how many tables are open.
+    pub(crate) budget: Budget,
+    /// On a read-only handle, a missing table means that the writer removed it; otherwise it is damage.
+    pub(crate) read_only: bool,
+    /// Whether to read their filters.
+    filters: bool,
+    /// Obsolete tables that nobody reads any more: their files can be removed.
+    pub(super) garbage: Mutex<Vec<FileNumber>>,
+    /// The worker that removes them.
+    pub(crate) collector: OnceLock<Weak<dyn Worker>>,
+}
+
+impl TableSpace {
+    pub(crate) fn new(options: &Options, files: &Files, read_only: bool) -> TableSpace {
+        TableSpace {
+            vfs: Arc::clone(&files.vfs),
+            dir: files.dir.clone(),
+            budget: Budget::new(options, read_only),
+            read_only,
+            filters: options.filters,
+            garbage: Mutex::default(),
+            collector: OnceLock::new(),
+        }
+    }
+}
+
+/// How many files the read-only handles of this process keep open.
+static KEPT: AtomicU64 = AtomicU64::new(0);
+
+/// A file that a read-only handle keeps open.
+#[derive(Debug)]
+struct KeptFile(Arc<dyn File>);
+
+impl KeptFile {
+    /// Opens a file to keep it, unless too many are kept already.
+    fn open(open: impl FnOnce() -> Result<Arc<dyn File>>) -> Result<Option<KeptFile>> {
+        let is_free = KEPT.fetch_add(1, Ordering::Relaxed) < limits::open_files_max() / 4 * 3;
+        let file = if is_free { open().map(Some) } else { Ok(None) };
+        if !matches!(file, Ok(Some(_))) {
+            KEPT.fetch_sub(1, Ordering::Relaxed);
+        }
+        Ok(file?.map(KeptFile))
+    }
+}
+
+impl Drop for KeptFile {
+    fn drop(&mut self) {
+        KEPT.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// The file of a table, which has a name as long as anybody may read it.
+#[derive(Debug)]
+struct TableOnDisk {
+    meta: Arc<TableMeta>,
+    space: Arc<TableSpace>,
+    obsolete: AtomicBool,
+}
+
+impl Drop for TableOnDisk {
+    fn drop(&mut self) {
+        if !*self.obsolete.get_mut() {
+            return;
+        }
+        self.space.garbage.lock().push(self.meta.number);
+        // Removing a large file is slow, so the last reader leaves it to the worker.
+        if let Some(collector) = self.space.collector.get().and_then(Weak::upgrade) {
+            collector.wake();
+        }
+    }
+}
+
+impl TableOnDisk {
+    fn path(&self) -> PathBuf {
+        self.space.dir.join(names::table(self.meta.number))
+    }
+
+    /// Opens the file that has its name.
+    fn open(&self) -> Result<Arc<dyn File>> {
+        let path = self.path();
+        let opened = self.space.vfs.open(&path, Access::Read).or_else(|error| match error {
+            // It may have been set aside as obsolete in the meantime.
+            error if error.is_not_found() => {
+                let aside = self.space.dir.join(names::table_obsolete(self.meta.number));
+                self.space.vfs.open(&aside, Access::Read).map_err(|_| error)
+            }
+            error => Err(error),
+        });
+        match opened {
+            Err(error) if error.is_not_found() && self.space.read_only => {
+                Err(Error::Moved { path })
+            }
+            Err(error) if error.is_not_found() => {
+                Err(Error::corruption(path, None, "the table is missing"))
+            }
+            opened => opened,
+        }
+    }
+
+    fn checked(&self, file: Arc<dyn File>) -> Result<Arc<dyn File>> {
+        Table::check_file(&*file, &self.meta).map(|()| file)
+    }
+}
+
+/// The file of an open table, which is closed between reads when too many others are open.
+#[derive(Debug)]
+pub(crate) struct ClosableFile {
+    disk: Arc<TableOnDisk>,
+    path: PathBuf,
+    file: OnDemand<Arc<dyn File>>,
+}
+
+impl Closable for ClosableFile {
+    type Opened = Arc<dyn File>;
+
+    fn on_demand(&self) -> &OnDemand<Arc<dyn File>> {
+        &self.file
+    }
+}
+
+impl ClosableFile {
+    fn new(disk: &Arc<TableOnDisk>) -> Arc<ClosableFile> {
+        let (path, file) = (disk.path(), OnDemand::closed());
+        Arc::new(ClosableFile { disk: Arc::clone(disk), path, file })
+    }
+
+    fn with<T>(self: &Arc<Self>, work: impl FnOnce(&dyn File) -> Result<T>) -> Result<T> {
+        let open = || {
+            let file = self.disk.open().and_then(|file| self.disk.checked(file))?;
+            // Gets and seeks read single blocks; scans ask for readahead themselves.
+            file.advise(Advice::Scattered);
+            Ok(file)
+        };
+        let opened = self.file.get(open, || self.disk.space.budget.opened_file(self))?;
+        match opened.as_ref() {
+            Some(file) => work(&***file),
+            // Cannot happen: it is open.
+            None => self.disk.open().and_then(|file| work(&*file)),
+        }
+    }
+}
+
+impl File for Arc<ClosableFile> {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
+        self.with(|file| file.read_at(buffer, offset))
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()> {
+        self.with(|file| file.write_at(bytes, offset))
+    }
+
+    fn allocate(&self, size: u64, fill: Fill) -> Result<()> {
+        self.with(|file| file.allocate(size, fill))
+    }
+
+    fn sync(&self) -> Result<()> {
+        self.with(|file| file.sync())
+    }
+
+    fn size(&self) -> Result<u64> {
+        self.with(|file| file.size())
+    }
+
+    fn advise(&self, advice: Advice) {
+        // A read will tell what is wrong.
+        let _ = self.with(|file| {
+            file.advise(advice);
+            Ok(())
+        });
+    }
+}
+
+/// A table of the tree.
+#[derive(Debug)]
+pub(crate) struct TableFile {
+    pub(crate) meta: Arc<TableMeta>,
+    disk: Arc<TableOnDisk>,
+    /// On a read-only handle, its file, if it could be opened up front.
+    kept: Option<KeptFile>,
+    table: OnDemand<Table>,
+}
+
+/// An open table for the duration of one read.
+pub(crate) type TableGuard = Guard<Option<Arc<Table>>>;
+
+impl Closable for TableFile {
+    type Opened = Table;
+
+    fn on_demand(&self) -> &OnDemand<Table> {
+        &self.table
+    }
+}
+
+impl TableFile {
+    /// # Errors
+    /// [`Error::Moved`] if the file is gone, on a read-only handle.
+    pub(crate) fn new(meta: TableMeta, space: Arc<TableSpace>) -> Result<TableFile> {
+        let meta = Arc::new(meta);
+        let disk = TableOnDisk { meta: Arc::clone(&meta), space, obsolete: AtomicBool::new(false) };
+        let kept = match disk.space.read_only {
+            true => match KeptFile::open(|| disk.open()) {
+                Err(error @ Error::Moved { .. }) => return Err(error),
+                // Perhaps too many files are open: try again when the table is read.
+                kept => kept.unwrap_or_default(),
+            },
+            false => None,
+        };
+        Ok(TableFile { meta, disk: Arc::new(disk), kept, table: OnDemand::closed() })
+    }
+
+    /// Its file, checked to be the table that the manifest names. A kept file works even if its name
+    /// is gone or refers to another file.
+    pub(crate) fn open_file(&self) -> Result<Arc<dyn File>> {
+        let disk = &self.disk;
+        let by_name = || disk.open().and_then(|file| disk.checked(file));
+        let Some(KeptFile(kept)) = &self.kept else { return by_name() };
+        // A file opened in the middle of a restore may be the wrong one; by now its name refers to the right one.
+        disk.checked(Arc::clone(kept)).or_else(|error| by_name().map_err(|_| error))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.disk.path()
+    }
+
+    /// Whether its filter and index are in memory.
+    pub(crate) fn is_open(&self) -> bool {
+        self.table.is_open()
+    }
+
+    /// The table was durably dropped from the tree: its file is removed once nobody reads it.
+    pub(super) fn mark_obsolete(&self) {
+        // Rule 10: a file is removed when no version names it any more.
+        self.disk.obsolete.store(true, Ordering::Release);
+    }
+
+    /// The open table, which stays open while the caller holds it.
+    pub(crate) fn table(self: &Arc<Self>) -> Result<Arc<Table>> {
+        match Guard::into_inner(self.for_one_read()?) {
+            Some(table) => Ok(table),
+            // Cannot happen: it is open.
+            None => self.open().map(Arc::new),
+        }
+    }
+
+    /// The open table, for a short time: cheaper than an `Arc`. Never empty.
+    #[inline]
+    pub(crate) fn for_one_read(self: &Arc<Self>) -> Result<TableGuard> {
+        self.table.get(|| self.open(), || self.disk.space.budget.opened(self))
+    }
+
+    /// Reads its filter and index.
+    fn open(&self) -> Result<Table> {
+        table::may_read(self.meta.id, TablePart::Root)?;
+        let space = &self.disk.space;
+        let file: Arc<dyn File> = match &self.kept {
+            Some(_) => {
+                let file = self.open_file()?;
+                file.advise(Advice::Scattered);
+                file
+            }
+            None => Arc::new(ClosableFile::new(&self.disk)),
+        };
+        let cache = Some(Arc::clone(&space.budget.cache));
+        let table = Table::open_in(file, TableMeta::clone(&self.meta), cache, space.filters)?;
+        Ok(table.with_stats(Arc::clone(&space.budget.stats)))
+    }
+
+    /// Whether `key` is within its bounds.
+    pub(super) fn covers(&self, key: &[u8]) -> bool {
+        self.meta.smallest.user.as_slice() <= key && key <= self.meta.largest.user.as_slice()
+    }
+}

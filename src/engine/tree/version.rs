@@ -1,0 +1,276 @@
+//! Versions: the set of tables that make up the tree at one time.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use super::tables::{TableFile, TableSpace};
+use crate::engine::compaction::{Debt, TreeShape};
+use crate::engine::tournament;
+use crate::error::Result;
+use crate::format::edit::Edit;
+use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::state::{State, TablePosition};
+use crate::format::table::TableMeta;
+use crate::types::{FileId, FileNumber, Level};
+
+/// Tables in order, shared between versions.
+pub(crate) type Tables = Arc<[Arc<TableFile>]>;
+
+/// The tree: L0 newest first (its tables may overlap), every other level sorted without overlap.
+#[derive(Debug, Default)]
+pub(crate) struct Version {
+    pub(crate) levels: [Tables; Level::COUNT],
+    /// Computed on first use, when the levels no longer change.
+    runs: OnceLock<Runs>,
+    /// The range tombstones that still delete something, computed on first use.
+    ranges: OnceLock<Option<Arc<RangeTombstones>>>,
+    /// Memory that they take, here and in the tables' metadata; 0 until they are collected.
+    pub(super) ranges_size: AtomicU64,
+    /// The compaction debt, computed on first use.
+    pub(crate) debt: OnceLock<Debt>,
+}
+
+/// The tables as an iterator reads them.
+#[derive(Debug, Default)]
+struct Runs {
+    runs: Vec<Tables>,
+    /// Length of the prefix that all user keys share.
+    common_size: usize,
+}
+
+impl Version {
+    /// The version that the manifest's state describes; tables that are also in `previous` stay open.
+    ///
+    /// # Errors
+    /// As [`TableFile::new`]; never on a writing handle.
+    pub(crate) fn from_state(
+        state: &State,
+        previous: &Version,
+        space: &Arc<TableSpace>,
+    ) -> Result<Version> {
+        // By file id: a restored store may reuse a number for another file.
+        let known: HashMap<FileId, &Arc<TableFile>> =
+            previous.tables().map(|table| (table.meta.id, table)).collect();
+        let table = |meta: &TableMeta| match known.get(&meta.id) {
+            Some(table) => Ok(Arc::clone(table)),
+            None => TableFile::new(meta.clone(), Arc::clone(space)).map(Arc::new),
+        };
+        let mut version = Version::default();
+        for (level, tables) in (0u8..).map(Level).zip(&mut version.levels) {
+            *tables = state.tree.level(level).map(table).collect::<Result<_>>()?;
+        }
+        Ok(version)
+    }
+
+    /// The version after an edit that was appended to the manifest. Unchanged levels are shared, and a
+    /// table that moves stays open.
+    ///
+    /// # Errors
+    /// As [`TableFile::new`]; never on a writing handle.
+    pub(crate) fn after(&self, edit: &Edit, space: &Arc<TableSpace>) -> Result<Version> {
+        let gone: HashSet<FileNumber> = edit.tables_removed.iter().map(|(_, it)| *it).collect();
+        let mut levels = self.levels.clone();
+        let mut removed = HashMap::new();
+        for level in levels_of(&edit.tables_removed) {
+            let tables = levels[level].iter().cloned();
+            let (out, kept): (Vec<_>, Vec<_>) =
+                tables.partition(|table| gone.contains(&table.meta.number));
+            removed.extend(out.into_iter().map(|table| (table.meta.number, table)));
+            levels[level] = kept.into();
+        }
+        for level in levels_of(&edit.tables_added) {
+            let mut tables = levels[level].to_vec();
+            let at = Level(level as u8);
+            for (_, meta) in edit.tables_added.iter().filter(|(level, _)| *level == at) {
+                let table = match removed.remove(&meta.number) {
+                    Some(table) => table,
+                    None => Arc::new(TableFile::new(meta.clone(), Arc::clone(space))?),
+                };
+                let place = TablePosition::of(at, meta);
+                let index =
+                    tables.partition_point(|other| TablePosition::of(at, &other.meta) < place);
+                tables.insert(index, table);
+            }
+            levels[level] = tables.into();
+        }
+        let version = Version { levels, ..Version::default() };
+        let has_none = |(_, table): &(Level, TableMeta)| table.ranges.tombstones.is_empty();
+        if gone.is_empty() && edit.tables_added.iter().all(has_none) {
+            // New tables take nothing from the tombstones that are there.
+            self.ranges.get().into_iter().for_each(|it| drop(version.ranges.set(it.clone())));
+            version.ranges_size.store(self.ranges_size.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
+        Ok(version)
+    }
+
+    /// All tables, L0 first.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<TableFile>> {
+        self.levels.iter().flat_map(|tables| tables.iter())
+    }
+
+    /// The tree's shape, for the picker.
+    pub(crate) fn shape(&self) -> TreeShape<'_> {
+        TreeShape {
+            levels: self
+                .levels
+                .each_ref()
+                .map(|tables| tables.iter().map(|it| &*it.meta).collect()),
+            ranges: self.ranges(),
+        }
+    }
+
+    /// The range tombstones of all tables, except those with nothing left to delete.
+    #[inline]
+    pub(crate) fn ranges(&self) -> Option<&RangeTombstones> {
+        self.ranges.get_or_init(|| self.collect_ranges()).as_deref()
+    }
+
+    fn collect_ranges(&self) -> Option<Arc<RangeTombstones>> {
+        let all = self.tables().flat_map(|table| &*table.meta.ranges.tombstones);
+        let mut needed: Vec<_> = all.filter(|it| self.is_needed(it)).collect();
+        // Those of a table are sorted already, and neighbours are inserted fastest.
+        needed.sort_by(|one, other| one.from.cmp(&other.from));
+        let mut ranges = RangeTombstones::default();
+        needed.into_iter().for_each(|tombstone| ranges.insert(tombstone, None));
+        self.ranges_size.store(2 * ranges.size_bytes(), Ordering::Relaxed);
+        (!ranges.is_empty()).then(|| Arc::new(ranges))
+    }
+
+    /// Whether a range tombstone still deletes something: there is an overlapping, older table to which it has not been applied.
+    ///
+    /// The merge that applies it still writes it to its output. If it went away with its table, a crash might leave
+    /// another input with its name, and a repair without the manifest would bring back that table's deleted data.
+    pub(crate) fn is_needed(&self, tombstone: &RangeTombstone) -> bool {
+        let is_older = |table: &TableMeta| {
+            table.min_seqno < tombstone.seqno && table.ranges.applied_upto < tombstone.seqno
+        };
+        let touches =
+            |table: &TableMeta| tombstone.touches(&table.smallest.user, &table.largest.user);
+        let mut top = self.levels[0].iter().map(|table| &table.meta);
+        top.any(|table| touches(table) && is_older(table))
+            || self.levels[1..].iter().any(|tables| {
+                let first = tables.partition_point(|it| it.meta.largest.user < tombstone.from);
+                let tables = tables[first..].iter().map(|table| &*table.meta);
+                tables.take_while(|table| touches(table)).any(is_older)
+            })
+    }
+
+    /// Whether a table below this one may have older versions of its keys.
+    pub(crate) fn has_below(&self, file: &Arc<TableFile>) -> bool {
+        let is_it = |other: &Arc<TableFile>| Arc::ptr_eq(other, file);
+        for tables in self.levels[1..].iter().rev() {
+            let first = tables.partition_point(|it| it.meta.largest.user < file.meta.smallest.user);
+            match tables.get(first) {
+                Some(other) if is_it(other) => return false,
+                Some(other) if other.meta.overlaps(&file.meta) => return true,
+                _ => {}
+            }
+        }
+        // L0 has the newest first.
+        let below = self.levels[0].iter().rev().take_while(|other| !is_it(other));
+        below.into_iter().any(|other| other.meta.overlaps(&file.meta))
+    }
+
+    /// The tables as a small number of sorted runs, in no particular order: the levels below L0, and
+    /// the tables of L0, where those that do not overlap (as after a sequential fill) share a run.
+    pub(crate) fn runs(&self) -> &[Tables] {
+        &self.as_runs().runs
+    }
+
+    /// Length of the prefix that the user keys of all tables share.
+    pub(crate) fn common_size(&self) -> usize {
+        self.as_runs().common_size
+    }
+
+    fn as_runs(&self) -> &Runs {
+        self.runs.get_or_init(|| {
+            let mut top: Vec<Vec<Arc<TableFile>>> = Vec::new();
+            for table in self.levels[0].iter() {
+                let place = top.iter_mut().find_map(|run| Some((gap(run, table)?, run)));
+                match place {
+                    Some((index, run)) => run.insert(index, Arc::clone(table)),
+                    None => top.push(vec![Arc::clone(table)]),
+                }
+            }
+            let below = self.levels[1..].iter().filter(|tables| !tables.is_empty()).cloned();
+            let runs: Vec<Tables> = below.chain(top.into_iter().map(Tables::from)).collect();
+            let smallest = runs.iter().filter_map(|run| Some(&run.first()?.meta.smallest.user));
+            let largest = runs.iter().filter_map(|run| Some(&run.last()?.meta.largest.user));
+            let common_size = match (smallest.min(), largest.max()) {
+                (Some(smallest), Some(largest)) => tournament::common_size(smallest, largest),
+                _ => 0,
+            };
+            Runs { runs, common_size }
+        })
+    }
+
+    /// The tables that may hold `key`, in an order that finds the newest version first.
+    pub(crate) fn candidates<'a>(
+        &'a self,
+        key: &'a [u8],
+    ) -> impl Iterator<Item = &'a Arc<TableFile>> {
+        // Rule 15: L0 is searched newest table first.
+        let top = self.levels[0].iter().filter(move |table| table.covers(key));
+        let below = self.levels[1..].iter().filter_map(move |tables| {
+            let index = tables.partition_point(|table| table.meta.largest.user.as_slice() < key);
+            tables.get(index).filter(|table| table.covers(key))
+        });
+        top.chain(below)
+    }
+}
+
+/// The levels that occur in a part of an edit.
+fn levels_of<T>(named: &[(Level, T)]) -> BTreeSet<usize> {
+    named.iter().map(|(level, _)| usize::from(level.0)).collect()
+}
+
+/// The position in a sorted run where the table fits without overlap, if there is one.
+fn gap(run: &[Arc<TableFile>], table: &TableFile) -> Option<usize> {
+    let (smallest, largest) = (&table.meta.smallest.user, &table.meta.largest.user);
+    let index = run.partition_point(|other| other.meta.largest.user < *smallest);
+    run.get(index).is_none_or(|next| *largest < next.meta.smallest.user).then_some(index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Db, Durability, WriteBatch};
+
+    /// The range tombstones of a new version are there before a reader can ask for them, and are not collected again for
+    /// tables that take nothing from them.
+    #[test]
+    fn no_reader_collects_range_tombstones() -> Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path())?;
+        let collected = || db.reader.superversion.load().version.ranges.get().cloned().flatten();
+        db.put("a", "1")?;
+        db.flush()?;
+        // While it is there, nothing is compacted.
+        let _before = db.snapshot();
+        db.delete_prefix("a")?;
+        db.flush()?;
+        let first = collected().expect("one tombstone");
+        db.put("b", "2")?;
+        db.flush()?;
+        assert!(collected().is_some_and(|now| Arc::ptr_eq(&now, &first)));
+        Ok(())
+    }
+
+    /// The block cache gives way to them.
+    #[test]
+    fn range_tombstones_count_towards_the_budget() -> Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path())?;
+        let _before = db.snapshot();
+        let capacity = || db.stats().memory.block_cache_capacity;
+        let (mut batch, before) = (WriteBatch::new(), capacity());
+        for n in 0..20_000 {
+            batch.put(format!("{n:05}/name"), "").delete_prefix(format!("{n:05}/"));
+        }
+        db.write(batch, Durability::Buffered)?;
+        db.flush()?;
+        assert!(before - capacity() > 4_000_000, "{before} and {}", capacity());
+        Ok(())
+    }
+}

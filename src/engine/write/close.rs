@@ -1,0 +1,111 @@
+//! Closing: flush and compact what the next open should not have to, sync, and write the log's last frames.
+
+use super::writer::StoreWriter;
+use crate::error::{Error, Result};
+use crate::runtime::Step;
+
+/// A handle that replayed more than this flushes when it closes, so that many short-lived processes in a
+/// row do not replay ever more.
+const REPLAY_BYTES_MAX: u64 = 384 << 10;
+
+/// A handle that flushes when it closes also runs the compactions that are due, if they read at most this many
+/// bytes. Otherwise it merges at least the new tables with each other.
+const CLOSING_COMPACTION_MAX: u64 = 16 << 20;
+
+impl StoreWriter {
+    /// Flushes if the next open would have much to replay, syncs, and closes.
+    pub(crate) fn close(&self) -> Result<()> {
+        self.check_process()?;
+        self.poison.check()?;
+        let closed = self.close_flushed();
+        if let Err(error) = &closed {
+            // Dropping the handle must not mark the store as cleanly closed after an error.
+            self.poison.set(error);
+        }
+        closed
+    }
+
+    fn close_flushed(&self) -> Result<()> {
+        let tidied = self.tidy();
+        // The log is still good, so buffered writes are made durable even if the rest failed.
+        self.sync()?;
+        tidied?;
+        self.finish()
+    }
+
+    /// Flushes and compacts what the next open should not have to: otherwise many short-lived processes in a
+    /// row would replay ever more, and leave ever more tables.
+    fn tidy(&self) -> Result<()> {
+        let flushes = self.should_flush();
+        let is_limited = flushes && self.is_far_behind();
+        if is_limited {
+            // Before the flush, after which the next compaction begins.
+            self.compactions.limit(CLOSING_COMPACTION_MAX);
+        }
+        if flushes {
+            self.flush()?;
+        }
+        // After an error, leave it to the next handle rather than wait for the retry.
+        let is_well = self.counters.background_errors.get() == 0 && !self.compactions.is_closing();
+        let has_flushed = flushes || self.counters.flushes.get() > 0;
+        if has_flushed && is_well && (is_limited || !self.is_far_behind()) {
+            // The flusher may not have come to that yet.
+            self.compactions.tree_changed();
+            // Only what is due: optional work runs only for callers that wait for all compactions.
+            self.wake_compactor();
+            self.wait_for_compactor(|| self.compactions.is_up_to_date())?;
+        }
+        Ok(())
+    }
+
+    /// Whether more compactions are due than closing should take.
+    fn is_far_behind(&self) -> bool {
+        self.debt(&self.superversion.load().version).bytes > CLOSING_COMPACTION_MAX
+    }
+
+    /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered.
+    pub(crate) fn close_quietly(&self) {
+        // After an error the log is left as it is, and the next open recovers.
+        let _ = self.finish();
+    }
+
+    /// Stops the workers and marks the log as closed.
+    fn finish(&self) -> Result<()> {
+        self.stop_clock();
+        if let Some(worker) = self.queue.worker.get() {
+            worker.stop();
+            // Submitted requests still get their results.
+            while self.commit_step() == Step::Worked {}
+        }
+        self.compactions.close();
+        for worker in [&self.compactor, &self.flusher] {
+            if let Some(worker) = worker.get() {
+                worker.stop();
+            }
+        }
+        self.tables.collect_garbage();
+        let mut writing = self.writing.lock();
+        // Rule 17: a store is never marked clean after an error.
+        self.poison.check()?;
+        if let Some(error) = self.background_error.lock().clone() {
+            return Err(error);
+        }
+        // After a failed job, leave the log unclosed, so that the next open runs recovery.
+        if !writing.wal.touched() || self.counters.background_errors.get() > 0 {
+            return Ok(());
+        }
+        let closed = writing.wal.close();
+        // Whatever happens, this handle writes nothing more.
+        self.poison.set(&Error::Poisoned("the store was closed".to_owned()));
+        closed
+    }
+
+    /// Whether the next open would have too much to replay, so that closing should flush.
+    fn should_flush(&self) -> bool {
+        let logs = self.writing.lock().memtable_logs.len();
+        self.recovery.replayed_bytes > REPLAY_BYTES_MAX || logs >= LIVE_LOGS_MAX
+    }
+}
+
+/// With this many logs, a writing handle flushes, so that many short-lived processes in a row do not replay ever more.
+pub(crate) const LIVE_LOGS_MAX: usize = 4;

@@ -1,0 +1,498 @@
+//! Runs compaction jobs of an open store and installs their results.
+//!
+//! Order, each step durable before the next: the new tables, the directory, the manifest edit, the
+//! new view; then the inputs can be removed, once nobody reads them any more. A job that fails
+//! before its edit removes its outputs and leaves the tree as it was. A failed edit has an unknown
+//! outcome: then neither inputs nor outputs are removed, and the next open cleans up.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::writer::{PoisonOnPanic, StoreWriter, retry_us};
+use crate::engine::compaction::pick::{self, Pick};
+use crate::engine::compaction::run::{self, MergePlan, Merged, Older};
+use crate::engine::compaction::state::{CompactionState, JobRange, Manual};
+use crate::engine::compaction::{Action, Cause, Job, Limits, Strategy, TreeShape, tiered};
+use crate::engine::events::Event;
+use crate::engine::options::Clock;
+use crate::engine::tree::files::Failure;
+use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::version::Version;
+use crate::error::{Error, Result};
+use crate::format::edit::{Counters, Edit, Reason};
+use crate::format::table::{Origin, TableMeta};
+use crate::runtime::Step;
+use crate::table::{Table, WriterOptions};
+use crate::types::{FileNumber, Level, SeqNo};
+
+/// An output table is synced each time after this many bytes: one large sync at the end would delay
+/// log syncs.
+const SYNC_BYTES: u64 = 8 << 20;
+
+/// Maximum time to sleep until a deadline, in case the system clock is changed.
+const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
+const EXPIRY_WAIT_MIN_MS: u64 = 1000;
+
+impl StoreWriter {
+    /// One step of the compaction worker: one job, if one is due.
+    pub(crate) fn compaction_step(&self) -> Step {
+        self.tables.collect_garbage();
+        if self.check_turn().is_err() {
+            return Step::Idle;
+        }
+        if self.poison.is_set() || self.compactions.is_closing() {
+            return Step::Idle;
+        }
+        let (next, version) = match self.next_job() {
+            Ok(next) => next,
+            Err(none) => return none,
+        };
+        let alarm = PoisonOnPanic(self);
+        let done = match &next {
+            Pick::Job(job) => self.run_job(job, &version).map(|()| Step::Worked),
+            Pick::LookInto(tables) => self.look_into(&version, tables).map_err(Failure::Refused),
+        };
+        // This may be the last version that names the inputs.
+        drop(version);
+        self.tables.collect_garbage();
+        let step = self.job_ended(done);
+        std::mem::forget(alarm);
+        step
+    }
+
+    /// What is due next and the version that it applies to, or, if nothing is, the worker's next step.
+    /// The state stays locked meanwhile, so no change of the tree is missed.
+    fn next_job(&self) -> Result<(Pick, Arc<Version>), Step> {
+        let mut state = self.compactions.state.lock();
+        if state.held > 0 || state.stopped {
+            return Err(Step::Idle);
+        }
+        let wait = state.retry_at_us.saturating_sub(self.files.runtime.monotonic_us());
+        if wait > 0 {
+            return Err(Step::After(wait));
+        }
+        let version = Arc::clone(&self.superversion.load().version);
+        let (limits, shape) = (self.limits(self.compactions.is_awaited()), version.shape());
+        if let Some(next) = self.pick_next(&mut state, &shape, &limits) {
+            if let Pick::Job(job) = &next {
+                state.running = Some(span(job, &version));
+                for (_, input) in &job.inputs {
+                    state.known.remove(input);
+                }
+            }
+            return Ok((next, version));
+        }
+        if !std::mem::replace(&mut state.up_to_date, true) {
+            drop(state);
+            self.notify_waiting();
+            // Now to what can wait.
+            return Err(Step::Worked);
+        }
+        // Nobody tells the worker when a snapshot is gone.
+        let later = Limits { oldest_snapshot: SeqNo::MAX, ..limits };
+        let is_held = limits.oldest_snapshot < SeqNo::MAX
+            && self.pick_next(&mut state, &shape, &later).is_some();
+        drop(state);
+        Err(match is_held {
+            true => Step::After(EXPIRY_WAIT_MIN_MS * 1000),
+            false => self.until_expiry(&version, limits.now_ms),
+        })
+    }
+
+    fn pick_next(
+        &self,
+        state: &mut CompactionState,
+        shape: &TreeShape<'_>,
+        limits: &Limits,
+    ) -> Option<Pick> {
+        let strategy = self.options.strategy;
+        if matches!(strategy, Strategy::Fifo { .. }) {
+            // With FIFO, tables are never merged, only dropped.
+            state.manual.drain(..).for_each(|manual| manual.done.store(true, Ordering::Release));
+        }
+        while let Some(manual) = state.manual.front() {
+            let limits = Limits { now_ms: limits.now_ms.min(manual.now_ms), ..*limits };
+            let next = pick::pick_range(shape, &limits, &state.known, manual.wanted());
+            if next.is_some() {
+                return next;
+            }
+            manual.done.store(true, Ordering::Release);
+            state.manual.pop_front();
+        }
+        if let Some(size) = state.size_max {
+            return tiered::pick_little(shape, size).map(Pick::Job);
+        }
+        if let Some(job) = pick::pick(strategy, shape, limits) {
+            return Some(Pick::Job(job));
+        }
+        // What can wait is done when nobody waits for the worker, or somebody for all of it. But a handle that is
+        // closed waits for one job: otherwise many short-lived ones would never get it done.
+        let is_time = state.up_to_date || limits.idle;
+        if !is_time && state.has_tidied {
+            return None;
+        }
+        let rest = pick::pick_rest(strategy, shape, limits, &state.known);
+        rest.filter(|next| is_time || matches!(next, Pick::Job(_)))
+            .inspect(|_| state.has_tidied |= !is_time)
+    }
+
+    /// Sleeps until half of a table has expired. Values that expired after the horizon wait for a snapshot to be dropped.
+    fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Step {
+        let deadlines = version.tables().map(|it| it.meta.expiry.half_ms);
+        match deadlines.filter(|it| *it > horizon_ms && *it < u64::MAX).min() {
+            Some(next_ms) if self.options.clock == Clock::System => {
+                let wait_ms = next_ms.saturating_sub(self.now_ms());
+                Step::After(wait_ms.clamp(EXPIRY_WAIT_MIN_MS, EXPIRY_WAIT_MAX_MS) * 1000)
+            }
+            _ => Step::Idle,
+        }
+    }
+
+    fn job_ended(&self, done: Result<Step, Failure>) -> Step {
+        let cancelled = self.compactions.end_job();
+        let mut state = self.compactions.state.lock();
+        let failure = match done {
+            Ok(step) => {
+                state.failures = 0;
+                drop(state);
+                self.update_pressure();
+                return step;
+            }
+            Err(failure) => failure,
+        };
+        if self.compactions.is_closing() && matches!(failure, Failure::Refused(_)) {
+            return Step::Idle;
+        }
+        if cancelled && matches!(failure, Failure::Refused(Error::Poisoned(_))) {
+            return Step::Worked;
+        }
+        let damaged = matches!(&failure, Failure::Refused(Error::Corruption(_)));
+        state.failures = state.failures.saturating_add(1);
+        let wait = retry_us(state.failures);
+        state.retry_at_us = self.files.runtime.monotonic_us().saturating_add(wait);
+        drop(state);
+        self.background_failed(failure);
+        // Only now, so that waiting threads get the actual error first.
+        self.compactions.state.lock().stopped |= damaged;
+        Step::After(wait)
+    }
+
+    fn run_job(&self, job: &Job, version: &Version) -> Result<(), Failure> {
+        let id = self.next_job.fetch_add(1, Ordering::Relaxed);
+        let inputs = inputs_of(job, version);
+        let started = self.files.runtime.monotonic_us();
+        let numbers: Vec<_> = inputs.iter().map(|file| file.meta.number).collect();
+        self.report(&Event::CompactionBegun {
+            job: id,
+            cause: job.cause,
+            action: job.action,
+            inputs: numbers.clone(),
+            bytes: inputs.iter().map(|file| file.meta.size).sum(),
+            output: job.output,
+        });
+        let merged = match job.action {
+            Action::Merge => {
+                // Before creating files that an edit will name.
+                self.manifest.lock().mend()?;
+                Some(self.merge(id, job, version).map_err(Failure::Refused)?)
+            }
+            Action::Drop => {
+                // Tables renamed earlier must not come back once the tombstones that deleted them are gone.
+                self.files.sync_dir().map_err(Failure::Refused)?;
+                None
+            }
+            Action::Move => None,
+        };
+        let added = match (&merged, job.action) {
+            (Some(merged), _) => merged.tables.clone(),
+            (None, Action::Move) => {
+                inputs.iter().map(|file| TableMeta::clone(&file.meta)).collect()
+            }
+            (None, _) => Vec::new(),
+        };
+        let tables = added.iter().map(|table| table.number).collect();
+        let edit = Edit {
+            reason: if job.action == Action::Move { Reason::Move } else { Reason::Compaction },
+            job: id,
+            tables_removed: job.inputs.clone(),
+            tables_added: added.into_iter().map(|table| (job.output, table)).collect(),
+            ..Edit::default()
+        };
+        let count = |counters: &mut Counters| {
+            if let Some(merged) = &merged {
+                count_merge(counters, merged);
+            }
+        };
+        // Rule 8: the edit is durable before the files that it makes obsolete are removed.
+        self.install(edit, count, None)?;
+        if job.action != Action::Move {
+            self.tables.retire(&inputs);
+        }
+        self.counters.compacted(job.action, inputs.len() as u64, merged.as_ref());
+        let us = self.files.runtime.monotonic_us().saturating_sub(started);
+        let merged = merged.unwrap_or_default();
+        self.report(&Event::CompactionEnded {
+            job: id,
+            inputs: numbers,
+            tables,
+            output: job.output,
+            bytes: merged.bytes_out,
+            dropped_shadowed: merged.dropped_shadowed,
+            dropped_tombstones: merged.dropped_tombstones,
+            us,
+        });
+        self.leave_mark()
+    }
+
+    /// Merges the inputs into new tables, and makes them and their names durable.
+    fn merge(&self, id: u64, job: &Job, version: &Version) -> Result<Merged> {
+        let mut made = Vec::new();
+        let merged = self.merge_into(id, job, version, &mut made);
+        // Rule 8: tables have their names before an edit names them.
+        let merged = merged.and_then(|merged| {
+            merged.tables.iter().try_for_each(|table| self.files.name_table(table.number))?;
+            self.files.sync_dir().map(|()| merged)
+        });
+        if merged.is_err() {
+            made.into_iter().for_each(|number| self.files.remove_table(number));
+        }
+        merged
+    }
+
+    fn merge_into(
+        &self,
+        id: u64,
+        job: &Job,
+        version: &Version,
+        made: &mut Vec<FileNumber>,
+    ) -> Result<Merged> {
+        let runs = runs_of(job, version)?;
+        // Rule 13: for each snapshot, the newest version that it sees is kept.
+        let snapshots = self.snapshots.seqnos();
+        // Rule 14: there may be older versions outside the inputs.
+        let (loose, levels) = older_than(job, version);
+        let older = Older::new(loose, levels.iter().map(Vec::as_slice).collect());
+        let below = usize::from(job.output.0) + 1;
+        // A single table needs no boundaries.
+        let is_one = job.output == Level(0) || job.cause == Cause::SmallTables;
+        let below = version.levels.get(below).filter(|_| !is_one);
+        let cuts: Vec<&TableMeta> =
+            below.map_or_else(Vec::new, |tables| tables.iter().map(|file| &*file.meta).collect());
+        let writer = WriterOptions {
+            compression: self.options.compression,
+            sync_bytes: Some(SYNC_BYTES),
+            ..WriterOptions::default()
+        };
+        let inputs: Vec<FileNumber> = job.inputs.iter().map(|(_, number)| *number).collect();
+        let mut create = || {
+            let origin = (Origin::Compaction, id);
+            let table = self.files.create_table(origin, job.output, &inputs, writer.clone())?;
+            made.push(table.0);
+            Ok(table.1)
+        };
+        let mut pause = |merged: &Merged, key: &[u8]| {
+            self.compactions.progress.fetch_add(run::PAUSE_SIZE, Ordering::Relaxed);
+            self.report(&Event::Merging {
+                job: id,
+                key: key.to_vec(),
+                dropped_shadowed: merged.dropped_shadowed,
+                dropped_tombstones: merged.dropped_tombstones,
+            });
+            self.update_pressure();
+            match self.compactions.is_cancelled() || self.poison.is_set() {
+                true => Err(stopped()),
+                false => Ok(()),
+            }
+        };
+        let table_size = if is_one { u64::MAX } else { self.options.table_size };
+        // Includes those that have nothing left to delete.
+        let applied = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
+        let applied = applied.map(|tombstone| tombstone.seqno);
+        let oldest = snapshots.first().copied().unwrap_or(SeqNo::MAX);
+        let plan = MergePlan {
+            runs,
+            applied_upto: applied.filter(|it| *it <= oldest).max().unwrap_or_default(),
+            snapshots: &snapshots,
+            now_ms: self.horizon_ms(),
+            older,
+            ranges: version.ranges(),
+            is_needed: &|tombstone| version.is_needed(tombstone),
+            below: &cuts,
+            table_size,
+        };
+        run::run(plan, &mut create, &mut pause)
+    }
+
+    /// Merges everything in the range that was written before the call into one run, dropping
+    /// unneeded tombstones and versions.
+    pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
+        self.flush()?;
+        let upto = self.visible_seqno();
+        let (now_ms, done) = (self.horizon_ms(), AtomicBool::new(false));
+        let manual = Arc::new(Manual { from, to, upto, now_ms, done });
+        {
+            let mut state = self.compactions.state.lock();
+            state.up_to_date = false;
+            state.retry_at_us = 0;
+            state.manual.push_back(Arc::clone(&manual));
+        }
+        let done = || manual.done.load(Ordering::Acquire);
+        let waited = self.wait_for_compactor(done);
+        if !done() {
+            self.compactions.state.lock().manual.retain(|other| !Arc::ptr_eq(other, &manual));
+        }
+        waited
+    }
+
+    /// Waits until no compaction is due.
+    pub(crate) fn wait_for_compactions(&self) -> Result<()> {
+        self.wait_for_flushes()?;
+        self.compactions.waiting.fetch_add(1, Ordering::AcqRel);
+        {
+            let mut state = self.compactions.state.lock();
+            state.up_to_date = false;
+            // A thread is waiting, so retry now.
+            state.retry_at_us = 0;
+        }
+        let waited = self.wait_for_compactor(|| self.compactions.is_up_to_date());
+        self.compactions.waiting.fetch_sub(1, Ordering::AcqRel);
+        waited
+    }
+
+    /// Cancels the running job, and makes waiting threads return.
+    pub(crate) fn stop_compactions(&self) {
+        self.compactions.close();
+        self.notify_waiting();
+    }
+
+    pub(super) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
+        let damaged = || self.compactions.state.lock().stopped;
+        let closing = || self.compactions.is_closing();
+        let failed = || self.has_background_error() || self.poison.is_set() || damaged();
+        loop {
+            self.wait_for(&self.compactor, || done() || failed() || closing());
+            if done() {
+                return Ok(());
+            }
+            if closing() {
+                return Err(stopped());
+            }
+            self.report_background_error()?;
+            self.poison.check()?;
+            if damaged() {
+                let detail = "a compaction found damage; check the store to see where";
+                return Err(Error::corruption(&self.files.dir, None, detail));
+            }
+        }
+    }
+}
+
+impl Version {
+    /// The input tables of a job, in the version's order.
+    fn files<'a>(&'a self, job: &'a Job, level: usize) -> impl Iterator<Item = &'a Arc<TableFile>> {
+        let numbers: BTreeSet<FileNumber> = (job.inputs.iter())
+            .filter(|(of, _)| usize::from(of.0) == level)
+            .map(|(_, number)| *number)
+            .collect();
+        self.levels[level].iter().filter(move |file| numbers.contains(&file.meta.number))
+    }
+}
+
+fn inputs_of(job: &Job, version: &Version) -> Vec<Arc<TableFile>> {
+    (0..Level::COUNT).flat_map(|level| version.files(job, level)).cloned().collect()
+}
+
+/// The inputs as sorted runs, newest first: each table of L0 by itself, each other level as one.
+fn runs_of(job: &Job, version: &Version) -> Result<Vec<Vec<Arc<Table>>>> {
+    let mut runs = Vec::new();
+    for file in version.files(job, 0) {
+        runs.push(vec![file.table()?]);
+    }
+    for level in 1..Level::COUNT {
+        let run = version.files(job, level).map(|file| file.table());
+        let run = run.collect::<Result<Vec<_>>>()?;
+        if !run.is_empty() {
+            runs.push(run);
+        }
+    }
+    Ok(runs)
+}
+
+/// The tables outside the job that may hold older versions of its keys: first those of L0, which may
+/// overlap each other, then the others by level.
+///
+/// As for a read, a table above or before every input holds nothing older. If only sequence numbers
+/// counted, newer entries above could make a bottom table keep a tombstone, and it would be rewritten
+/// again and again in vain.
+fn older_than<'a>(
+    job: &Job,
+    version: &'a Version,
+) -> (Vec<&'a TableMeta>, Vec<Vec<&'a TableMeta>>) {
+    let inputs = inputs_of(job, version);
+    let newest = inputs.iter().map(|file| file.meta.max_seqno).max().unwrap_or(SeqNo::ZERO);
+    let numbers: BTreeSet<_> = inputs.iter().map(|file| file.meta.number).collect();
+    let outside = |tables: &'a [Arc<TableFile>]| -> Vec<&'a TableMeta> {
+        let metas = tables.iter().map(|file| &*file.meta);
+        metas.filter(|meta| !numbers.contains(&meta.number) && meta.min_seqno <= newest).collect()
+    };
+    let top = &version.levels[0];
+    let first = top.iter().position(|file| numbers.contains(&file.meta.number));
+    let loose = outside(&top[first.unwrap_or(top.len())..]);
+    let shallowest = job.inputs.iter().map(|(level, _)| usize::from(level.0)).min();
+    let from = shallowest.unwrap_or(Level::COUNT).max(1);
+    (loose, version.levels[from..].iter().map(|tables| outside(tables)).collect())
+}
+
+fn span(job: &Job, version: &Version) -> JobRange {
+    let inputs = inputs_of(job, version);
+    let smallest = inputs.iter().map(|file| &file.meta.smallest.user).min();
+    let largest = inputs.iter().map(|file| &file.meta.largest.user).max();
+    JobRange {
+        output: job.output,
+        smallest: smallest.cloned().unwrap_or_default(),
+        largest: largest.cloned().unwrap_or_default(),
+    }
+}
+
+/// The error of a cancelled job, also for the threads that wait for it.
+fn stopped() -> Error {
+    Error::Poisoned("the compactions of this handle were stopped".to_owned())
+}
+
+fn count_merge(counters: &mut Counters, merged: &Merged) {
+    // Saturating, since a damaged manifest may contain any numbers.
+    let add = |total: &mut u64, more| *total = total.saturating_add(more);
+    add(&mut counters.compactions, 1);
+    add(&mut counters.compacted_bytes_in, merged.bytes_in);
+    add(&mut counters.compacted_bytes_out, merged.bytes_out);
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Db, Error};
+
+    /// After the stop, manual compactions and waits for compactions fail, but writes, flushes and reads
+    /// work, and a close marks the store as closed.
+    #[test]
+    fn a_handle_whose_compactions_were_stopped_goes_on_without_them() -> crate::Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path())?;
+        db.put("a", "1")?;
+        db.stop_compactions();
+        assert!(matches!(db.compact::<&str, _>(..), Err(Error::Poisoned(_))));
+        assert!(matches!(db.wait_for_compactions(), Err(Error::Poisoned(_))));
+        for n in 0..10 {
+            db.put("a", n.to_string())?;
+            db.flush()?;
+        }
+        assert_eq!(db.tables().len(), 11);
+        assert_eq!(&*db.get("a")?.unwrap(), b"9");
+        db.close()?;
+        let db = Db::open(dir.path())?;
+        assert!(db.recovery().clean);
+        db.compact::<&str, _>(..)?;
+        assert_eq!((db.tables().len(), db.stats().dropped_shadowed), (1, 10));
+        Ok(())
+    }
+}

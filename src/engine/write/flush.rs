@@ -1,0 +1,333 @@
+//! Flushing: writes the oldest immutable memtable to an L0 table.
+//!
+//! Order, each step durable before the next: table, directory, manifest edit, new view; then the
+//! logs can be removed. A crash in between leaves an orphan table or obsolete logs, never a gap.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::writer::{PoisonOnPanic, StoreWriter, retry_us};
+use crate::engine::compaction::pick;
+use crate::engine::events::Event;
+use crate::engine::memtable::Memtable;
+use crate::engine::tree::files::{Failure, Files};
+use crate::engine::tree::superversion::Immutable;
+use crate::error::Result;
+use crate::format::block::HUGE_SIZE;
+use crate::format::edit::{Counters, Edit, Reason};
+use crate::format::key::{self, Trailer};
+use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::table::{Origin, TableMeta};
+use crate::runtime::Step;
+use crate::table::{Compression, WriterOptions};
+use crate::types::{FileNumber, Level, SeqNo};
+
+/// Maximum number of immutable memtables.
+const IMMUTABLES_MAX: usize = 2;
+
+impl StoreWriter {
+    /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
+    /// retried after a while, or as soon as a write has reported the failure.
+    pub(crate) fn flush_step(&self) -> Step {
+        if self.check_turn().is_err() {
+            return Step::Idle;
+        }
+        if self.poison.is_set() {
+            return Step::Idle;
+        }
+        let view = self.superversion.load();
+        // Rule 12: the oldest memtable is flushed first.
+        let Some(oldest) = view.immutables.last().cloned() else {
+            return self.removed_logs.shrink();
+        };
+        drop(view);
+        let alarm = PoisonOnPanic(self);
+        let step = match self.flush_one(&oldest) {
+            Ok(()) => {
+                self.failed_flushes.store(0, Ordering::Relaxed);
+                Step::Worked
+            }
+            Err(failure) => {
+                let before = self.failed_flushes.fetch_add(1, Ordering::Relaxed);
+                self.background_failed(failure);
+                Step::After(retry_us(before.saturating_add(1)))
+            }
+        };
+        std::mem::forget(alarm);
+        step
+    }
+
+    pub(super) fn background_failed(&self, failure: Failure) {
+        if let Err(error) = self.refused_or_poisoned(Err(failure)) {
+            self.counters.background_errors.add(1);
+            self.report(&Event::JobFailed { error: error.to_string() });
+            *self.background_error.lock() = Some(error);
+        }
+        self.notify_waiting();
+    }
+
+    fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), Failure> {
+        let job = self.next_job.fetch_add(1, Ordering::Relaxed);
+        let started = self.files.runtime.monotonic_us();
+        let entries = immutable.memtable.entries();
+        self.report(&Event::FlushBegun { job, entries });
+        let mut table = None;
+        if entries > 0 {
+            // Before creating a file that an edit will name.
+            self.manifest.lock().mend()?;
+            table = self.write_table(job, immutable).map_err(Failure::Refused)?;
+        }
+        let counted = table.clone();
+        let edit = Edit {
+            reason: Reason::Flush,
+            job,
+            // Rule 6: sequence numbers are never reused, so the manifest records the last one.
+            last_seqno: Some(immutable.last_seqno),
+            logs_dropped: immutable.logs.clone(),
+            tables_added: table.into_iter().map(|table| (Level(0), table)).collect(),
+            ..Edit::default()
+        };
+        let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
+        // Rule 8: the edit is durable before the files that it makes obsolete are removed.
+        self.install(edit, count, Some(immutable))?;
+        self.clock.flushed(&immutable.memtable);
+        self.report(&Event::FlushEnded {
+            job,
+            table: counted.as_ref().map(|table| (table.number, table.size)),
+            us: self.files.runtime.monotonic_us().saturating_sub(started),
+        });
+        self.after_flush(immutable)
+    }
+
+    /// Writes the table and makes it and its name durable.
+    fn write_table(&self, job: u64, immutable: &Immutable) -> Result<Option<TableMeta>> {
+        let (source, compression) = ((job, &*immutable.logs), self.flush_compression(immutable));
+        // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
+        let mut readers = self.snapshots.seqnos();
+        readers.retain(|reader| *reader < immutable.last_seqno);
+        readers.push(immutable.last_seqno);
+        let memtable = &immutable.memtable;
+        let table = self.files.write_memtable(memtable, &readers, source, compression)?;
+        let kept = table.as_ref().map_or(0, |table| table.entries);
+        self.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept));
+        // Rule 8: a table has its name before an edit names it.
+        self.files.sync_dir()?;
+        Ok(table)
+    }
+
+    /// An L0 table is merged soon and not worth compressing, unless it overlaps nothing and will move
+    /// down without being rewritten.
+    fn flush_compression(&self, immutable: &Immutable) -> Compression {
+        let mut entries = immutable.memtable.iter();
+        entries.first();
+        if !entries.valid() {
+            return Compression::None;
+        }
+        let from = entries.key().0.to_vec();
+        entries.last();
+        let view = self.superversion.load();
+        let shape = view.version.shape();
+        match pick::flush_compresses(self.options.strategy, &shape, &from, entries.key().0) {
+            true => self.options.compression,
+            false => Compression::None,
+        }
+    }
+
+    /// Cleans up after a flush, and writes the mark that records the edit in the log.
+    fn after_flush(&self, immutable: &Immutable) -> Result<(), Failure> {
+        self.counters.flushes.add(1);
+        for log in &immutable.logs {
+            self.removed_logs.remove(&*self.files.vfs, &self.files.log_path(*log));
+        }
+        // If a writer holds `writing`, perhaps waiting for this very flush, it writes the mark itself.
+        let Some(mut writing) = self.writing.try_lock() else { return Ok(()) };
+        if let Some(last) = immutable.logs.last() {
+            writing.wal.forget_before(FileNumber(last.0.saturating_add(1)));
+        }
+        if self.poison.is_set() {
+            return Ok(());
+        }
+        writing.wal.mark().map_err(Failure::Poison)
+    }
+
+    /// Flushes everything written so far, and returns when it is in tables.
+    pub(crate) fn flush(&self) -> Result<()> {
+        self.poison.check()?;
+        {
+            let mut writing = self.writing.lock();
+            self.poison.check()?;
+            self.report_background_error()?;
+            if !writing.memtable.memtable().is_empty() {
+                self.rotate(&mut writing, 0)?;
+            }
+        }
+        self.wait_for_flushes()?;
+        self.poison.check()
+    }
+
+    /// Waits until there is room for another immutable memtable.
+    pub(super) fn wait_for_memory(&self) -> Result<()> {
+        self.stop_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
+    }
+
+    /// Before a huge write, which takes a memtable far beyond its size: waits until it fits into what all memtables may take,
+    /// or until no other is left, and has the block cache make room.
+    #[inline]
+    pub(crate) fn make_room(&self, size: usize) -> Result<()> {
+        if size < HUGE_SIZE {
+            return Ok(());
+        }
+        let most = self.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
+        self.stop_until(|| {
+            let view = self.superversion.load();
+            let taken: u64 = view.memtables().map(|memtable| memtable.size_bytes()).sum();
+            view.immutables.is_empty() || taken + size as u64 <= most
+        })?;
+        let _tree = self.tree.lock();
+        self.tables.budget.share_with_memtables(&self.superversion.load(), size as u64);
+        Ok(())
+    }
+
+    fn stop_until(&self, free: impl Fn() -> bool) -> Result<()> {
+        if free() {
+            return Ok(());
+        }
+        let started = self.files.runtime.monotonic_us();
+        let waited = self.wait_for_flushed(free);
+        let us = self.files.runtime.monotonic_us().saturating_sub(started);
+        self.throttle.stalls.stop_count.add(1);
+        self.throttle.stalls.stop_us.add(us);
+        self.report(&Event::Stopped { us });
+        waited
+    }
+
+    /// Waits until every immutable memtable is flushed, or reports why that fails.
+    pub(super) fn wait_for_flushes(&self) -> Result<()> {
+        self.wait_for_flushed(|| self.superversion.load().immutables.is_empty())
+    }
+
+    fn wait_for_flushed(&self, flushed: impl Fn() -> bool) -> Result<()> {
+        loop {
+            self.wait_for(&self.flusher, || {
+                flushed() || self.has_background_error() || self.poison.is_set()
+            });
+            if flushed() {
+                return Ok(());
+            }
+            self.report_background_error()?;
+            self.poison.check()?;
+            // Another thread has already reported the failure, and the worker retries.
+        }
+    }
+}
+
+fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
+    // Saturating, since a damaged manifest may contain any numbers.
+    let add = |total: &mut u64, more| *total = total.saturating_add(more);
+    add(&mut counters.flushes, 1);
+    add(&mut counters.flushed_bytes, table.map_or(0, |table| table.size));
+    add(&mut counters.user_bytes, table.map_or(0, |table| table.raw_bytes));
+}
+
+impl Files {
+    /// Writes a memtable to an L0 table and names it; returns `None` if the memtable is empty. Old versions, and what
+    /// its range tombstones delete, are left out unless one of the `readers` (ascending) sees them. Entries newer than
+    /// the last reader are left out too.
+    pub(crate) fn write_memtable(
+        &self,
+        memtable: &Arc<Memtable>,
+        readers: &[SeqNo],
+        (job, logs): (u64, &[FileNumber]),
+        compression: Compression,
+    ) -> Result<Option<TableMeta>> {
+        let options = WriterOptions { compression, ..WriterOptions::default() };
+        let upto = readers.last().copied().unwrap_or(SeqNo::MAX);
+        // Without the lock, for which the next range delete would wait.
+        let ranges = memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
+        let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
+        let (mut table, mut number) = (None, None);
+        let mut write = |user: &[u8], trailer: Trailer, value: &[u8]| {
+            if trailer.seqno() > upto {
+                return Ok(());
+            }
+            if table.is_none() {
+                let origin = (Origin::Flush, job);
+                let (made, mut writer) =
+                    self.create_table(origin, Level(0), logs, options.clone())?;
+                if ranges.is_some() {
+                    // Range tombstones of later memtables were not applied.
+                    let oldest = readers.first().copied().unwrap_or_default();
+                    writer.applied_upto = oldest.min(memtable.max_seqno());
+                }
+                (number, table) = (Some(made), Some(writer));
+            }
+            table.as_mut().map_or(Ok(()), |table| table.add(user, trailer, value))
+        };
+        let written = (|| {
+            let mut entries = memtable.iter();
+            entries.first();
+            // The previous entry in the memtable, which is a newer version if it has the same key.
+            let (mut newer_user, mut newer) = (Vec::new(), None::<SeqNo>);
+            while entries.valid() || tombstones.peek().is_some() {
+                let entry = entries.valid().then(|| entries.key());
+                let comes_first = |it: &RangeTombstone| {
+                    entry.is_none_or(|entry| key::compare((&it.from, it.trailer()), entry).is_lt())
+                };
+                if let Some(it) = tombstones.next_if(comes_first) {
+                    write(&it.from, it.trailer(), &it.to)?;
+                    continue;
+                }
+                let Some((user, trailer)) = entry else { break };
+                let seqno = trailer.seqno();
+                // Rule 13: a version is kept if some reader sees it and nothing newer.
+                let newer_version = newer.filter(|newer| newer_user == user && *newer <= upto);
+                let is_hidden = newer_version.is_some_and(|newer| {
+                    let first = readers.partition_point(|reader| *reader < seqno);
+                    readers.get(first).is_none_or(|reader| *reader >= newer)
+                });
+                let is_deleted = |it: &RangeTombstones| it.bury(user, seqno, readers);
+                if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
+                    write(user, trailer, entries.value())?;
+                }
+                if newer_user != user {
+                    newer_user.clear();
+                    newer_user.extend_from_slice(user);
+                }
+                newer = Some(seqno);
+                entries.next();
+            }
+            Ok(())
+        })();
+        let written = written.and_then(|()| {
+            let Some(table) = table else { return Ok(None) };
+            let table = table.finish()?;
+            self.name_table(table.number).map(|()| Some(table))
+        });
+        if let (Err(_), Some(number)) = (&written, number) {
+            self.remove_table(number);
+        }
+        written
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Db, Result};
+
+    /// Of five versions, only the newest and the one that a snapshot sees are flushed.
+    #[test]
+    fn versions_that_nobody_sees_are_left_out() -> Result<()> {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path())?;
+        db.put("", "the empty key")?;
+        (0..2).try_for_each(|number| db.put("tide", number.to_string()).map(drop))?;
+        let snapshot = db.snapshot();
+        (2..5).try_for_each(|number| db.put("tide", number.to_string()).map(drop))?;
+        db.flush()?;
+        assert_eq!(db.tables()[0].1.entries, 3);
+        assert_eq!(db.stats().dropped_shadowed, 3);
+        let seen = [snapshot.get("tide")?, db.get("tide")?, db.get("")?];
+        assert_eq!(seen.map(|value| value.unwrap().to_vec()), [&b"1"[..], b"4", b"the empty key"]);
+        Ok(())
+    }
+}

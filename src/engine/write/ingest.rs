@@ -1,0 +1,463 @@
+//! Ingesting sorted data: tables are built outside the tree, bypassing log and memtable, and then
+//! become part of it atomically.
+//!
+//! Invariants:
+//! - All entries of an ingest share one sequence number: newer than everything visible before it,
+//!   older than every write after it.
+//! - Sequence numbers are stored in the blocks, so the number is guessed before the first table is
+//!   written. If other writes have overtaken it, the tables are rewritten with a number far enough
+//!   ahead, and the numbers in between are skipped.
+//! - When the edit is appended, every memtable has been flushed and the live log holds no record:
+//!   whether or not the edit survives a crash, the log continues where the tables end.
+//! - For the same reason an edit of unknown outcome is resolved at once: by a new manifest without it,
+//!   or by poisoning the store.
+//! - Order, each step durable before the next: the tables, the directory, the edit; then the new view,
+//!   and last the sequence number becomes visible. The view has a new memtable, so that a reader with the
+//!   previous view never sees a later write without the ingest. No compaction starts in between.
+//! - Writers wait for a flush of the most recent writes and for the edit, but not for the tables.
+
+mod builder;
+mod place;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::manifest::Manifest;
+use super::throttle::Owed;
+use super::writer::{StoreWriter, Writing};
+use crate::engine::compaction::Strategy;
+use crate::engine::events::Event;
+use crate::engine::memtable::Memtable;
+use crate::engine::tree::files::Failure;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::edit::{Counters, Edit, Reason};
+use crate::format::key::Trailer;
+use crate::format::keyspace::Key;
+use crate::format::names;
+use crate::format::table::{Origin, Properties, TableMeta};
+use crate::table::{Table, TableIter, TableWriter, WriterOptions};
+use crate::types::{FileNumber, Level, SeqNo, ValueKind};
+use builder::Ascending;
+
+pub use builder::TableBuilder;
+
+/// Table size, in bytes, for strategies where each table counts as a run.
+const RUN_SIZE: u64 = 1 << 30;
+
+/// Minimum number of sequence numbers to skip, when some have to be skipped.
+const MARGIN_MIN: u64 = 1000;
+
+/// Writes ascending keys directly to tables, and adds them to the store atomically.
+///
+/// Every entry is written once, bypassing log and memtable: much faster than writing batches, and as
+/// durable. Nothing is visible before [`IngestWriter::commit`], and dropping the writer without it
+/// discards everything. Made by [`Db::ingest_writer`](crate::Db::ingest_writer).
+///
+/// ```
+/// # fn main() -> beachdb::Result<()> {
+/// # let dir = tempfile::tempdir().unwrap();
+/// let db = beachdb::Db::open(dir.path().join("sand"))?;
+/// db.put("low", "written before")?;
+/// let mut tides = db.ingest_writer()?;
+/// tides.put("high", "6:12")?;
+/// tides.put("low", "12:25")?;
+/// assert!(tides.put("flood", "keys ascend").is_err());
+/// tides.commit()?;                                  // all at once, and durable
+/// assert_eq!(db.get("low")?.as_deref(), Some(&b"12:25"[..]));
+/// # Ok(()) }
+/// ```
+pub struct IngestWriter<'a> {
+    store: &'a StoreWriter,
+    job: u64,
+    started_us: u64,
+    /// The sequence number of every entry.
+    seqno: SeqNo,
+    order: Ascending,
+    /// It is throttled like any writer, since its data has to be merged too.
+    owed: Owed,
+    open: Option<(FileNumber, TableWriter)>,
+    /// Finished and synced tables. They and `open` are removed on drop, unless an edit may name them.
+    made: Vec<TableMeta>,
+    /// The first I/O error: the entry that hit it is missing from the tables.
+    failed: Option<Error>,
+}
+
+impl<'a> IngestWriter<'a> {
+    pub(crate) fn new(store: &'a StoreWriter) -> Result<IngestWriter<'a>> {
+        store.poison.check()?;
+        Ok(IngestWriter {
+            store,
+            job: store.next_job.fetch_add(1, Ordering::Relaxed),
+            started_us: store.files.runtime.monotonic_us(),
+            seqno: ahead(store.visible_seqno(), 0)?,
+            order: Ascending::default(),
+            owed: Owed::default(),
+            open: None,
+            made: Vec::new(),
+            failed: None,
+        })
+    }
+
+    /// Adds a key-value pair. Keys must be added in ascending order.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is rejected,
+    /// and the writer can be used further. After [`Error::Io`] nothing more can be added or committed.
+    pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> Result<()> {
+        self.add(&key.stored(), ValueKind::Put, value.as_ref())
+    }
+
+    /// Adds a key-value pair with attributes.
+    ///
+    /// # Errors
+    /// As [`IngestWriter::put`].
+    pub fn put_with(
+        &mut self,
+        key: impl Key,
+        value: impl AsRef<[u8]>,
+        attributes: Attributes,
+    ) -> Result<()> {
+        let (kind, value) = attributes.stored(value.as_ref());
+        self.add(&key.stored(), kind, &value)
+    }
+
+    /// Deletes a key, whether or not it exists. Keys must come in ascending order.
+    ///
+    /// # Errors
+    /// As [`IngestWriter::put`].
+    pub fn delete(&mut self, key: impl Key) -> Result<()> {
+        self.add(&key.stored(), ValueKind::Delete, &[])
+    }
+
+    /// Also accepts the store's own keyspace, for copying a whole store.
+    #[cfg(feature = "server")]
+    pub(crate) fn with_own(mut self) -> IngestWriter<'a> {
+        self.order.takes_own = true;
+        self
+    }
+
+    /// Adds everything to the store, atomically and durably, and returns its sequence number. New
+    /// entries replace existing ones.
+    ///
+    /// # Errors
+    /// The first error of an earlier call; otherwise as [`Db::flush`](crate::Db::flush). Nothing has then
+    /// been added, unless the store was poisoned: in that case the outcome is known after reopening it.
+    pub fn commit(mut self) -> Result<SeqNo> {
+        self.check()?;
+        self.finish_table()?;
+        if self.made.is_empty() {
+            return Ok(self.store.visible_seqno());
+        }
+        self.store.check_turn()?;
+        loop {
+            let last = self.store.visible_seqno();
+            if last >= self.seqno {
+                self.renumber(last)?;
+            }
+            // Flush now, while writers need not wait for it.
+            self.store.flush()?;
+            let mut writing = self.store.writing.lock();
+            self.store.poison.check()?;
+            if writing.last_seqno < self.seqno {
+                self.store.empty_memory(&mut writing)?;
+                return self.install(&mut writing);
+            }
+        }
+    }
+
+    fn check(&self) -> Result<()> {
+        self.failed.clone().map_or(Ok(()), Err)
+    }
+
+    fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
+        self.check()?;
+        self.order.check(key, value)?;
+        let size = (key.len() + value.len()) as u64;
+        self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
+        let added = self.append(key, kind, value);
+        self.failed = added.clone().err();
+        self.order.advance(key);
+        added
+    }
+
+    fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
+        let size_max = match self.is_placed_deep() {
+            true => self.store.options.table_size,
+            false => RUN_SIZE,
+        };
+        if self.open.as_ref().is_some_and(|(_, writer)| writer.counted_bytes() >= size_max) {
+            self.finish_table()?;
+        }
+        if self.open.is_none() {
+            self.open = Some(self.create_table()?);
+        }
+        let Some((_, writer)) = &mut self.open else { return Ok(()) };
+        writer.add(key, Trailer::new(self.seqno, kind), value)
+    }
+
+    /// Whether the strategy uses levels below L0.
+    fn is_placed_deep(&self) -> bool {
+        matches!(self.store.options.strategy, Strategy::Hybrid | Strategy::Leveled)
+    }
+
+    fn finish_table(&mut self) -> Result<()> {
+        let Some((number, writer)) = self.open.take() else { return Ok(()) };
+        match writer.finish() {
+            Ok(table) => self.made.push(table),
+            Err(error) => {
+                self.remove(number);
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Rewrites the tables with a sequence number that concurrent writes should not reach in the meantime.
+    fn renumber(&mut self, last: SeqNo) -> Result<()> {
+        // Twice as many as were written since the number was chosen, so that this terminates.
+        let passed = last.0.saturating_sub(self.seqno.0).saturating_add(1);
+        self.seqno = ahead(last, passed.saturating_mul(2).max(MARGIN_MIN))?;
+        for index in 0..self.made.len() {
+            let old = self.made[index].clone();
+            let (number, writer) = self.create_table()?;
+            match self.rewrite(&old, writer) {
+                Ok(table) => self.made[index] = table,
+                Err(error) => {
+                    self.remove(number);
+                    return Err(error);
+                }
+            }
+            self.remove(old.number);
+        }
+        Ok(())
+    }
+
+    fn create_table(&self) -> Result<(FileNumber, TableWriter)> {
+        let compression = self.store.options.compression;
+        let options = WriterOptions { compression, ..WriterOptions::default() };
+        // Its level is chosen only at the end.
+        self.store.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)
+    }
+
+    fn rewrite(&self, old: &TableMeta, mut writer: TableWriter) -> Result<TableMeta> {
+        let files = &self.store.files;
+        let path = files.path(names::table_temp(old.number));
+        let table = Table::open(&*files.vfs, &path, old, None)?;
+        each_entry(Arc::new(table), &mut |key, kind, value| {
+            writer.add(key, Trailer::new(self.seqno, kind), value)
+        })?;
+        writer.finish()
+    }
+
+    fn remove(&self, number: FileNumber) {
+        self.store.files.remove_table(number);
+    }
+
+    /// Adds the tables to the tree. All memtables are empty, and no writer is active.
+    fn install(mut self, writing: &mut Writing) -> Result<SeqNo> {
+        let store = self.store;
+        let (tables, bytes) = (self.made.len() as u64, self.made.iter().map(|it| it.size).sum());
+        // A mark follows, and must not fail for lack of space once the edit is durable.
+        store.refused_or_poisoned(writing.wal.reserve(0, &store.manifest))?;
+        store.refused_or_poisoned(self.publish(writing))?;
+        let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
+        store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
+        store.compactions.tree_changed();
+        store.update_pressure();
+        store.wake_compactor();
+        store.synced(writing.wal.mark())?;
+        Ok(self.seqno)
+    }
+
+    /// Gives the tables their final names. Only now, when everything older is in tables: a repair
+    /// without a manifest takes a named table as committed.
+    fn name_tables(&self) -> Result<()> {
+        self.made.iter().try_for_each(|table| self.store.files.name_table(table.number))?;
+        self.store.files.sync_dir()
+    }
+
+    fn publish(&mut self, writing: &mut Writing) -> Result<(), Failure> {
+        let store = self.store;
+        // Rule 10: a table has its name when everything older is in tables, not before.
+        self.name_tables().map_err(Failure::Refused)?;
+        let mut manifest = store.manifest.lock();
+        manifest.mend()?;
+        // Until the view is published, the next job would be picked without the tables. Until the number is
+        // visible, a job that merges them would drop versions that are still being read.
+        let _held = store.compactions.hold();
+        let edit = self.edit(&manifest);
+        let edit = match manifest.append(edit) {
+            Ok(edit) => edit,
+            Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
+        };
+        self.made.clear();
+        let version = store.version_after(&manifest, &edit)?;
+        let (memtable, memtable_writer) = Memtable::new();
+        writing.memtable = memtable_writer;
+        store.replace_view(|view| SuperVersion {
+            memtable,
+            immutables: view.immutables.clone(),
+            version,
+            frozen_at: None,
+        });
+        writing.last_seqno = self.seqno;
+        store.visible.store(self.seqno.0, Ordering::Release);
+        Ok(())
+    }
+
+    fn edit(&self, manifest: &Manifest) -> Edit {
+        let state = manifest.state();
+        let running = self.store.compactions.running();
+        let level = |table: &TableMeta| match self.is_placed_deep() {
+            true => place::level_for(&state.tree, table, running.as_ref()),
+            false => Level(0),
+        };
+        Edit {
+            reason: Reason::Ingest,
+            job: self.job,
+            last_seqno: Some(self.seqno),
+            tables_added: self.made.iter().map(|it| (level(it), it.clone())).collect(),
+            counters: Some(counted(state.counters, &self.made)),
+            ..Edit::default()
+        }
+    }
+
+    /// Resolves the unknown outcome of a failed append. If that fails, the tables stay, since an
+    /// edit may name them.
+    fn resolve_append(&mut self, manifest: &mut Manifest, failure: Failure) -> Failure {
+        match failure {
+            Failure::Refused(error) if manifest.mend().is_ok() => Failure::Refused(error),
+            Failure::Refused(error) | Failure::Poison(error) => {
+                self.made.clear();
+                Failure::Poison(error)
+            }
+        }
+    }
+}
+
+impl fmt::Debug for IngestWriter<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IngestWriter")
+            .field("job", &self.job)
+            .field("seqno", &self.seqno)
+            .field("tables", &self.made.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drop for IngestWriter<'_> {
+    fn drop(&mut self) {
+        let open = self.open.take().map(|(number, _)| number);
+        let made = std::mem::take(&mut self.made);
+        let numbers = made.iter().map(|table| table.number).chain(open);
+        let numbers: Vec<FileNumber> = numbers.collect();
+        if !numbers.is_empty() {
+            numbers.into_iter().for_each(|number| self.remove(number));
+            // Their sequence number will be reused, so no crash may bring them back.
+            let _ = self.store.files.sync_dir();
+        }
+    }
+}
+
+impl StoreWriter {
+    /// Ingests tables that were built elsewhere, all or none.
+    pub(crate) fn ingest(&self, paths: &[PathBuf]) -> Result<SeqNo> {
+        let mut writer = IngestWriter::new(self)?;
+        let mut tables = Vec::new();
+        for path in paths {
+            tables.push(self.open_foreign(path)?);
+        }
+        tables.sort_by(|(one, _), (other, _)| {
+            one.meta().smallest.user.cmp(&other.meta().smallest.user)
+        });
+        for pair in tables.windows(2) {
+            let [(one, _), (other, _)] = pair else { continue };
+            if one.meta().largest.user >= other.meta().smallest.user {
+                let (one, other) = (one.path().display(), other.path().display());
+                return Err(Error::InvalidArgument(format!("{one} and {other} overlap")));
+            }
+        }
+        for (table, properties) in tables {
+            let path = table.path().to_owned();
+            let mut entries = 0;
+            each_entry(table, &mut |key, kind, value| {
+                entries += 1;
+                writer.add(key, kind, value)
+            })?;
+            if entries != properties.entries {
+                let detail =
+                    format!("it has {entries} entries, its properties say {}", properties.entries);
+                return Err(Error::corruption(path, None, detail));
+            }
+        }
+        writer.commit()
+    }
+
+    fn open_foreign(&self, path: &Path) -> Result<(Arc<Table>, Properties)> {
+        let (table, properties) = Table::open_file(&*self.files.vfs, path)?;
+        table.verify_parts()?;
+        if properties.entries != properties.distinct_keys {
+            let detail = format!("{} has several versions of a key", path.display());
+            return Err(Error::InvalidArgument(detail));
+        }
+        Ok((Arc::new(table), properties))
+    }
+
+    /// Flushes until all memtables are empty. Then only the live log is needed, and it holds no
+    /// record.
+    fn empty_memory(&self, writing: &mut Writing) -> Result<()> {
+        self.report_background_error()?;
+        if !writing.memtable.memtable().is_empty() {
+            self.rotate(writing, 0)?;
+        }
+        self.wait_for_flushes()?;
+        // The flush worker cannot do this while this lock is held.
+        if let Some(oldest) = writing.memtable_logs.first() {
+            writing.wal.forget_before(*oldest);
+        }
+        self.poison.check()
+    }
+}
+
+/// The next sequence number after `last`, plus `margin`.
+fn ahead(last: SeqNo, margin: u64) -> Result<SeqNo> {
+    let seqno = last.0.saturating_add(1).saturating_add(margin);
+    if seqno > SeqNo::MAX.0 {
+        return Err(Error::InvalidArgument("the store has no sequence numbers left".to_owned()));
+    }
+    Ok(SeqNo(seqno))
+}
+
+/// Called for each entry: key, kind, value.
+type EachEntry<'a> = dyn FnMut(&[u8], ValueKind, &[u8]) -> Result<()> + 'a;
+
+/// Reads a table from end to end.
+fn each_entry(table: Arc<Table>, visit: &mut EachEntry<'_>) -> Result<()> {
+    let mut iter = TableIter::new(table).without_caching();
+    iter.first()?;
+    while iter.valid() {
+        let (key, trailer) = iter.key();
+        // The reader rejects blocks with entries of unknown kinds.
+        if let Some(kind) = trailer.kind() {
+            visit(key, kind, iter.value())?;
+        }
+        iter.next()?;
+    }
+    Ok(())
+}
+
+fn counted(mut counters: Counters, tables: &[TableMeta]) -> Counters {
+    // Saturating, since a damaged manifest may contain any numbers.
+    for table in tables {
+        counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
+        counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
+    }
+    counters
+}
+
+#[cfg(test)]
+mod tests;

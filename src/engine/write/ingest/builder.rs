@@ -1,0 +1,210 @@
+//! Building tables outside any store.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::engine::options::Options;
+use crate::engine::read::get::check_key;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::key::{Trailer, VALUE_SIZE_MAX};
+use crate::format::keyspace::{Key, Keyspace};
+use crate::format::table::{Origin, TableMeta};
+use crate::table::{TableOrigin, TableWriter, WriterOptions};
+use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
+use crate::vfs::Vfs;
+
+/// Keys in error messages are truncated to this many bytes.
+const SHOWN_MAX: usize = 64;
+
+/// Builds a table as a standalone file, for [`Db::ingest`](crate::Db::ingest).
+///
+/// This needs no store: tables can be built by many processes and then ingested together. The file is
+/// an ordinary table that belongs to no store, and the tools can read it.
+///
+/// ```
+/// # fn main() -> beachdb::Result<()> {
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let (tides, sand) = (dir.path().join("tides.sst"), dir.path().join("sand"));
+/// use beachdb::{Db, TableBuilder};
+///
+/// let mut table = TableBuilder::create(&tides)?;
+/// table.put("high", "6:12")?;
+/// table.put("low", "12:25")?;
+/// table.finish()?;
+///
+/// let db = Db::open(&sand)?;
+/// db.ingest([&tides])?;
+/// assert_eq!(db.get("low")?.as_deref(), Some(&b"12:25"[..]));
+/// # Ok(()) }
+/// ```
+///
+/// Dropping the builder before [`TableBuilder::finish`] removes the file.
+#[derive(Debug)]
+pub struct TableBuilder {
+    vfs: Arc<dyn Vfs>,
+    path: PathBuf,
+    order: Ascending,
+    /// `None` once it has finished or failed.
+    writer: Option<TableWriter>,
+    finished: bool,
+}
+
+impl TableBuilder {
+    /// Creates the file and starts a table in it, with default [`Options`].
+    ///
+    /// # Errors
+    /// [`Error::Io`], also when the file already exists.
+    pub fn create(path: impl AsRef<Path>) -> Result<TableBuilder> {
+        Options::new().build_table(path)
+    }
+
+    /// Adds a key-value pair. Keys must be added in ascending order.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is
+    /// rejected, and the table is unchanged. After [`Error::Io`] the table cannot be finished.
+    pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> Result<()> {
+        self.add(&key.stored(), ValueKind::Put, value.as_ref())
+    }
+
+    /// Adds a key-value pair with attributes.
+    ///
+    /// # Errors
+    /// As [`TableBuilder::put`].
+    pub fn put_with(
+        &mut self,
+        key: impl Key,
+        value: impl AsRef<[u8]>,
+        attributes: Attributes,
+    ) -> Result<()> {
+        let (kind, value) = attributes.stored(value.as_ref());
+        self.add(&key.stored(), kind, &value)
+    }
+
+    /// Adds a tombstone, which deletes the key when the table is ingested. Keys must be added in ascending order.
+    ///
+    /// # Errors
+    /// As [`TableBuilder::put`].
+    pub fn delete(&mut self, key: impl Key) -> Result<()> {
+        self.add(&key.stored(), ValueKind::Delete, &[])
+    }
+
+    /// Size of the file so far, in bytes.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        self.writer.as_ref().map_or(0, TableWriter::written_bytes)
+    }
+
+    /// Writes the rest, makes the file and its name durable, and returns the table's metadata.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if there are no entries; [`Error::Io`]. The file is then removed.
+    pub fn finish(mut self) -> Result<TableMeta> {
+        let writer = self.writer.take().ok_or_else(failed_before)?;
+        let meta = writer.finish()?;
+        self.vfs.sync_dir(self.path.parent().unwrap_or(Path::new("")))?;
+        self.finished = true;
+        Ok(meta)
+    }
+
+    fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
+        let writer = self.writer.as_mut().ok_or_else(failed_before)?;
+        self.order.check(key, value)?;
+        // The entry gets its sequence number when it is ingested.
+        let added = writer.add(key, Trailer::new(SeqNo::ZERO, kind), value);
+        if added.is_err() {
+            self.writer = None;
+        }
+        self.order.advance(key);
+        added
+    }
+}
+
+impl Drop for TableBuilder {
+    fn drop(&mut self) {
+        if !self.finished {
+            // There is nobody to report an error to.
+            let _ = self.vfs.remove(&self.path);
+        }
+    }
+}
+
+fn failed_before() -> Error {
+    Error::InvalidArgument("an earlier write to this table failed".to_owned())
+}
+
+impl Options {
+    /// Starts a standalone table file, with this compression and on this file system.
+    ///
+    /// # Errors
+    /// As [`TableBuilder::create`].
+    pub fn build_table(&self, path: impl AsRef<Path>) -> Result<TableBuilder> {
+        let path = path.as_ref().to_owned();
+        let file = self.vfs.create(&path)?;
+        let origin = TableOrigin {
+            store: StoreId::default(),
+            number: FileNumber::default(),
+            id: FileId(self.runtime.random_u64()),
+            level: Level(0),
+            origin: Origin::Ingest,
+            job: 0,
+            inputs: Vec::new(),
+            created_ms: self.runtime.now_ms(),
+        };
+        let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
+        Ok(TableBuilder {
+            vfs: Arc::clone(&self.vfs),
+            path,
+            order: Ascending::default(),
+            writer: Some(TableWriter::new(file, options, origin)),
+            finished: false,
+        })
+    }
+}
+
+/// Checks that keys ascend.
+#[derive(Debug, Default)]
+pub(super) struct Ascending {
+    /// Whether the store's own keyspace is allowed, as when copying a whole store.
+    pub(super) takes_own: bool,
+    /// The last key.
+    last: Option<Vec<u8>>,
+}
+
+impl Ascending {
+    /// Checks that the pair is within the limits and its key greater than the last.
+    pub(super) fn check(&self, key: &[u8], value: &[u8]) -> Result<()> {
+        check_key(key)?;
+        if value.len() > VALUE_SIZE_MAX {
+            let detail = format!("value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len());
+            return Err(Error::InvalidArgument(detail));
+        }
+        let is_own = |(keyspace, _)| keyspace == Keyspace::SYSTEM && !self.takes_own;
+        if Keyspace::parse(key).is_none_or(is_own) {
+            let detail =
+                "it has what a store keeps for itself: take in tables of a builder, or load a dump";
+            return Err(Error::InvalidArgument(detail.to_owned()));
+        }
+        if let Some(last) = self.last.as_ref().filter(|last| key <= last.as_slice()) {
+            let (key, last) = (shown(key), shown(last));
+            let detail = format!("key {key} does not follow {last}: keys must ascend");
+            return Err(Error::InvalidArgument(detail));
+        }
+        Ok(())
+    }
+
+    pub(super) fn advance(&mut self, key: &[u8]) {
+        let last = self.last.get_or_insert_default();
+        last.clear();
+        last.extend_from_slice(key);
+    }
+}
+
+/// The key in quotes, truncated.
+fn shown(stored: &[u8]) -> String {
+    let key = Keyspace::split(stored).1;
+    let cut = &key[..key.len().min(SHOWN_MAX)];
+    let more = if cut.len() < key.len() { "…" } else { "" };
+    format!("\"{}{more}\"", cut.escape_ascii())
+}

@@ -1,0 +1,81 @@
+use super::*;
+use crate::Db;
+use crate::engine::options::Options;
+use crate::engine::read::get::get;
+use crate::runtime::inline::InlineRuntime;
+use crate::table::Unwatched;
+use crate::vfs::sim::SimVfs;
+
+fn open() -> Db {
+    let runtime = Arc::new(InlineRuntime::new(1));
+    Options::new().vfs(Arc::new(SimVfs::new())).runtime(runtime).open("/db").expect("a store")
+}
+
+/// A reader loads the view first and the sequence number second. Here, an ingest and a later write
+/// happen between the two: the reader must see the state before both, never the write without the
+/// ingest.
+#[test]
+fn a_view_from_before_an_ingest_sees_no_write_from_behind_it() -> Result<()> {
+    let db = open();
+    db.put("a", "before")?;
+    db.flush()?;
+    let view = db.reader.superversion.load_full();
+    let mut writer = db.ingest_writer()?;
+    writer.put("b", "ingested")?;
+    writer.commit()?;
+    db.put("c", "behind")?;
+    let seqno = db.reader.seqno_of(&view);
+    let found =
+        |key: &str| get(&view, key.as_bytes(), seqno, &mut Unwatched).expect("a read").is_some();
+    assert_eq!(["a", "b", "c"].map(found), [true, false, false]);
+    let now = ["a", "b", "c"].map(|key| db.get(key).expect("get").is_some());
+    assert_eq!(now, [true; 3]);
+    Ok(())
+}
+
+/// The sequence number is the next one unless another write takes it. Then it is ahead by a margin
+/// that grows with each attempt, up to the maximum.
+#[test]
+fn a_number_that_was_passed_is_followed_by_one_ahead() -> Result<()> {
+    let db = open();
+    let mut writer = db.ingest_writer()?;
+    writer.put("k", "v")?;
+    assert_eq!(writer.seqno, SeqNo(1));
+    writer.finish_table()?;
+    writer.renumber(SeqNo(40))?;
+    assert_eq!(writer.seqno, SeqNo(1041));
+    writer.renumber(SeqNo(9040))?;
+    assert_eq!(writer.seqno, SeqNo(9041 + 16_000));
+    assert_eq!(writer.made.len(), 1);
+    assert_eq!(writer.made[0].max_seqno, writer.seqno);
+    assert_eq!(ahead(SeqNo(SeqNo::MAX.0 - 1), 0)?, SeqNo::MAX);
+    assert!(matches!(ahead(SeqNo(SeqNo::MAX.0 - 1), 1), Err(Error::InvalidArgument(_))));
+    Ok(())
+}
+
+/// An ingest becomes visible in two steps: first the view, then the sequence number. A job that starts in
+/// between would assume that a concurrent reader sees the ingest, and drop the versions that the reader
+/// needs. Here the worker runs as soon as it can, and merges the ingest with what it hides: a snapshot
+/// taken then must find the key.
+#[test]
+fn no_compaction_begins_between_the_view_of_an_ingest_and_its_number() -> Result<()> {
+    let runtime = InlineRuntime::new(1);
+    let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(runtime.clone()));
+    let db = options.open("/db").expect("a store");
+    let store = db.writer.as_ref().expect("it writes");
+    for value in ["1", "2", "3"] {
+        db.put("k", value)?;
+        db.flush()?;
+    }
+    let mut writer = db.ingest_writer()?;
+    writer.put("k", "ingested")?;
+    writer.finish_table()?;
+    assert!(writer.publish(&mut store.writing.lock()).is_ok());
+    assert_eq!(db.tables().len(), 4);
+    store.wake_compactor();
+    runtime.run_until_idle();
+    assert_eq!((db.tables().len(), db.stats().dropped_shadowed), (1, 3));
+    let found = db.snapshot().get("k")?;
+    assert_eq!(found.as_deref(), Some(&b"ingested"[..]));
+    Ok(())
+}

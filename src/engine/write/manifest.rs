@@ -1,0 +1,275 @@
+//! The manifest of an open store: edits are appended and synced one by one, and a new manifest is
+//! started when the old one has grown too large or an append has failed.
+//!
+//! Invariants:
+//! - `state` reflects the durable edits; an edit is applied only after its sync.
+//! - A failed append has an unknown outcome. Nothing is appended after it: the next edit first
+//!   starts a new manifest from `state`, and CURRENT decides which of the two counts. So the files
+//!   that the failed edit named are not removed.
+//! - From the rename of CURRENT until the directory is synced either manifest may be the one a
+//!   crash leaves, so a failure in between poisons the store, and neither takes another edit.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::engine::tree::files::{FIRST_FRAME, Failure, Files, check_in_place};
+use crate::error::{Error, Result};
+use crate::format::edit::{Edit, Lineage, Reason};
+use crate::format::frame::FrameKind;
+use crate::format::names::{self, FileName};
+use crate::format::state::State;
+use crate::record::Writer;
+use crate::types::{FileId, FileNumber};
+use crate::vfs::{Access, File};
+
+/// Total size, in bytes, of old manifests to keep for the history tools.
+const HISTORY_SIZE_MAX: u64 = 16 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Manifest {
+    files: Arc<Files>,
+    number: FileNumber,
+    file: Arc<dyn File>,
+    writer: Writer,
+    synced_upto: u64,
+    size_max: u64,
+    /// The length at which to check again whether it is mostly obsolete.
+    roll_over_from: u64,
+    /// An append failed: what is after `synced_upto` is unknown.
+    broken: bool,
+    /// Why CURRENT may already name another manifest.
+    succeeded: Option<Error>,
+    state: State,
+}
+
+impl Manifest {
+    /// Writes a store's first manifest and CURRENT.
+    pub(crate) fn create(
+        files: &Arc<Files>,
+        first: Edit,
+        size_max: u64,
+    ) -> Result<Manifest, Failure> {
+        let first = stamped(files, first);
+        let mut manifest = begin(files, &first, size_max).map_err(Failure::Refused)?;
+        manifest.install()?;
+        Ok(manifest)
+    }
+
+    /// Continues a manifest that was read to its end, `valid_end`.
+    pub(crate) fn resume(
+        files: &Arc<Files>,
+        file: Arc<dyn File>,
+        header: &crate::format::header::Header,
+        state: State,
+        valid_end: u64,
+        size_max: u64,
+    ) -> Manifest {
+        let writer = Writer::new(Arc::clone(&file), header.id, valid_end);
+        let manifest = Manifest {
+            files: Arc::clone(files),
+            number: header.number,
+            file,
+            writer,
+            synced_upto: valid_end,
+            size_max,
+            roll_over_from: size_max,
+            broken: false,
+            succeeded: None,
+            state,
+        };
+        *files.promises.manifest.lock() = (manifest.number, valid_end);
+        manifest
+    }
+
+    pub(crate) fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Number of the file and its synced length in bytes.
+    pub(crate) fn position(&self) -> (FileNumber, u64) {
+        (self.number, self.synced_upto)
+    }
+
+    /// Makes the next edit start a new manifest: nothing may be appended after a torn or unsynced
+    /// tail.
+    pub(crate) fn distrust_tail(&mut self) {
+        self.broken = true;
+    }
+
+    /// Appends an edit, makes it durable and returns it. Fills in the time, the next file number, and
+    /// how far the live log is synced.
+    pub(crate) fn append(&mut self, edit: Edit) -> Result<Edit, Failure> {
+        self.mend()?;
+        if self.writer.end() > self.roll_over_from && self.is_mostly_past() {
+            // It is merely long: if there is no space for a new one, this one still takes the edit.
+            match self.roll_over() {
+                Ok(()) | Err(Failure::Refused(_)) => {}
+                Err(poison) => return Err(poison),
+            }
+        }
+        // Only now, since rolling over takes a file number.
+        let edit = stamped(&self.files, edit);
+        let contradicted = |reason: String| Failure::Poison(contradiction(&self.files, &reason));
+        self.state.check(&edit).map_err(contradicted)?;
+        let before = self.writer.trace();
+        let written = write_edit(&mut self.writer, self.synced_upto, &edit);
+        // Rule 8: an edit is durable before anything relies on it.
+        if let Err(error) = written.and_then(|()| self.file.sync()) {
+            // Rule 6: nothing is appended after an edit of unknown outcome.
+            self.broken = true;
+            return Err(Failure::Refused(error));
+        }
+        check_in_place(&*self.file, before).map_err(Failure::Poison)?;
+        self.state.apply(&edit).map_err(contradicted)?;
+        self.promise();
+        Ok(edit)
+    }
+
+    /// After a failed append, starts the new manifest that the next edit needs. Called before
+    /// creating a file that an edit will name, so that retries on a full disk do not each leave
+    /// such a file behind.
+    pub(crate) fn mend(&mut self) -> Result<(), Failure> {
+        if let Some(error) = &self.succeeded {
+            return Err(Failure::Poison(error.clone()));
+        }
+        if self.broken { self.roll_over() } else { Ok(()) }
+    }
+
+    /// Whether the state alone would take less than half of the file. Without this check, a state
+    /// larger than the limit would be rewritten with every edit. The check encodes the whole state, so
+    /// it runs again only when the file has grown to twice that size.
+    fn is_mostly_past(&mut self) -> bool {
+        let size = 2 * self.state.to_edit().encode().len() as u64;
+        self.roll_over_from = self.size_max.max(size);
+        size < self.writer.end()
+    }
+
+    /// Starts a new manifest with the whole state as its first edit; the old one becomes history.
+    fn roll_over(&mut self) -> Result<(), Failure> {
+        // If the manifest was replaced under us, CURRENT is not ours to change either.
+        check_in_place(&*self.file, None).map_err(Failure::Poison)?;
+        let mut state = self.state.clone();
+        state.lineage = Some(Lineage {
+            previous: self.number,
+            edits: self.state.edits,
+            rollovers: self.state.lineage.map_or(0, |past| past.rollovers).saturating_add(1),
+        });
+        let first = stamped(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
+        let mut next = begin(&self.files, &first, self.size_max).map_err(Failure::Refused)?;
+        if let Err(failure) = next.install() {
+            match &failure {
+                Failure::Refused(_) => remove_unnamed(&self.files, next.number),
+                Failure::Poison(error) => self.succeeded = Some(error.clone()),
+            }
+            return Err(failure);
+        }
+        *self = next;
+        // History is a convenience: failing to trim it must not fail the edit.
+        let _ = trim_history(&self.files, self.number);
+        Ok(())
+    }
+
+    /// Makes CURRENT name this manifest.
+    fn install(&mut self) -> Result<(), Failure> {
+        self.files.set_current(self.number)?;
+        self.promise();
+        Ok(())
+    }
+
+    fn promise(&mut self) {
+        self.synced_upto = self.writer.end();
+        *self.files.promises.manifest.lock() = (self.number, self.synced_upto);
+        self.files.promises.mark_due.store(true, Ordering::Release);
+    }
+}
+
+/// Writes a manifest with one edit, durable but not named by CURRENT.
+fn begin(files: &Arc<Files>, first: &Edit, size_max: u64) -> Result<Manifest> {
+    let mut state = State::default();
+    state.apply(first).map_err(|reason| contradiction(files, &reason))?;
+    let (number, id, file) = files.create_manifest()?;
+    let written = write_first(files, (id, &file), state, first);
+    if written.is_err() {
+        remove_unnamed(files, number);
+    }
+    let (writer, state) = written?;
+    let synced_upto = writer.end();
+    let files = Arc::clone(files);
+    Ok(Manifest {
+        files,
+        number,
+        file,
+        writer,
+        synced_upto,
+        size_max,
+        roll_over_from: size_max.max(2 * synced_upto),
+        broken: false,
+        succeeded: None,
+        state,
+    })
+}
+
+/// Removes a manifest that CURRENT never named. If that fails, the next open removes it.
+fn remove_unnamed(files: &Files, number: FileNumber) {
+    let _ = files.vfs.remove(&files.path(names::manifest(number)));
+}
+
+/// Makes a new manifest's first edit and its name durable; returns the writer for further edits, and the state.
+fn write_first(
+    files: &Files,
+    (id, file): (FileId, &Arc<dyn File>),
+    mut state: State,
+    first: &Edit,
+) -> Result<(Writer, State)> {
+    // Creating the manifest itself used up a file number.
+    let first = Edit { next_file: Some(files.next_number()), ..first.clone() };
+    state.next_file = files.next_number();
+    let mut writer = Writer::new(Arc::clone(file), id, FIRST_FRAME);
+    write_edit(&mut writer, 0, &first)?;
+    // Rule 8: a manifest is whole and durable before CURRENT names it.
+    file.sync()?;
+    files.sync_dir()?;
+    Ok((writer, state))
+}
+
+fn write_edit(writer: &mut Writer, synced_upto: u64, edit: &Edit) -> Result<()> {
+    writer.push(FrameKind::Edit, synced_upto, &[&edit.encode()]);
+    writer.write()
+}
+
+fn stamped(files: &Files, edit: Edit) -> Edit {
+    Edit {
+        time_ms: files.runtime.now_ms(),
+        next_file: Some(files.next_number()),
+        // While nothing in the live log was synced, a new manifest's first edit repeats the old
+        // promise.
+        log_synced: files.promises.log.lock().or(edit.log_synced),
+        ..edit
+    }
+}
+
+pub(super) fn contradiction(files: &Files, reason: &str) -> Error {
+    Error::corruption(&files.dir, None, format!("an edit contradicts the tree: {reason}"))
+}
+
+/// Removes the oldest manifests before `current` while they exceed their size limit.
+fn trim_history(files: &Files, current: FileNumber) -> Result<()> {
+    let mut kept = 0;
+    let names = files.vfs.list(&files.dir)?;
+    let mut old: Vec<FileNumber> = names
+        .iter()
+        .filter_map(|name| match names::parse(name) {
+            FileName::Manifest(number) if number < current => Some(number),
+            _ => None,
+        })
+        .collect();
+    old.sort_unstable_by(|a, b| b.cmp(a));
+    for number in old {
+        let path = files.path(names::manifest(number));
+        kept += files.vfs.open(&path, Access::Read)?.size()?;
+        if kept > HISTORY_SIZE_MAX {
+            files.vfs.remove(&path)?;
+        }
+    }
+    Ok(())
+}

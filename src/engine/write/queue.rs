@@ -1,0 +1,241 @@
+//! The commit queue: writers wait in order of arrival, and the first leads.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::hint;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::engine::read::clock::ReadPoint;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::error::Result;
+use crate::format::batch::WriteBatch;
+use crate::runtime::Worker;
+use crate::types::SeqNo;
+
+/// How durable a write is when it returns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Durability {
+    /// Its log record is on stable storage: the write survives a power loss.
+    #[default]
+    Sync,
+    /// Its log record has been handed to the kernel: the write survives the end of the process,
+    /// however it ends. A power loss may take writes since the last sync: always a suffix of them,
+    /// in whole batches.
+    Buffered,
+}
+
+/// Maximum size of a group, in encoded bytes: with more, the first writer would wait too long.
+const GROUP_SIZE_MAX: usize = 4 << 20;
+
+/// Maximum number of followers in a group. The size of a transaction is known only when it has run.
+const FOLLOWERS_MAX: usize = 4096;
+
+/// How often a writer checks for its turn before it sleeps. This takes a few microseconds, like
+/// committing a group without a sync; sleeping and waking up would take longer.
+const LOOKS_MAX: u32 = 100;
+
+/// Runs a transaction on a view that ends at this read point, and returns its writes.
+pub(crate) type Evaluate = Box<dyn FnOnce(&Arc<SuperVersion>, ReadPoint) -> WriteBatch + Send>;
+
+/// A queued batch or transaction.
+pub(crate) struct Request {
+    /// For a transaction, empty until its turn comes.
+    pub(crate) batch: WriteBatch,
+    pub(crate) durability: Durability,
+    /// For a transaction, the function that produces the batch.
+    pub(super) evaluate: Option<Evaluate>,
+}
+
+/// Callback for the result of a request whose thread does not wait.
+pub(crate) type Callback = Box<dyn FnOnce(Result<SeqNo>) + Send>;
+
+thread_local! {
+    /// Whether this thread is running such a callback. It may be the thread that leads the queue next.
+    static IS_IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(super) fn is_in_callback() -> bool {
+    IS_IN_CALLBACK.get()
+}
+
+/// A writer waiting for another to commit its batch or to hand it the lead.
+pub(crate) struct Ticket {
+    state: Mutex<TicketState>,
+    /// If set, no thread is waiting: this callback gets the result, and the commit worker leads.
+    callback: Mutex<Option<Callback>>,
+    /// The state is `Leading` or `Done`. A hint that can be read without the lock.
+    called: AtomicBool,
+    changed: Condvar,
+}
+
+enum TicketState {
+    Waiting(Option<Request>),
+    /// The previous leader has finished, and this writer leads.
+    Leading(Option<Request>),
+    Done(Result<SeqNo>),
+}
+
+/// The waiting writers, in order of arrival.
+#[derive(Default)]
+pub(crate) struct CommitQueue {
+    state: Mutex<QueueState>,
+    /// Leads on behalf of requests whose threads do not wait.
+    pub(crate) worker: OnceLock<Arc<dyn Worker>>,
+}
+
+#[derive(Default)]
+struct QueueState {
+    /// Whether a group is being committed.
+    led: bool,
+    waiting: VecDeque<Arc<Ticket>>,
+    /// Has the lead, which the worker takes over.
+    handed: Option<Arc<Ticket>>,
+}
+
+pub(crate) enum Entered {
+    Lead(Request),
+    Wait(Arc<Ticket>),
+}
+
+pub(crate) enum Turn {
+    Lead(Request),
+    Done(Result<SeqNo>),
+}
+
+impl CommitQueue {
+    /// Takes the lead if it is free, else joins the queue.
+    pub(super) fn enter(&self, request: Request) -> Entered {
+        let mut state = self.state.lock();
+        if !state.led {
+            state.led = true;
+            return Entered::Lead(request);
+        }
+        let ticket = Ticket::new(request, None);
+        state.waiting.push_back(Arc::clone(&ticket));
+        Entered::Wait(ticket)
+    }
+
+    /// Joins the queue for a caller that does not wait: the leader's thread calls `callback` with the result.
+    pub(crate) fn submit(&self, request: Request, callback: Callback) {
+        let ticket = Ticket::new(request, Some(callback));
+        let mut state = self.state.lock();
+        state.waiting.push_back(ticket);
+        if !std::mem::replace(&mut state.led, true) {
+            drop(state);
+            self.leave();
+        }
+    }
+
+    /// The request whose lead the worker takes over, if there is one.
+    pub(super) fn take_handed(&self) -> Option<Arc<Ticket>> {
+        self.state.lock().handed.take()
+    }
+
+    /// The waiting writers, in order, up to the size limit of a group.
+    pub(super) fn gather(&self) -> Vec<Arc<Ticket>> {
+        let mut state = self.state.lock();
+        let mut size = 0;
+        let mut group = Vec::new();
+        while let Some(ticket) = state.waiting.front() {
+            size += ticket.size_bytes();
+            if size > GROUP_SIZE_MAX || group.len() == FOLLOWERS_MAX {
+                break;
+            }
+            group.extend(state.waiting.pop_front());
+        }
+        group
+    }
+
+    /// Hands the lead to the next in line, or releases it.
+    pub(crate) fn leave(&self) {
+        let mut state = self.state.lock();
+        match state.waiting.pop_front() {
+            Some(ticket) if ticket.callback.lock().is_some() => {
+                state.handed = Some(ticket);
+                drop(state);
+                self.worker.get().into_iter().for_each(|worker| worker.wake());
+            }
+            Some(ticket) => ticket.lead(),
+            None => state.led = false,
+        }
+    }
+}
+
+impl Ticket {
+    fn new(request: Request, callback: Option<Callback>) -> Arc<Ticket> {
+        Arc::new(Ticket {
+            state: Mutex::new(TicketState::Waiting(Some(request))),
+            callback: Mutex::new(callback),
+            called: AtomicBool::new(false),
+            changed: Condvar::new(),
+        })
+    }
+
+    fn size_bytes(&self) -> usize {
+        match &*self.state.lock() {
+            TicketState::Waiting(Some(request)) => request.batch.size_bytes(),
+            _ => 0,
+        }
+    }
+
+    pub(super) fn take_request(&self) -> Option<Request> {
+        match &mut *self.state.lock() {
+            TicketState::Waiting(request) => request.take(),
+            _ => None,
+        }
+    }
+
+    fn lead(&self) {
+        let mut state = self.state.lock();
+        if let TicketState::Waiting(request) = &mut *state {
+            *state = TicketState::Leading(request.take());
+        }
+        drop(state);
+        self.call();
+    }
+
+    pub(super) fn answer(&self, result: Result<SeqNo>) {
+        let callback = self.callback.lock().take();
+        if let Some(callback) = callback {
+            let outer = IS_IN_CALLBACK.replace(true);
+            // A panic in the callback must not affect the leader.
+            let _ = catch_unwind(AssertUnwindSafe(|| callback(result)));
+            IS_IN_CALLBACK.set(outer);
+            return;
+        }
+        *self.state.lock() = TicketState::Done(result);
+        self.call();
+    }
+
+    fn call(&self) {
+        self.called.store(true, Ordering::Release);
+        self.changed.notify_one();
+    }
+
+    pub(super) fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>) -> Turn {
+        // An inline worker that has the lead has to run here.
+        while worker.get().is_some_and(|worker| worker.help()) {}
+        let mut looks = 0;
+        while looks < LOOKS_MAX && !self.called.load(Ordering::Acquire) {
+            hint::spin_loop();
+            looks += 1;
+        }
+        let mut state = self.state.lock();
+        loop {
+            match &mut *state {
+                TicketState::Waiting(_) => self.changed.wait(&mut state),
+                TicketState::Leading(request) => {
+                    // A ticket is created with a request and leads only once.
+                    if let Some(request) = request.take() {
+                        return Turn::Lead(request);
+                    }
+                }
+                TicketState::Done(result) => return Turn::Done(result.clone()),
+            }
+        }
+    }
+}

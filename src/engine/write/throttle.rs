@@ -1,0 +1,172 @@
+//! Write throttling: slows writers down before compaction falls too far behind.
+//!
+//! The *pressure* is 0 while the compaction debt is up to half of its limit, rises to 1 at the limit,
+//! and is at most [`PRESSURE_MAX`]. Each byte written costs a delay proportional to its square, in
+//! sleeps of less than a millisecond. So the write rate settles where compaction keeps up, does not
+//! swing with each job that ends, and never drops to zero. Only memory can stop writers: when the
+//! maximum number of immutable memtables is reached, a writer waits for a flush.
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+
+use super::writer::StoreWriter;
+use crate::engine::counters::Counter;
+use crate::engine::events::Event;
+use crate::engine::stats::StallStats;
+use crate::runtime::Runtime;
+
+/// The fixed-point representation of a pressure of one.
+const ONE: u64 = 1000;
+
+/// Beyond the limit the price keeps rising, up to a pressure of four, which is a megabyte per second.
+const PRESSURE_MAX: u64 = 4 * ONE;
+
+/// Delay per byte at a pressure of one, in picoseconds: sixteen megabytes per second. A higher price
+/// makes the write rate swing, since each flush and each job changes the debt by a tenth of the limit.
+const PS_PER_BYTE: u64 = 60_000;
+
+/// Delays add up until they are worth a sleep, and long ones are split.
+const SLEEP_US_MIN: u64 = 200;
+const SLEEP_US_MAX: u64 = 900;
+
+/// The current pressure on writers.
+#[derive(Debug, Default)]
+pub(crate) struct Throttle {
+    /// The pressure from compaction debt and from immutable memtables, in units of 1/[`ONE`].
+    debt: AtomicU64,
+    memory: AtomicU64,
+    /// The outstanding delay of the writers, of which one is active at a time.
+    pub(super) writers: Owed,
+    pub(crate) stalls: Stalls,
+}
+
+/// Outstanding delay in nanoseconds, not yet worth a sleep; negative after a sleep that was too long.
+#[derive(Debug, Default)]
+pub(crate) struct Owed(AtomicI64);
+
+/// Write stalls by reason.
+#[derive(Debug, Default)]
+pub(crate) struct Stalls {
+    pub(super) debt_count: Counter,
+    pub(super) debt_us: Counter,
+    pub(super) memory_count: Counter,
+    pub(super) memory_us: Counter,
+    /// Waits for a flush because the maximum number of memtables was reached.
+    pub(super) stop_count: Counter,
+    pub(super) stop_us: Counter,
+}
+
+impl Throttle {
+    /// Sets the compaction debt to `part` of `limit`; up to half of it costs nothing.
+    pub(super) fn set_debt(&self, part: u64, limit: u64) {
+        self.debt.store(pressure(part, limit), Ordering::Relaxed);
+    }
+
+    /// Sets the size of the immutable memtables to `part` of `limit` bytes; up to half of it costs nothing.
+    pub(super) fn set_memory(&self, part: u64, limit: u64) {
+        self.memory.store(pressure(part, limit), Ordering::Relaxed);
+    }
+
+    pub(crate) fn stats(&self) -> StallStats {
+        let stalls = &self.stalls;
+        StallStats {
+            debt: (stalls.debt_count.get(), stalls.debt_us.get()),
+            memory: (stalls.memory_count.get(), stalls.memory_us.get()),
+            stop: (stalls.stop_count.get(), stalls.stop_us.get()),
+        }
+    }
+
+    pub(crate) fn is_slowing(&self) -> bool {
+        self.debt.load(Ordering::Relaxed).max(self.memory.load(Ordering::Relaxed)) > 0
+    }
+
+    /// Delays the writer of `bytes` according to the pressure.
+    pub(super) fn delay(&self, runtime: &dyn Runtime, Owed(owed_ns): &Owed, bytes: u64) {
+        let (debt, memory) =
+            (self.debt.load(Ordering::Relaxed), self.memory.load(Ordering::Relaxed));
+        let pressure = debt.max(memory);
+        if pressure == 0 {
+            return;
+        }
+        let price_ps = PS_PER_BYTE * pressure * pressure / (ONE * ONE);
+        let cost = bytes.saturating_mul(price_ps) / 1000;
+        let owed = owed_ns.load(Ordering::Relaxed).saturating_add_unsigned(cost);
+        let us = (owed.max(0).unsigned_abs() / 1000).min(SLEEP_US_MAX);
+        if us < SLEEP_US_MIN {
+            owed_ns.store(owed, Ordering::Relaxed);
+            return;
+        }
+        let started = runtime.monotonic_us();
+        runtime.sleep_us(us);
+        let slept = runtime.monotonic_us().saturating_sub(started).max(us);
+        // Sleeps take longer than requested; the excess counts towards the next one. What a huge
+        // batch owes beyond one sleep is forgotten, so that delays stay short.
+        let left = owed.saturating_sub_unsigned(slept.saturating_mul(1000));
+        let most = SLEEP_US_MAX as i64 * 1000;
+        owed_ns.store(left.clamp(-most, most), Ordering::Relaxed);
+        let (count, total) = match debt >= memory {
+            true => (&self.stalls.debt_count, &self.stalls.debt_us),
+            false => (&self.stalls.memory_count, &self.stalls.memory_us),
+        };
+        count.add(1);
+        total.add(slept);
+    }
+}
+
+fn pressure(part: u64, limit: u64) -> u64 {
+    let free = limit / 2;
+    let over = part.saturating_sub(free);
+    // Rounded up, so that any excess gives a pressure above zero.
+    over.saturating_mul(ONE).div_ceil((limit - free).max(1)).min(PRESSURE_MAX)
+}
+
+impl StoreWriter {
+    /// Recomputes the pressure, after each change of the tree and as a job makes progress.
+    pub(super) fn update_pressure(&self) {
+        let view = self.superversion.load();
+        let debt = self.debt(&view.version);
+        let left = debt.bytes.saturating_sub(self.compactions.progress());
+        let before = self.throttle.is_slowing();
+        self.throttle.set_debt(left, debt.limit);
+        // One immutable memtable causes no pressure, a second one does.
+        let waiting = view.immutables.iter().map(|it| it.memtable.size_bytes()).sum();
+        self.throttle.set_memory(waiting, self.options.memtable_size.saturating_mul(7) / 2);
+        let slowed = self.throttle.is_slowing();
+        if slowed != before {
+            self.report(&Event::Slowed { slowed });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::inline::InlineRuntime;
+
+    /// There is no pressure up to half the limit. From there it rises linearly, even beyond the limit, up to a maximum.
+    #[test]
+    fn pressure_begins_at_half_the_limit() {
+        assert_eq!([0, 499, 500].map(|part| pressure(part, 1000)), [0, 0, 0]);
+        assert_eq!([501, 750, 1000, 5000].map(|part| pressure(part, 1000)), [2, 500, 1000, 4000]);
+        assert_eq!([0, 1].map(|part| pressure(part, 0)), [0, 1000]);
+        assert_eq!(pressure(u64::MAX, 1), PRESSURE_MAX);
+    }
+
+    /// Ten thousand writes at half the pressure: the delays add up to the price of the bytes, each is
+    /// counted under its reason, and none reaches a millisecond.
+    #[test]
+    fn delays_are_short_and_add_up_to_the_price() {
+        let runtime = InlineRuntime::new(1);
+        let throttle = Throttle::default();
+        throttle.delay(&runtime, &throttle.writers, 1 << 20);
+        assert_eq!(throttle.stalls.debt_count.get(), 0);
+        throttle.set_debt(750, 1000);
+        for _ in 0..10_000 {
+            throttle.delay(&runtime, &throttle.writers, 1000);
+        }
+        // 15 nanoseconds per byte. The test's clock ticks in milliseconds, and the excess of a sleep
+        // counts as paid.
+        let (count, us) = (throttle.stalls.debt_count.get(), throttle.stalls.debt_us.get());
+        assert!(count > 0 && (145_000..300_000).contains(&us), "{count} delays, {us} us");
+        assert_eq!(throttle.stalls.memory_count.get(), 0);
+    }
+}

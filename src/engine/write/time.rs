@@ -1,0 +1,78 @@
+//! Writes the time that reads have relied on: before the next group, or a second later. The store's clock says why.
+
+use std::sync::atomic::Ordering;
+
+use super::queue::{Durability, Request};
+use super::writer::{PoisonOnPanic, StoreWriter};
+use crate::engine::tree::files::Failure;
+use crate::error::Result;
+use crate::format::batch::WriteBatch;
+use crate::runtime::Step;
+
+impl StoreWriter {
+    /// Writes the time if reads have found deadlines passed since it was last written. The leader of a group calls it first.
+    pub(super) fn write_due_time(&self) {
+        if let Err(error) = self.write_time() {
+            // The group itself comes next, and reports it.
+            self.background_error.lock().get_or_insert(error);
+        }
+    }
+
+    fn write_time(&self) -> Result<()> {
+        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
+        if self.clock.relied_ms.load(Ordering::SeqCst) <= written_ms {
+            return Ok(());
+        }
+        let mut batch = WriteBatch::new();
+        batch.set_time(self.now_ms());
+        let mut time = Request { batch, durability: Durability::Buffered, evaluate: None };
+        self.commit_group(&mut [&mut time]).map(drop)
+    }
+
+    /// One step of the worker.
+    pub(crate) fn clock_step(&self) -> Step {
+        let due_us = self.clock.due_us.load(Ordering::SeqCst);
+        let wait_us = due_us.saturating_sub(self.files.runtime.monotonic_us());
+        if wait_us > 0 {
+            return Step::After(wait_us);
+        }
+        self.clock.due_us.store(0, Ordering::SeqCst);
+        if self.check_turn().is_err() {
+            return Step::Idle;
+        }
+        let alarm = PoisonOnPanic(self);
+        // On a full disk, what has expired stays so for this handle only, and the next write reports the error.
+        if let Err(error) = self.settle_time()
+            && !self.poison.is_set()
+        {
+            self.background_failed(Failure::Refused(error));
+        }
+        std::mem::forget(alarm);
+        Step::Idle
+    }
+
+    /// Makes the time that reads have relied on durable, unless it is.
+    fn settle_time(&self) -> Result<()> {
+        let settled_ms = self.clock.settled_ms.load(Ordering::Acquire);
+        let is_settled = self.clock.relied_ms.load(Ordering::SeqCst) <= settled_ms;
+        // An error that nobody was told yet is for the next write, which also has the time written.
+        if is_settled || self.has_background_error() {
+            return Ok(());
+        }
+        self.write_time()?;
+        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
+        self.sync()?;
+        self.clock.settled_ms.fetch_max(written_ms, Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// The store is being closed: writes the time if it is still due, and never again.
+    pub(super) fn stop_clock(&self) {
+        if let Some(worker) = self.clock.worker.get() {
+            worker.stop();
+        }
+        // On a full disk, closing does not fail because of it.
+        let _ = self.settle_time();
+        self.clock.settled_ms.store(u64::MAX, Ordering::Release);
+    }
+}

@@ -1,0 +1,355 @@
+//! Transactions: reads and writes in one turn of the commit queue.
+//!
+//! A transaction is a closure. The leader of a commit group runs the group's transactions one after the other, in
+//! order of arrival, before it writes the group. Each reads the latest state, the writes queued before it, and
+//! its own writes. So they are serializable without conflicts, and the writes of each are one batch of the group.
+//!
+//! Writes that are not in the store yet are put into extra memtables on top of the view, under the sequence
+//! numbers that they will get, so that all read paths work unchanged.
+//!
+//! No writer waits for another's disk reads: in its turn, a transaction reads from memory only. If a block is
+//! missing, it gives up its turn, fetches the block, and queues again.
+
+use std::any::Any;
+use std::ops::RangeBounds;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::queue::{Durability, Evaluate, Request};
+use super::writer::StoreWriter;
+use crate::engine::memtable::{Memtable, MemtableWriter};
+use crate::engine::read::clock::{ReadPoint, WithinTransaction};
+use crate::engine::read::get::{Found, get};
+use crate::engine::read::iter::Iter;
+use crate::engine::read::reader::StoreReader;
+use crate::engine::read::value::Value;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::batch::WriteBatch;
+use crate::format::key::Trailer;
+use crate::format::keyspace::{Key, KeyBounds};
+use crate::format::ranges;
+use crate::table::{self, MissingPart, Unwatched};
+use crate::types::{SeqNo, ValueKind};
+
+/// After this many turns, a transaction whose blocks keep getting evicted reads from disk within its turn.
+const TURNS_MAX: u32 = 16;
+
+/// The handle through which a transaction reads and writes; see [`crate::Db::transact`].
+///
+/// Reads see the latest state and the transaction's own writes, which reach the store only when the
+/// transaction returns `Ok`.
+pub struct Transaction {
+    pub(crate) reader: Arc<StoreReader>,
+    view: Arc<SuperVersion>,
+    /// The view without its own writes.
+    below: Arc<SuperVersion>,
+    /// The last sequence number before its own.
+    before: SeqNo,
+    now_ms: u64,
+    batch: WriteBatch,
+    /// Its own writes, from the first read after a write on: this memtable is on top of `view`.
+    own: Option<MemtableWriter>,
+}
+
+impl Transaction {
+    fn new(reader: &Arc<StoreReader>, view: &Arc<SuperVersion>, at: ReadPoint) -> Transaction {
+        let (reader, view, below) = (Arc::clone(reader), Arc::clone(view), Arc::clone(view));
+        let (before, now_ms) = (at.seqno, at.now_ms);
+        Transaction { reader, view, below, before, now_ms, batch: WriteBatch::new(), own: None }
+    }
+
+    /// Returns the value of `key`, or `None`.
+    ///
+    /// # Errors
+    /// [`Error::NotInMemory`] if it takes a disk read: return it, and the transaction runs again once the value is in
+    /// memory. Otherwise as [`crate::Db::get`].
+    pub fn get(&mut self, key: impl Key) -> Result<Option<Value>> {
+        let seqno = self.own_writes_seen();
+        let found = get(&self.view, &key.stored(), seqno, &mut Unwatched)?;
+        Ok(self.reader.unless_expired(found, self.now_ms)?.map(Found::into_value))
+    }
+
+    /// Returns the value of `key`, or `None`, if that takes no disk read. If it takes one, the transaction may go on
+    /// without the value.
+    ///
+    /// # Errors
+    /// [`Error::NotInMemory`] if it takes one; otherwise as [`crate::Db::get`].
+    pub fn get_in_memory(&mut self, key: impl Key) -> Result<Option<Value>> {
+        table::from_memory(|| self.get(key)).0
+    }
+
+    /// Lets `work` read from disk while all other writers wait: the transaction keeps its turn, and does not run
+    /// again.
+    pub fn without_giving_way<T>(&mut self, work: impl FnOnce(&mut Transaction) -> T) -> T {
+        table::from_disk(|| work(self))
+    }
+
+    /// The pairs with a key in `range`, as they are now.
+    pub fn range<K: Key, R: RangeBounds<K>>(&mut self, range: R) -> Iter {
+        self.iter_within(KeyBounds::range(range))
+    }
+
+    /// The pairs whose key begins with `prefix`, as they are now.
+    pub fn prefix(&mut self, prefix: impl Key) -> Iter {
+        self.iter_within(KeyBounds::prefix(prefix))
+    }
+
+    fn iter_within(&mut self, bounds: KeyBounds) -> Iter {
+        let seqno = self.own_writes_seen();
+        let at = ReadPoint { seqno, now_ms: self.now_ms };
+        Iter::of(&self.reader, Arc::clone(&self.view), at, bounds)
+    }
+
+    /// Stores a key-value pair.
+    pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> &mut Transaction {
+        self.write(&key.stored(), ValueKind::Put, value.as_ref())
+    }
+
+    /// Stores a key-value pair with attributes.
+    pub fn put_with(
+        &mut self,
+        key: impl Key,
+        value: impl AsRef<[u8]>,
+        attributes: Attributes,
+    ) -> &mut Transaction {
+        let (kind, value) = attributes.stored(value.as_ref());
+        self.write(&key.stored(), kind, &value)
+    }
+
+    /// Deletes a key, whether or not it exists.
+    pub fn delete(&mut self, key: impl Key) -> &mut Transaction {
+        self.write(&key.stored(), ValueKind::Delete, &[])
+    }
+
+    /// Deletes all keys in a range.
+    pub fn delete_range<K: Key, R: RangeBounds<K>>(&mut self, range: R) -> &mut Transaction {
+        self.delete_within(&KeyBounds::range(range))
+    }
+
+    /// Deletes all keys that begin with `prefix`.
+    pub fn delete_prefix(&mut self, prefix: impl Key) -> &mut Transaction {
+        self.delete_within(&KeyBounds::prefix(prefix))
+    }
+
+    fn delete_within(&mut self, range: &KeyBounds) -> &mut Transaction {
+        match ranges::ends(range) {
+            Some((from, to)) => self.write(&from, ValueKind::DeleteRange, &to),
+            None => self,
+        }
+    }
+
+    /// Takes the writes so far out of the transaction, which then does not commit them. For use with consensus.
+    pub fn take_batch(&mut self) -> WriteBatch {
+        if self.own.take().is_some() {
+            self.view = Arc::clone(&self.below);
+        }
+        std::mem::take(&mut self.batch)
+    }
+
+    /// The sequence number of its last write so far, or of the last write before it if it has none.
+    #[must_use]
+    pub fn last_seqno(&self) -> SeqNo {
+        self.before.plus(self.batch.len() as u64)
+    }
+
+    /// Adds an operation and makes it visible to later reads. After one that exceeds a limit, the batch is refused anyway.
+    fn write(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> &mut Transaction {
+        self.batch.push(kind, key, value);
+        let trailer = Trailer::new(self.last_seqno(), kind);
+        if let Some(own) = self.own.as_mut().filter(|_| self.batch.check().is_ok()) {
+            own.insert_entry(key, trailer, value);
+            own.publish_ranges(|| Some(self.reader.snapshots.seqnos()));
+        }
+        self
+    }
+
+    /// Makes the writes so far visible to reads, and returns the sequence number to read at.
+    fn own_writes_seen(&mut self) -> SeqNo {
+        if self.own.is_none() && !self.batch.is_empty() {
+            let mut own = on_top_of(&mut self.view);
+            insert(&self.reader, &mut own, self.before.plus(1), &self.batch);
+            self.own = Some(own);
+        }
+        self.last_seqno()
+    }
+}
+
+impl std::fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Transaction").field("batch", &self.batch).finish_non_exhaustive()
+    }
+}
+
+/// Puts an empty memtable on top of a view.
+fn on_top_of(view: &mut Arc<SuperVersion>) -> MemtableWriter {
+    let (memtable, writer) = Memtable::new();
+    *view = Arc::new(view.under(memtable));
+    writer
+}
+
+/// Inserts a batch that was built here, or that was checked. Its readers are iterators, which are pinned, and reads that
+/// are still to come.
+fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
+    let inserted = writer.insert_batch(first, batch.as_bytes());
+    writer.publish_ranges(|| Some(reader.snapshots.seqnos()));
+    debug_assert!(inserted.is_ok(), "{inserted:?}");
+}
+
+/// Runs the transactions of a group and replaces them by their batches. The group comes right after the view's read point.
+pub(super) fn evaluate_group(
+    reader: &StoreReader,
+    mut view: Arc<SuperVersion>,
+    mut before: ReadPoint,
+    group: &mut [&mut Request],
+) {
+    let mut queued = None;
+    let count =
+        group.iter().rposition(|request| request.evaluate.is_some()).map_or(0, |last| last + 1);
+    for (index, request) in group[..count].iter_mut().enumerate() {
+        if let Some(evaluate) = request.evaluate.take() {
+            request.batch = evaluate(&view, before);
+        }
+        // Nothing after the last transaction needs to be visible to one.
+        if index + 1 < count && !request.batch.is_empty() {
+            let queued = queued.get_or_insert_with(|| on_top_of(&mut view));
+            insert(reader, queued, before.seqno.plus(1), &request.batch);
+        }
+        before.seqno = before.seqno.plus(request.batch.len() as u64);
+        before.now_ms = request.batch.time_ms().unwrap_or(before.now_ms);
+    }
+}
+
+type Panic = Box<dyn Any + Send>;
+
+/// The outcome of a transaction's turn.
+enum TurnEnd<T, E> {
+    /// It finished, with its result and the number of bytes it wrote.
+    Done(Result<Result<T, E>, Panic>, u64),
+    /// It needs these blocks first, and wrote nothing.
+    Missing(Vec<MissingPart>),
+}
+
+/// Where the outcome of a turn is left, with the closure: it may hold the last handle of the store, which cannot be
+/// closed during the turn.
+type TurnSlot<T, E, F> = Arc<Mutex<Option<(TurnEnd<T, E>, F)>>>;
+
+impl StoreWriter {
+    /// Runs `work` in its turn and commits what it wrote; see [`crate::Db::transact`].
+    pub(crate) fn transact<T, E, F>(&self, durability: Durability, mut work: F) -> Result<T, E>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.poison.check()?;
+        for turn in 1.. {
+            let (request, slot) = self.request(durability, work, turn < TURNS_MAX);
+            self.line_up(request)?;
+            let end = slot.lock().take();
+            match end {
+                Some((TurnEnd::Done(done, size), _)) => {
+                    // It is throttled by its size like any writer, but the size is known only now.
+                    self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
+                    return done.unwrap_or_else(|panic| resume_unwind(panic));
+                }
+                Some((TurnEnd::Missing(missing), again)) => {
+                    // A get needs one block; a transaction that comes back is scanning a range, and needs as many again.
+                    self.fetch(&missing, 1 << (turn - 1))?;
+                    work = again;
+                }
+                None => break,
+            }
+        }
+        Err(Error::Poisoned("a transaction never got its turn".to_owned()).into())
+    }
+
+    /// Like `transact`, for a caller that never blocks; see [`crate::Db::submit`].
+    pub(crate) fn submit_transaction<T, E, F>(
+        &self,
+        durability: Durability,
+        work: F,
+        done: impl FnOnce(Result<T, E>) + Send + 'static,
+    ) -> Result<()>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.poison.check()?;
+        let (request, slot) = self.request(durability, work, true);
+        let callback = move |committed: Result<SeqNo>| {
+            let (end, _work) = slot.lock().take().unzip();
+            done(match (committed, end) {
+                (Err(error), _) => Err(error.into()),
+                (Ok(_), Some(TurnEnd::Done(Ok(result), _))) => result,
+                (Ok(_), Some(TurnEnd::Missing(..))) => Err(Error::NotInMemory.into()),
+                (Ok(_), _) => {
+                    Err(Error::InvalidArgument("the transaction panicked".to_owned()).into())
+                }
+            });
+        };
+        self.queue.submit(request, Box::new(callback));
+        Ok(())
+    }
+
+    /// Makes a request that runs `work` when its turn comes, and the slot for the outcome.
+    fn request<T, E, F>(
+        &self,
+        durability: Durability,
+        mut work: F,
+        from_memory: bool,
+    ) -> (Request, TurnSlot<T, E, F>)
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        // Weak, so that closing the store does not wait for another writer to drop this.
+        let (reader, slot) = (Arc::downgrade(&self.reader), Arc::new(Mutex::new(None)));
+        let end = Arc::clone(&slot);
+        let evaluate: Evaluate = Box::new(move |view, before| {
+            let Some(reader) = reader.upgrade() else { return WriteBatch::new() };
+            let mut transaction = Transaction::new(&reader, view, before);
+            let mut run = || {
+                let _running = WithinTransaction::begin(&reader);
+                catch_unwind(AssertUnwindSafe(|| {
+                    let done = work(&mut transaction)?;
+                    transaction.batch.check().map_err(Error::InvalidArgument)?;
+                    Ok(done)
+                }))
+            };
+            let (done, missing) =
+                if from_memory { table::from_memory(run) } else { (run(), Vec::new()) };
+            if !missing.is_empty() {
+                // Its result does not count, whatever it is.
+                *end.lock() = Some((TurnEnd::Missing(missing), work));
+                return WriteBatch::new();
+            }
+            let writes = matches!(done, Ok(Ok(_)));
+            let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
+            if let now_ms @ 1.. = WithinTransaction::relied_on_ms() {
+                // The caller may learn of the expiry even from an error.
+                batch.set_time(now_ms);
+            }
+            *end.lock() = Some((TurnEnd::Done(done, batch.size_bytes() as u64), work));
+            batch
+        });
+        (Request { batch: WriteBatch::new(), durability, evaluate: Some(evaluate) }, slot)
+    }
+
+    /// Reads what is missing into memory; from data blocks on, `count` of them.
+    fn fetch(&self, missing: &[MissingPart], count: usize) -> Result<()> {
+        let view = self.superversion.load_full();
+        for missing in missing {
+            let Some(file) = view.version.tables().find(|it| it.meta.id == missing.table) else {
+                continue;
+            };
+            file.table()?.fetch(missing.part, count)?;
+        }
+        Ok(())
+    }
+}

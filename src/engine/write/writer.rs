@@ -1,0 +1,255 @@
+//! The state that the writers and the workers of an open store share.
+//!
+//! Lock order, for code that takes more than one: `queue` (inside [`super::queue`]), `writing`, `manifest`,
+//! `tree`, the state of `compactions`, the list of `snapshots`. The locks of the promises that marks carry
+//! are taken last, one at a time. Readers take none of these: they load `superversion`, then `visible`.
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use super::manifest::{Manifest, contradiction};
+use super::queue::CommitQueue;
+use super::throttle::Throttle;
+use super::wal::Wal;
+use crate::engine::compaction::state::Compactions;
+use crate::engine::memtable::MemtableWriter;
+use crate::engine::read::reader::StoreReader;
+use crate::engine::tree::files::Failure;
+use crate::engine::tree::obsolete::RemovedLogs;
+use crate::engine::tree::superversion::{Immutable, SuperVersion};
+use crate::engine::tree::version::Version;
+use crate::error::{Error, Result};
+use crate::format::edit::{self, Edit};
+use crate::runtime::Worker;
+use crate::types::{FileNumber, SeqNo};
+
+/// What a writing handle has beyond its [`StoreReader`], whose fields and methods it uses as its own.
+pub(crate) struct StoreWriter {
+    pub(crate) queue: CommitQueue,
+    /// Held by the current writer.
+    pub(crate) writing: Mutex<Writing>,
+    pub(crate) manifest: Mutex<Manifest>,
+    pub(super) poison: Poison,
+    /// The error of the last failed background job, until a write reports it.
+    pub(crate) background_error: Mutex<Option<Error>>,
+    /// Consecutive failed flushes.
+    pub(super) failed_flushes: AtomicU32,
+    pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
+    pub(super) removed_logs: RemovedLogs,
+    pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
+    pub(crate) compactions: Compactions,
+    pub(crate) throttle: Throttle,
+    pub(super) next_job: AtomicU64,
+    /// Last, so that the store stays locked until the files above are closed.
+    pub(crate) reader: Arc<StoreReader>,
+}
+
+impl Deref for StoreWriter {
+    type Target = StoreReader;
+
+    #[inline]
+    fn deref(&self) -> &StoreReader {
+        &self.reader
+    }
+}
+
+/// What the current writer works on.
+pub(crate) struct Writing {
+    pub(crate) wal: Wal,
+    pub(crate) memtable: MemtableWriter,
+    /// The logs that feed the memtable, oldest first; the last is the live one.
+    pub(crate) memtable_logs: Vec<FileNumber>,
+    /// The last sequence number assigned.
+    pub(crate) last_seqno: SeqNo,
+}
+
+/// Whether writing has stopped, and why.
+#[derive(Debug, Default)]
+pub(crate) struct Poison {
+    set: AtomicBool,
+    reason: Mutex<Option<String>>,
+}
+
+impl Poison {
+    pub(crate) fn set(&self, error: &Error) {
+        self.reason.lock().get_or_insert_with(|| error.to_string());
+        self.set.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.set.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        if !self.is_set() {
+            return Ok(());
+        }
+        let reason = self.reason.lock().clone();
+        Err(Error::Poisoned(reason.unwrap_or_default()))
+    }
+}
+
+/// Poisons the store when dropped, which happens only if a worker's step panics: that worker is
+/// gone, and threads waiting for it would wait forever.
+pub(crate) struct PoisonOnPanic<'a>(pub(super) &'a StoreWriter);
+
+impl Drop for PoisonOnPanic<'_> {
+    fn drop(&mut self) {
+        self.0.poison.set(&Error::Poisoned("the background worker panicked".to_owned()));
+        self.0.notify_waiting();
+    }
+}
+
+/// How long to wait before retrying a background job, given its consecutive failures.
+pub(super) fn retry_us(failures: u32) -> u64 {
+    const MIN: u64 = 100_000;
+    const MAX: u64 = 60_000_000;
+    (MIN << failures.min(20)).min(MAX)
+}
+
+impl StoreWriter {
+    pub(crate) fn new(reader: StoreReader, manifest: Manifest, writing: Writing) -> StoreWriter {
+        let edits = manifest.state().edits;
+        StoreWriter {
+            queue: CommitQueue::default(),
+            writing: Mutex::new(writing),
+            manifest: Mutex::new(manifest),
+            poison: Poison::default(),
+            background_error: Mutex::new(None),
+            failed_flushes: AtomicU32::new(0),
+            flusher: OnceLock::new(),
+            removed_logs: RemovedLogs::default(),
+            compactor: OnceLock::new(),
+            compactions: Compactions::default(),
+            throttle: Throttle::default(),
+            // Every job appends an edit, so the number of edits is above all job ids so far.
+            next_job: AtomicU64::new(edits.saturating_add(1)),
+            reader: Arc::new(reader),
+        }
+    }
+
+    /// Waits until a worker's step makes `done` true; runs an inline worker in the meantime.
+    pub(super) fn wait_for(&self, worker: &OnceLock<Arc<dyn Worker>>, done: impl Fn() -> bool) {
+        while !done() {
+            let Some(worker) = worker.get() else { return };
+            worker.wake();
+            if worker.help() {
+                continue;
+            }
+            let mut tree = self.tree.lock();
+            if !done() {
+                // The timeout only guards against a dead worker, which must not hang its waiters.
+                self.tree_changed.wait_for(&mut tree, std::time::Duration::from_millis(100));
+            }
+        }
+    }
+
+    /// Wakes the threads that wait for a worker.
+    pub(super) fn notify_waiting(&self) {
+        let _tree = self.tree.lock();
+        self.tree_changed.notify_all();
+    }
+
+    /// Appends an edit and publishes the resulting version. The manifest stays locked in between, so
+    /// that versions are published in the order of their edits.
+    pub(super) fn install(
+        &self,
+        edit: Edit,
+        count: impl FnOnce(&mut edit::Counters),
+        without: Option<&Arc<Immutable>>,
+    ) -> Result<(), Failure> {
+        let mut manifest = self.manifest.lock();
+        let mut counters = manifest.state().counters;
+        count(&mut counters);
+        let edit = manifest.append(Edit { counters: Some(counters), ..edit })?;
+        let version = self.version_after(&manifest, &edit)?;
+        self.replace_view(|view| SuperVersion {
+            memtable: Arc::clone(&view.memtable),
+            immutables: (view.immutables.iter())
+                .filter(|other| !without.is_some_and(|flushed| Arc::ptr_eq(other, flushed)))
+                .cloned()
+                .collect(),
+            version,
+            frozen_at: None,
+        });
+        drop(manifest);
+        self.compactions.tree_changed();
+        self.update_pressure();
+        self.wake_compactor();
+        Ok(())
+    }
+
+    /// The version after the manifest's last edit.
+    pub(super) fn version_after(
+        &self,
+        manifest: &Manifest,
+        edit: &Edit,
+    ) -> Result<Arc<Version>, Failure> {
+        let version = self.superversion.load().version.after(edit, &self.tables);
+        let version = version.map_err(Failure::Poison)?;
+        // Now, so that no reader has to wait for it.
+        version.ranges();
+        let (there, named) = (version.tables().count(), manifest.state().tree.count());
+        if there == named {
+            return Ok(Arc::new(version));
+        }
+        let reason = format!("it has {there} tables, the manifest {named}");
+        Err(Failure::Poison(contradiction(&self.files, &reason)))
+    }
+
+    /// Writes a mark for the edit to the log, unless a writer is active, which then writes it itself. If
+    /// the room for marks is used up, the next writer does: a full disk must not fail a cleanup.
+    pub(super) fn leave_mark(&self) -> Result<(), Failure> {
+        match self.writing.try_lock() {
+            Some(mut writing) if !self.poison.is_set() && writing.wal.has_room_to_mark() => {
+                writing.wal.mark().map_err(Failure::Poison)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Turns a failure into the caller's error, and poisons the store if the outcome is unknown.
+    pub(super) fn refused_or_poisoned(&self, result: Result<(), Failure>) -> Result<()> {
+        match result {
+            Ok(()) => Ok(()),
+            Err(Failure::Refused(error)) => Err(error),
+            Err(Failure::Poison(error)) => {
+                // Rule 6: an unknown outcome stays unknown, so writing stops.
+                self.poison.set(&error);
+                Err(error)
+            }
+        }
+    }
+
+    /// Passes on the result of a sync or log write; a failure poisons the store.
+    pub(crate) fn synced(&self, result: Result<()>) -> Result<()> {
+        self.refused_or_poisoned(result.map_err(Failure::Poison))
+    }
+
+    pub(super) fn has_background_error(&self) -> bool {
+        self.background_error.lock().is_some()
+    }
+
+    /// Reports the error of a background job once, and lets the job retry.
+    pub(super) fn report_background_error(&self) -> Result<()> {
+        let Some(error) = self.background_error.lock().take() else { return Ok(()) };
+        self.wake_flusher();
+        self.wake_compactor();
+        Err(error)
+    }
+
+    pub(super) fn wake_flusher(&self) {
+        if let Some(worker) = self.flusher.get() {
+            worker.wake();
+        }
+    }
+
+    pub(crate) fn wake_compactor(&self) {
+        if let Some(worker) = self.compactor.get() {
+            worker.wake();
+        }
+    }
+}
