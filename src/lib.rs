@@ -43,13 +43,12 @@ mod bench;
 pub mod cli;
 #[cfg(feature = "server")]
 pub mod cluster;
-#[cfg(feature = "cli")]
-pub mod crash;
 pub mod engine;
-
 pub mod error;
 pub mod format;
 pub mod inspect;
+#[cfg(feature = "lab")]
+pub mod lab;
 #[cfg(feature = "cli")]
 pub mod live;
 #[cfg(feature = "cli")]
@@ -76,5 +75,7 @@ pub use format::attributes::Attributes;
 pub use format::batch::WriteBatch;
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
+#[cfg(feature = "lab")]
+pub use lab as crash;
 pub use table::Compression;
 pub use types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};

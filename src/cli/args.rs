@@ -442,6 +442,6 @@ mod tests {
         of::<crate::cli::dump::WalArgs>();
         of::<crate::cli::dump::TableArgs>();
         of::<crate::cli::dump::ManifestArgs>();
-        of::<crate::cli::crash::CrashArgs>();
+        of::<crate::lab::cli::CrashArgs>();
     }
 }

@@ -1,11 +1,11 @@
 //! Runs the servers of a cluster on this machine, each in its own process. They end with the process that runs them.
 
 use std::fs;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::cli::waiting;
 use crate::cluster::ClusterStatus;
-use crate::runtime::processes::{ProcessOrder, tell_process};
+use crate::runtime::processes::{ChildProcess, ProcessOrder};
 use crate::server::{Answer, Caller};
 
 /// The state of a server's process.
@@ -34,7 +34,7 @@ struct Member {
     dir: PathBuf,
     listen: SocketAddr,
     peer_listen: SocketAddr,
-    process: Mutex<Option<Child>>,
+    process: Mutex<Option<ChildProcess>>,
     condition: Mutex<ServerCondition>,
 }
 
@@ -90,7 +90,7 @@ impl ServerCrew {
     fn run(&self, number: u64, words: &[&str]) -> io::Result<()> {
         let member = &self.members[number as usize];
         let mut process = member.process.lock();
-        if process.as_mut().is_some_and(|it| matches!(it.try_wait(), Ok(None))) {
+        if process.as_mut().is_some_and(ChildProcess::is_running) {
             return Ok(());
         }
         *member.condition.lock() = ServerCondition::Starting;
@@ -99,17 +99,9 @@ impl ServerCrew {
         command.arg("--listen").arg(member.listen.to_string());
         command.arg("--peer-listen").arg(member.peer_listen.to_string()).args(words);
         // In its own process group: Ctrl-C does not reach it, and if this process dies while it is paused, it is resumed and ends.
-        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let process = process.insert(command.spawn()?);
-        let mut line = String::new();
-        if let Some(output) = &mut process.stdout {
-            BufReader::new(output).read_line(&mut line)?;
-        }
+        process.insert(ChildProcess::start(command.process_group(0))?).line()?;
         *member.condition.lock() = ServerCondition::Up;
-        match line.is_empty() {
-            true => Err(io::Error::other("a server did not start; see its error above")),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -166,7 +158,7 @@ impl ServerCrew {
         let member = &self.members[number as usize];
         // A thread that is starting or killing it holds the lock, and updates the condition itself.
         if let Some(mut process) = member.process.try_lock()
-            && !process.as_mut().is_some_and(|it| matches!(it.try_wait(), Ok(None)))
+            && !process.as_mut().is_some_and(ChildProcess::is_running)
         {
             *member.condition.lock() = ServerCondition::Down;
         }
@@ -175,11 +167,9 @@ impl ServerCrew {
 
     pub(crate) fn kill(&self, number: u64) {
         let member = &self.members[number as usize];
-        if let Some(mut process) = member.process.lock().take() {
+        if let Some(process) = member.process.lock().take() {
             *member.condition.lock() = ServerCondition::Down;
-            // It may have exited already.
-            let _ = process.kill();
-            let _ = process.wait();
+            drop(process);
         }
     }
 
@@ -187,7 +177,7 @@ impl ServerCrew {
         let member = &self.members[number as usize];
         let process = member.process.lock();
         let Some(process) = &*process else { return };
-        tell_process(process.id(), order);
+        process.tell(order);
         match order {
             ProcessOrder::Pause => *member.condition.lock() = ServerCondition::Paused,
             ProcessOrder::Continue => *member.condition.lock() = ServerCondition::Up,
@@ -223,12 +213,6 @@ impl ServerCrew {
     }
 }
 
-impl Drop for ServerCrew {
-    fn drop(&mut self) {
-        (0..self.count()).for_each(|number| self.kill(number));
-    }
-}
-
 /// Parses the answer to `RAFT STATUS`.
 pub(crate) fn status_of(answer: &Answer) -> Option<ClusterStatus> {
     let Answer::Bytes(Some(json)) = answer else { return None };
@@ -242,7 +226,7 @@ pub(crate) fn ask_status(caller: &mut Caller) -> Option<ClusterStatus> {
 
 /// The outcome of a request to a server.
 #[derive(Debug)]
-pub(crate) enum Fate {
+pub(crate) enum RequestOutcome {
     Told(Answer),
     /// It was not executed.
     Refused,
@@ -250,19 +234,19 @@ pub(crate) enum Fate {
     Unknown,
 }
 
-impl Fate {
-    pub(crate) fn of(answer: io::Result<Answer>) -> Fate {
+impl RequestOutcome {
+    pub(crate) fn of(answer: io::Result<Answer>) -> RequestOutcome {
         match answer {
-            Err(_) => Fate::Unknown,
+            Err(_) => RequestOutcome::Unknown,
             Ok(Answer::Refusal(why))
                 if ["TRYAGAIN", "CLUSTERDOWN", "MISCONF"].iter().any(|it| why.starts_with(it)) =>
             {
-                Fate::Refused
+                RequestOutcome::Refused
             }
             Ok(Answer::Refusal(why)) if why.starts_with("ERR the outcome is unknown") => {
-                Fate::Unknown
+                RequestOutcome::Unknown
             }
-            Ok(answer) => Fate::Told(answer),
+            Ok(answer) => RequestOutcome::Told(answer),
         }
     }
 }

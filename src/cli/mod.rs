@@ -7,7 +7,6 @@
 pub(crate) mod args;
 pub(crate) mod bulk;
 pub(crate) mod commands;
-pub mod crash;
 #[cfg(feature = "server")]
 pub(crate) mod crew;
 pub mod dump;
@@ -17,7 +16,7 @@ pub(crate) mod output;
 pub(crate) mod progress;
 #[cfg(feature = "server")]
 pub(crate) mod raft_log;
-mod scratch;
+pub(crate) mod scratch;
 pub(crate) mod signals;
 mod text_table;
 pub(crate) mod waiting;
@@ -26,6 +25,7 @@ use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+pub use crate::lab::cli as crash;
 use crate::runtime::limits;
 
 // Used by nearly every command.
@@ -45,7 +45,7 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 /// Runs a binary once its arguments are parsed; clap itself prints help, version and usage errors.
-fn run_parsed<A>(
+pub(crate) fn run_parsed<A>(
     parsed: Result<A, clap::Error>,
     common: impl Fn(&A) -> &args::Common,
     work: impl FnOnce(&A, &mut Output) -> Outcome,

@@ -28,8 +28,8 @@ use super::machine::{StateMachine, StoreMoment, last_proposal};
 use super::node::{CommitFailure, RaftHandle, confirm, propose, raft_config};
 use super::tests::Lab;
 use super::{RaftLog, failed};
-use crate::crash::SeededDice;
-use crate::crash::linear::{ClientAction, KeyAction, is_linear};
+use crate::lab::SeededDice;
+use crate::lab::linear::{ClientAction, KeyAction, is_linear};
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Clock, Db, Durability, Error, Key, Keyspace, Transaction};
 

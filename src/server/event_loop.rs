@@ -27,7 +27,7 @@ use super::commit::{CommitGroup, GroupRun, NotCommitted, SharedGroup, run_group}
 use super::connection::{Connection, Socket};
 use super::dataset::{Dataset, LARGE_SIZE};
 use super::dispatch::{Pause, answer, refuse_next};
-use super::helpers::{Errand, Errands, Helpers, Teller};
+use super::helpers::{Errand, Errands, Helpers, LoopNotifier};
 use super::introduction::Introduction;
 use super::log::Wait;
 use super::reopening::{Reopening, StatePlace};
@@ -174,8 +174,8 @@ impl EventLoop {
     }
 
     /// A handle for threads that bring it clients.
-    pub(crate) fn teller(&self) -> Teller {
-        self.helpers.teller()
+    pub(crate) fn notifier(&self) -> LoopNotifier {
+        self.helpers.notifier()
     }
 
     /// Where other threads find the server's state.
@@ -325,7 +325,7 @@ impl EventLoop {
             let committed = self.state.db.transact_with(durability, work);
             return self.finish_commit(&group, committed.map_err(NotCommitted::from));
         }
-        let (done, told) = (self.helpers.teller(), Arc::clone(&group));
+        let (done, told) = (self.helpers.notifier(), Arc::clone(&group));
         let submitted = self.state.db.submit(durability, work, move |committed| {
             done.tell(Errands::Committed(told, committed.map_err(NotCommitted::from)));
         });

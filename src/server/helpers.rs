@@ -73,14 +73,14 @@ impl ErrandQueue {
 
 /// Reports results to the loop, from any thread.
 #[derive(Clone, Debug)]
-pub(crate) struct Teller {
+pub(crate) struct LoopNotifier {
     done: Sender<Errands>,
     waker: Arc<Waker>,
     /// Whether the loop was woken and has not looked yet.
     is_woken: Arc<AtomicBool>,
 }
 
-impl Teller {
+impl LoopNotifier {
     /// Passes on news from the cluster.
     pub(crate) fn hear(&self, news: ClusterNews) {
         match news {
@@ -120,7 +120,7 @@ pub(crate) struct Helpers {
     /// Short, long, logins.
     queues: [Arc<ErrandQueue>; 3],
     done: Receiver<Errands>,
-    teller: Teller,
+    notifier: LoopNotifier,
     threads: Vec<thread::JoinHandle<()>>,
 }
 
@@ -132,16 +132,17 @@ impl Helpers {
     pub(crate) fn start(server: &StatePlace, waker: &Arc<Waker>) -> Result<Helpers> {
         let queues = <[Arc<ErrandQueue>; 3]>::default();
         let (tell, done) = channel();
-        let teller = Teller { done: tell, waker: Arc::clone(waker), is_woken: Arc::default() };
+        let notifier =
+            LoopNotifier { done: tell, waker: Arc::clone(waker), is_woken: Arc::default() };
         let start = |index: usize| {
-            let (server, teller) = (server.clone(), teller.clone());
+            let (server, notifier) = (server.clone(), notifier.clone());
             let lane = usize::from(index >= THREADS) + usize::from(index >= THREADS + SLOW_THREADS);
             let errands = Arc::clone(&queues[lane]);
             let work = move || {
                 while let Some(errand) = errands.next()
                     && let Some(done) = server.with(|server| run(errand, server))
                 {
-                    teller.tell(done);
+                    notifier.tell(done);
                 }
             };
             let started = thread::Builder::new().name(format!("beach helper {index}")).spawn(work);
@@ -149,12 +150,12 @@ impl Helpers {
         };
         let threads = THREADS + SLOW_THREADS + LOGIN_THREADS;
         let threads = (0..threads).map(start).collect::<Result<_>>()?;
-        Ok(Helpers { queues, done, teller, threads })
+        Ok(Helpers { queues, done, notifier, threads })
     }
 
     /// For other threads that report to the loop.
-    pub(crate) fn teller(&self) -> Teller {
-        self.teller.clone()
+    pub(crate) fn notifier(&self) -> LoopNotifier {
+        self.notifier.clone()
     }
 
     /// Hands over a piece of work.
@@ -171,7 +172,7 @@ impl Helpers {
     /// The results so far.
     pub(crate) fn done(&self) -> Vec<Errands> {
         // First, so that later results wake the loop again.
-        self.teller.is_woken.store(false, Ordering::Release);
+        self.notifier.is_woken.store(false, Ordering::Release);
         self.done.try_iter().collect()
     }
 

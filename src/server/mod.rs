@@ -50,7 +50,7 @@ use crate::{Db, Error, Options, Result};
 pub use caller::{Answer, Caller};
 pub use doors::TlsFiles;
 pub(crate) use doors::check_origin;
-use doors::{Doors, Keys, Speech, places_max};
+use doors::{DoorProtocol, Doors, Keys, places_max};
 use event_loop::EventLoop;
 use local::SocketPlace;
 pub use local::address_noted;
@@ -206,20 +206,20 @@ impl Server {
                     .map_err(|error| Error::io("listen on", address.to_string(), error))?;
                 (Some(mio::net::TcpListener::from_std(listener)), None)
             }
-            Some(_) => (None, Some((listener, Speech::Redis))),
+            Some(_) => (None, Some((listener, DoorProtocol::Redis))),
         };
         let store = options.store.clone().filter(|_| options.cluster.is_none());
         let (event_loop, waker) =
             EventLoop::new(Arc::clone(&state), listener, local, Reopening::new(store))?;
         if let Some(cluster) = &options.cluster {
-            let teller = event_loop.teller();
-            let tell = Box::new(move |news| teller.hear(news));
+            let notifier = event_loop.notifier();
+            let tell = Box::new(move |news| notifier.hear(news));
             let node = Replica::open(db, dir, cluster, state.asks_who(), tell)?;
             // Nothing else sets it.
             let _ = state.node.set(node);
         }
         let http_address = http.as_ref().map(|(address, _)| *address);
-        let http = http.map(|(_, listener)| (listener, Speech::Http));
+        let http = http.map(|(_, listener)| (listener, DoorProtocol::Http));
         let peers = options.cluster.as_ref().and_then(|it| it.tls.clone());
         let peers = peers.zip(options.peer_ca.clone());
         let keys = options.tls.clone().map(Keys::read).transpose()?;
@@ -228,8 +228,8 @@ impl Server {
         let doors = match listeners.is_empty() {
             true => None,
             false => {
-                let (state, teller) = (event_loop.state_place(), event_loop.teller());
-                Some(Doors::open(state, teller, keys.clone(), listeners)?)
+                let (state, notifier) = (event_loop.state_place(), event_loop.notifier());
+                Some(Doors::open(state, notifier, keys.clone(), listeners)?)
             }
         };
         let http = http_address;

@@ -9,8 +9,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use writer::WriterProcess;
-
 use super::admin;
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{CommandError, Encoding, Orderly, Outcome, Output, Status, fields, size};
@@ -128,8 +126,7 @@ impl Guide<'_> {
     /// Another process writes and is killed with SIGKILL; what it acknowledged must be there.
     fn crash(&mut self, dir: &Path) -> Outcome {
         self.title("Crash: another process is killed with SIGKILL while it writes")?;
-        let mut writer = WriterProcess::spawn(dir)?;
-        let acked = writer.write_until(ACKED, &self.orderly)?;
+        let acked = writer::write_and_kill(dir, ACKED, &self.orderly)?;
         self.say(&format!("it had acknowledged {acked} writes as durable"))?;
         let db = Db::open(dir)?;
         let unclean = !db.recovery().clean;

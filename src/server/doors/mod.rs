@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
-use super::helpers::{Errands, Teller};
+use super::helpers::{Errands, LoopNotifier};
 use super::reopening::StatePlace;
 use super::state::{count, sockets_max};
 use crate::runtime::sockets::keep_alive;
@@ -75,7 +75,7 @@ struct MemoryShare {
 #[derive(Debug)]
 pub(super) struct DoorState {
     pub(super) server: StatePlace,
-    loop_teller: Teller,
+    notifier: LoopNotifier,
     keys: Option<Arc<Keys>>,
     is_ending: watch::Sender<bool>,
     /// Limits the number of connections.
@@ -100,7 +100,7 @@ impl DoorState {
         ours.set_nonblocking(true)?;
         theirs.set_nonblocking(true)?;
         let theirs = mio::net::UnixStream::from_std(theirs);
-        self.loop_teller.tell(Errands::Guest(theirs, address.to_string()));
+        self.notifier.tell(Errands::Guest(theirs, address.to_string()));
         UnixStream::from_std(ours)
     }
 }
@@ -114,7 +114,7 @@ pub(super) struct Doors {
 
 /// The protocol behind a door.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Speech {
+pub(super) enum DoorProtocol {
     Redis,
     Http,
 }
@@ -126,9 +126,9 @@ impl Doors {
     /// When the system denies a resource.
     pub(super) fn open(
         server: StatePlace,
-        loop_teller: Teller,
+        notifier: LoopNotifier,
         keys: Option<Arc<Keys>>,
-        listeners: Vec<(std::net::TcpListener, Speech)>,
+        listeners: Vec<(std::net::TcpListener, DoorProtocol)>,
     ) -> Result<Doors> {
         let failed = |error| Error::io("open", "the server's doors", error);
         let runtime = Builder::new_multi_thread()
@@ -146,7 +146,7 @@ impl Doors {
         let places = usize::try_from(places_max()).unwrap_or(usize::MAX);
         let state = DoorState {
             server,
-            loop_teller,
+            notifier,
             keys,
             is_ending,
             places: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
@@ -154,11 +154,11 @@ impl Doors {
             memory: SHARES.map(share),
         };
         let state = Arc::new(state);
-        for (listener, speech) in listeners {
+        for (listener, protocol) in listeners {
             listener.set_nonblocking(true).map_err(failed)?;
             let _inside = runtime.enter();
             let listener = TcpListener::from_std(listener).map_err(failed)?;
-            runtime.spawn(accept(Arc::clone(&state), listener, speech));
+            runtime.spawn(accept(Arc::clone(&state), listener, protocol));
         }
         Ok(Doors { state, runtime })
     }
@@ -177,7 +177,7 @@ impl Doors {
     }
 }
 
-async fn accept(state: Arc<DoorState>, listener: TcpListener, speech: Speech) {
+async fn accept(state: Arc<DoorState>, listener: TcpListener, protocol: DoorProtocol) {
     let mut end = state.is_ending.subscribe();
     loop {
         let (waits, accepted) = tokio::select! {
@@ -200,7 +200,7 @@ async fn accept(state: Arc<DoorState>, listener: TcpListener, speech: Speech) {
             let place = Arc::clone(&state.places).acquire_owned();
             let place = timeout(PLACE_MAX, place).await.ok();
             let waits = Some(waits).filter(|_| place.is_none());
-            welcome(&state, socket, (address, speech), place.is_some()).await;
+            welcome(&state, socket, (address, protocol), place.is_some()).await;
             drop((place, waits));
         });
     }
@@ -209,7 +209,7 @@ async fn accept(state: Arc<DoorState>, listener: TcpListener, speech: Speech) {
 async fn welcome(
     state: &Arc<DoorState>,
     socket: TcpStream,
-    who: (SocketAddr, Speech),
+    who: (SocketAddr, DoorProtocol),
     has_place: bool,
 ) {
     let _here = state.is_ending.subscribe();
@@ -225,10 +225,10 @@ async fn welcome(
 }
 
 /// Tells a client that there are too many.
-async fn turn_away(mut socket: impl AsyncRead + AsyncWrite + Unpin, speech: Speech) {
-    let text = match speech {
-        Speech::Redis => "-ERR max number of clients reached\r\n",
-        Speech::Http => {
+async fn turn_away(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: DoorProtocol) {
+    let text = match protocol {
+        DoorProtocol::Redis => "-ERR max number of clients reached\r\n",
+        DoorProtocol::Http => {
             "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n"
         }
     };
@@ -244,7 +244,7 @@ async fn turn_away(mut socket: impl AsyncRead + AsyncWrite + Unpin, speech: Spee
 async fn talk(
     state: &Arc<DoorState>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (address, speech): (SocketAddr, Speech),
+    (address, protocol): (SocketAddr, DoorProtocol),
     has_place: bool,
 ) {
     let mut socket = TimeoutStream::new(socket);
@@ -255,9 +255,9 @@ async fn talk(
     let socket = Box::pin(socket);
     if !has_place {
         state.server.with(|server| count(&server.figures.rejected, 1));
-        return turn_away(socket, speech).await;
+        return turn_away(socket, protocol).await;
     }
-    if speech == Speech::Redis {
+    if protocol == DoorProtocol::Redis {
         if let Ok(guest) = state.introduce(address) {
             pass_on(socket, guest).await;
         }

@@ -93,7 +93,7 @@ impl EventLoop {
         group.append(&mut self.reading);
         take_back_stale(&mut group, term);
         self.is_confirming = true;
-        let done = self.helpers.teller();
+        let done = self.helpers.notifier();
         node.commit(term, None, move |end| done.tell(Errands::Confirmed(group, end)));
     }
 
@@ -158,7 +158,7 @@ impl EventLoop {
             batch.check().map_err(Error::InvalidArgument)?;
             Ok((run, Some(Proposal { after: Some(after), batch: Arc::new(batch) })))
         };
-        let (state, done) = (Arc::clone(&self.state), self.helpers.teller());
+        let (state, done) = (Arc::clone(&self.state), self.helpers.notifier());
         let told = Arc::clone(&group);
         let propose = move |evaluated: Result<(GroupRun, Option<Proposal>)>| {
             let tell = move |end| done.tell(Errands::Committed(told, end));

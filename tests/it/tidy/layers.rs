@@ -23,7 +23,13 @@ const LAYERS: &[(&str, &[&str])] = &[
         "backup",
         &["types", "error", "format", "vfs", "runtime", "record", "engine", "inspect", FACE],
     ),
-    ("crash", &["types", "error", "format", "vfs", "runtime", "table", "inspect", "server", FACE]),
+    (
+        "lab",
+        &[
+            "types", "error", "format", "vfs", "runtime", "table", "inspect", "cluster", "server",
+            "cli", FACE,
+        ],
+    ),
     ("bench", &["types", "error", "vfs", "runtime", "inspect", "text", FACE]),
     ("text", &["types", "inspect", FACE]),
     ("page", &[]),
@@ -36,17 +42,18 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
-            "types", "error", "vfs", "runtime", "inspect", "backup", "crash", "bench", "text",
+            "types", "error", "vfs", "runtime", "inspect", "backup", "lab", "bench", "text",
             "live", "page", "cluster", "server", FACE,
         ],
     ),
-    ("bin", &["types", "error", "vfs", "runtime", "inspect", "crash", "bench", "cli", FACE]),
+    ("bin", &["types", "error", "vfs", "runtime", "inspect", "lab", "bench", "cli", FACE]),
 ];
 
 const FILE_USERS: &[&str] = &[
     "src/vfs/os.rs",
     "src/vfs/os/",
     "src/cli/",
+    "src/lab/cli/",
     "src/server/",
     "src/backup.rs",
     "src/runtime/usage.rs",
@@ -58,10 +65,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("std::os::unix::fs", FILE_USERS),
     ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/"]),
     ("rustix", &["src/vfs/", "src/runtime/"]),
-    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/bench/"]),
-    ("std::thread", &["src/runtime/", "src/cli/", "src/server/"]),
-    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/server/"]),
-    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/server/"]),
+    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/lab/cli/", "src/bench/"]),
+    ("std::thread", &["src/runtime/", "src/cli/", "src/lab/cli/", "src/server/"]),
+    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/lab/cli/", "src/server/"]),
+    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/lab/cli/", "src/server/"]),
 ];
 
 /// What `format` must not use, since it is pure.
@@ -323,7 +330,7 @@ mod tests {
     use super::*;
 
     const ROOT: &str = "pub mod types; pub mod error; pub mod format; pub mod vfs; pub mod engine;
-        pub mod inspect; pub mod crash; pub mod cli;
+        pub mod inspect; pub mod lab; pub mod cli;
         pub use error::{Error, Result}; pub use crate::engine::Db;";
 
     fn found(file: &str, text: &str) -> Vec<String> {
@@ -336,8 +343,8 @@ mod tests {
         for (file, text) in [
             ("src/engine/mod.rs", "use crate::inspect::check;"),
             ("src/engine/mod.rs", "use crate::{types::SeqNo, cli};\n use crate::cli::args;"),
-            ("src/engine/flush.rs", "use super::super::crash::oracle;"),
-            ("src/engine/flush.rs", "mod inner { use super::super::super::crash::oracle; }"),
+            ("src/engine/flush.rs", "use super::super::lab::oracle;"),
+            ("src/engine/flush.rs", "mod inner { use super::super::super::lab::oracle; }"),
             ("src/engine/flush.rs", "fn f() { crate::inspect::check() }"),
             ("src/format/key.rs", "use crate::Error;"),
             ("src/format/key.rs", "use crate::error::Error;"),

@@ -1,9 +1,8 @@
 //! The process that has the store: an ordinary server, but with tables of only a few entries.
 
-use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,6 +10,7 @@ use super::shop;
 use crate::cli::commands::serve::end_with_input;
 use crate::cli::scratch::is_taken;
 use crate::cli::{CommandError, Outcome, Output, Status, fields};
+use crate::runtime::processes::ChildProcess;
 use crate::server::{Server, ServerOptions};
 use crate::{Compression, Options, Strategy};
 
@@ -56,7 +56,7 @@ fn shaped(options: Options) -> Options {
 /// A handle on such a process.
 #[derive(Debug)]
 pub(super) struct StoreProcess {
-    child: Child,
+    child: ChildProcess,
     /// Its HTTP port.
     pub(super) port: u16,
     /// How long the store took to open.
@@ -76,12 +76,9 @@ impl StoreProcess {
         let failed = CommandError::trying("start a second process");
         let program = std::env::current_exe().map_err(&failed)?;
         let mut command = Command::new(program);
-        command.args(["play", "--store"]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().map_err(&failed)?;
-        let mut line = String::new();
-        if let Some(output) = child.stdout.as_mut() {
-            BufReader::new(output).read_line(&mut line).map_err(&failed)?;
-        }
+        let mut child =
+            ChildProcess::start(command.args(["play", "--store"]).arg(dir)).map_err(&failed)?;
+        let line = child.line().map_err(&failed)?;
         let said = line.trim().split_once(' ');
         let said = said.and_then(|(port, us)| port.parse().ok().zip(us.parse().ok()));
         let (port, opened_us) =
@@ -91,14 +88,7 @@ impl StoreProcess {
 
     /// Kills it with SIGKILL, so that it cannot clean up.
     pub(super) fn kill(&mut self) {
-        // It may already have exited; either way it is gone after the wait.
+        // If that fails, the next process finds the store locked.
         let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Drop for StoreProcess {
-    fn drop(&mut self) {
-        self.kill();
     }
 }

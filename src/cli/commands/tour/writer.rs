@@ -1,65 +1,30 @@
 //! The process that writes until it is killed, and the check of what it left.
 
-use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use crate::Db;
 use crate::cli::{CommandError, Orderly, Outcome};
+use crate::runtime::processes::ChildProcess;
 
-/// A second process of this program that runs `apply --ack`; killed when dropped.
-pub(super) struct WriterProcess {
-    child: Child,
-}
-
-impl WriterProcess {
-    pub(super) fn spawn(dir: &Path) -> Outcome<WriterProcess> {
-        let failed = CommandError::trying("start a second process");
-        let program = std::env::current_exe().map_err(&failed)?;
-        let mut command = Command::new(program);
-        command.arg("--db").arg(dir).args(["--quiet", "apply", "--ack", "-"]);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Ok(WriterProcess { child: command.spawn().map_err(failed)? })
+/// Sends a second process one write after another, and kills it when it has acknowledged `count`.
+pub(super) fn write_and_kill(dir: &Path, count: u64, orderly: &Orderly) -> Outcome<u64> {
+    let failed = CommandError::trying("write through a second process");
+    let mut command = Command::new(std::env::current_exe().map_err(&failed)?);
+    command.arg("--db").arg(dir).args(["--quiet", "apply", "--ack", "-"]);
+    let mut child = ChildProcess::start(&mut command).map_err(&failed)?;
+    let put = |key: &str, value: &str| {
+        format!("{{\"op\":\"put\",\"key\":\"{key}\",\"value\":\"{value}\"}}\n")
+    };
+    for number in 0..count {
+        orderly.check()?;
+        child.send(&put(&crash_key(number), &number.to_string())).map_err(&failed)?;
+        child.line().map_err(&failed)?;
     }
-
-    /// Sends it one operation after another until it has acknowledged `count`.
-    pub(super) fn write_until(&mut self, count: u64, orderly: &Orderly) -> Outcome<u64> {
-        let failed =
-            |error| CommandError::Stream("the second process ended early".to_owned(), error);
-        let gone = || failed(std::io::ErrorKind::UnexpectedEof.into());
-        let mut input = self.child.stdin.take().ok_or_else(gone)?;
-        let mut output = BufReader::new(self.child.stdout.take().ok_or_else(gone)?);
-        let mut line = String::new();
-        for number in 0..count {
-            orderly.check()?;
-            let key = crash_key(number);
-            let operation =
-                format!("{{\"op\":\"put\",\"key\":\"{key}\",\"value\":\"{number}\"}}\n");
-            input.write_all(operation.as_bytes()).map_err(failed)?;
-            line.clear();
-            if output.read_line(&mut line).map_err(failed)? == 0 {
-                return Err(gone());
-            }
-        }
-        // One more, which is in flight when the process is killed.
-        let last = b"{\"op\":\"put\",\"key\":\"crash:last\",\"value\":\"maybe\"}\n";
-        input.write_all(last).map_err(failed)?;
-        // Killed before its input ends, because it would then close the store cleanly.
-        self.kill();
-        Ok(count)
-    }
-
-    fn kill(&mut self) {
-        // It may already have exited; either way it is gone after the wait.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Drop for WriterProcess {
-    fn drop(&mut self) {
-        self.kill();
-    }
+    // One more, which is in flight when the process is killed.
+    child.send(&put("crash:last", "maybe")).map_err(&failed)?;
+    child.kill().map_err(&failed)?;
+    Ok(count)
 }
 
 /// Whether the other process's first `count` writes are there, in order and without gaps.

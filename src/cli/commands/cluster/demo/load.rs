@@ -7,7 +7,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
 use super::ClusterDemo;
-use crate::cli::crew::{Fate, ask_status};
+use crate::cli::crew::{RequestOutcome, ask_status};
 use crate::cli::{fields, waiting};
 use crate::server::{Answer, Caller};
 
@@ -94,11 +94,11 @@ impl Load {
     /// writes and this one.
     fn count(&self, caller: &mut Caller) -> Option<u64> {
         let answered = self.seen.lock().answered;
-        let fate = Fate::of(caller.ask(&["INCR", KEY]));
+        let fate = RequestOutcome::of(caller.ask(&["INCR", KEY]));
         let mut seen = self.seen.lock();
         let count = match fate {
-            Fate::Told(Answer::Number(count)) => u64::try_from(count).unwrap_or(0),
-            Fate::Refused => return None,
+            RequestOutcome::Told(Answer::Number(count)) => u64::try_from(count).unwrap_or(0),
+            RequestOutcome::Refused => return None,
             _ => {
                 seen.unanswered += 1;
                 return None;

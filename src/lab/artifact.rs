@@ -1,0 +1,206 @@
+//! Artifacts: a failure in one JSON file, with everything needed to reproduce it.
+//!
+//! Campaigns on the simulated disk repeat bit for bit from the setup and what was done to the
+//! store; a `run` is checked again in the directory that the kill left.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::history::Setup;
+use super::oracle::Broken;
+use super::power::Crash;
+use crate::vfs::fault::Fault;
+use crate::vfs::sim::CrashPlan;
+
+/// A failure of a campaign on the simulated disk.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Artifact {
+    /// The history.
+    pub setup: Setup,
+    /// What was done to the store.
+    #[serde(flatten)]
+    pub cause: Trial,
+    /// What was expected and found.
+    #[serde(flatten)]
+    pub broken: Broken,
+}
+
+/// What a campaign does to the store of a history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+pub enum Trial {
+    /// The power fails or the process is killed.
+    Power {
+        /// During the history, then while the store is opened again, and so on. If empty, the
+        /// history itself went wrong, or the place is unknown.
+        crashes: Vec<Crash>,
+    },
+    /// The file system fails.
+    Faults {
+        /// How.
+        fault: Fault,
+    },
+    /// A file is damaged.
+    Damage {
+        /// The number of the damage case.
+        case: u64,
+    },
+    /// Files are damaged, and the store is repaired.
+    Repair {
+        /// The number of the damage case.
+        case: u64,
+    },
+    /// The store runs with other options.
+    Metamorphic {
+        /// The number of the variant.
+        variant: u64,
+    },
+    /// Nothing: the history itself has everything.
+    Mixed {},
+}
+
+impl Trial {
+    /// The campaign's name.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Trial::Power { .. } => "power",
+            Trial::Faults { .. } => "faults",
+            Trial::Damage { .. } => "damage",
+            Trial::Repair { .. } => "repair",
+            Trial::Metamorphic { .. } => "metamorphic",
+            Trial::Mixed {} => "mixed",
+        }
+    }
+
+    /// The artifact for a promise broken by this trial.
+    #[must_use]
+    pub fn failed(self, setup: &Setup, broken: Broken) -> Box<Artifact> {
+        Box::new(Artifact { setup: setup.clone(), cause: self, broken })
+    }
+}
+
+/// `power lost at operation 17 (data Prefix, names KeepAll)`.
+impl fmt::Display for Trial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Trial::Power { crashes } if crashes.is_empty() => f.write_str("no crash"),
+            Trial::Power { crashes } => {
+                for (index, Crash { op, plan }) in crashes.iter().enumerate() {
+                    let where_it_is = if index == 0 { "" } else { ", then in the opening, " };
+                    match plan {
+                        Some(CrashPlan { data, dir, .. }) => write!(
+                            f,
+                            "{where_it_is}power lost at operation {op} (data {data:?}, names {dir:?})"
+                        )?,
+                        None => write!(f, "{where_it_is}killed at operation {op}")?,
+                    }
+                }
+                Ok(())
+            }
+            Trial::Faults { fault: Fault { op, path_contains, after, times, error } } => {
+                let path = if path_contains.is_empty() { "any file" } else { path_contains };
+                write!(f, "{error:?} {times:?} at {op:?} of {path}, after {after} such calls")
+            }
+            Trial::Damage { case } => write!(f, "damage {case}"),
+            Trial::Repair { case } => write!(f, "repair {case}"),
+            Trial::Metamorphic { variant } => write!(f, "variant {variant}"),
+            Trial::Mixed {} => f.write_str("everything mixed"),
+        }
+    }
+}
+
+impl Artifact {
+    /// The artifact as JSON.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let Broken { expected, found } = &self.broken;
+        let mut json = json!({
+            "t": "artifact",
+            "version": 1,
+            "kind": self.cause.name(),
+            "setup": self.setup,
+            "expected": expected,
+            "found": found,
+        });
+        if let (Value::Object(fields), Value::Object(trial)) = (&mut json, json!(self.cause)) {
+            fields.extend(trial);
+        }
+        json
+    }
+
+    /// Parses the output of [`Artifact::to_json`].
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn from_json(value: &Value) -> Result<Artifact, String> {
+        match value["kind"].as_str() {
+            Some("power" | "faults" | "damage" | "repair" | "metamorphic" | "mixed") => {
+                Artifact::deserialize(value).map_err(|error| error.to_string())
+            }
+            other => Err(format!("not an artifact of the simulated disk: {other:?}")),
+        }
+    }
+
+    /// The source of a test that fails as long as the promise is broken.
+    #[must_use]
+    pub fn regression_test(&self) -> String {
+        format!(
+            "/// {}: expected {}.\n#[test]\nfn regression() {{\n    let artifact = r##\"{}\"##;\n    \
+             let json = serde_json::from_str(artifact).expect(\"JSON\");\n    \
+             let artifact = beachdb::crash::artifact::Artifact::from_json(&json).expect(\"an artifact\");\n    \
+             assert_eq!(artifact.replay(), Ok(()));\n}}\n",
+            self.cause,
+            self.broken.expected,
+            self.to_json(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::faults;
+
+    fn artifact(cause: Trial) -> Artifact {
+        Artifact { setup: Setup::seeded(3), cause, broken: Broken::new("this", "that") }
+    }
+
+    /// Every crash plan and every kind of fault survives a round trip through JSON.
+    #[test]
+    fn an_artifact_goes_through_json() {
+        let crashes = CrashPlan::all(9).map(|plan| Crash { op: 4, plan: Some(plan) });
+        let crashes = crashes.chain([Crash { op: 7, plan: None }]).collect();
+        let mut causes = vec![
+            Trial::Power { crashes },
+            Trial::Damage { case: 8 },
+            Trial::Repair { case: 9 },
+            Trial::Metamorphic { variant: 3 },
+            Trial::Mixed {},
+        ];
+        for (op, path) in faults::PLACES {
+            for (times, error) in faults::WAYS {
+                let path_contains = (*path).to_owned();
+                let fault = Fault { op: *op, path_contains, after: 2, times, error };
+                causes.push(Trial::Faults { fault });
+            }
+        }
+        for cause in causes {
+            let before = artifact(cause);
+            assert_eq!(Artifact::from_json(&before.to_json()), Ok(before.clone()));
+            assert!(before.regression_test().contains("\"t\":\"artifact\""));
+        }
+        assert!(Artifact::from_json(&json!({"kind": "run"})).is_err());
+    }
+
+    /// A sound engine passes when a trial is repeated.
+    #[test]
+    fn a_replay_of_a_promise_that_holds_is_silent() {
+        let plan = Some(CrashPlan::LOSE_ALL);
+        let crashes = vec![Crash { op: 12, plan }, Crash { op: 3, plan }];
+        assert_eq!(artifact(Trial::Power { crashes }).replay(), Ok(()));
+        assert_eq!(artifact(Trial::Metamorphic { variant: 5 }).replay(), Ok(()));
+    }
+}

@@ -1,0 +1,134 @@
+//! A bank: accounts, and transfers by several tellers at once, while readers add up all balances.
+//!
+//! A transfer moves money between two accounts, in one transaction with the teller's counter. So
+//! the sum is the same in every snapshot, and since transfers are additions, the counters alone
+//! determine every balance, whatever the order of the tellers.
+
+use super::dice::SeededDice;
+use super::oracle::{Broken, Pairs, failing};
+use super::workload::{StreamOp, Task, WriteVia};
+use crate::{Db, Durability, Result, SeqNo, Snapshot, Transaction, WriteBatch};
+
+/// Number of accounts.
+const ACCOUNTS: u64 = 60;
+
+/// The initial balance of each.
+const DEPOSIT: i64 = 1000;
+
+/// The sum of all balances, at any time.
+const TOTAL: i64 = DEPOSIT * ACCOUNTS as i64;
+
+fn account(number: u64) -> Vec<u8> {
+    format!("account{number:03}").into_bytes()
+}
+
+fn balance(value: &[u8]) -> Option<i64> {
+    std::str::from_utf8(value).ok()?.trim_end().parse().ok()
+}
+
+/// A balance as it is stored: padded, so that flushes are frequent.
+fn written(balance: i64) -> Vec<u8> {
+    format!("{balance:<150}").into_bytes()
+}
+
+/// The initial balances.
+pub(super) fn deposits() -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    (0..ACCOUNTS).map(|number| (account(number), written(DEPOSIT)))
+}
+
+/// Creates the accounts in one batch, if there are none.
+pub(super) fn found(db: &Db) -> Result<()> {
+    if db.get(account(0))?.is_some() {
+        return Ok(());
+    }
+    let mut batch = WriteBatch::new();
+    for (account, deposit) in deposits() {
+        batch.put(account, deposit);
+    }
+    db.write(batch, Durability::Sync).map(drop)
+}
+
+/// A transfer by a teller.
+pub(super) fn transfer(dice: &mut SeededDice) -> (WriteVia, Task) {
+    let from = dice.below(ACCOUNTS);
+    let to = (from + 1 + dice.below(ACCOUNTS - 1)) % ACCOUNTS;
+    let via = if dice.below(10) == 0 { WriteVia::Synced } else { WriteVia::Buffered };
+    (via, Task::Transfer { from, to, amount: 1 + dice.below(50) })
+}
+
+/// Reads two accounts, writes their new balances and the teller's counter, and returns the last sequence number.
+pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -> Result<SeqNo> {
+    let mut before = Pairs::new();
+    for account in [account(from), account(to)] {
+        if let Some(value) = tx.get(&account)? {
+            before.insert(account, value.to_vec());
+        }
+    }
+    for (key, value) in op.effects(&before) {
+        match value {
+            Some(value) => tx.put(key, value),
+            None => tx.delete(key),
+        };
+    }
+    Ok(tx.last_seqno())
+}
+
+/// The balances of two accounts after a transfer. A missing account counts as empty, which the next
+/// sum reveals.
+pub(super) fn moved(
+    before: &Pairs,
+    from: u64,
+    to: u64,
+    amount: u64,
+) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    let change = |(number, more): (u64, i64)| {
+        let account = account(number);
+        let balance = before.get(&account).and_then(|value| balance(value)).unwrap_or(0);
+        (account, Some(written(balance + more)))
+    };
+    [(from, -(amount as i64)), (to, amount as i64)].map(change).to_vec()
+}
+
+/// Adds up all balances in a new snapshot, by scanning and by gets.
+pub(super) fn look(db: &Db) -> Result<(), Broken> {
+    let snapshot = db.snapshot();
+    let values = failing("gets of the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;
+    let gotten = values.iter().flatten().filter_map(|value| balance(value)).collect();
+    for (way, balances) in [("scan", failing("a scan", scanned(&snapshot))?), ("get", gotten)] {
+        let (count, sum) = (balances.len() as u64, balances.iter().sum::<i64>());
+        if (count, sum) != (ACCOUNTS, TOTAL) {
+            let found = format!("{sum} on {count} by a {way} at snapshot {}", snapshot.seqno());
+            return Err(Broken::new(format!("{TOTAL} on {ACCOUNTS} accounts"), found));
+        }
+    }
+    Ok(())
+}
+
+fn scanned(snapshot: &Snapshot) -> Result<Vec<i64>> {
+    let mut balances = Vec::new();
+    for item in snapshot.prefix("account") {
+        balances.extend(balance(&item?.1));
+    }
+    Ok(balances)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::workload::{StreamKind, StreamModel, Streams};
+
+    /// The sum stays the same, and a reader notices if one balance was changed.
+    #[test]
+    fn money_is_neither_made_nor_lost() {
+        let mut model = StreamModel::new(Streams::new(StreamKind::Bank, 5, 0));
+        model.advance(&[50, 51, 52, 53]);
+        let balances = model.content.values().filter(|value| value.len() == 150);
+        assert_eq!(balances.filter_map(|value| balance(value)).sum::<i64>(), TOTAL);
+        let home = tempfile::tempdir().unwrap();
+        let db = Db::open(home.path()).unwrap();
+        found(&db).unwrap();
+        assert_eq!(look(&db), Ok(()));
+        db.put(account(3), written(999)).unwrap();
+        assert!(look(&db).is_err());
+    }
+}

@@ -1,0 +1,222 @@
+//! `beach-crash replay`, `minimize` and `list`: recorded failures.
+#![allow(clippy::disallowed_methods, reason = "artifacts are a person's files, no part of a store")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::cli::{ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural};
+use crate::lab::artifact::Artifact;
+use crate::lab::oracle::Broken;
+use crate::lab::{self, EarlyEnd, minimize};
+use crate::runtime::threads::ThreadRuntime;
+
+/// How the names of artifacts begin.
+const PREFIX: &str = "beach-crash-";
+
+/// The artifact of `run` and `bank`, in the directory of the test.
+const OF_KILLS: &str = "artifact.json";
+
+/// `replay` and `minimize`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ArtifactArgs {
+    /// The file that a failed campaign wrote
+    pub artifact: PathBuf,
+}
+
+/// Writes the artifact of a failure and says how to replay it; returns the status of the campaign.
+pub(super) fn conclude(dir: &Path, found: Option<Artifact>, out: &mut Output) -> Outcome {
+    let Some(artifact) = found else { return Ok(Status::Done) };
+    let path = write(dir, &artifact)?;
+    out.finish()?;
+    out.error(format!(
+        "{}: expected {}, found {}; run: beach-crash replay {}",
+        artifact.cause,
+        artifact.broken.expected,
+        artifact.broken.found,
+        path.display()
+    ));
+    Ok(Status::Violated)
+}
+
+fn write(dir: &Path, artifact: &Artifact) -> Outcome<PathBuf> {
+    let json = artifact.to_json();
+    let text = format!("{json:#}\n");
+    // The name is derived from the content: the same failure gives the same file.
+    let name =
+        format!("{PREFIX}{}-{:08x}.json", artifact.cause.name(), xxh3_64(text.as_bytes()) as u32);
+    let path = dir.join(name);
+    fs::create_dir_all(dir)
+        .and_then(|()| fs::write(&path, text))
+        .map_err(CommandError::file("write", &path))?;
+    Ok(path)
+}
+
+fn read(path: &Path) -> Outcome<Value> {
+    let text = fs::read_to_string(path).map_err(CommandError::file("read", path))?;
+    serde_json::from_str(&text).map_err(|error| {
+        CommandError::Usage(format!("{} is not an artifact: {error}", path.display()))
+    })
+}
+
+fn parse(path: &Path) -> Outcome<Artifact> {
+    let why = |why| CommandError::Usage(format!("{} is not an artifact: {why}", path.display()));
+    Artifact::from_json(&read(path)?).map_err(why)
+}
+
+/// Reproduces a failure; 7 if it still fails.
+pub(super) fn replay(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
+    let json = read(&wanted.artifact)?;
+    if is_of_kills(&json) {
+        return replay_kills(&json, home(&wanted.artifact), out);
+    }
+    let artifact = parse(&wanted.artifact)?;
+    let broken = artifact.replay().err();
+    let (kind, steps) = (artifact.cause.name(), artifact.setup.steps.len());
+    out.line(format_args!("{kind}, {}: {}", plural(steps as u64, "step"), artifact.cause))?;
+    match &broken {
+        Some(broken) => {
+            out.line(format_args!("expected {}", broken.expected))?;
+            out.line(format_args!("found    {}", broken.found))?;
+        }
+        None => out.line("it no longer fails")?,
+    }
+    report(kind, &artifact.cause.to_string(), steps, broken, out)
+}
+
+/// Reports the result of a replay as NDJSON, and returns its status.
+fn report(
+    kind: &str,
+    cause: &str,
+    steps: usize,
+    broken: Option<Broken>,
+    out: &mut Output,
+) -> Outcome {
+    let violations = u64::from(broken.is_some());
+    out.report(fields!("replay", kind, cause, steps, ..broken))?;
+    out.end(if violations > 0 { Status::Violated } else { Status::Done }, fields!(violations))
+}
+
+/// Checks the directory that the kill left once more.
+fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> Outcome {
+    let kept = lab::verify_kept(json, dir, &ThreadRuntime::default());
+    let broken = violation(kept, "check the store")?.map(|(_, broken)| broken);
+    let kind = json["kind"].as_str().unwrap_or_default();
+    let cause = format!("seed {}, cycle {}", json["seed"], json["cycle"]);
+    let verdict = match &broken {
+        Some(broken) => format!("expected {}, found {}", broken.expected, broken.found),
+        None => "the store holds what it should".to_owned(),
+    };
+    out.line(format_args!("{kind}, {cause}: {verdict}"))?;
+    report(kind, &cause, 0, broken, out)
+}
+
+/// The broken promise and its cycle, if there is one; any other failure is an error of trying to `what`.
+pub(super) fn violation(ended: Result<(), EarlyEnd>, what: &str) -> Outcome<Option<(u64, Broken)>> {
+    match ended {
+        Ok(()) => Ok(None),
+        Err(EarlyEnd::Violation(cycle, broken)) => Ok(Some((cycle, broken))),
+        Err(EarlyEnd::Engine(error)) => Err(error.into()),
+        Err(EarlyEnd::Process(error)) => Err(CommandError::trying(what)(error)),
+    }
+}
+
+/// The directory that a file is in; for an artifact of `run` or `bank`, that of the test.
+fn home(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn is_of_kills(json: &Value) -> bool {
+    matches!(json["kind"].as_str(), Some("run" | "bank"))
+}
+
+/// Shrinks a failure and prints a test for it.
+pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
+    if is_of_kills(&read(&wanted.artifact)?) {
+        return Err(CommandError::Usage(
+            "a run with real processes cannot be repeated, and so not be shrunk; beach-crash replay \
+             checks what it left once more"
+                .to_owned(),
+        ));
+    }
+    let artifact = parse(&wanted.artifact)?;
+    let Some(small) = minimize::minimize(&artifact) else {
+        out.error("it no longer fails, so there is nothing to shrink");
+        return Ok(Status::Negative);
+    };
+    let path = write(home(&wanted.artifact), &small.artifact)?;
+    let (before, after) = (artifact.setup.steps.len(), small.artifact.setup.steps.len());
+    let (tried, test) = (small.tried, small.artifact.regression_test());
+    out.line(format_args!(
+        "// {before} steps reduced to {after}, after {tried} histories; in {}",
+        path.display()
+    ))?;
+    for step in &small.artifact.setup.steps {
+        out.line(format_args!("//   {}", json!(step)))?;
+    }
+    out.line(&test)?;
+    out.report(fields!(
+        "minimized",
+        path: ByteString::of(&path),
+        steps_before: before,
+        steps: after,
+        tried,
+        cause: small.artifact.cause.to_string(),
+        test,
+    ))?;
+    out.end(Status::Done, fields!(steps: after))
+}
+
+/// Explains artifacts.
+pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> Outcome {
+    let mut table = TextTable::new("artifact\tkind\tsteps\twhat\texpected\tfound");
+    let mut artifacts = 0;
+    for path in files(paths)? {
+        let value = read(&path)?;
+        let text = |name: &str| value[name].as_str().unwrap_or_default().to_owned();
+        let steps = value["setup"]["steps"].as_array().map_or(0, Vec::len);
+        let what = match Artifact::from_json(&value) {
+            Ok(artifact) => artifact.cause.to_string(),
+            Err(_) => format!("seed {}, cycle {}", value["seed"], value["cycle"]),
+        };
+        let [kind, expected, found] = ["kind", "expected", "found"].map(text);
+        out.report(fields!(
+            "artifact",
+            path: ByteString::of(&path),
+            kind: &kind,
+            steps,
+            what: &what,
+            expected: &expected,
+            found: &found,
+        ))?;
+        let path = path.display();
+        table.row(format_args!("{path}\t{kind}\t{steps}\t{what}\t{expected}\t{found}"));
+        artifacts += 1;
+    }
+    if artifacts > 0 {
+        out.table(&table)?;
+    }
+    out.end(if artifacts == 0 { Status::Negative } else { Status::Done }, fields!(artifacts))
+}
+
+/// The files named, and the artifacts in the directories named.
+fn files(paths: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
+    let is_ours =
+        |name: &str| name == OF_KILLS || name.starts_with(PREFIX) && name.ends_with(".json");
+    let mut files = Vec::new();
+    for path in paths {
+        if !path.is_dir() {
+            files.push(path.clone());
+            continue;
+        }
+        let entries = fs::read_dir(path).and_then(|entries| entries.collect::<Result<Vec<_>, _>>());
+        let names = entries.map_err(CommandError::file("list", path))?;
+        let mut names: Vec<_> = names.iter().map(fs::DirEntry::file_name).collect();
+        names.retain(|name| name.to_str().is_some_and(is_ours));
+        names.sort();
+        files.extend(names.iter().map(|name| path.join(name)));
+    }
+    Ok(files)
+}

@@ -1,0 +1,274 @@
+//! `beach-crash cluster`: kills, pauses, stops and isolates the servers of a cluster while clients send requests to any of
+//! them.
+//!
+//! What must hold: what the clients saw of each key is linearizable; transfers between accounts never change the total;
+//! once all servers are back, one leads within [`HEALED_MAX`]; and in the end, all hold the same data.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "what clients saw is kept in a file, which is no store's"
+)]
+
+mod clients;
+mod network;
+mod servers;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::cli::crew::ServerCrew;
+use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
+use crate::lab::SeededDice;
+use crate::lab::linear::{ClientAction, is_linear};
+use crate::runtime::Runtime;
+use crate::runtime::processes::ProcessOrder;
+use crate::runtime::threads::ThreadRuntime;
+use clients::{Game, KeyOfRound};
+use network::ServerNetworks;
+use servers::{DiskTrouble, begin_cluster, compare, trouble_disk};
+pub(super) use servers::{MemberArgs, be_member};
+
+/// `cluster`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ClusterKillArgs {
+    /// The directory for the stores: absent or empty
+    #[arg(long, required_unless_present = "history")]
+    pub dir: Option<PathBuf>,
+    /// How long to run, in seconds
+    #[arg(long, value_name = "SECS", default_value = "60")]
+    pub duration: u64,
+    /// How many servers to run, 1 to 7
+    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u64).range(1..=7))]
+    pub servers: u64,
+    /// Also cut the network between servers, both ways or one way; needs root and `ip`
+    #[arg(long)]
+    pub networks: bool,
+    /// The seed of what is done to the servers, and when [default: random]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    /// Check the history that a failed run recorded again, and run nothing
+    #[arg(long, value_name = "FILE", conflicts_with = "dir")]
+    pub history: Option<PathBuf>,
+}
+
+/// Once all servers are back, one must lead within this time.
+const HEALED_MAX: Duration = Duration::from_secs(10);
+
+/// The last rounds, whose keys clients may still use. Earlier ones are checked and dropped.
+const OPEN_ROUNDS: u64 = 40;
+
+/// What was done to servers.
+#[derive(Debug, Default)]
+struct HarmCounts {
+    kills: u64,
+    pauses: u64,
+    ends: u64,
+    cuts: u64,
+    slow_disks: u64,
+    full_disks: u64,
+    /// Servers that lost their disk, and were replaced by new ones.
+    replaced: u64,
+    /// The longest time until one led again, once all servers were back.
+    healed: Duration,
+}
+
+/// Runs clients while bad things happen to the servers.
+pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
+    if let Some(history) = &wanted.history {
+        return look_again(history, out);
+    }
+    let dir = wanted.dir.as_deref().unwrap_or(Path::new("."));
+    let seed = wanted.seed.unwrap_or_else(|| ThreadRuntime::default().random_u64() >> 16);
+    let orderly = Orderly::begin();
+    let failed = CommandError::trying("run the servers");
+    let networks = wanted.networks.then(|| ServerNetworks::make(wanted.servers)).transpose();
+    let mut networks = networks.map_err(CommandError::trying("make networks for the servers"))?;
+    let crew = begin_cluster(dir, wanted.servers, networks.as_ref()).map_err(&failed)?;
+    let game = Game::new(crew.addresses());
+    let mut wrong = game.open_accounts(HEALED_MAX).err();
+    let mut harm = HarmCounts::default();
+    let began = waiting::now();
+    let mut progress = out.count_bar("seconds", Some(wanted.duration));
+    std::thread::scope(|scope| {
+        for client in 0..clients::CLIENTS {
+            let game = &game;
+            scope.spawn(move || game.play(client, SeededDice::new(seed, client + 1)));
+        }
+        let mut dice = SeededDice::new(seed, 0);
+        while wrong.is_none() && began.elapsed().as_secs() < wanted.duration {
+            progress.set(began.elapsed().as_secs());
+            let harmed = do_harm((&crew, networks.as_mut()), &mut dice, &mut harm, &game);
+            let round = game.round().saturating_sub(OPEN_ROUNDS);
+            wrong = harmed.err().or_else(|| game.complaint()).or_else(|| {
+                orderly.check().err().map(|_| "the campaign was interrupted".to_owned())
+            });
+            if wrong.is_none() {
+                wrong = check(dir, game.take_before(round), &game).err();
+            }
+        }
+        game.end();
+    });
+    drop(progress);
+    wrong = wrong.or_else(|| check(dir, game.take_before(u64::MAX), &game).err());
+    wrong = wrong.or_else(|| compare(&crew).err());
+    let (actions, unknown) = game.counts();
+    let violations = u64::from(wrong.is_some());
+    let HarmCounts { kills, pauses, ends, cuts, slow_disks, full_disks, replaced, healed } = harm;
+    let healed_ms = healed.as_millis() as u64;
+    out.line(format_args!(
+        "{actions} answers, {unknown} unknown, {}, {}, {}, {}, {}, {}, {}, a leader after {healed_ms} ms at most, {}, seed {seed}",
+        plural(kills, "kill"),
+        plural(pauses, "pause"),
+        plural(ends, "shutdown"),
+        plural(cuts, "cut"),
+        plural(slow_disks, "slow disk"),
+        plural(full_disks, "full disk"),
+        plural(replaced, "replacement"),
+        plural(violations, "violation"),
+    ))?;
+    let status = if wrong.is_some() { Status::Violated } else { Status::Done };
+    if let Some(what) = wrong {
+        out.error(format_args!("{what}; the stores are kept in {}", dir.display()));
+    }
+    out.end(
+        status,
+        fields!(
+            seed, actions, unknown, kills, pauses, ends, cuts, slow_disks, full_disks, replaced,
+            healed_ms, violations
+        ),
+    )
+}
+
+/// Harms some servers, heals them, and leaves them alone for a while.
+fn do_harm(
+    (crew, networks): (&ServerCrew, Option<&mut ServerNetworks>),
+    dice: &mut SeededDice,
+    harm: &mut HarmCounts,
+    game: &Game,
+) -> Result<(), String> {
+    let said = |error: std::io::Error| error.to_string();
+    let count = crew.count();
+    let victim = dice.below(count);
+    match dice.below(if networks.is_some() { 11 } else { 8 }) {
+        0 | 1 => {
+            // Sometimes all of them at once.
+            let victims: Vec<u64> =
+                (0..count).filter(|it| *it == victim || dice.below(3) == 0).collect();
+            victims.iter().for_each(|victim| crew.kill(*victim));
+            harm.kills += victims.len() as u64;
+            for victim in victims {
+                waiting::pause(Duration::from_millis(dice.below(1000)));
+                crew.restart(victim).map_err(said)?;
+            }
+        }
+        2 => {
+            crew.tell(victim, ProcessOrder::Pause);
+            waiting::pause(Duration::from_millis(dice.below(3000)));
+            crew.tell(victim, ProcessOrder::Continue);
+            harm.pauses += 1;
+        }
+        3 => {
+            crew.end(victim).map_err(said)?;
+            harm.ends += 1;
+            waiting::pause(Duration::from_millis(dice.below(500)));
+            crew.restart(victim).map_err(said)?;
+        }
+        4 => {
+            harm.cuts += 1;
+            game.tell(victim, &["RAFT", "ISOLATE", "ON"]);
+            waiting::pause(Duration::from_millis(dice.below(4000)));
+            game.tell(victim, &["RAFT", "ISOLATE", "OFF"]);
+        }
+        5 => {
+            harm.slow_disks += 1;
+            trouble_disk(crew.dir(victim), Some(DiskTrouble::Slow)).map_err(said)?;
+            waiting::pause(Duration::from_millis(dice.below(5000)));
+            trouble_disk(crew.dir(victim), None).map_err(said)?;
+        }
+        6 => {
+            harm.full_disks += 1;
+            trouble_disk(crew.dir(victim), Some(DiskTrouble::Full)).map_err(said)?;
+            waiting::pause(Duration::from_millis(dice.below(5000)));
+            trouble_disk(crew.dir(victim), None).map_err(said)?;
+            // It may have shut down by itself; either way, it is restarted.
+            let _ = crew.end(victim);
+            crew.restart(victim).map_err(said)?;
+        }
+        7 => {
+            harm.replaced += 1;
+            crew.settle(HEALED_MAX, false).map_err(said)?;
+            let lost = crew.node(victim).to_string();
+            crew.kill(victim);
+            game.insist_on(&["RAFT", "REMOVE", &lost], HEALED_MAX)?;
+            crew.replace(victim, count + harm.replaced).map_err(said)?;
+            if dice.below(2) == 0 {
+                // While it is receiving the store.
+                waiting::pause(Duration::from_millis(dice.below(200)));
+                crew.kill(victim);
+                crew.restart(victim).map_err(said)?;
+            }
+        }
+        _ => {
+            harm.cuts += 1;
+            let is_one_way = dice.below(2) == 0;
+            let networks = networks.ok_or("there are no networks")?;
+            // From each of the others, with a probability of two thirds.
+            for other in (0..count).filter(|it| *it != victim) {
+                if dice.below(3) > 0 {
+                    networks.cut(victim, other).map_err(said)?;
+                    if !is_one_way {
+                        networks.cut(other, victim).map_err(said)?;
+                    }
+                }
+            }
+            waiting::pause(Duration::from_millis(dice.below(5000)));
+            networks.heal().map_err(said)?;
+        }
+    }
+    let began = waiting::now();
+    game.wait_for_leader(HEALED_MAX)?;
+    harm.healed = harm.healed.max(began.elapsed());
+    waiting::pause(Duration::from_millis(dice.below(1500)));
+    Ok(())
+}
+
+type Histories = BTreeMap<KeyOfRound, Vec<ClientAction>>;
+
+/// Reads what these keys hold in the end, and checks that all that was seen of them is linearizable.
+fn check(dir: &Path, histories: Histories, game: &Game) -> Result<(), String> {
+    let keys: Vec<KeyOfRound> = histories.keys().copied().collect();
+    let last = game.read_all(&keys, HEALED_MAX)?;
+    for ((key, mut history), last) in histories.into_iter().zip(last) {
+        history.push(last);
+        if !is_linear(&history) {
+            let file = dir.join("history.json");
+            let written = serde_json::to_vec_pretty(&history).map_err(std::io::Error::from);
+            let written = written.and_then(|json| std::fs::write(&file, json));
+            let kept = match written {
+                Ok(()) => format!("beach-crash cluster --history {}", file.display()),
+                Err(error) => format!("it could not be saved: {error}"),
+            };
+            return Err(format!("what clients saw of {key} is not linearizable ({kept})"));
+        }
+    }
+    Ok(())
+}
+
+fn look_again(file: &Path, out: &mut Output) -> Outcome {
+    let text = std::fs::read(file).map_err(CommandError::file("read", file))?;
+    let history: Vec<ClientAction> = serde_json::from_slice(&text)
+        .map_err(|error| CommandError::Usage(format!("{}: {error}", file.display())))?;
+    let is_sound = is_linear(&history);
+    for ClientAction { client, began, ended, action } in &history {
+        let ended = ended.map_or_else(|| "?".to_owned(), |ended| ended.to_string());
+        out.line(format_args!("{began:>14} {ended:>14}  client {client}: {action:?}"))?;
+    }
+    let verdict = if is_sound { "this is linearizable" } else { "this is not linearizable" };
+    out.line(verdict)?;
+    let status = if is_sound { Status::Done } else { Status::Violated };
+    out.end(status, fields!(actions: history.len(), is_sound))
+}
+
+fn since(began: Instant) -> u64 {
+    u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,269 @@
+//! Clients of a cluster, which record their requests and the answers.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::{Histories, since};
+use crate::cli::crew::RequestOutcome;
+use crate::cli::waiting;
+use crate::lab::SeededDice;
+use crate::lab::linear::{ClientAction, KeyAction};
+use crate::server::{Answer, Caller};
+
+/// Concurrent clients.
+pub(super) const CLIENTS: u64 = 8;
+
+/// Keys per round, and roughly how many requests each gets: the longer a history, the longer it takes to check.
+const KEYS: u64 = 16;
+const ACTIONS: u64 = 100;
+
+/// The number of accounts, and the total of the money in them.
+const ACCOUNTS: u64 = 6;
+const MONEY: i64 = 600;
+
+/// How long a client waits for an answer.
+const PATIENCE: Duration = Duration::from_secs(6);
+
+/// A key, which is only used during one round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct KeyOfRound {
+    round: u64,
+    key: u64,
+}
+
+impl fmt::Display for KeyOfRound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "r{}:k{}", self.round, self.key)
+    }
+}
+
+/// What all clients share.
+#[derive(Debug)]
+pub(super) struct Game {
+    addresses: Vec<SocketAddr>,
+    began: Instant,
+    actions: AtomicU64,
+    unknown: AtomicU64,
+    is_over: AtomicBool,
+    histories: Mutex<Histories>,
+    complaint: Mutex<Option<String>>,
+}
+
+fn number(answer: &Answer) -> Option<i64> {
+    match answer {
+        Answer::Bytes(Some(bytes)) => str::from_utf8(bytes).ok()?.parse().ok(),
+        Answer::Number(number) => Some(*number),
+        _ => None,
+    }
+}
+
+impl Game {
+    pub(super) fn new(addresses: Vec<SocketAddr>) -> Game {
+        Game {
+            addresses,
+            began: waiting::now(),
+            actions: AtomicU64::new(0),
+            unknown: AtomicU64::new(0),
+            is_over: AtomicBool::new(false),
+            histories: Mutex::default(),
+            complaint: Mutex::default(),
+        }
+    }
+
+    pub(super) fn end(&self) {
+        self.is_over.store(true, Ordering::Release);
+    }
+
+    pub(super) fn round(&self) -> u64 {
+        self.actions.load(Ordering::Acquire) / (KEYS * ACTIONS)
+    }
+
+    pub(super) fn counts(&self) -> (u64, u64) {
+        (self.actions.load(Ordering::Acquire), self.unknown.load(Ordering::Acquire))
+    }
+
+    pub(super) fn complaint(&self) -> Option<String> {
+        self.complaint.lock().take()
+    }
+
+    /// Takes out what was seen of the keys of earlier rounds.
+    pub(super) fn take_before(&self, round: u64) -> Histories {
+        let mut histories = self.histories.lock();
+        let later = histories.split_off(&KeyOfRound { round, key: 0 });
+        std::mem::replace(&mut histories, later)
+    }
+
+    fn connect(&self, dice: &mut SeededDice) -> Option<Caller> {
+        let address = self.addresses[dice.below(self.addresses.len() as u64) as usize];
+        let caller = Caller::connect_with_patience(address, PATIENCE);
+        // If this server is down, another may be up.
+        caller.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
+    }
+
+    /// Sends requests until the game is over.
+    pub(super) fn play(&self, client: u64, mut dice: SeededDice) {
+        let mut caller = None;
+        while !self.is_over.load(Ordering::Acquire) {
+            caller = caller.or_else(|| self.connect(&mut dice));
+            let Some(asked) = &mut caller else { continue };
+            let goes_on = match dice.below(12) {
+                0 => self.move_money(asked, &mut dice),
+                1 => self.count_money(asked),
+                _ => self.ask_for_key(client, asked, &mut dice),
+            };
+            // Now and then it switches to another server.
+            if !goes_on || dice.below(200) == 0 {
+                caller = None;
+            }
+        }
+    }
+
+    /// Sends a request about a random key; returns whether the connection is still good.
+    fn ask_for_key(&self, client: u64, caller: &mut Caller, dice: &mut SeededDice) -> bool {
+        let count = self.actions.fetch_add(1, Ordering::AcqRel);
+        let key = KeyOfRound { round: count / (KEYS * ACTIONS), key: dice.below(KEYS) };
+        let (name, value) = (key.to_string(), count as i64);
+        let text = value.to_string();
+        let (words, action) = match dice.below(10) {
+            0..4 => (vec!["GET", &name], KeyAction::Read(None)),
+            4..7 => (vec!["SET", &name, &text], KeyAction::Write(Some(value))),
+            7 => (vec!["DEL", &name], KeyAction::Write(None)),
+            8 => (vec!["SET", &name, &text, "NX"], KeyAction::WriteNew(value, None)),
+            _ => (vec!["INCR", &name], KeyAction::Increment(None)),
+        };
+        let began = since(self.began);
+        let fate = RequestOutcome::of(caller.ask(&words));
+        let ended = since(self.began);
+        let (ended, action) = match (&fate, action) {
+            (RequestOutcome::Refused, _) => return true,
+            // A read without an answer proves nothing.
+            (RequestOutcome::Unknown, KeyAction::Read(_)) => return false,
+            (RequestOutcome::Unknown, action) => {
+                self.unknown.fetch_add(1, Ordering::AcqRel);
+                (None, action)
+            }
+            (RequestOutcome::Told(answer), KeyAction::Read(_)) => {
+                (Some(ended), KeyAction::Read(number(answer)))
+            }
+            (RequestOutcome::Told(answer), KeyAction::WriteNew(value, _)) => {
+                let is_done = *answer == Answer::Word("OK".to_owned());
+                (Some(ended), KeyAction::WriteNew(value, Some(is_done)))
+            }
+            (RequestOutcome::Told(answer), KeyAction::Increment(_)) => {
+                (Some(ended), KeyAction::Increment(number(answer)))
+            }
+            (RequestOutcome::Told(_), action) => (Some(ended), action),
+        };
+        if let RequestOutcome::Told(Answer::Refusal(why)) = &fate {
+            *self.complaint.lock() = Some(format!("{words:?} was refused: {why}"));
+        }
+        let action = ClientAction { client, began, ended, action };
+        self.histories.lock().entry(key).or_default().push(action);
+        ended.is_some()
+    }
+
+    /// Transfers money between two accounts, unless another client changes one of them meanwhile.
+    fn move_money(&self, caller: &mut Caller, dice: &mut SeededDice) -> bool {
+        let from = dice.below(ACCOUNTS);
+        let to = (from + 1 + dice.below(ACCOUNTS - 1)) % ACCOUNTS;
+        let [from, to] = [from, to].map(|account| format!("account{account}"));
+        if !matches!(caller.ask(&["WATCH", &from, &to]), Ok(Answer::Word(_))) {
+            return false;
+        }
+        let Ok(Answer::List(Some(held))) = caller.ask(&["MGET", &from, &to]) else { return false };
+        let [Some(left), Some(right)] = [number(&held[0]), number(&held[1])] else { return false };
+        let sum = 1 + dice.below(20) as i64;
+        caller.add(&["MULTI"]);
+        caller.add(&["SET", &from, &(left - sum).to_string()]);
+        caller.add(&["SET", &to, &(right + sum).to_string()]);
+        caller.add(&["EXEC"]);
+        caller.send().is_ok() && (0..4).all(|_| caller.answer().is_ok())
+    }
+
+    fn count_money(&self, caller: &mut Caller) -> bool {
+        let accounts = (0..ACCOUNTS).map(|account| format!("account{account}"));
+        let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(accounts).collect();
+        let Ok(Answer::List(Some(held))) = caller.ask(&words) else { return false };
+        let sum: i64 = held.iter().filter_map(number).sum();
+        if sum != MONEY {
+            *self.complaint.lock() =
+                Some(format!("the accounts hold {sum} instead of {MONEY}: {held:?}"));
+        }
+        true
+    }
+
+    /// Sends a request to random servers, until one of them answers it.
+    fn insist<W: AsRef<[u8]>>(&self, words: &[W], within: Duration) -> Result<Answer, String> {
+        let (mut dice, began) = (SeededDice::new(0, 0), waiting::now());
+        loop {
+            let asked =
+                self.connect(&mut dice).map(|mut caller| RequestOutcome::of(caller.ask(words)));
+            match asked {
+                Some(RequestOutcome::Told(answer)) => return Ok(answer),
+                _ if began.elapsed() > within => {
+                    return Err(format!("no server leads after {} s", within.as_secs()));
+                }
+                _ => waiting::pause(Duration::from_millis(10)),
+            }
+        }
+    }
+
+    /// Repeats a request until it succeeds.
+    pub(super) fn insist_on(&self, words: &[&str], within: Duration) -> Result<(), String> {
+        let began = waiting::now();
+        loop {
+            match self.insist(words, within)? {
+                Answer::Word(_) => return Ok(()),
+                other if began.elapsed() > within => {
+                    return Err(format!("{words:?} was answered {other:?}"));
+                }
+                _ => waiting::pause(Duration::from_millis(50)),
+            }
+        }
+    }
+
+    /// Sends a command to one server, if it is up.
+    pub(super) fn tell(&self, number: u64, words: &[&str]) {
+        let address = self.addresses[number as usize];
+        let _ = Caller::connect_with_patience(address, PATIENCE).map(|mut it| it.ask(words));
+    }
+
+    pub(super) fn wait_for_leader(&self, within: Duration) -> Result<(), String> {
+        self.insist(&["SET", "healed", "yes"], within).map(drop)
+    }
+
+    pub(super) fn open_accounts(&self, within: Duration) -> Result<(), String> {
+        for account in 0..ACCOUNTS {
+            let money = (MONEY / ACCOUNTS as i64).to_string();
+            self.insist(&["SET", &format!("account{account}"), &money], within)?;
+        }
+        Ok(())
+    }
+
+    /// Reads what these keys hold now.
+    pub(super) fn read_all(
+        &self,
+        keys: &[KeyOfRound],
+        within: Duration,
+    ) -> Result<Vec<ClientAction>, String> {
+        let mut found = Vec::new();
+        for keys in keys.chunks(100) {
+            let names = keys.iter().map(KeyOfRound::to_string);
+            let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(names).collect();
+            let began = since(self.began);
+            let Answer::List(Some(held)) = self.insist(&words, within)? else {
+                return Err("MGET got an unexpected answer".to_owned());
+            };
+            let ended = Some(since(self.began));
+            found.extend(held.iter().map(|held| {
+                let action = KeyAction::Read(number(held));
+                ClientAction { client: CLIENTS, began, ended, action }
+            }));
+        }
+        Ok(found)
+    }
+}

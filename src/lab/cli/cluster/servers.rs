@@ -1,0 +1,159 @@
+//! The servers of a cluster, each in its own process.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::network::ServerNetworks;
+use crate::cli::commands::serve::{end_with_input, obey_signals};
+use crate::cli::crew::{ServerCrew, free_addresses};
+use crate::cli::{CommandError, Orderly, Outcome, Status, waiting};
+use crate::cluster::{NodeOptions, NodeStart};
+use crate::lab::tiny_options;
+use crate::server::{Server, ServerOptions};
+use crate::vfs::Vfs;
+use crate::vfs::fault::{FaultVfs, OpKind};
+use crate::vfs::os::OsVfs;
+use crate::{Clock, Db, Error, Key, Keyspace};
+
+/// How long after the last write the servers may still differ.
+const ALIKE_MAX: Duration = Duration::from_secs(10);
+
+/// Arguments of a server of the campaign.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct MemberArgs {
+    /// Its store
+    #[arg(long)]
+    pub dir: PathBuf,
+    /// Its number
+    #[arg(long)]
+    pub node: u64,
+    /// Where clients find it
+    #[arg(long)]
+    pub listen: SocketAddr,
+    /// Where the others find it
+    #[arg(long)]
+    pub peer_listen: SocketAddr,
+    /// The address of a member, to join its cluster
+    #[arg(long)]
+    pub join: Option<String>,
+    /// It is the first server: it starts the cluster
+    #[arg(long)]
+    pub bootstrap: bool,
+}
+
+/// What may be wrong with a server's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiskTrouble {
+    Slow,
+    Full,
+}
+
+/// The file beside a store that says what is wrong with its disk.
+fn trouble_file(dir: &Path) -> PathBuf {
+    dir.with_extension("disk")
+}
+
+/// Makes a server's disk slow or full from now on, or heals it.
+pub(super) fn trouble_disk(dir: &Path, trouble: Option<DiskTrouble>) -> io::Result<()> {
+    std::fs::write(trouble_file(dir), trouble.map(|it| format!("{it:?}")).unwrap_or_default())
+}
+
+/// The disk of a server, which reads from that file what is wrong with it.
+fn troubled_disk(dir: &Path) -> Arc<dyn Vfs> {
+    let file = trouble_file(dir);
+    Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
+        if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
+            return Ok(());
+        }
+        match (std::fs::read_to_string(&file).as_deref(), call) {
+            (Ok("Slow"), OpKind::Sync) => waiting::pause(Duration::from_millis(150)),
+            (Ok("Full"), OpKind::Create | OpKind::Allocate) => {
+                return Err(Error::io("extend", path, io::ErrorKind::StorageFull.into()));
+            }
+            _ => {}
+        }
+        Ok(())
+    }))
+}
+
+/// Serves until a signal comes.
+pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
+    let start = match &wanted.join {
+        Some(other) => NodeStart::Join(other.clone()),
+        None if wanted.bootstrap => NodeStart::Bootstrap,
+        None => NodeStart::Again,
+    };
+    let store_options = tiny_options().vfs(troubled_disk(&wanted.dir));
+    let cluster = NodeOptions {
+        number: Some(wanted.node),
+        // So small that a server that was away for a while gets the whole store.
+        log_size: 64 << 10,
+        log_options: store_options.clone(),
+        ..NodeOptions::new(wanted.peer_listen, start)
+    };
+    let options = ServerOptions { cluster: Some(cluster), ..ServerOptions::new(wanted.listen) };
+    let db = store_options.clock(Clock::Written).open(&wanted.dir)?;
+    let server = Server::bind(db, &wanted.dir, &options)?;
+    obey_signals(server.control()).map_err(CommandError::trying("wait for signals"))?;
+    end_with_input(server.control()).map_err(CommandError::trying("start a thread"))?;
+    let _orderly = Orderly::begin();
+    println!("{}", server.address());
+    server.run()?;
+    Ok(Status::Done)
+}
+
+/// Starts a cluster of `count` servers, each in its own network if there are any.
+pub(super) fn begin_cluster(
+    dir: &Path,
+    count: u64,
+    networks: Option<&ServerNetworks>,
+) -> io::Result<ServerCrew> {
+    fn member(mut command: Command, dir: &Path) -> Command {
+        command.arg("member").arg("--dir").arg(dir);
+        command
+    }
+    let Some(networks) = networks else {
+        let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
+        return ServerCrew::start(dir, free_addresses(count)?, command);
+    };
+    let addresses = |number| [7379, 7381].map(|it| SocketAddr::new(networks.address(number), it));
+    ServerCrew::start(dir, (0..count).map(addresses).collect(), |number, program, dir| {
+        member(ServerNetworks::command(number, program), dir)
+    })
+}
+
+/// Waits until all servers have caught up, kills them, and checks that they hold the same data.
+pub(super) fn compare(crew: &ServerCrew) -> Result<(), String> {
+    crew.settle(ALIKE_MAX, true).map_err(|error| error.to_string())?;
+    (0..crew.count()).for_each(|number| crew.kill(number));
+    let mut first: Option<Vec<(Vec<u8>, Vec<u8>)>> = None;
+    for dir in crew.dirs() {
+        let db = Db::open_read_only(dir).map_err(|error| error.to_string())?;
+        let mut found = Vec::new();
+        for pair in db.everything() {
+            let (key, value) = pair.map_err(|error| error.to_string())?;
+            found.push((key, value.to_vec()));
+        }
+        // How far each has come in the log may differ.
+        let own = Keyspace::SYSTEM.key("raft ");
+        found.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
+        match &first {
+            None => first = Some(found),
+            Some(first) if *first == found => {}
+            Some(first) => {
+                let differs = first.iter().zip(&found).find(|(a, b)| a != b);
+                return Err(format!(
+                    "{} has {} pairs and the first {}; they differ at {differs:?}",
+                    dir.display(),
+                    found.len(),
+                    first.len()
+                ));
+            }
+        }
+    }
+    Ok(())
+}

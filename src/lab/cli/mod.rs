@@ -1,0 +1,144 @@
+//! `beach-crash`: the command line of the crash tester.
+#![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
+
+mod artifacts;
+mod campaign;
+#[cfg(feature = "server")]
+mod cluster;
+mod damage;
+mod mutants;
+mod power;
+mod run;
+#[cfg(feature = "server")]
+mod server;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+
+use crate::cli::{Common, args, run_parsed};
+use artifacts::ArtifactArgs;
+use campaign::CampaignArgs;
+use damage::CrowdArgs;
+use mutants::MutantsArgs;
+use run::{KillArgs, RunArgs};
+
+/// Crash, damage and repair stores on purpose, and check that no promise is broken
+#[derive(Clone, Debug, Parser)]
+#[command(name = "beach-crash")]
+pub(crate) struct CrashArgs {
+    #[command(flatten)]
+    pub common: Common,
+    #[command(subcommand)]
+    pub verb: CrashVerb,
+}
+
+/// What `beach-crash` can do.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum CrashVerb {
+    /// Kill writers with SIGKILL, reopen the store, compare; exit 7 if anything is lost, torn or invented
+    Run(RunArgs),
+    /// Cut the power at every operation of a simulated disk, in every legal way; exit 7 if a promise
+    /// is broken
+    Power {
+        #[command(flatten)]
+        campaign: CampaignArgs,
+        /// Run all histories of up to N steps [default: 2 for ci, 4 for full]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=5))]
+        length: Option<u32>,
+    },
+    /// Fail every call to a simulated file system, once or permanently; exit 7 if an answer is wrong
+    Faults(CampaignArgs),
+    /// Run each history under many sets of options; exit 7 if the answers differ
+    Variants(CampaignArgs),
+    /// Mix everything that a store and the tools can do, also in threads; exit 7 if an answer is not what a simple model says
+    Mixed(CampaignArgs),
+    /// Flip bits in files of small stores, truncate, swap and remove them; exit 7 if damage goes unnoticed
+    Damage {
+        #[command(flatten)]
+        campaign: CampaignArgs,
+        /// Also flip each bit of each file; runs fewer histories by default, as each takes thousands of stores
+        #[arg(long)]
+        every_bit: bool,
+    },
+    /// Damage small stores and repair them; exit 7 if a loss is hidden or deleted data comes back
+    Repair(CampaignArgs),
+    /// Write from many threads to a disk that is slow and fails; exit 7 if a promise is broken
+    Crowd(CrowdArgs),
+    /// Run the campaigns against deliberate bugs in the engine; exit 7 if one goes unnoticed
+    Mutants(MutantsArgs),
+    /// Reproduce a recorded failure; exit 7 if it still fails
+    Replay(ArtifactArgs),
+    /// Shrink a recorded failure to a few operations, and print a test
+    Minimize(ArtifactArgs),
+    /// Explain recorded failures
+    List {
+        /// Artifacts, or directories that contain them
+        #[arg(default_value = ".")]
+        paths: Vec<PathBuf>,
+    },
+    /// Kill a process that transfers money between accounts; exit 7 if the total changes
+    Bank(KillArgs),
+    /// Kill a server under load, restart it, and check all it had acknowledged; exit 7 if anything is gone
+    #[cfg(feature = "server")]
+    Server(server::ServerKillArgs),
+    /// Kill, pause, stop and isolate servers of a cluster under load; exit 7 if what clients saw is not linearizable
+    #[cfg(feature = "server")]
+    Cluster(cluster::ClusterKillArgs),
+    /// A server of that cluster
+    #[cfg(feature = "server")]
+    #[command(hide = true)]
+    Member(cluster::MemberArgs),
+    /// The server that is killed
+    #[cfg(feature = "server")]
+    #[command(hide = true)]
+    Serve {
+        /// Its store
+        #[arg(long)]
+        dir: PathBuf,
+    },
+    /// The process that is killed
+    #[command(hide = true)]
+    Worker {
+        /// The directory of the test
+        #[arg(long)]
+        dir: PathBuf,
+        /// The store is a bank
+        #[arg(long)]
+        bank: bool,
+    },
+}
+
+/// Runs `beach-crash` with these arguments, the program's name first.
+pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    run_parsed(
+        args::parse::<CrashArgs>(words),
+        |args| &args.common,
+        |args, out| match &args.verb {
+            CrashVerb::Power { campaign, length } => power::power(campaign, *length, out),
+            CrashVerb::Faults(wanted) => power::faults(wanted, out),
+            CrashVerb::Variants(wanted) => power::variants(wanted, out),
+            CrashVerb::Mixed(wanted) => power::mixed(wanted, out),
+            CrashVerb::Damage { campaign, every_bit } => damage::damage(campaign, *every_bit, out),
+            CrashVerb::Repair(wanted) => damage::repair(wanted, out),
+            CrashVerb::Crowd(wanted) => damage::crowd(wanted, out),
+            CrashVerb::Mutants(wanted) => mutants::mutants(wanted, out),
+            CrashVerb::Replay(wanted) => artifacts::replay(wanted, out),
+            CrashVerb::Minimize(wanted) => artifacts::minimize(wanted, out),
+            CrashVerb::List { paths } => artifacts::list(paths, out),
+            CrashVerb::Run(wanted) => run::run(wanted, out),
+            CrashVerb::Bank(wanted) => run::bank(wanted, out),
+            #[cfg(feature = "server")]
+            CrashVerb::Server(wanted) => server::kill_servers(wanted, out),
+            #[cfg(feature = "server")]
+            CrashVerb::Cluster(wanted) => cluster::run(wanted, out),
+            #[cfg(feature = "server")]
+            CrashVerb::Member(wanted) => cluster::be_member(wanted),
+            #[cfg(feature = "server")]
+            CrashVerb::Serve { dir } => server::serve(dir),
+            CrashVerb::Worker { dir, bank } => run::work(dir, *bank),
+        },
+    )
+}

@@ -1,0 +1,394 @@
+//! `beach-crash mutants`: runs the campaigns against the engine with one deliberate bug at a time.
+//!
+//! This program is rebuilt from a copy of its sources in `target/mutants` that contains all the bugs.
+#![allow(clippy::disallowed_methods, reason = "scratch files and the clock of a person's campaign")]
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::run::Profile;
+use crate::cli::scratch::ScratchDir;
+use crate::cli::{
+    CommandError, Orderly, Outcome, Output, Status, TextTable, fields, plural, waiting,
+};
+use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, infect};
+
+/// How long the campaigns may take to notice a mutant.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The name of the program with the mutants, which is built beside this one.
+const PROGRAM: &str = "beach-crash-mutants";
+
+/// Where the sources are; a normal release build does not know.
+const SOURCES: Option<&str> = if cfg!(any(feature = "mutants", debug_assertions)) {
+    Some(env!("CARGO_MANIFEST_DIR"))
+} else {
+    None
+};
+
+/// What is appended to `lib.rs` in the copy.
+const SWITCH: &str = r#"
+/// Whether this deliberate bug is switched on.
+pub(crate) fn mutant(name: &str) -> bool {
+    static ON: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
+    ON.get_or_init(|| std::env::var("BEACH_MUTANT").ok()).as_deref() == Some(name)
+}
+"#;
+
+/// How often to check whether a campaign has ended.
+const LOOK: Duration = Duration::from_millis(5);
+
+/// `mutants`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct MutantsArgs {
+    /// Which mutants to run: ci for the few that are noticed quickly, full for all
+    #[arg(long, default_value = "full")]
+    pub profile: Profile,
+    /// Run only these mutants
+    #[arg(long, value_name = "NAME", num_args = 1..)]
+    pub only: Vec<String>,
+    /// Run every short campaign for each mutant, not only until one notices it
+    #[arg(long)]
+    pub all: bool,
+    /// Print the table for docs/testing.md
+    #[arg(long, conflicts_with = "json")]
+    pub markdown: bool,
+    /// List the mutants, and run nothing
+    #[arg(long)]
+    pub list: bool,
+}
+
+/// The result for a mutant.
+struct MutantFate {
+    mutant: &'static Mutant,
+    /// The campaigns that noticed it, and what they said.
+    caught: Vec<(&'static Campaign, Notice)>,
+    /// How long it took until the first did.
+    took: Duration,
+}
+
+impl MutantFate {
+    /// The names of the campaigns that noticed it, or `nobody`.
+    fn by(&self) -> String {
+        let names: Vec<_> = self.caught.iter().map(|(campaign, _)| campaign.name).collect();
+        if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
+    }
+}
+
+/// How a campaign failed.
+struct Notice {
+    status: u64,
+    said: String,
+}
+
+impl Notice {
+    /// `violation`, `panic` or `failure`.
+    fn kind(&self) -> &'static str {
+        match self.status {
+            _ if self.said.contains("expected no panic") => "panic",
+            7 => "violation",
+            101 => "panic",
+            _ => "failure",
+        }
+    }
+}
+
+/// Runs the campaigns without a mutant, then with each.
+pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
+    let chosen = chosen(wanted)?;
+    if wanted.list {
+        return list(&chosen, out);
+    }
+    let Some(sources) = SOURCES else {
+        return Err(CommandError::Usage(
+            "this build has no mutants; build one that has: \
+             cargo build --release --features mutants,failpoints"
+                .to_owned(),
+        ));
+    };
+    out.hint("building this program with the mutants in it");
+    let is_quick = wanted.profile == Profile::Ci && wanted.only.is_empty();
+    let has_long = |it: &&&Campaign| !(is_quick && it.is_long);
+    let wanted_campaigns = |it: &&Campaign| chosen.iter().any(|mutant| it.concerns(mutant));
+    let campaigns: Vec<&'static Campaign> =
+        CAMPAIGNS.iter().filter(wanted_campaigns).filter(|it| has_long(&it)).collect();
+    let (program, tests) = build(Path::new(sources), &campaigns)?;
+    let lab =
+        Lab { program, tests, scratch: ScratchDir::create("mutants")?, orderly: Orderly::begin() };
+    let mut progress = out.count_bar("mutants", Some(chosen.len() as u64));
+    for campaign in campaigns {
+        // No time limit: without a mutant, a campaign must run to its end.
+        if let Some(notice) = lab.run(campaign, "", None)? {
+            out.error(format_args!(
+                "even without a mutant {} ends with {}, so mutants prove nothing: {}",
+                campaign.name, notice.status, notice.said
+            ));
+            return Ok(Status::Violated);
+        }
+    }
+    let mut fates = Vec::new();
+    for mutant in chosen {
+        let fate = lab.fate(mutant, wanted.all)?;
+        if out.is_json() {
+            report_fate(&fate, out)?;
+            out.finish()?;
+        }
+        fates.push(fate);
+        progress.set(fates.len() as u64);
+    }
+    drop(progress);
+    report(&fates, wanted.markdown, out)
+}
+
+fn chosen(wanted: &MutantsArgs) -> Outcome<Vec<&'static Mutant>> {
+    if wanted.only.is_empty() {
+        let all = MUTANTS.iter();
+        return Ok(all.filter(|one| one.quick || wanted.profile == Profile::Full).collect());
+    }
+    let named = |name: &String| {
+        Mutant::named(name)
+            .ok_or_else(|| CommandError::Usage(format!("there is no mutant \"{name}\"")))
+    };
+    wanted.only.iter().map(named).collect()
+}
+
+fn list(chosen: &[&Mutant], out: &mut Output) -> Outcome {
+    let mut table = TextTable::new("mutant\trule\twhat");
+    for Mutant { name, rule, what, source, .. } in chosen {
+        out.report(fields!("mutant", name, rule, what, source))?;
+        table.row(format_args!("{name}\t{rule}\t{what}"));
+    }
+    out.table(&table)?;
+    out.end(Status::Done, fields!(mutants: chosen.len()))
+}
+
+fn report_fate(fate: &MutantFate, out: &mut Output) -> Outcome<()> {
+    let Mutant { name, rule, what, source, .. } = fate.mutant;
+    let notice = fate.caught.first().map(|(_, notice)| notice);
+    out.report(fields!(
+        "mutant",
+        name,
+        rule,
+        what,
+        source,
+        ms: fate.took.as_millis() as u64,
+        caught_by: notice.map(|_| fate.by()),
+        how: notice.map(Notice::kind),
+        status: notice.map(|notice| notice.status),
+        said: notice.map(|notice| &notice.said),
+    ))
+}
+
+fn report(fates: &[MutantFate], markdown: bool, out: &mut Output) -> Outcome {
+    let survivors: Vec<&str> =
+        fates.iter().filter(|fate| fate.caught.is_empty()).map(|fate| fate.mutant.name).collect();
+    if markdown {
+        out.line("| rule | mutant | what it does | caught by |")?;
+        out.line("|---|---|---|---|")?;
+        for fate in fates {
+            let Mutant { name, rule, what, source, .. } = fate.mutant;
+            let source = if source.is_empty() { String::new() } else { format!(" ({source})") };
+            let by = fate.by();
+            out.line(format_args!("| {rule} | `{name}` | {what}{source} | {by} |"))?;
+        }
+    } else if !out.is_json() {
+        let mut table = TextTable::new("mutant\trule\tcaught by\thow\tseconds");
+        for fate in fates {
+            let how = fate.caught.first().map_or("-", |(_, notice)| notice.kind());
+            let (Mutant { name, rule, .. }, by) = (fate.mutant, fate.by());
+            let seconds = fate.took.as_secs_f64();
+            table.row(format_args!("{name}\t{rule}\t{by}\t{how}\t{seconds:.1}"));
+        }
+        out.table(&table)?;
+        out.line(format_args!(
+            "{}, {} caught",
+            plural(fates.len() as u64, "mutant"),
+            fates.len() - survivors.len()
+        ))?;
+    }
+    let slowest = fates.iter().map(|fate| fate.took.as_millis() as u64).max();
+    out.summary(fields!(
+        mutants: fates.len(),
+        caught: fates.len() - survivors.len(),
+        survivors: survivors.len(),
+        slowest_ms: slowest.unwrap_or(0),
+    ))?;
+    if survivors.is_empty() {
+        return Ok(Status::Done);
+    }
+    out.finish()?;
+    out.error(format_args!("no campaign notices {}", survivors.join(", ")));
+    Ok(Status::Violated)
+}
+
+/// Builds this program with every mutant in it, with the same profile, and the crate's tests if a campaign needs them;
+/// returns the paths of both.
+fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
+    let target = std::env::var_os("CARGO_TARGET_DIR");
+    let target = target.map_or_else(|| root.join("target"), |dir| root.join(dir));
+    let copy = target.join("mutants");
+    copy_sources(root, &copy).map_err(CommandError::trying("copy the sources"))?;
+    let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
+    let cargo = |words: &[&str]| {
+        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        cargo.args(words).args(["--quiet", "--locked", "--message-format=json", "--manifest-path"]);
+        cargo.arg(copy.join("Cargo.toml")).arg("--target-dir").arg(&target);
+        cargo.args((profile == "release").then_some("--release"));
+        // Its warnings about mutants are of no interest.
+        let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let failed = || CommandError::trying("build the mutants")(io::Error::other(said));
+        // The last executable in its messages is the program.
+        let told = String::from_utf8_lossy(&output.stdout).into_owned();
+        let told = told.lines().filter_map(|it| serde_json::from_str::<Value>(it).ok());
+        let mut programs = told.filter_map(|it| it["executable"].as_str().map(PathBuf::from));
+        let program = programs.next_back().filter(|_| output.status.success());
+        program.ok_or_else(failed)
+    };
+    let program = cargo(&["build", "--bin", PROGRAM])?;
+    let needs_tests = campaigns.iter().any(|campaign| campaign.name == SIMULATION);
+    let tests = if needs_tests { cargo(&["test", "--no-run", "--lib"])? } else { PathBuf::new() };
+    Ok((program, tests))
+}
+
+/// Makes `copy` the package of `root` with the mutants in it. Unchanged files are not written again,
+/// so that cargo need not rebuild them.
+fn copy_sources(root: &Path, copy: &Path) -> io::Result<()> {
+    fs::create_dir_all(copy)?;
+    for entry in fs::read_dir(root)? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default();
+        let is_ours = ["Cargo.toml", "src", "target"].iter().any(|ours| name == *ours);
+        if !is_ours && !name.as_encoded_bytes().starts_with(b".") && !copy.join(name).exists() {
+            std::os::unix::fs::symlink(&path, copy.join(name))?;
+        }
+    }
+    let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
+    let renamed = manifest.replace("name = \"beach-crash\"", &format!("name = \"{PROGRAM}\""));
+    write_changed(&copy.join("Cargo.toml"), renamed.as_bytes())?;
+    infect_dir(&root.join("src"), Path::new(""), &copy.join("src"))
+}
+
+fn infect_dir(from: &Path, within: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to.join(within))?;
+    for entry in fs::read_dir(from.join(within))? {
+        let path = within.join(entry?.file_name());
+        let source = from.join(&path);
+        if source.is_dir() {
+            infect_dir(from, &path, to)?;
+            continue;
+        }
+        let mut bytes = fs::read(source)?;
+        if let Ok(text) = str::from_utf8(&bytes) {
+            let infected = infect(&path.to_string_lossy(), text).map_err(io::Error::other)?;
+            let switch = if path == Path::new("lib.rs") { SWITCH } else { "" };
+            bytes = (infected + switch).into_bytes();
+        }
+        write_changed(&to.join(path), &bytes)?;
+    }
+    Ok(())
+}
+
+fn write_changed(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|old| old == bytes) { Ok(()) } else { fs::write(path, bytes) }
+}
+
+/// The program with the mutants, and a directory for what its campaigns write.
+struct Lab {
+    program: PathBuf,
+    /// The crate's tests, with the mutants as well.
+    tests: PathBuf,
+    scratch: ScratchDir,
+    orderly: Orderly,
+}
+
+impl Lab {
+    /// Runs the campaigns in turn until one notices the mutant; with `all`, continues with the short
+    /// ones. Until it is noticed, all campaigns together have [`LIMIT`].
+    fn fate(&self, mutant: &'static Mutant, all: bool) -> Outcome<MutantFate> {
+        let began = waiting::now();
+        let (mut caught, mut took) = (Vec::new(), None);
+        for campaign in CAMPAIGNS.iter().filter(|campaign| campaign.concerns(mutant)) {
+            if !caught.is_empty() && (!all || campaign.is_long) {
+                break;
+            }
+            let spent = if caught.is_empty() { began.elapsed() } else { Duration::ZERO };
+            let left = LIMIT.saturating_sub(spent);
+            if let Some(notice) = self.run(campaign, mutant.name, Some(left))? {
+                caught.push((campaign, notice));
+                took.get_or_insert(began.elapsed());
+            }
+        }
+        Ok(MutantFate { mutant, caught, took: took.unwrap_or_else(|| began.elapsed()) })
+    }
+
+    /// Runs one campaign; none if it succeeded, or did not end in time.
+    fn run(
+        &self,
+        campaign: &Campaign,
+        mutant: &str,
+        limit: Option<Duration>,
+    ) -> Outcome<Option<Notice>> {
+        let prepared = self.prepared(campaign);
+        let (mut command, said) = prepared.map_err(CommandError::trying("make a directory"))?;
+        command.env("BEACH_MUTANT", mutant).env_remove("BEACH_FAILPOINT");
+        if !mutant.is_empty() {
+            // As many simulated clusters as there is time for.
+            command.env("SEEDS", "1000");
+        }
+        let began = waiting::now();
+        let mut child = command.spawn().map_err(CommandError::trying("run this program"))?;
+        let status = loop {
+            if let Some(status) = child.try_wait().map_err(CommandError::trying("wait"))? {
+                break status;
+            }
+            let is_late = limit.is_some_and(|limit| began.elapsed() >= limit);
+            if is_late || self.orderly.check().is_err() {
+                let _ = child.kill();
+                let _ = child.wait();
+                self.orderly.check()?;
+                return Ok(None);
+            }
+            waiting::pause(LOOK);
+        };
+        Ok((!status.success()).then(|| Notice { status: number(status), said: last_line(&said) }))
+    }
+
+    /// The command, to run in a fresh directory, and the file for its standard error.
+    fn prepared(&self, campaign: &Campaign) -> io::Result<(Command, PathBuf)> {
+        let dir = self.scratch.0.join("campaign");
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir(&dir)?;
+        let said = dir.join("said");
+        let program = if campaign.name == SIMULATION { &self.tests } else { &self.program };
+        let mut command = Command::new(program);
+        command.args(campaign.words).arg("-q").current_dir(&dir);
+        if matches!(campaign.words.first(), Some(&("run" | "bank"))) {
+            command.arg("--dir").arg(dir.join("store"));
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&said)?);
+        Ok((command, said))
+    }
+}
+
+/// The exit status; for a killed process, 128 plus the signal.
+fn number(status: ExitStatus) -> u64 {
+    use std::os::unix::process::ExitStatusExt;
+    let signal = status.signal().map(|signal| 128 + signal);
+    status.code().or(signal).map_or(1, |code| u64::from(code.unsigned_abs()))
+}
+
+/// The last error message, without the hint how to replay it.
+fn last_line(path: &Path) -> String {
+    let text = fs::read(path).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let line = text.lines().rfind(|line| line.starts_with("error: "));
+    let line = line.or_else(|| text.lines().rfind(|line| !line.is_empty())).unwrap_or_default();
+    let line = line.trim_start_matches("error: ");
+    line.split("; run: ").next().unwrap_or_default().to_owned()
+}

@@ -1,0 +1,258 @@
+//! `beach-crash run` and `beach-crash bank`, and the worker that they kill.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::ValueEnum;
+
+use super::artifacts;
+use crate::cli::{ByteString, CommandError, Orderly, Outcome, Output, Status, fields, plural};
+use crate::lab::{self, Config, Duty, FAILPOINTS, Report, StreamKind};
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
+
+/// Threads that keep adding up the bank's accounts.
+const READERS: u64 = 2;
+
+/// How much a campaign does by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Profile {
+    /// As much as fits into a minute; for kills, 100
+    #[default]
+    Ci,
+    /// Everything; for kills 2,000, and each kind of event must have occurred
+    Full,
+}
+
+impl Profile {
+    /// The value for this profile.
+    pub(super) fn pick<T>(self, ci: T, full: T) -> T {
+        match self {
+            Profile::Ci => ci,
+            Profile::Full => full,
+        }
+    }
+}
+
+/// `run`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RunArgs {
+    #[command(flatten)]
+    pub kills: KillArgs,
+    /// Also kill at the engine's failpoints, one after the other (needs a build with failpoints)
+    #[arg(long)]
+    pub failpoints: bool,
+}
+
+/// What `run` and `bank` take.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct KillArgs {
+    /// The directory for the test: absent, empty, or left by an earlier test
+    #[arg(long)]
+    pub dir: PathBuf,
+    /// How many workers to run; most are killed [default: enough for the kills of the profile, or no
+    /// limit with --duration]
+    #[arg(long, value_name = "N")]
+    pub cycles: Option<u64>,
+    /// The seed of the workload [default: random]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    /// Start no new cycle after SECS seconds
+    #[arg(long, value_name = "SECS")]
+    pub duration: Option<u64>,
+    /// ci: 100 kills; full: 2,000, and each kind of event must have occurred
+    #[arg(long, value_enum, default_value_t)]
+    pub profile: Profile,
+}
+
+/// The process that is killed.
+pub(super) fn work(dir: &Path, bank: bool) -> Outcome {
+    let readers = if bank { READERS } else { 0 };
+    let mut duty = Duty { bank, readers, ..Duty::new(dir) };
+    if let Ok(failpoint) = std::env::var("BEACH_FAILPOINT") {
+        duty.vfs = lab::armed(&failpoint, Arc::clone(&duty.vfs), &duty.closing)?;
+    }
+    let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
+    lab::work(&duty, &runtime, &mut io::stdin().lock(), Box::new(io::stdout()))?;
+    Ok(Status::Done)
+}
+
+/// `run`: runs the cycles and prints the result.
+pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> Outcome {
+    if wanted.failpoints && !cfg!(any(feature = "failpoints", debug_assertions)) {
+        let how = "cargo build --release --features failpoints";
+        return Err(CommandError::Usage(format!(
+            "this build has no failpoints; build one that has: {how}"
+        )));
+    }
+    kill_and_verify(&wanted.kills, StreamKind::Workload, wanted.failpoints, out)
+}
+
+/// `bank`: the same with transfers.
+pub(super) fn bank(wanted: &KillArgs, out: &mut Output) -> Outcome {
+    kill_and_verify(wanted, StreamKind::Bank, false, out)
+}
+
+fn kill_and_verify(
+    wanted: &KillArgs,
+    kind: StreamKind,
+    failpoints: bool,
+    out: &mut Output,
+) -> Outcome {
+    let runtime = ThreadRuntime::default();
+    let seed = wanted.seed.unwrap_or_else(|| runtime.random_u64() >> 16);
+    let kills = wanted.profile.pick(100, 2000);
+    // About one in fourteen finishes before it is killed.
+    let by_profile = kills + kills / 8;
+    let cycles = wanted.cycles.or(wanted.duration.is_none().then_some(by_profile));
+    let config = Config {
+        dir: wanted.dir.clone(),
+        kind,
+        seed,
+        cycles,
+        duration_ms: wanted.duration.map(|seconds| seconds.saturating_mul(1000)),
+        failpoints,
+        remove_dir: |dir| std::fs::remove_dir(dir),
+        worker: worker_words(wanted, kind)?,
+    };
+    let orderly = Orderly::begin();
+    let mut progress = out.count_bar("cycles", cycles);
+    let (mut printed, mut killed, mut slowest_us) = (Ok(()), 0, 0);
+    let stopping = || orderly.check().is_err();
+    let (report, ended) = lab::run(&config, &runtime, &stopping, &mut |cycle| {
+        killed += u64::from(cycle.killed);
+        slowest_us = cycle.reopen_us.max(slowest_us);
+        progress.set(cycle.cycle);
+        progress.note(format!(
+            "{}, opened in {} us, {slowest_us} us at most",
+            plural(killed, "kill"),
+            cycle.reopen_us
+        ));
+        if out.is_json() && printed.is_ok() {
+            printed = out.report(fields!("cycle", ..cycle)).and_then(|()| out.finish());
+        }
+    });
+    drop(progress);
+    printed?;
+    orderly.check()?;
+    let violation = artifacts::violation(ended, "run the worker")?;
+    let artifact = wanted.dir.join("artifact.json");
+    if let Some((cycle, broken)) = &violation {
+        let artifact = ByteString::of(&artifact);
+        out.report(fields!("violation", cycle, seed, ..broken, artifact))?;
+    }
+    let mut missing = Vec::new();
+    if violation.is_none() && wanted.profile == Profile::Full {
+        missing = never_met(&report, kind, failpoints);
+        let is_short = cycles >= Some(by_profile) && report.kills < kills;
+        missing.extend(is_short.then(|| format!("{kills} kills")));
+    }
+    print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
+    out.finish()?;
+    if let Some((cycle, what)) = violation {
+        let artifact = artifact.display();
+        out.error(format!(
+            "seed {seed}, cycle {cycle}: expected {}, found {}; the store is left as the kill left \
+             it; to check it again: beach-crash replay {artifact}",
+            what.expected, what.found
+        ));
+        return Ok(Status::Violated);
+    }
+    if !missing.is_empty() {
+        out.error(format!("no violation, but these never occurred: {}", missing.join(", ")));
+        return Ok(Status::Undecided);
+    }
+    Ok(Status::Done)
+}
+
+/// The command line that runs this program as the worker.
+fn worker_words(wanted: &KillArgs, kind: StreamKind) -> Outcome<Vec<OsString>> {
+    let program = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
+    let dir = wanted.dir.clone();
+    let mut words = vec![program.into(), "worker".into(), "--dir".into(), dir.into()];
+    words.extend((kind == StreamKind::Bank).then(|| "--bank".into()));
+    Ok(words)
+}
+
+/// What a full campaign must have met, but this one has not.
+fn never_met(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String> {
+    let is_run = kind == StreamKind::Workload;
+    let edits = ["flush", "compaction", "rotate", "grow", "rollover", "recovery"];
+    let edits = edits.into_iter().chain(is_run.then_some("ingest"));
+    let mut counts: Vec<(&str, u64)> =
+        edits.map(|name| (name, report.edits.get(name).copied().unwrap_or(0))).collect();
+    counts.extend([
+        ("a kill while opening", report.kills_while_opening),
+        ("a kill while closing", report.kills_while_closing),
+        ("a kill with an operation in flight", report.kills_in_flight),
+        ("a snapshot", report.snapshots),
+        ("a checkpoint", report.checkpoints),
+        ("a checkpoint cut short", report.checkpoints_again),
+        ("a second store", report.stores - 1),
+    ]);
+    let never = counts.into_iter().filter(|(_, count)| *count == 0);
+    let mut missing: Vec<String> = never.map(|(name, _)| name.to_owned()).collect();
+    if failpoints {
+        missing.extend(never_fired(report).map(|name| format!("failpoint {name}")));
+    }
+    missing
+}
+
+fn never_fired(report: &Report) -> impl Iterator<Item = &'static str> {
+    FAILPOINTS.iter().copied().filter(|name| report.fired.get(name).is_none_or(|count| *count == 0))
+}
+
+fn print_report(
+    out: &mut Output,
+    seed: u64,
+    report: &Report,
+    violations: u64,
+    missing: &[String],
+) -> Outcome<()> {
+    let never: Vec<&str> = never_fired(report).collect();
+    out.summary(fields!(
+        seed,
+        cycles: report.cycles,
+        states: report.cycles,
+        ..report,
+        never_fired: (!report.fired.is_empty()).then_some(&never),
+        missing,
+        violations,
+    ))?;
+    out.line(format!(
+        "{}, {} ({} while opening, {} while closing, {} with an operation in flight), {}, {}, seed \
+         {seed}",
+        plural(report.cycles, "cycle"),
+        plural(report.kills, "kill"),
+        report.kills_while_opening,
+        report.kills_while_closing,
+        report.kills_in_flight,
+        plural(report.operations, "operation"),
+        plural(violations, "violation"),
+    ))?;
+    let edits: Vec<String> =
+        report.edits.iter().map(|(name, count)| format!("{name} {count}")).collect();
+    out.line(format!("edits: {}", edits.join(", ")))?;
+    out.line(format!(
+        "{}, {}, {} and {} repeated, {} in {}; opening took {} us (median), {} us at most",
+        plural(report.closed, "clean close"),
+        plural(report.snapshots, "snapshot"),
+        plural(report.checkpoints, "checkpoint"),
+        report.checkpoints_again,
+        plural(report.recoveries, "recovery"),
+        plural(report.stores, "store"),
+        report.reopen_p50_us,
+        report.reopen_max_us,
+    ))?;
+    if report.fired.is_empty() {
+        return Ok(());
+    }
+    let kills: u64 = report.fired.values().sum();
+    let mut line = format!("{kills} kills at {} failpoints", FAILPOINTS.len() - never.len());
+    if !never.is_empty() {
+        line += &format!("; never at {}", never.join(", "));
+    }
+    out.line(line)
+}

@@ -1,0 +1,276 @@
+//! `beach-crash server`: kills a server under load, restarts it, and checks that everything it acknowledged is there.
+//!
+//! Each client keeps books of its own keys: what was acknowledged, and what was only sent. What must hold after a kill:
+//! an acknowledged `SET` is there, or a later one of the same client; the counter is at least its highest acknowledged
+//! value, and at most the number of increments sent; a `MULTI` took effect completely or not at all; and once a `SET NX`
+//! was answered, its key exists.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
+use crate::lab::{SeededDice, tiny_options};
+use crate::runtime::Runtime;
+use crate::runtime::processes::ChildProcess;
+use crate::runtime::threads::ThreadRuntime;
+use crate::server::{Answer, Caller, Server, ServerOptions};
+
+/// `server`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ServerKillArgs {
+    /// The directory of the store: absent, empty, or left by an earlier test
+    #[arg(long)]
+    pub dir: PathBuf,
+    /// How many servers to kill
+    #[arg(long, value_name = "N", default_value = "50")]
+    pub cycles: u64,
+    /// Stop killing after SECS seconds
+    #[arg(long, value_name = "SECS")]
+    pub duration: Option<u64>,
+    /// The seed of the requests, and of when servers are killed [default: random]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+}
+
+/// Clients that write at the same time.
+const CLIENTS: u64 = 6;
+
+/// Keys per client.
+const KEYS: u64 = 40;
+
+/// The most requests that a client sends before it reads the first answer.
+const PIPELINE: u64 = 8;
+
+/// Runs the server that is killed; prints its address.
+pub(super) fn serve(dir: &Path) -> Outcome {
+    let options = ServerOptions::new(SocketAddr::from(([127, 0, 0, 1], 0)));
+    let server = Server::bind(tiny_options().open(dir)?, dir, &options)?;
+    println!("{}", server.address());
+    server.run()?;
+    Ok(Status::Done)
+}
+
+/// What one client knows about its keys.
+#[derive(Clone, Debug, Default)]
+struct ClientBooks {
+    /// For each key, the last number acknowledged, and the last one sent; 0 is none.
+    keys: Vec<(u64, u64)>,
+    /// The same for the pair that is always written together.
+    pair: (u64, u64),
+    /// The highest value this client was told of the shared counter, and how often it tried to increment it.
+    counter: i64,
+    added: i64,
+    /// The last race for a key that this client got an answer for.
+    race: u64,
+    number: u64,
+    answered: u64,
+}
+
+/// A request in flight.
+#[derive(Clone, Copy, Debug)]
+enum Sent {
+    Set {
+        key: u64,
+        number: u64,
+    },
+    Pair {
+        number: u64,
+    },
+    /// A command of a `MULTI` before its `EXEC`.
+    Begun,
+    Add,
+    Race {
+        number: u64,
+    },
+}
+
+fn key(client: u64, key: u64) -> String {
+    format!("client{client}:key{key:03}")
+}
+
+/// A value that starts with its number, padded to fill memtables.
+fn value(number: u64) -> String {
+    format!("{number} {}", "x".repeat((number % 7 * 60) as usize))
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    let digits = bytes.split(|byte| *byte == b' ').next().unwrap_or_default();
+    str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).unwrap_or(u64::MAX)
+}
+
+/// A broken promise.
+type BrokenPromise = String;
+
+/// Writes until the server is gone.
+fn write(
+    client: u64,
+    address: SocketAddr,
+    books: &mut ClientBooks,
+    dice: &mut SeededDice,
+) -> Result<(), BrokenPromise> {
+    books.keys.resize(KEYS as usize, (0, 0));
+    let Ok(mut caller) = Caller::connect(address) else { return Ok(()) };
+    loop {
+        let mut sent = Vec::new();
+        for _ in 0..1 + dice.below(PIPELINE) {
+            books.number += 1;
+            let number = books.number;
+            match dice.below(10) {
+                0 | 1 => {
+                    caller.add(&["MULTI"]);
+                    for half in ["left", "right"] {
+                        caller.add(&["SET", &format!("client{client}:{half}"), &value(number)]);
+                    }
+                    caller.add(&["EXEC"]);
+                    books.pair.1 = number;
+                    sent.extend([Sent::Begun; 3]);
+                    sent.push(Sent::Pair { number });
+                }
+                2 | 3 => {
+                    caller.add(&["INCR", "counter"]);
+                    books.added += 1;
+                    sent.push(Sent::Add);
+                }
+                4 => {
+                    // All clients race for the same keys.
+                    caller.add(&["SET", &format!("race{number:08}"), &client.to_string(), "NX"]);
+                    sent.push(Sent::Race { number });
+                }
+                _ => {
+                    let at = dice.below(KEYS);
+                    caller.add(&["SET", &key(client, at), &value(number)]);
+                    books.keys[at as usize].1 = number;
+                    sent.push(Sent::Set { key: at, number });
+                }
+            }
+        }
+        if caller.send().is_err() {
+            return Ok(());
+        }
+        for sent in sent {
+            let Ok(answer) = caller.answer() else { return Ok(()) };
+            books.answered += 1;
+            let is_ok = answer == Answer::Word("OK".to_owned());
+            match (sent, &answer) {
+                (Sent::Begun, Answer::Word(_)) => {}
+                (Sent::Set { key, number }, _) if is_ok => books.keys[key as usize].0 = number,
+                (Sent::Pair { number }, Answer::List(Some(_))) => books.pair.0 = number,
+                (Sent::Add, Answer::Number(sum)) if *sum > books.counter => books.counter = *sum,
+                (Sent::Race { number }, Answer::Bytes(None) | Answer::Word(_)) => {
+                    books.race = number;
+                }
+                _ => return Err(format!("{sent:?} was answered {answer:?}")),
+            }
+        }
+    }
+}
+
+/// Checks all clients' books against a restarted server.
+fn check(address: SocketAddr, books: &mut [ClientBooks]) -> Result<(), BrokenPromise> {
+    let mut caller = Caller::connect(address).map_err(|error| error.to_string())?;
+    let mut get = |key: &str| match caller.ask(&["GET", key]) {
+        Ok(Answer::Bytes(value)) => Ok(value),
+        other => Err(format!("GET {key} was answered {other:?}")),
+    };
+    let fits = |what: &str, found: u64, (answered, sent): (u64, u64)| {
+        let is_kept = (answered..=sent).contains(&found);
+        is_kept.then_some(()).ok_or_else(|| {
+            format!("{what}: write {answered} was acknowledged, {sent} sent, but {found} is there")
+        })
+    };
+    for (client, books) in (0..).zip(&mut *books) {
+        for (at, known) in (0..).zip(&mut books.keys) {
+            let key = key(client, at);
+            let found = get(&key)?.map_or(0, |value| number(&value));
+            fits(&key, found, *known)?;
+            *known = (found, found);
+        }
+        let [left, right] = ["left", "right"].map(|half| get(&format!("client{client}:{half}")));
+        let (left, right) = (left?, right?);
+        if left != right {
+            return Err(format!("half a MULTI of client {client}"));
+        }
+        let found = left.map_or(0, |value| number(&value));
+        fits(&format!("the pair of client {client}"), found, books.pair)?;
+        books.pair = (found, found);
+        if books.race > 0 && get(&format!("race{:08}", books.race))?.is_none() {
+            return Err(format!("the key of race {} is gone", books.race));
+        }
+    }
+    let counter = get("counter")?.map_or(0, |value| number(&value) as i64);
+    let said = books.iter().map(|books| books.counter).max().unwrap_or(0);
+    let added = books.iter().map(|books| books.added).sum::<i64>();
+    if !(said..=added).contains(&counter) {
+        return Err(format!(
+            "the counter was {said}, was incremented {added} times, and is {counter}"
+        ));
+    }
+    // This value is acknowledged, too.
+    books.iter_mut().for_each(|books| books.counter = counter);
+    Ok(())
+}
+
+/// A server in its own process, and its address.
+fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
+    let mut command = Command::new(std::env::current_exe()?);
+    let mut process = ChildProcess::start(command.args(["serve", "--dir"]).arg(dir))?;
+    let address = process.line()?.parse().map_err(io::Error::other)?;
+    Ok((process, address))
+}
+
+/// Kills servers, and checks what they leave.
+pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome {
+    let runtime = ThreadRuntime::default();
+    let seed = wanted.seed.unwrap_or_else(|| runtime.random_u64() >> 16);
+    let mut books = vec![ClientBooks::default(); CLIENTS as usize];
+    let (orderly, began) = (Orderly::begin(), waiting::now());
+    let mut progress = out.count_bar("servers", Some(wanted.cycles));
+    let (mut kills, mut wrong) = (0, None);
+    let failed = CommandError::trying("run the server");
+    while kills < wanted.cycles && wrong.is_none() {
+        orderly.check()?;
+        if wanted.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds) {
+            break;
+        }
+        let mut dice = SeededDice::new(seed, kills);
+        let (victim, address) = start(&wanted.dir).map_err(&failed)?;
+        wrong = check(address, &mut books).err();
+        if wrong.is_some() {
+            break;
+        }
+        let delay = Duration::from_micros(dice.below(60_000));
+        let broken: Vec<BrokenPromise> = std::thread::scope(|scope| {
+            let mut clients = Vec::new();
+            for (client, books) in (0..).zip(&mut books) {
+                let mut dice = SeededDice::new(seed, (kills + 1) * 1000 + client);
+                clients.push(scope.spawn(move || write(client, address, books, &mut dice).err()));
+            }
+            waiting::pause(delay);
+            drop(victim);
+            clients.into_iter().filter_map(|client| client.join().ok().flatten()).collect()
+        });
+        wrong = broken.into_iter().next();
+        kills += 1;
+        progress.set(kills);
+    }
+    if wrong.is_none() {
+        let (_victim, address) = start(&wanted.dir).map_err(&failed)?;
+        wrong = check(address, &mut books).err();
+    }
+    drop(progress);
+    let answered: u64 = books.iter().map(|books| books.answered).sum();
+    let violations = u64::from(wrong.is_some());
+    out.line(format_args!(
+        "{}, {answered} answers, {}, seed {seed}",
+        plural(kills, "kill"),
+        plural(violations, "violation")
+    ))?;
+    if let Some(what) = wrong {
+        out.error(format_args!("{what}; the store is kept in {}", wanted.dir.display()));
+        return out.end(Status::Violated, fields!(seed, kills, answered, violations));
+    }
+    out.end(Status::Done, fields!(seed, kills, answered, violations))
+}

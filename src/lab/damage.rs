@@ -1,0 +1,416 @@
+//! Damage: what no crash can leave, and what must therefore never be mistaken for a crash.
+//!
+//! A short history is played, and its store killed or closed. Then one file at a time gets a flipped
+//! bit, is overwritten, truncated, emptied, deleted, or replaced by an older copy of itself or by the
+//! same file of a *twin*: a store of the same shape with other keys and another identity. The store then
+//! - refuses to open because of corruption, and is left unchanged,
+//! - or reports the damage when it is read, and everything else it returns is right,
+//! - or holds everything promised: what was acknowledged; only what was durable, where a crash could
+//!   explain that; and the store of an earlier moment, where an older log is intact in itself.
+
+pub(super) mod harm;
+mod tally;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::artifact::{Artifact, Trial};
+use super::dice::SeededDice;
+use super::history::{HistoryStep, Setup, Shape, drawn_change};
+use super::oracle::{Broken, Oracle, failing, get_past_errors, scan_to_error};
+use super::player::{DIR, Player, StoreFiles, store_files};
+use crate::inspect::frames::Expect;
+use crate::inspect::manifest::read_manifest;
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::sim::SimVfs;
+use crate::vfs::{Access, Vfs};
+use crate::{Db, Error, Result};
+use harm::{DamagedFile, Harm};
+use tally::CameToLight;
+
+pub use tally::{DamageAnswers, DamageCounts, FILES, HARMS};
+
+/// The longest that a log's last frame can be if it is a mark, a close frame or a small batch.
+const LAST_FRAME_SIZE: usize = 64;
+
+/// Determines the ids of files that an examined store creates.
+const EXAMINE_SEED: u64 = 5000;
+
+/// A history with small files: few steps, small values, and sometimes a step that makes the log
+/// grow.
+#[must_use]
+pub fn setup(seed: u64) -> Setup {
+    let mut dice = SeededDice::new(seed, 0xda_4a9e);
+    let shape = Shape {
+        strategy: dice.below(3) as u8,
+        // A small memtable leaves logs behind that wait for a flush.
+        memtable_size: if dice.below(3) == 0 { 700 } else { 1 << 20 },
+        table_size: 600,
+        manifest_size: if dice.below(3) == 0 { 500 } else { 1 << 20 },
+        compressed: dice.below(2) == 0,
+        ..Shape::default()
+    };
+    let mut steps = vec![write(&mut dice, true)];
+    for _ in 0..4 + dice.below(7) {
+        steps.push(match dice.below(11) {
+            0 | 1 => HistoryStep::Flush,
+            2 => HistoryStep::COMPACT_ALL,
+            3 => HistoryStep::Reopen,
+            4 => HistoryStep::Kill,
+            5 => HistoryStep::put(&format!("k{}", dice.below(6)), 6000, true),
+            6 => HistoryStep::BackgroundStep { worker: 0 },
+            _ => {
+                let sync = dice.below(2) == 0;
+                write(&mut dice, sync)
+            }
+        });
+    }
+    // Small, so that the last frame is too: see `LAST_FRAME_SIZE`.
+    steps.push(HistoryStep::put("k1", 3, seed.is_multiple_of(2)));
+    Setup { seed, shape, steps }
+}
+
+fn write(dice: &mut SeededDice, sync: bool) -> HistoryStep {
+    let count = 1 + dice.below(3);
+    let changes = (0..count).map(|_| drawn_change(dice, 6, (3, 4), &[3, 40, 400])).collect();
+    HistoryStep::Write { changes, sync }
+}
+
+/// Damages everything that a history leaves, both killed and closed, one case at a time; with
+/// `every_bit`, also flips each bit of each file.
+///
+/// # Errors
+/// The first wrong answer.
+pub fn sweep(setup: &Setup, every_bit: bool) -> Result<DamageCounts, Box<Artifact>> {
+    let mut counts = DamageCounts::default();
+    for closed in [false, true] {
+        let failed = |index, broken| {
+            Trial::Damage { case: 2 * index + u64::from(closed) }.failed(setup, broken)
+        };
+        let subject = Subject::new(setup, closed).map_err(|broken| failed(0, broken))?;
+        let flips = if every_bit { subject.bits() } else { 0 };
+        for index in 0..subject.some.len() as u64 + flips {
+            let Some(case) = subject.case(index) else { break };
+            subject.run(setup, &case, &mut counts).map_err(|broken| failed(index, broken))?;
+        }
+    }
+    Ok(counts)
+}
+
+/// Repeats one case.
+///
+/// # Errors
+/// The wrong answer.
+pub fn run(setup: &Setup, number: u64) -> Result<(), Broken> {
+    let subject = Subject::new(setup, number % 2 == 1)?;
+    match subject.case(number / 2) {
+        Some(case) => subject.run(setup, &case, &mut DamageCounts::default()),
+        None => Ok(()),
+    }
+}
+
+/// A store of which copies are damaged again and again.
+struct Subject {
+    disk: SimVfs,
+    oracle: Oracle,
+    /// Its files, their earlier versions, and the twin's.
+    files: StoreFiles,
+    older: Vec<StoreFiles>,
+    twin: StoreFiles,
+    /// The offset up to which its manifest promises each log.
+    promises: BTreeMap<PathBuf, u64>,
+    /// The cases before the flips of every bit.
+    some: Vec<DamagedFile>,
+}
+
+impl Subject {
+    fn new(setup: &Setup, closed: bool) -> Result<Subject, Broken> {
+        let mut older = Vec::new();
+        let (disk, oracle) = played(setup, closed, &mut older)?;
+        let (twin, _) = played(&twin_of(setup), closed, &mut Vec::new())?;
+        let (files, twin) = (store_files(&disk), store_files(&twin));
+        let mut dice = SeededDice::new(setup.seed ^ u64::from(closed), 0xca5e);
+        let mut some = Vec::new();
+        for (path, bytes) in &files {
+            let harms = harm::harms(path, bytes, &older, &mut dice);
+            some.extend(harms.into_iter().map(|harm| DamagedFile { path: path.clone(), harm }));
+        }
+        let promises = promises(&disk, &files)?;
+        Ok(Subject { disk, oracle, files, older, twin, promises, some })
+    }
+
+    /// The number of bits in all files.
+    fn bits(&self) -> u64 {
+        self.files.values().map(|bytes| 8 * bytes.len() as u64).sum()
+    }
+
+    /// The damage for a case, which depends only on the history and the number.
+    fn case(&self, index: u64) -> Option<DamagedFile> {
+        if let Some(case) = self.some.get(usize::try_from(index).ok()?) {
+            return Some(case.clone());
+        }
+        let mut bit = index - self.some.len() as u64;
+        for (path, bytes) in &self.files {
+            let bits = 8 * bytes.len() as u64;
+            if bit < bits {
+                let harm = Harm::Flip { at: (bit / 8) as usize, bit: (bit % 8) as u8 };
+                return Some(DamagedFile { path: path.clone(), harm });
+            }
+            bit -= bits;
+        }
+        None
+    }
+
+    /// Damages a copy of the store, checks how it responds, and counts that.
+    fn run(
+        &self,
+        setup: &Setup,
+        case: &DamagedFile,
+        counts: &mut DamageCounts,
+    ) -> Result<(), Broken> {
+        let image = self.disk.kill();
+        let path = &case.path;
+        harm::damage(&image, case, &self.older, &self.twin)?;
+        if image.dump().get(path) == self.files.get(path) {
+            return Ok(());
+        }
+        let examined = examine(setup, &image, &self.oracle, self.floor(case));
+        let (found, kept) = examined
+            .map_err(|broken| Broken::new(format!("({case}) {}", broken.expected), broken.found))?;
+        let must_refuse = self.must_refuse(case);
+        if found != CameToLight::AtOpen && must_refuse {
+            return Err(Broken::new(format!("({case}) a refusal"), "it opens"));
+        }
+        let size = self.files.get(path).map_or(0, Vec::len);
+        let is_earlier = kept.is_some_and(|kept| kept < self.oracle.acknowledged());
+        counts.at(self.sort(path), size, &case.harm).note(found, must_refuse, is_earlier);
+        Ok(())
+    }
+
+    /// The file as it was after an earlier step.
+    fn copy(&self, moment: usize, path: &Path) -> Option<&Vec<u8>> {
+        self.older.get(moment)?.get(path)
+    }
+
+    /// This file's index in [`FILES`].
+    fn sort(&self, path: &Path) -> usize {
+        let name = match () {
+            () if is_log(path) => "log",
+            () if Some(path) == live_manifest(&self.files) => "manifest",
+            () if path.ends_with("CURRENT") => "CURRENT",
+            () if path.extension().is_some() => "table",
+            () => "history",
+        };
+        FILES.iter().position(|&file| file == name).unwrap_or_default()
+    }
+
+    /// Whether the store must refuse to open, even if no data depends on the damaged part: the
+    /// manifest records the size of each log, and each history ends with a write, whose frames
+    /// promise the manifest to its end.
+    fn must_refuse(&self, case: &DamagedFile) -> bool {
+        let path = case.path.as_path();
+        match &case.harm {
+            _ if Some(path) == live_manifest(&self.files) || path.ends_with("CURRENT") => true,
+            Harm::Missing | Harm::Cut(_) | Harm::Twin { at: 0, .. } => is_log(path),
+            Harm::Older(moment) => self.copy(*moment, path).is_some_and(|copy| {
+                self.promises.get(path).is_some_and(|&promised| (used(copy) as u64) < promised)
+            }),
+            _ => false,
+        }
+    }
+
+    fn floor(&self, case: &DamagedFile) -> usize {
+        floor(case, LAST_FRAME_SIZE, &self.files, &self.oracle)
+    }
+}
+
+/// How many batches must be there if a store with this damage opens and is readable.
+///
+/// What was never promised may be missing after a crash. The promise itself is gone if the log's
+/// last frame carried it and is damaged too; that frame may have `last_frame` bytes.
+pub(super) fn floor(
+    case: &DamagedFile,
+    last_frame: usize,
+    files: &StoreFiles,
+    oracle: &Oracle,
+) -> usize {
+    let is_log = is_log(&case.path);
+    let end = match case.harm {
+        // Intact in itself, and the manifest promises nothing beyond it.
+        Harm::Older(_) if is_log => return 0,
+        Harm::Fill { at, size, .. }
+        | Harm::Twin { at, size }
+        | Harm::Moved { to: at, size, .. } => at + size,
+        _ => return oracle.acknowledged(),
+    };
+    let used = files.get(&case.path).map_or(0, |bytes| used(bytes));
+    match is_log && end + last_frame > used {
+        true => 0,
+        false => oracle.durable(),
+    }
+}
+
+/// The current manifest.
+fn live_manifest(files: &StoreFiles) -> Option<&Path> {
+    let is_manifest = |path: &&PathBuf| {
+        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("MANIFEST"))
+    };
+    files.keys().filter(is_manifest).max().map(PathBuf::as_path)
+}
+
+/// How much of each log the manifest promises, as the inspection tools read it.
+fn promises(disk: &SimVfs, files: &StoreFiles) -> Result<BTreeMap<PathBuf, u64>, Broken> {
+    let path = live_manifest(files).ok_or_else(|| Broken::new("a manifest", "none"))?;
+    let file = failing("opening the manifest", disk.open(path, Access::Read))?;
+    let totals = read_manifest::<Error>(&*file, &Expect::default(), &mut |_| Ok(()));
+    let state = failing("reading the manifest", totals)?.state;
+    let ended = state.logs.iter().filter_map(|(number, log)| Some((*number, log.end?)));
+    let mut promises = BTreeMap::new();
+    for (number, end) in ended.chain(state.log_synced) {
+        let promise: &mut u64 =
+            promises.entry(path.with_file_name(format!("{number}.wal"))).or_default();
+        *promise = end.max(*promise);
+    }
+    Ok(promises)
+}
+
+pub(super) fn is_log(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "wal")
+}
+
+/// The length without trailing zeros.
+pub(super) fn used(bytes: &[u8]) -> usize {
+    bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
+}
+
+/// The same history with other keys, so that nothing of it can be mistaken for the original.
+fn twin_of(setup: &Setup) -> Setup {
+    let mut twin = setup.clone();
+    twin.seed ^= 1 << 40;
+    for step in &mut twin.steps {
+        if let HistoryStep::Write { changes, .. } = step {
+            for change in changes {
+                change.key = change.key.replace('k', "j");
+                change.to = change.to.as_ref().map(|to| to.replace('k', "j"));
+            }
+        }
+    }
+    twin
+}
+
+/// Plays a history, and returns its disk and what must be on it.
+fn played(
+    setup: &Setup,
+    closed: bool,
+    older: &mut Vec<StoreFiles>,
+) -> Result<(SimVfs, Oracle), Broken> {
+    let mut player = Player::new(setup);
+    player.open()?;
+    for step in &setup.steps {
+        player.step(step)?;
+        older.push(store_files(&player.vfs));
+    }
+    let oracle = std::sync::Arc::clone(&player.oracle);
+    let disk = if closed {
+        let disk = player.vfs.clone();
+        player.finish()?;
+        disk.kill()
+    } else {
+        player.vfs.kill()
+    };
+    let oracle = oracle.lock().clone();
+    Ok((disk, oracle))
+}
+
+/// Opens a damaged store and reads everything. Returns where the damage was noticed, and how many
+/// batches the store holds; none if it does not open.
+fn examine(
+    setup: &Setup,
+    image: &SimVfs,
+    oracle: &Oracle,
+    floor: usize,
+) -> Result<(CameToLight, Option<usize>), Broken> {
+    let before = store_files(image);
+    let options = setup.shape.on(image.clone(), &InlineRuntime::new(EXAMINE_SEED));
+    let db = match options.open(Path::new(DIR)) {
+        Ok(db) => db,
+        Err(error) => {
+            is_damage(&error)?;
+            return match store_files(image) == before {
+                true => Ok((CameToLight::AtOpen, None)),
+                false => Err(Broken::new("a refused store as it was", "another")),
+            };
+        }
+    };
+    let last = db.stats().last_seqno.0;
+    let kept = oracle.batches_of(last).filter(|&kept| kept >= floor).ok_or_else(|| {
+        let due = oracle.ops(floor);
+        let expected = format!("a refusal, or {due} operations at least, in whole batches");
+        Broken::new(expected, format!("{last} operations"))
+    })?;
+    let errors = read(&db, oracle, kept)?;
+    errors.iter().try_for_each(is_damage)?;
+    let found = match (errors.is_empty(), db.recovery().dropped.is_empty()) {
+        (false, _) => CameToLight::OnRead,
+        (true, false) => CameToLight::AsTail,
+        (true, true) => CameToLight::Never,
+    };
+    Ok((found, Some(kept)))
+}
+
+fn is_damage(error: &Error) -> Result<(), Broken> {
+    match error {
+        Error::Corruption(_) | Error::NotOurs { .. } | Error::Unsupported { .. } => Ok(()),
+        other => Err(Broken::new("an error that speaks of damage", other.to_string())),
+    }
+}
+
+/// Reads everything in every way: each answer must be right, or an error.
+fn read(db: &Db, oracle: &Oracle, batches: usize) -> Result<Vec<Error>, Broken> {
+    let (due, snapshot) = (oracle.content(batches), db.snapshot());
+    let mut errors = get_past_errors(&snapshot, oracle.keys(), &due)?;
+    errors.extend(scan_to_error(snapshot.everything(), due.iter(), "a scan")?);
+    errors.extend(scan_to_error(snapshot.everything().rev(), due.iter().rev(), "a reverse scan")?);
+    Ok(errors)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::oracle::Pairs;
+
+    /// For some histories, killed and closed, every answer is right, and every kind of answer occurs.
+    #[test]
+    fn damage_is_never_taken_for_a_crash() {
+        let mut all = DamageCounts::default();
+        for seed in 0..12 {
+            let setup = setup(seed);
+            match sweep(&setup, false) {
+                Ok(counts) => all += counts,
+                Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
+            }
+        }
+        let all = all.sum();
+        println!("{all:?}");
+        assert!(all.refused > all.damages / 2, "{all:?}");
+        assert!(all.on_read > 100 && all.as_tail > 0 && all.harmless > 10, "{all:?}");
+    }
+
+    /// The twin has the same files with the same sizes, and shares no keys except the empty ones and the time.
+    #[test]
+    fn a_twin_has_the_same_shape_and_other_keys() {
+        let setup = setup(3);
+        let subject = Subject::new(&setup, true).expect("a history");
+        let names = |files: &StoreFiles| files.keys().cloned().collect::<Vec<_>>();
+        assert_eq!(names(&subject.files), names(&subject.twin));
+        let (_, twin) = played(&twin_of(&setup), true, &mut Vec::new()).expect("a history");
+        let (ours, theirs): (Pairs, Pairs) = (
+            subject.oracle.content(subject.oracle.acknowledged()),
+            twin.content(twin.acknowledged()),
+        );
+        assert_eq!(ours.len(), theirs.len());
+        let is_named = |key: &&Vec<u8>| key.contains(&b'k');
+        assert!(ours.keys().filter(is_named).count() > 0);
+        assert!(ours.keys().filter(is_named).all(|key| !theirs.contains_key(key)));
+    }
+}

@@ -1,0 +1,488 @@
+//! Injects a fault into every file system call of a history.
+//!
+//! Each call fails once or permanently, with an I/O error, a full disk, or after half the work; a
+//! failed sync drops the pages. The answers are checked against the table of faults:
+//! - a failing call reports it, and nothing is acknowledged wrongly;
+//! - a failed append or sync poisons the handle, and only that batch has an unknown outcome;
+//! - what a kill or a power failure leaves afterwards opens and holds what it must.
+
+use std::path::Path;
+
+use parking_lot::Mutex;
+
+use super::artifact::{Artifact, Trial};
+use super::counts::counts;
+use super::damage::{is_log, used};
+use super::dice::SeededDice;
+use super::history::{HistoryStep, KeyChange, Setup};
+use super::oracle::{Broken, Oracle, get_past_errors, scan_to_error};
+use super::player::{DIR, StoreFiles, compact, issue, store_files};
+use super::power::{self, PowerCounts};
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
+use crate::vfs::sim::{CrashPlan, SimVfs};
+use crate::{Db, Durability, Error, Result, Snapshot, WriteBatch};
+
+/// Where to inject faults: the kind of call, and the part of the path that selects the file.
+pub const PLACES: &[(OpKind, &str)] = &[
+    (OpKind::Create, ".wal"),
+    (OpKind::Create, ".sst"),
+    (OpKind::Create, "MANIFEST"),
+    (OpKind::Create, "CURRENT"),
+    (OpKind::Open, ""),
+    (OpKind::Read, ".wal"),
+    (OpKind::Read, ".sst"),
+    (OpKind::Read, "MANIFEST"),
+    (OpKind::Read, "CURRENT"),
+    (OpKind::Write, ".wal"),
+    (OpKind::Write, ".sst"),
+    (OpKind::Write, "MANIFEST"),
+    (OpKind::Write, "CURRENT"),
+    (OpKind::Allocate, ".wal"),
+    (OpKind::Sync, ".wal"),
+    (OpKind::Sync, ".sst"),
+    (OpKind::Sync, "MANIFEST"),
+    (OpKind::Sync, "CURRENT"),
+    (OpKind::SyncDir, ""),
+    (OpKind::Rename, ""),
+    (OpKind::Link, ""),
+    (OpKind::Remove, ""),
+    (OpKind::List, ""),
+    (OpKind::Lock, ""),
+];
+
+/// The offset of a log's first frame.
+const LOG_HEADER_SIZE: usize = 64;
+
+/// Every way to fail.
+pub const WAYS: [(Times, FaultError); 6] = [
+    (Times::Once, FaultError::Eio),
+    (Times::Once, FaultError::Enospc),
+    (Times::Once, FaultError::Short),
+    (Times::Always, FaultError::Eio),
+    (Times::Always, FaultError::Enospc),
+    (Times::Always, FaultError::Short),
+];
+
+counts! {
+    /// The totals of a sweep.
+    FaultCounts {
+        /// Runs with a failed call.
+        runs: u64,
+        /// Failed calls.
+        injected: u64,
+        /// Errors that the store returned.
+        told: u64,
+        /// Runs with a poisoned handle.
+        poisoned: u64,
+        /// Runs with a batch of unknown outcome.
+        unknown: u64,
+        /// Runs in which nothing was reported, because nothing was lost.
+        silent: u64,
+        /// Those of them in which the store was also always found cleanly closed.
+        #[serde(skip)]
+        unnoticed: u64,
+    }
+}
+
+/// Fails every call at one place in one way, one call per run.
+///
+/// # Errors
+/// The first wrong answer.
+pub fn sweep(
+    setup: &Setup,
+    (op, path): (OpKind, &str),
+    (times, error): (Times, FaultError),
+) -> Result<FaultCounts, Box<Artifact>> {
+    let mut all = FaultCounts::default();
+    for after in 0.. {
+        let fault = Fault { op, path_contains: path.to_owned(), after, times, error };
+        match run(setup, &fault) {
+            Ok(counts) if counts.injected == 0 => break,
+            Ok(counts) => all += counts,
+            Err(broken) => return Err(Trial::Faults { fault }.failed(setup, broken)),
+        }
+    }
+    Ok(all)
+}
+
+/// Plays a history with one fault, and checks all answers and what is left.
+///
+/// # Errors
+/// The first wrong answer.
+pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
+    let mut run = FaultyRun::new(setup);
+    run.vfs.add(fault.clone());
+    run.play()?;
+    let mut counts = run.counts;
+    counts.injected = run.vfs.injected();
+    if counts.injected > 0 {
+        let is_unknown = {
+            let oracle = run.oracle.lock();
+            oracle.issued() > oracle.acknowledged()
+        };
+        counts.runs = 1;
+        counts.unknown = u64::from(is_unknown);
+        counts.silent = u64::from(counts.told == 0);
+        counts.unnoticed = u64::from(counts.told == 0 && !run.was_unclean);
+        counts.poisoned = counts.poisoned.min(1);
+        if counts.unnoticed > 0 && must_be_told(fault) {
+            return Err(Broken::new("an error", "silence about a fault in the log"));
+        }
+    }
+    run.check_what_is_left([CrashPlan::LOSE_ALL])?;
+    Ok(counts)
+}
+
+/// Plays a history with random faults, several at a time. Returns how many errors were reported.
+///
+/// # Errors
+/// The first wrong answer.
+pub fn run_at_random(setup: &Setup) -> Result<u64, Broken> {
+    let (mut run, mut dice) = (FaultyRun::new(setup), SeededDice::new(setup.seed, 0xabcd));
+    run.open()?;
+    for step in &setup.steps {
+        if dice.below(8) == 0 {
+            let (op, path) = dice.one_of(PLACES);
+            let (times, error) = dice.one_of(&WAYS);
+            let after = dice.below(4);
+            run.vfs.add(Fault { op, path_contains: path.to_owned(), after, times, error });
+        }
+        if dice.below(6) == 0 {
+            run.vfs.clear();
+        }
+        if run.db.is_none() && !run.open()? {
+            run.vfs.clear();
+            continue;
+        }
+        run.step(step)?;
+    }
+    run.check_what_is_left(CrashPlan::all(setup.seed).step_by(5))?;
+    Ok(run.counts.told)
+}
+
+/// Whether a fault must be reported: always for failed writes and syncs of the log. But if there is no space for a mark,
+/// nothing is lost.
+fn must_be_told(fault: &Fault) -> bool {
+    let is_refusal = (fault.op, fault.error) == (OpKind::Write, FaultError::Enospc);
+    let is_lost = matches!(fault.op, OpKind::Write | OpKind::Sync) && !is_refusal;
+    fault.path_contains == ".wal" && is_lost
+}
+
+struct FaultyRun<'s> {
+    setup: &'s Setup,
+    sim: SimVfs,
+    vfs: FaultVfs,
+    runtime: InlineRuntime,
+    oracle: Mutex<Oracle>,
+    db: Option<Db>,
+    snapshots: Vec<(Snapshot, usize)>,
+    checkpoints: u64,
+    counts: FaultCounts,
+    /// The logs as the handle found them.
+    logs: StoreFiles,
+    /// The handle dropped last must not have marked its log as cleanly closed.
+    unclean_due: bool,
+    was_unclean: bool,
+}
+
+impl<'s> FaultyRun<'s> {
+    fn new(setup: &'s Setup) -> FaultyRun<'s> {
+        let sim = SimVfs::new();
+        let vfs = FaultVfs::over_sim(sim.clone());
+        FaultyRun {
+            setup,
+            sim,
+            vfs,
+            runtime: InlineRuntime::new(setup.seed),
+            oracle: Mutex::default(),
+            db: None,
+            snapshots: Vec::new(),
+            checkpoints: 0,
+            counts: FaultCounts::default(),
+            logs: StoreFiles::new(),
+            unclean_due: false,
+            was_unclean: false,
+        }
+    }
+
+    /// Plays the history, which ends early if the store cannot be opened.
+    fn play(&mut self) -> Result<(), Broken> {
+        for step in self.setup.steps.iter().chain([&HistoryStep::Reopen]) {
+            if self.db.is_none() && !self.open()? {
+                return Ok(());
+            }
+            self.step(step)?;
+        }
+        self.snapshots.clear();
+        self.db = None;
+        Ok(())
+    }
+
+    /// Opens the store and records its state; false if it cannot be opened.
+    fn open(&mut self) -> Result<bool, Broken> {
+        let options = self.setup.shape.on(self.vfs.clone(), &self.runtime);
+        let opened = options.open(Path::new(DIR));
+        let db = match opened {
+            Ok(db) => db,
+            Err(error) => {
+                self.io(&error)?;
+                return Ok(false);
+            }
+        };
+        let is_clean = db.recovery().clean;
+        self.was_unclean |= !is_clean;
+        if self.unclean_due && is_clean {
+            return Err(Broken::new("an unclean end", "the mark of a close after a failure"));
+        }
+        self.unclean_due = false;
+        self.logs = self.logs();
+        let kept = db.recovery().last_seqno.0;
+        {
+            let mut oracle = self.oracle.lock();
+            let acknowledged = oracle.acknowledged();
+            let batches =
+                (acknowledged..=oracle.issued()).find(|&batches| oracle.ops(batches) == kept);
+            let Some(batches) = batches else {
+                let due = oracle.ops(acknowledged);
+                return Err(Broken::new(format!("{due} operations at least"), format!("{kept}")));
+            };
+            oracle.keep_first(batches);
+            if !is_clean {
+                oracle.all_durable();
+            }
+        }
+        self.db = Some(db);
+        Ok(true)
+    }
+
+    fn db(&self) -> Result<&Db, Broken> {
+        self.db.as_ref().ok_or_else(|| Broken::new("an open store", "none"))
+    }
+
+    fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
+        match step {
+            HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
+            // Ingests have a sweep of their own.
+            HistoryStep::Ingest { changes, .. } => self.write(changes, true)?,
+            HistoryStep::Sync => self.durable_by(Db::sync)?,
+            HistoryStep::Flush => self.durable_by(Db::flush)?,
+            HistoryStep::Compact { from, to } => self.durable_by(|db| compact(db, from, to))?,
+            HistoryStep::WaitForCompactions => {
+                if let Err(error) = self.db()?.wait_for_compactions() {
+                    self.failed(&error)?;
+                }
+            }
+            HistoryStep::Background => self.runtime.run_until_idle(),
+            HistoryStep::BackgroundStep { worker } => {
+                self.runtime.step_one(usize::from(*worker));
+            }
+            HistoryStep::Snapshot => {
+                let snapshot = self.db()?.snapshot();
+                self.snapshots.push((snapshot, self.oracle.lock().acknowledged()));
+            }
+            HistoryStep::Release if !self.snapshots.is_empty() => {
+                let (snapshot, batches) = self.snapshots.remove(0);
+                self.read_snapshot(&snapshot, batches)?;
+            }
+            HistoryStep::Release | HistoryStep::Iterate | HistoryStep::Refresh => self.read()?,
+            // Of mixed histories.
+            HistoryStep::Inspect | HistoryStep::Settle { .. } | HistoryStep::Together { .. } => {}
+            HistoryStep::Reopen => self.close()?,
+            HistoryStep::Drop | HistoryStep::Kill => {
+                self.read()?;
+                self.snapshots.clear();
+                let failed = self.is_poisoned()? || self.has_failed_job()?;
+                self.unclean_due = failed && self.has_written();
+                self.db = None;
+            }
+            HistoryStep::Checkpoint => {
+                self.checkpoints += 1;
+                let dir = format!("/beach/copy{}", self.checkpoints);
+                if let Err(error) = self.db()?.checkpoint(&dir) {
+                    self.failed(&error)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// An empty write touches no file, and reveals a poisoned handle.
+    fn is_poisoned(&self) -> Result<bool, Broken> {
+        let nothing = self.db()?.write(WriteBatch::new(), Durability::Buffered);
+        Ok(matches!(nothing, Err(Error::Poisoned(_))))
+    }
+
+    /// A handle that left the logs unchanged cannot have marked them as closed: the previous mark
+    /// still holds.
+    fn has_written(&self) -> bool {
+        self.logs() != self.logs
+    }
+
+    /// The logs without trailing zeros, since growing a log does not change its meaning, and
+    /// without those that only have a header.
+    fn logs(&self) -> StoreFiles {
+        let mut files = store_files(&self.sim);
+        files.retain(|path, _| path.starts_with(DIR) && is_log(path));
+        files.values_mut().for_each(|bytes| bytes.truncate(used(bytes)));
+        files.retain(|_, bytes| bytes.len() > LOG_HEADER_SIZE);
+        files
+    }
+
+    /// A failed job, too, makes the next opening examine everything.
+    fn has_failed_job(&self) -> Result<bool, Broken> {
+        Ok(self.db()?.stats().background_errors > 0)
+    }
+
+    fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let was_poisoned = self.is_poisoned()?;
+        // After a batch of unknown outcome, no further batch is recorded: it would only be refused.
+        let batch = match was_poisoned {
+            true => {
+                let mut refused = WriteBatch::new();
+                refused.put("~refused", "1");
+                refused
+            }
+            false => issue(&self.oracle, changes),
+        };
+        let durability = if sync { Durability::Sync } else { Durability::Buffered };
+        match self.db()?.write(batch, durability) {
+            Ok(_) if was_poisoned => {
+                Err(Broken::new("a refusal", "a write that was acknowledged after a failure"))
+            }
+            Ok(seqno) => self.oracle.lock().acknowledge_at(seqno, sync),
+            Err(error) if was_poisoned => self.failed(&error),
+            Err(error) => {
+                self.io(&error)?;
+                if self.is_poisoned()? {
+                    self.counts.poisoned += 1;
+                } else {
+                    self.oracle.lock().withdraw();
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Runs a call that makes everything acknowledged durable if it succeeds.
+    fn durable_by(&mut self, call: impl FnOnce(&Db) -> Result<()>) -> Result<(), Broken> {
+        let result = call(self.db()?);
+        self.durable_if(result)
+    }
+
+    fn durable_if(&mut self, result: Result<()>) -> Result<(), Broken> {
+        match result {
+            Ok(()) => self.oracle.lock().all_durable(),
+            Err(error) => self.failed(&error)?,
+        }
+        Ok(())
+    }
+
+    fn close(&mut self) -> Result<(), Broken> {
+        self.read()?;
+        while !self.snapshots.is_empty() {
+            let (snapshot, batches) = self.snapshots.remove(0);
+            self.read_snapshot(&snapshot, batches)?;
+        }
+        let has_failed_job = self.has_failed_job()?;
+        let Some(db) = self.db.take() else { return Ok(()) };
+        let result = db.close();
+        self.unclean_due = (result.is_err() || has_failed_job) && self.has_written();
+        self.durable_if(result)
+    }
+
+    fn read(&mut self) -> Result<(), Broken> {
+        let snapshot = self.db()?.snapshot();
+        let batches = self.oracle.lock().acknowledged();
+        self.read_snapshot(&snapshot, batches)
+    }
+
+    /// Everything readable is right, and everything else is an error.
+    fn read_snapshot(&mut self, snapshot: &Snapshot, batches: usize) -> Result<(), Broken> {
+        let due = self.oracle.lock().content(batches);
+        let mut failures = get_past_errors(snapshot, due.keys(), &due)?;
+        failures.extend(scan_to_error(snapshot.everything(), due.iter(), "a scan")?);
+        failures.iter().try_for_each(|error| self.io(error))
+    }
+
+    /// Checks for the I/O error that the fault should cause.
+    fn io(&mut self, error: &Error) -> Result<(), Broken> {
+        self.counts.told += 1;
+        match error {
+            Error::Io { .. } => Ok(()),
+            other => Err(Broken::new("the system's error", other.to_string())),
+        }
+    }
+
+    /// The same, or an error because of an earlier failure.
+    fn failed(&mut self, error: &Error) -> Result<(), Broken> {
+        match error {
+            Error::Poisoned(_) if self.vfs.injected() > 0 => {
+                self.counts.told += 1;
+                Ok(())
+            }
+            error => self.io(error),
+        }
+    }
+
+    /// Checks that what a kill or these power failures leave can be opened, and holds what it must.
+    fn check_what_is_left(
+        &mut self,
+        plans: impl IntoIterator<Item = CrashPlan>,
+    ) -> Result<(), Broken> {
+        let killed = self.sim.kill();
+        let lost: Vec<SimVfs> = plans.into_iter().map(|plan| self.sim.crash(&plan)).collect();
+        self.snapshots.clear();
+        self.db = None;
+        self.vfs.clear();
+        let oracle = self.oracle.lock();
+        let check = |left: &SimVfs, floor| {
+            power::check_image(self.setup, left, &oracle, floor, &mut PowerCounts::default())
+        };
+        check(&killed, oracle.acknowledged())?;
+        lost.iter().try_for_each(|lost| check(lost, oracle.durable()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A few histories, every place, every way: refusals, poisoned handles and unknown outcomes all occur.
+    #[test]
+    fn the_answers_to_faults_are_right() {
+        let mut all = FaultCounts::default();
+        for seed in 0..2 {
+            let setup = Setup::seeded(seed);
+            for place in PLACES {
+                for way in WAYS {
+                    match sweep(&setup, *place, way) {
+                        Ok(counts) => all += counts,
+                        Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
+                    }
+                }
+            }
+        }
+        println!("{all:?}");
+        assert!(all.runs > 200 && all.unknown > 10 && all.poisoned > 10, "{all:?}");
+        assert!(all.told > all.runs / 2, "{all:?}");
+    }
+
+    /// Random faults of every kind, several at a time, with quiet phases: a kill keeps everything
+    /// acknowledged, a power failure everything durable, and both leave a prefix.
+    #[test]
+    fn random_faults_in_random_histories_lose_nothing() {
+        let seeds = std::env::var("BEACH_FAULT_SEEDS").ok().and_then(|n| n.parse().ok());
+        let (count, mut errors) = (seeds.unwrap_or(400), 0);
+        for seed in 0..count {
+            // Two histories in one, to leave time for several faults.
+            let mut setup = Setup::seeded(seed);
+            setup.steps.extend(Setup::seeded(seed + count).steps);
+            errors += run_at_random(&setup).unwrap_or_else(|broken| panic!("{seed}: {broken:?}"));
+        }
+        assert!(errors > count / 2, "{errors} errors");
+    }
+}

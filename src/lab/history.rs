@@ -1,0 +1,555 @@
+//! Histories: the steps performed on a store on the simulated disk, as data.
+//!
+//! A history is a pure function of its [`Setup`]: the same setup produces the same store, byte for
+//! byte, so a setup in a file is enough to reproduce a failure.
+
+use serde::{Deserialize, Serialize};
+
+use super::dice::SeededDice;
+use crate::{Clock, Compression, Keyspace, Options, Strategy};
+
+/// A store's thresholds, and the steps performed on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Setup {
+    /// Determines the ids of files, the order of background work, and the crash plans.
+    pub seed: u64,
+    /// The thresholds.
+    #[serde(flatten)]
+    pub shape: Shape,
+    /// The steps, in order. The store is opened before and closed afterwards.
+    pub steps: Vec<HistoryStep>,
+}
+
+/// Thresholds, all small enough for every kind of background work to happen within a few steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shape {
+    /// 0 hybrid, 1 leveled, 2 size-tiered, 3 FIFO with a limit of one kilobyte.
+    pub strategy: u8,
+    /// [`Options::memtable_size`].
+    pub memtable_size: u64,
+    /// [`Options::table_size`].
+    pub table_size: u64,
+    /// [`Options::manifest_size`].
+    pub manifest_size: u64,
+    /// [`Options::log_size`].
+    pub log_size: u64,
+    /// Whether compactions compress blocks.
+    pub compressed: bool,
+}
+
+impl Default for Shape {
+    fn default() -> Shape {
+        Shape {
+            strategy: 0,
+            memtable_size: 1500,
+            table_size: 600,
+            manifest_size: 700,
+            log_size: 4096,
+            compressed: true,
+        }
+    }
+}
+
+impl Shape {
+    /// Options with these thresholds.
+    #[must_use]
+    pub fn options(&self) -> Options {
+        Options::new()
+            .strategy(match self.strategy {
+                0 => Strategy::Hybrid,
+                1 => Strategy::Leveled,
+                2 => Strategy::SizeTiered,
+                _ => Strategy::Fifo { size_max: 1000 },
+            })
+            .memtable_size(self.memtable_size)
+            .table_size(self.table_size)
+            .manifest_size(self.manifest_size)
+            .log_size(self.log_size)
+            .clock(Clock::Written)
+            .cache_size(4096)
+            .compression(if self.compressed { Compression::Lz4 } else { Compression::None })
+    }
+
+    /// Whether old tables are dropped together with their data.
+    #[must_use]
+    pub fn forgets(&self) -> bool {
+        self.strategy > 2
+    }
+}
+
+/// One operation of a batch: a value of `size` bytes, or a delete of one key or of a range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "ChangeJson", into = "ChangeJson")]
+pub struct KeyChange {
+    /// The key. Each character is one byte, so that any key is text: U+00FF is 0xff. If it begins
+    /// with U+0100 or a later character, the rest is a key in another keyspace.
+    pub key: String,
+    /// Size of the value, whose bytes say what wrote them; none deletes the key.
+    pub size: Option<u64>,
+    /// The value expires after this many milliseconds. Without a value, the store's time advances by this much.
+    pub ms: Option<u64>,
+    /// Deletes all keys up to this one as well, exclusive.
+    pub to: Option<String>,
+}
+
+impl KeyChange {
+    /// A change of this key.
+    #[must_use]
+    pub fn new(key: impl Into<String>, size: Option<u64>) -> KeyChange {
+        KeyChange { key: key.into(), size, to: None, ms: None }
+    }
+
+    /// A value that expires.
+    #[must_use]
+    pub fn expiring(key: impl Into<String>, size: u64, ms: u64) -> KeyChange {
+        KeyChange { ms: Some(ms), ..KeyChange::new(key, Some(size)) }
+    }
+
+    /// Advances the store's time.
+    #[must_use]
+    pub fn time(ms: u64) -> KeyChange {
+        KeyChange { ms: Some(ms), ..KeyChange::new("", None) }
+    }
+
+    /// A delete of all keys from `from` up to `to`.
+    #[must_use]
+    pub fn delete_range(from: impl Into<String>, to: impl Into<String>) -> KeyChange {
+        KeyChange { to: Some(to.into()), ..KeyChange::new(from, None) }
+    }
+}
+
+/// The stored key for a key written as text.
+#[must_use]
+pub fn key_bytes(key: &str) -> Vec<u8> {
+    let bytes = |key: &str| key.chars().map(|character| character as u8).collect::<Vec<u8>>();
+    let first = key.chars().next().filter(|first| *first > '\u{ff}');
+    let stored = match first {
+        Some(first) => Keyspace(first as u32 - 0x100 + 2).key(bytes(&key[first.len_utf8()..])),
+        None => Keyspace::DEFAULT.key(bytes(key)),
+    };
+    stored.into_stored()
+}
+
+/// The form of a change in an artifact.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum ChangeJson {
+    Put {
+        put: String,
+        size: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expires: Option<u64>,
+    },
+    Time {
+        pass: u64,
+    },
+    DeleteRange {
+        del: String,
+        to: String,
+    },
+    Delete {
+        del: String,
+    },
+}
+
+impl From<ChangeJson> for KeyChange {
+    fn from(json: ChangeJson) -> KeyChange {
+        match json {
+            ChangeJson::Put { put, size, expires } => {
+                KeyChange { ms: expires, ..KeyChange::new(put, Some(size)) }
+            }
+            ChangeJson::Time { pass } => KeyChange::time(pass),
+            ChangeJson::Delete { del } => KeyChange::new(del, None),
+            ChangeJson::DeleteRange { del, to } => KeyChange::delete_range(del, to),
+        }
+    }
+}
+
+impl From<KeyChange> for ChangeJson {
+    fn from(KeyChange { key, size, to, ms }: KeyChange) -> ChangeJson {
+        match (size, to, ms) {
+            (Some(size), _, expires) => ChangeJson::Put { put: key, size, expires },
+            (None, _, Some(pass)) => ChangeJson::Time { pass },
+            (None, Some(to), None) => ChangeJson::DeleteRange { del: key, to },
+            (None, None, None) => ChangeJson::Delete { del: key },
+        }
+    }
+}
+
+/// One step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub enum HistoryStep {
+    /// Writes a batch.
+    Write {
+        /// Its operations.
+        changes: Vec<KeyChange>,
+        /// Whether it is durable when it returns.
+        #[serde(default)]
+        sync: bool,
+    },
+    /// Ingests sorted keys as tables, atomically.
+    Ingest {
+        /// Its operations, each key only once.
+        changes: Vec<KeyChange>,
+        /// What is written, durably, while the ingest is in progress.
+        meanwhile: Vec<KeyChange>,
+    },
+    /// Makes everything so far durable.
+    Sync,
+    /// Flushes the memtable.
+    Flush,
+    /// Compacts a range of keys; see [`HistoryStep::COMPACT_ALL`].
+    Compact {
+        /// The first key; none for no lower bound.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        from: Option<String>,
+        /// The first key after the range; none for no upper bound.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        to: Option<String>,
+    },
+    /// Waits until no compaction is due.
+    WaitForCompactions,
+    /// Runs background work until nothing is due.
+    Background,
+    /// Runs one step of one background worker.
+    BackgroundStep {
+        /// Selects one of the active workers, modulo their number.
+        worker: u8,
+    },
+    /// Takes a snapshot and holds it.
+    Snapshot,
+    /// Creates an iterator, takes a pair from each end, and holds it.
+    Iterate,
+    /// Reads the oldest snapshot or iterator once more, and drops it.
+    Release,
+    /// Opens a read-only handle next to the store, or refreshes the existing one.
+    Refresh,
+    /// Closes the store and opens it again.
+    Reopen,
+    /// Drops the store without closing it, and opens it again.
+    Drop,
+    /// Continues with what a kill leaves.
+    Kill,
+    /// Makes a checkpoint next to the store.
+    Checkpoint,
+    /// Asks the tools what the files hold, and repairs a copy.
+    Inspect,
+    /// Releases everything held, compacts everything, and counts what is left.
+    Settle {
+        /// Meanwhile a new snapshot is held, which needs nothing that is older.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        held: bool,
+    },
+    /// Plays several lists of steps at the same time. Steps that need the store for themselves are left out.
+    Together {
+        /// The steps of each thread.
+        threads: Vec<Vec<HistoryStep>>,
+    },
+}
+
+impl HistoryStep {
+    /// Compacts everything.
+    pub const COMPACT_ALL: HistoryStep = HistoryStep::Compact { from: None, to: None };
+
+    /// A write of one value.
+    #[must_use]
+    pub fn put(key: &str, size: u64, sync: bool) -> HistoryStep {
+        HistoryStep::Write { changes: vec![KeyChange::new(key, Some(size))], sync }
+    }
+
+    /// A delete.
+    #[must_use]
+    pub fn delete(key: &str, sync: bool) -> HistoryStep {
+        HistoryStep::Write { changes: vec![KeyChange::new(key, None)], sync }
+    }
+}
+
+impl Setup {
+    /// A seeded history of 6 to 25 steps, in which everything that a store can do occurs.
+    #[must_use]
+    pub fn seeded(seed: u64) -> Setup {
+        let mut dice = SeededDice::new(seed, 0x1157);
+        let shape = Shape {
+            strategy: dice.below(3) as u8,
+            memtable_size: dice.one_of(&[1000, 1500, 4000]),
+            table_size: dice.one_of(&[1, 600, 32 << 20]),
+            manifest_size: dice.one_of(&[500, 700, 4000]),
+            compressed: dice.below(2) == 0,
+            ..Shape::default()
+        };
+        let length = 6 + dice.below(20);
+        Setup { seed, shape, steps: (0..length).map(|_| seeded_step(&mut dice)).collect() }
+    }
+
+    /// A seeded history of 20 to 59 steps with few keys: many versions with snapshots in between,
+    /// many tables, and partial compactions, so that it matters what a compaction may drop.
+    #[must_use]
+    pub fn layered(seed: u64) -> Setup {
+        let mut dice = SeededDice::new(seed, 0x1a7e);
+        let shape = Shape {
+            strategy: dice.below(3) as u8,
+            memtable_size: 1 << 20,
+            table_size: dice.one_of(&[1, 600]),
+            manifest_size: 1 << 20,
+            compressed: dice.below(2) == 0,
+            ..Shape::default()
+        };
+        let length = 20 + dice.below(40);
+        Setup { seed, shape, steps: (0..length).map(|_| layered_step(&mut dice)).collect() }
+    }
+
+    /// A seeded history of 10 to 39 steps in which keys are deleted, rewritten, compacted and
+    /// ingested, while snapshots and iterators hold on to obsolete versions.
+    #[must_use]
+    pub fn churning(seed: u64) -> Setup {
+        let mut dice = SeededDice::new(seed, 0xc4a2);
+        let shape = Shape {
+            strategy: dice.below(3) as u8,
+            memtable_size: dice.one_of(&[700, 1500, 1 << 20]),
+            table_size: dice.one_of(&[1, 200, 600]),
+            manifest_size: dice.one_of(&[500, 2000, 1 << 20]),
+            compressed: dice.below(2) == 0,
+            ..Shape::default()
+        };
+        let length = 10 + dice.below(30);
+        Setup { seed, shape, steps: (0..length).map(|_| churning_step(&mut dice)).collect() }
+    }
+
+    /// A seeded history of 30 to 89 steps with everything that a store can do, and the tools besides. With an
+    /// odd seed, some of it happens in several threads; with an even one the history is always the same.
+    #[must_use]
+    pub fn mixed(seed: u64) -> Setup {
+        let mut dice = SeededDice::new(seed, 0x313d);
+        let shape = Shape {
+            strategy: dice.below(3) as u8,
+            memtable_size: dice.one_of(&[700, 1500, 4000, 1 << 20]),
+            table_size: dice.one_of(&[1, 600, 32 << 20]),
+            manifest_size: dice.one_of(&[500, 4000, 1 << 20]),
+            compressed: dice.below(2) == 0,
+            ..Shape::default()
+        };
+        let length = 30 + dice.below(60);
+        let mut steps: Vec<_> = (0..length).map(|_| mixed_step(&mut dice, seed % 2 == 1)).collect();
+        steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
+        Setup { seed, shape, steps }
+    }
+
+    /// The number of histories with exactly `length` steps of [`ALPHABET`].
+    #[must_use]
+    pub fn exhaustive_count(length: u32) -> u64 {
+        (ALPHABET as u64).pow(length)
+    }
+
+    /// The `index`th history with exactly `length` steps.
+    #[must_use]
+    pub fn exhaustive(length: u32, mut index: u64, sync: bool) -> Setup {
+        let mut steps = Vec::new();
+        for _ in 0..length {
+            steps.push(letter((index % ALPHABET as u64) as usize, sync));
+            index /= ALPHABET as u64;
+        }
+        Setup { seed: 1, shape: Shape::default(), steps }
+    }
+}
+
+/// The steps that all short histories consist of: put, delete, batch, sync, flush, compact,
+/// snapshot, reopen.
+pub const ALPHABET: usize = 8;
+
+fn letter(index: usize, sync: bool) -> HistoryStep {
+    let batch = [("b", Some(900)), ("a", None), ("c", Some(20))];
+    match index {
+        0 => HistoryStep::put("a", 700, sync),
+        1 => HistoryStep::delete("a", sync),
+        2 => HistoryStep::Write {
+            changes: batch.map(|(key, size)| KeyChange::new(key, size)).to_vec(),
+            sync,
+        },
+        3 => HistoryStep::Sync,
+        4 => HistoryStep::Flush,
+        5 => HistoryStep::COMPACT_ALL,
+        6 => HistoryStep::Snapshot,
+        _ => HistoryStep::Reopen,
+    }
+}
+
+/// Names for keys, one of them empty, and some in another keyspace.
+fn drawn_names(dice: &mut SeededDice) -> impl Fn(u64) -> String + use<> {
+    let keyspace = dice.one_of(&["", "", "", "\u{100}"]);
+    move |key| if key == 0 { keyspace.to_owned() } else { format!("{keyspace}k{key}") }
+}
+
+/// A change to one of these keys; with a chance of `values` in `all` it is a value of one of the
+/// sizes. Some values expire, and sometimes time passes.
+pub(super) fn drawn_change(
+    dice: &mut SeededDice,
+    keys: u64,
+    (values, all): (u64, u64),
+    sizes: &[u64],
+) -> KeyChange {
+    let (name, key) = (drawn_names(dice), dice.below(keys));
+    if dice.below(all) >= all - values {
+        let change = KeyChange::new(name(key), Some(dice.one_of(sizes)));
+        let ms = (dice.below(5) == 0).then(|| dice.below(6));
+        return KeyChange { ms, ..change };
+    }
+    if dice.below(4) == 0 {
+        return KeyChange::time(1 + dice.below(3));
+    }
+    drawn_delete(dice, name, key, keys)
+}
+
+/// Deletes the key, or with equal chance a range that starts there.
+fn drawn_delete(
+    dice: &mut SeededDice,
+    name: impl Fn(u64) -> String,
+    key: u64,
+    keys: u64,
+) -> KeyChange {
+    match dice.below(2) {
+        0 => KeyChange::new(name(key), None),
+        _ => {
+            let to = key + 1 + dice.below(keys - key);
+            KeyChange::delete_range(name(key), name(to))
+        }
+    }
+}
+
+fn seeded_step(dice: &mut SeededDice) -> HistoryStep {
+    match dice.below(24) {
+        0 => HistoryStep::Sync,
+        1 => HistoryStep::Flush,
+        2 => HistoryStep::Background,
+        3 => HistoryStep::Reopen,
+        4 => HistoryStep::Drop,
+        5 => HistoryStep::Kill,
+        6 | 7 => HistoryStep::BackgroundStep { worker: dice.below(2) as u8 },
+        8 => HistoryStep::COMPACT_ALL,
+        9 => HistoryStep::Snapshot,
+        10 => HistoryStep::Release,
+        11 => HistoryStep::Checkpoint,
+        _ => {
+            let count = 1 + dice.below(3);
+            let change = |_| drawn_change(dice, 6, (3, 4), &[3, 40, 400, 1600, 6000]);
+            let changes = (0..count).map(change).collect();
+            HistoryStep::Write { changes, sync: dice.below(3) == 0 }
+        }
+    }
+}
+
+fn churning_step(dice: &mut SeededDice) -> HistoryStep {
+    let some = |dice: &mut SeededDice, most: u64| -> Vec<KeyChange> {
+        (0..1 + most).map(|_| drawn_change(dice, 8, (3, 5), &[3, 40, 300])).collect()
+    };
+    match dice.below(28) {
+        0..=3 => HistoryStep::Flush,
+        4 | 5 => HistoryStep::COMPACT_ALL,
+        6 | 7 => HistoryStep::Background,
+        8..=10 => HistoryStep::BackgroundStep { worker: dice.below(2) as u8 },
+        11 | 12 => HistoryStep::Snapshot,
+        13 => HistoryStep::Release,
+        14 => dice.one_of(&[HistoryStep::Reopen, HistoryStep::Drop]),
+        15 => HistoryStep::Kill,
+        16 | 17 => {
+            let most = dice.below(5);
+            let changes = some(dice, most);
+            let meanwhile = if dice.below(2) == 0 { some(dice, 1) } else { Vec::new() };
+            HistoryStep::Ingest { changes, meanwhile }
+        }
+        _ => {
+            let most = dice.below(3);
+            HistoryStep::Write { changes: some(dice, most), sync: dice.below(2) == 0 }
+        }
+    }
+}
+
+fn mixed_step(dice: &mut SeededDice, in_threads: bool) -> HistoryStep {
+    match dice.below(60) {
+        0 | 1 => HistoryStep::Checkpoint,
+        2 | 3 => HistoryStep::Refresh,
+        4 => HistoryStep::Settle { held: dice.below(2) == 0 },
+        5..=7 => HistoryStep::Inspect,
+        8..=12 => HistoryStep::Iterate,
+        13 => HistoryStep::Sync,
+        14..=16 => {
+            let key = dice.below(9);
+            let [from, to] =
+                [key, key + 1 + dice.below(9 - key)].map(|key| Some(format!("k{key}")));
+            HistoryStep::Compact { from, to }
+        }
+        17 | 18 if in_threads => {
+            let length = 5 + dice.below(30);
+            let mut threads: Vec<Vec<_>> =
+                (0..3).map(|_| (0..length).map(|_| mixed_step(dice, false)).collect()).collect();
+            if dice.below(2) == 0 {
+                // Somebody who cleans up the same range all the time.
+                threads.push(vec![drawn_range_deletes(dice); 2 * length as usize]);
+            }
+            HistoryStep::Together { threads }
+        }
+        19..=22 => drawn_range_deletes(dice),
+        _ => churning_step(dice),
+    }
+}
+
+fn drawn_range_deletes(dice: &mut SeededDice) -> HistoryStep {
+    let (name, count) = (drawn_names(dice), 1 + dice.below(2));
+    let range = |_| {
+        let key = dice.below(8);
+        KeyChange::delete_range(name(key), name(key + 1 + dice.below(9 - key)))
+    };
+    HistoryStep::Write { changes: (0..count).map(range).collect(), sync: false }
+}
+
+fn layered_step(dice: &mut SeededDice) -> HistoryStep {
+    match dice.below(24) {
+        0..=6 => HistoryStep::Flush,
+        7..=9 => HistoryStep::Snapshot,
+        10 => HistoryStep::Release,
+        11 => HistoryStep::COMPACT_ALL,
+        12 | 13 => HistoryStep::Background,
+        14 => HistoryStep::BackgroundStep { worker: dice.below(2) as u8 },
+        _ => {
+            let change = drawn_change(dice, 3, (2, 3), &[3, 40]);
+            HistoryStep::Write { changes: vec![change], sync: dice.below(8) == 0 }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every kind of step that campaigns generate, and keys with any bytes, survive a round trip through JSON.
+    #[test]
+    fn a_setup_goes_through_json() {
+        let mut kinds = std::collections::HashSet::new();
+        let draw = [Setup::seeded, Setup::churning, Setup::layered, Setup::mixed];
+        for (seed, draw) in (0..300).flat_map(|seed| draw.map(|draw| (seed, draw))) {
+            let setup = draw(seed);
+            let json = serde_json::json!(setup);
+            kinds.extend(setup.steps.iter().map(std::mem::discriminant));
+            assert_eq!(serde_json::from_value::<Setup>(json).unwrap(), setup);
+        }
+        assert_eq!(kinds.len(), 18, "{kinds:?}");
+        let any: String = (0..=255u8).map(char::from).collect();
+        let step = serde_json::json!(HistoryStep::put(&any, 1, true)).to_string();
+        assert_eq!(
+            serde_json::from_str::<HistoryStep>(&step).unwrap(),
+            HistoryStep::put(&any, 1, true)
+        );
+        assert_eq!(key_bytes(&any), (0..=255).collect::<Vec<u8>>());
+        assert_eq!(key_bytes("\u{101}a"), b"\xff\xff\x03a");
+        assert!(serde_json::from_str::<HistoryStep>(r#"{"do":"dance"}"#).is_err());
+    }
+
+    /// There are as many distinct histories as expected.
+    #[test]
+    fn the_short_histories_are_all_there() {
+        let all: std::collections::HashSet<String> = (0..Setup::exhaustive_count(3))
+            .map(|index| format!("{:?}", Setup::exhaustive(3, index, false)))
+            .collect();
+        assert_eq!(all.len(), 512);
+    }
+}

@@ -1,0 +1,111 @@
+//! One history under many options: answers must not depend on how the store keeps its data.
+//!
+//! A variant changes thresholds, strategy and compression, and inserts reopening, flushes, compactions
+//! and background work between the steps. After each step of the history it has to give the same answers
+//! as every other variant: sequence number, and content forwards, backwards and key by key.
+
+use super::artifact::{Artifact, Trial};
+use super::dice::SeededDice;
+use super::history::{HistoryStep, Setup, Shape};
+use super::oracle::{Broken, Pairs, content_of};
+use super::player::Player;
+use crate::SeqNo;
+
+/// The number of variants per history.
+pub const VARIANTS: u64 = 32;
+
+/// The history in variant `number`; 0 is the original.
+#[must_use]
+pub fn variant(setup: &Setup, number: u64) -> Setup {
+    if number == 0 {
+        return setup.clone();
+    }
+    let mut dice = SeededDice::new(setup.seed, number);
+    let shape = Shape {
+        strategy: (number % 3) as u8,
+        memtable_size: dice.one_of(&[1, 1000, 1500, 8000, 64 << 20]),
+        table_size: dice.one_of(&[1, 600, 4000, 32 << 20]),
+        manifest_size: dice.one_of(&[1, 500, 4000, 1 << 20]),
+        log_size: dice.one_of(&[4096, 16 << 10, 256 << 10]),
+        compressed: number.is_multiple_of(2),
+    };
+    Setup { seed: setup.seed ^ number, shape, steps: setup.steps.clone() }
+}
+
+/// Plays one variant, and returns the store's answers after each step.
+///
+/// # Errors
+/// An answer that is wrong in itself.
+pub fn run(setup: &Setup, number: u64) -> Result<Vec<(SeqNo, Pairs)>, Broken> {
+    let varied = variant(setup, number);
+    let mut dice = SeededDice::new(setup.seed ^ number, 0xa11);
+    let mut player = Player::new(&varied);
+    player.open()?;
+    let mut answers = Vec::new();
+    for step in &varied.steps {
+        player.step(step)?;
+        if number > 0 {
+            for extra in inserted(&mut dice) {
+                player.step(&extra)?;
+            }
+        }
+        let db = player.db()?;
+        answers.push((db.stats().last_seqno, content_of(&db.snapshot())?));
+    }
+    player.finish()?;
+    Ok(answers)
+}
+
+/// Steps that must make no difference.
+fn inserted(dice: &mut SeededDice) -> Vec<HistoryStep> {
+    let mut steps = vec![
+        HistoryStep::Flush,
+        HistoryStep::COMPACT_ALL,
+        HistoryStep::Reopen,
+        HistoryStep::Background,
+        HistoryStep::BackgroundStep { worker: 1 },
+    ];
+    steps.retain(|_| dice.below(6) == 0);
+    steps
+}
+
+/// Plays all variants and compares them with the first; returns how many answers were compared.
+///
+/// # Errors
+/// The variant that differs, and how.
+pub fn compare(setup: &Setup) -> Result<u64, Box<Artifact>> {
+    let failed = |variant, broken| Trial::Metamorphic { variant }.failed(setup, broken);
+    let first = run(setup, 0).map_err(|broken| failed(0, broken))?;
+    let mut compared = 0;
+    for number in 1..VARIANTS {
+        let other = run(setup, number).map_err(|broken| failed(number, broken))?;
+        compared += other.len() as u64;
+        if let Some(step) = (0..first.len()).find(|&step| other.get(step) != Some(&first[step])) {
+            let expected = format!("the answers of variant 0 after step {}", step + 1);
+            return Err(failed(number, Broken::new(expected, "others")));
+        }
+    }
+    Ok(compared)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seeded histories in all variants, which do differ in how the store keeps its data.
+    #[test]
+    fn the_answers_do_not_depend_on_the_options() {
+        let mut compared = 0;
+        for setup in (0..6).map(Setup::seeded).chain((0..6).map(Setup::layered)) {
+            match compare(&setup) {
+                Ok(count) => compared += count,
+                Err(found) => panic!("{found:?}\n{}", found.to_json()),
+            }
+        }
+        assert!(compared > 6 * 6 * 31, "{compared} answers");
+        let shapes: std::collections::HashSet<String> = (0..VARIANTS)
+            .map(|number| format!("{:?}", variant(&Setup::seeded(1), number).shape))
+            .collect();
+        assert!(shapes.len() > 28, "{} shapes", shapes.len());
+    }
+}

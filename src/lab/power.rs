@@ -1,0 +1,446 @@
+//! Simulates a power failure at every disk operation of a history, in every way that the simulated disk supports.
+//!
+//! After each operation that changes the disk, each [`CrashPlan`] produces an image. Each new image
+//! is opened, compared with what may be left, written to, and opened again. For some images,
+//! opening is crashed at each of its operations in turn, and for some of the results once more. A
+//! kill, which keeps the kernel's cache, is checked at each operation too.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::artifact::{Artifact, Trial};
+use super::counts::counts;
+use super::history::Setup;
+use super::oracle::{Broken, Oracle, failing};
+use super::player::{DIR, Happened, Player, live_tables, store_files, table_files};
+use crate::Error;
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::Vfs;
+use crate::vfs::sim::{CrashPlan, SimVfs};
+
+/// Opening is crashed for one in this many images, and again for the same share of the results.
+const DEEPER: u64 = 61;
+
+/// When opening is crashed, every seventh plan is tried at each operation.
+const DEEP_PLANS: usize = 7;
+
+/// Differs from the seeds of all histories, since file ids are random.
+const CHECK_SEED: u64 = 7000;
+const RECOVERY_SEED: u64 = 3000;
+
+/// One crash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "CrashJson", into = "CrashJson")]
+pub struct Crash {
+    /// The number of disk operations before it, counted across kills; for a crash during opening,
+    /// since opening began.
+    pub op: u64,
+    /// What was lost; none for a kill.
+    pub plan: Option<CrashPlan>,
+}
+
+impl Crash {
+    /// What the crash leaves of this disk.
+    fn image(self, vfs: &SimVfs) -> SimVfs {
+        match self.plan {
+            Some(plan) => vfs.crash(&plan),
+            None => vfs.kill(),
+        }
+    }
+}
+
+/// The form of a crash in an artifact.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum CrashJson {
+    Killed {
+        op: u64,
+        kill: bool,
+    },
+    PowerLost {
+        op: u64,
+        #[serde(flatten)]
+        plan: CrashPlan,
+    },
+}
+
+impl From<CrashJson> for Crash {
+    fn from(json: CrashJson) -> Crash {
+        match json {
+            CrashJson::Killed { op, .. } => Crash { op, plan: None },
+            CrashJson::PowerLost { op, plan } => Crash { op, plan: Some(plan) },
+        }
+    }
+}
+
+impl From<Crash> for CrashJson {
+    fn from(Crash { op, plan }: Crash) -> CrashJson {
+        match plan {
+            None => CrashJson::Killed { op, kill: true },
+            Some(plan) => CrashJson::PowerLost { op, plan },
+        }
+    }
+}
+
+counts! {
+    /// The totals of a campaign.
+    PowerCounts {
+        /// Histories played.
+        #[serde(rename = "cycles")]
+        histories: u64,
+        /// Images created.
+        states: u64,
+        /// Those that differed from all earlier ones, or had other promises to keep.
+        distinct: u64,
+        /// Kills checked.
+        kills: u64,
+        /// Images left by a crash during opening.
+        recoveries_crashed: u64,
+        /// Images without a clean close.
+        unclean: u64,
+        /// Images with a torn tail that was dropped.
+        torn_tails: u64,
+        /// Images that lost a batch which was only buffered.
+        lost_batches: u64,
+        /// Images with a batch whose write had not returned yet.
+        unknown_kept: u64,
+        /// Images with a flipped bit in synced data that were then refused, and left unchanged.
+        refused: u64,
+        /// Orphans removed when the store was opened.
+        #[serde(skip)]
+        orphans: u64,
+        /// What happened in the histories themselves.
+        #[serde(flatten)]
+        happened: Happened,
+    }
+}
+
+/// Images already checked, shared by all threads.
+#[derive(Debug, Default)]
+pub struct CheckedImages(Mutex<HashSet<u64>>);
+
+/// Plays a history and crashes it at every operation from step `from` on (0 opens the store).
+///
+/// # Errors
+/// The first promise that was broken.
+pub fn crash_everywhere(
+    setup: &Setup,
+    from: usize,
+    checked: &Arc<CheckedImages>,
+) -> Result<PowerCounts, Box<Artifact>> {
+    let mut player = Player::new(setup);
+    let crasher = Crasher {
+        setup: setup.clone(),
+        oracle: Arc::clone(&player.oracle),
+        checked: Arc::clone(checked),
+        found: Arc::new(Mutex::new(Ok(PowerCounts::default()))),
+    };
+    let found = Arc::clone(&crasher.found);
+    let played = play(&mut player, setup, from, crasher);
+    let disk = player.vfs.clone();
+    let finished = played.and_then(|()| player.finish());
+    disk.clear_observer();
+    let mut counts = found.lock().clone()?;
+    let happened =
+        finished.map_err(|broken| Trial::Power { crashes: Vec::new() }.failed(setup, broken))?;
+    counts += PowerCounts { histories: 1, happened, ..PowerCounts::default() };
+    Ok(counts)
+}
+
+fn play(player: &mut Player, setup: &Setup, from: usize, crasher: Crasher) -> Result<(), Broken> {
+    let found = Arc::clone(&crasher.found);
+    let mut crasher = Some(crasher);
+    let mut begin = |player: &mut Player, step: usize| {
+        if let Some(crasher) = crasher.take_if(|_| step == from) {
+            player.watch(move |vfs, base| crasher.watch(vfs, base));
+        }
+    };
+    begin(player, 0);
+    player.open()?;
+    for (index, step) in setup.steps.iter().enumerate() {
+        begin(player, index + 1);
+        player.step(step)?;
+        if found.lock().is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Checks the one image that these crashes of this history produce; without any, all of them.
+///
+/// # Errors
+/// The promise that is broken.
+pub fn crash_once(setup: &Setup, crashes: &[Crash]) -> Result<(), Box<Artifact>> {
+    let Some((&first, again)) = crashes.split_first() else {
+        return crash_everywhere(setup, 0, &Arc::default()).map(drop);
+    };
+    let mut player = Player::new(setup);
+    let caught: Arc<Mutex<Option<(SimVfs, Oracle)>>> = Arc::default();
+    let (keep, oracle) = (Arc::clone(&caught), Arc::clone(&player.oracle));
+    player.watch(move |vfs, base| {
+        let (keep, oracle) = (Arc::clone(&keep), Arc::clone(&oracle));
+        vfs.set_observer(Box::new(move |op, vfs| {
+            // If nothing happened between two checks, the later one has more to demand.
+            if base + op == first.op {
+                *keep.lock() = Some((first.image(vfs), oracle.lock().clone()));
+            }
+        }));
+    });
+    let mut played = player.open();
+    for step in &setup.steps {
+        played = played.and_then(|()| player.step(step));
+    }
+    player.vfs.clear_observer();
+    let violated = |broken| Trial::Power { crashes: crashes.to_vec() }.failed(setup, broken);
+    let Some((mut vfs, oracle)) = caught.lock().take() else {
+        return played.map_err(violated);
+    };
+    for &crash in again {
+        let due = move |op| if op == crash.op { vec![crash] } else { Vec::new() };
+        let left = crash_opening(setup, &vfs, due).into_iter().next();
+        vfs = left.map_or(vfs, |(_, left)| left);
+    }
+    let floor = floor(&oracle, crashes);
+    check_image(setup, &vfs, &oracle, floor, &mut PowerCounts::default()).map_err(violated)
+}
+
+/// Crashes opening in the ways that `due` selects for each operation, and returns what is left.
+fn crash_opening(
+    setup: &Setup,
+    before: &SimVfs,
+    due: impl Fn(u64) -> Vec<Crash> + Send + 'static,
+) -> Vec<(Crash, SimVfs)> {
+    let watched = before.kill();
+    let left: Arc<Mutex<Vec<(Crash, SimVfs)>>> = Arc::default();
+    let keep = Arc::clone(&left);
+    watched.set_observer(Box::new(move |op, vfs| {
+        keep.lock().extend(due(op).into_iter().map(|crash| (crash, crash.image(vfs))));
+    }));
+    let options = setup.shape.on(watched.clone(), &InlineRuntime::new(RECOVERY_SEED));
+    drop(options.open(Path::new(DIR)));
+    watched.clear_observer();
+    std::mem::take(&mut *left.lock())
+}
+
+/// How many batches must be left: kills alone keep everything acknowledged.
+fn floor(oracle: &Oracle, crashes: &[Crash]) -> usize {
+    let power = crashes.iter().any(|crash| crash.plan.is_some());
+    if power { oracle.durable() } else { oracle.acknowledged() }
+}
+
+/// Crashes the disk of a history at each operation, and checks what is left.
+#[derive(Clone)]
+struct Crasher {
+    setup: Setup,
+    oracle: Arc<Mutex<Oracle>>,
+    checked: Arc<CheckedImages>,
+    found: Arc<Mutex<Result<PowerCounts, Box<Artifact>>>>,
+}
+
+impl Crasher {
+    /// Starts to crash this disk.
+    fn watch(&self, vfs: &SimVfs, base: u64) {
+        let crasher = self.clone();
+        vfs.set_observer(Box::new(move |op, vfs| crasher.operation(base + op, vfs)));
+    }
+
+    fn operation(&self, op: u64, vfs: &SimVfs) {
+        let oracle = self.oracle.lock();
+        let mut found = self.found.lock();
+        let Ok(counts) = &mut *found else { return };
+        let mut plans = CrashPlan::all(self.setup.seed ^ op).map(Some).chain([None]);
+        let judged = plans.try_for_each(|plan| {
+            let crash = Crash { op, plan };
+            self.judge(&crash.image(vfs), &oracle, &[crash], counts)
+        });
+        if let Err(violation) = judged {
+            *found = Err(violation);
+        }
+    }
+
+    /// Checks what these crashes left, unless that was checked before.
+    fn judge(
+        &self,
+        image: &SimVfs,
+        oracle: &Oracle,
+        crashes: &[Crash],
+        counts: &mut PowerCounts,
+    ) -> Result<(), Box<Artifact>> {
+        let is_kill = crashes.last().is_some_and(|crash| crash.plan.is_none());
+        counts.states += 1;
+        counts.kills += u64::from(is_kill);
+        counts.recoveries_crashed += u64::from(crashes.len() > 1);
+        let floor = floor(oracle, crashes);
+        // LOCK contains this process's id, which must not affect the campaign.
+        let hash = image.image_hash_but("LOCK");
+        let acknowledged = oracle.acknowledged() as u64;
+        let parts = [hash, floor as u64, acknowledged, oracle.hash()].map(u64::to_le_bytes);
+        // Data left by a kill can still be lost later, so it differs from an equal image of a power
+        // failure. Whether an image is crashed further depends on how it was produced, so the order
+        // in which threads reach equal images changes nothing.
+        let key = xxh3_64_with_seed(&parts.concat(), crashes.len() as u64 * 2 + u64::from(is_kill));
+        if !self.checked.0.lock().insert(key) {
+            return Ok(());
+        }
+        counts.distinct += 1;
+        // A copy for crashes during opening, since the check itself writes.
+        let is_deep = crashes.len() < 3 && key.is_multiple_of(DEEPER);
+        let before = is_deep.then(|| image.kill());
+        check_image(&self.setup, image, oracle, floor, counts)
+            .and_then(|()| match &before {
+                Some(before) => refuse_damage(&self.setup, before, key, counts),
+                None => Ok(()),
+            })
+            .map_err(|broken| {
+                Trial::Power { crashes: crashes.to_vec() }.failed(&self.setup, broken)
+            })?;
+        let Some(before) = before else { return Ok(()) };
+        let some = |op| {
+            let plans = CrashPlan::all(op ^ 0x5eed).skip(op as usize % DEEP_PLANS);
+            plans.step_by(DEEP_PLANS).map(|plan| Crash { op, plan: Some(plan) }).collect()
+        };
+        for (crash, image) in crash_opening(&self.setup, &before, some) {
+            self.judge(&image, oracle, &[crashes, &[crash]].concat(), counts)?;
+        }
+        Ok(())
+    }
+}
+
+/// Flips a bit in `CURRENT` or in the start of the manifest, both synced before they were used: the
+/// store must refuse to open, and leave its files unchanged.
+fn refuse_damage(
+    setup: &Setup,
+    before: &SimVfs,
+    key: u64,
+    counts: &mut PowerCounts,
+) -> Result<(), Broken> {
+    let current = Path::new(DIR).join("CURRENT");
+    let Ok(text) = before.read_file(&current) else { return Ok(()) };
+    let manifest =
+        Path::new(DIR).join(String::from_utf8_lossy(&text[..text.len().min(15)]).as_ref());
+    let damaged = before.kill();
+    let target = if key & 1 == 0 { current } else { manifest };
+    let place = key >> 8;
+    let flipped = damaged.corrupt(&target, |bytes| {
+        let count = bytes.len().min(64) as u64;
+        bytes[(place % count) as usize] ^= 1 << ((place >> 32) % 8);
+    });
+    failing("a flipped bit", flipped)?;
+    let due = store_files(&damaged);
+    let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
+    match options.open(Path::new(DIR)) {
+        Err(Error::Corruption(_)) => {}
+        Err(other) => return Err(Broken::new("a refusal for corruption", other.to_string())),
+        Ok(_) => {
+            let found = format!("it opens with a flipped bit in {}", target.display());
+            return Err(Broken::new("a refusal for corruption", found));
+        }
+    }
+    if store_files(&damaged) != due {
+        return Err(Broken::new("a refused store as it was", "another"));
+    }
+    counts.refused += 1;
+    Ok(())
+}
+
+/// Opens an image, compares it, writes to it, and opens it again.
+pub(super) fn check_image(
+    setup: &Setup,
+    vfs: &SimVfs,
+    oracle: &Oracle,
+    floor: usize,
+    counts: &mut PowerCounts,
+) -> Result<(), Broken> {
+    if !failing("a look", vfs.exists(Path::new(DIR)))? {
+        return match floor {
+            0 => Ok(()),
+            _ => Err(Broken::new(format!("{floor} batches at least"), "no store")),
+        };
+    }
+    let runtime = InlineRuntime::new(CHECK_SEED);
+    let open = || setup.shape.on(vfs.clone(), &runtime).open(Path::new(DIR));
+    let before = table_files(vfs)?;
+    let db = failing("opening the store", open())?;
+    let (files, tree) = (table_files(vfs)?, live_tables(&db));
+    if files != tree {
+        return Err(Broken::new(format!("the files of the tables {tree:?}"), format!("{files:?}")));
+    }
+    counts.orphans += before.difference(&files).count() as u64;
+    counts.unclean += u64::from(!db.recovery().clean);
+    counts.torn_tails += u64::from(!db.recovery().dropped.is_empty());
+    let kept = oracle.check(&db, floor)?;
+    counts.lost_batches += u64::from(kept < oracle.acknowledged());
+    counts.unknown_kept += u64::from(kept > oracle.acknowledged());
+    let due = db.stats().last_seqno.0 + 1;
+    let after = failing("a write afterwards", db.put(b"~afterwards", b"1"))?;
+    if after.0 != due {
+        return Err(Broken::new(format!("sequence number {due} afterwards"), after.to_string()));
+    }
+    drop(db);
+    let db = failing("opening it again", open())?;
+    let value = failing("a get afterwards", db.get(b"~afterwards"))?;
+    if db.stats().last_seqno != after || value.as_deref() != Some(b"1") {
+        return Err(Broken::new("the write after the crash", "it is gone at the next opening"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::history::HistoryStep;
+
+    fn campaign(setups: impl Iterator<Item = Setup>) -> PowerCounts {
+        let checked = Arc::default();
+        let mut all = PowerCounts::default();
+        for setup in setups {
+            match crash_everywhere(&setup, 0, &checked) {
+                Ok(seen) => all += seen,
+                Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
+            }
+        }
+        all
+    }
+
+    /// All histories of up to two steps.
+    #[test]
+    fn a_crash_in_any_short_history_leaves_a_prefix() {
+        let setups = (0..=2).flat_map(|length| {
+            let all = 0..Setup::exhaustive_count(length);
+            all.map(move |index| Setup::exhaustive(length, index, index % 2 == 0))
+        });
+        assert_eq!(campaign(setups).histories, 73);
+    }
+
+    /// Long histories in random orders; everything that the campaign is about occurs.
+    #[test]
+    fn a_crash_in_a_seeded_history_leaves_a_prefix() {
+        let count = std::env::var("BEACH_CRASH_SEEDS").ok().and_then(|n| n.parse().ok());
+        let seen = campaign((0..count.unwrap_or(12)).map(Setup::seeded));
+        println!("{seen:?}");
+        assert!(seen.states > 10_000 && seen.distinct < seen.states / 2, "{seen:?}");
+        assert!(seen.torn_tails > 0 && seen.lost_batches > 0 && seen.unknown_kept > 0, "{seen:?}");
+        assert!(seen.recoveries_crashed > 100 && seen.refused > 20, "{seen:?}");
+        assert!(seen.happened.flushes > 0 && seen.happened.merges > 3, "{seen:?}");
+    }
+
+    /// A state from a campaign can be reproduced from its crashes alone.
+    #[test]
+    fn a_crash_can_be_repeated() {
+        let steps = vec![HistoryStep::put("a", 20, true), HistoryStep::put("b", 20, false)];
+        let setup = Setup { steps, ..Setup::exhaustive(0, 0, false) };
+        for op in 5..25 {
+            for plan in CrashPlan::all(op) {
+                let first = Crash { op, plan: Some(plan) };
+                let second = Crash { op: 2, plan: Some(CrashPlan::LOSE_ALL) };
+                assert_eq!(crash_once(&setup, &[first, second]), Ok(()));
+            }
+        }
+    }
+}

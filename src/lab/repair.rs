@@ -1,0 +1,317 @@
+//! Repairs: the repaired store holds nothing that the damaged one did not, and everything missing
+//! is in the report.
+//!
+//! A history is played, and its store killed, closed, or cut off by a power failure, even in the middle of a job.
+//! Then one to three of its files are damaged, often every manifest, and the store is repaired. The new store
+//! - opens, and passes a check,
+//! - holds no value that was never written,
+//! - holds exactly what the old one did if only `CURRENT` and manifests are damaged, and whenever
+//!   the report says that nothing is lost,
+//! - and otherwise differs only where the report says that something may be lost.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::artifact::{Artifact, Trial};
+use super::counts::counts;
+use super::damage::harm::{self, DamagedFile, Harm};
+use super::damage::{self};
+use super::dice::SeededDice;
+use super::history::Setup;
+use super::oracle::{Broken, Oracle, Pairs, content_of, failing};
+use super::player::{DIR, Player, StoreFiles, store_files};
+use super::tools;
+use crate::format::batch::TIME_KEY;
+use crate::inspect::repair::{self, RepairPlan};
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::sim::{CrashPlan, SimVfs};
+
+/// The directory of the new store.
+const OUT: &str = "/beach/repaired";
+
+/// How many times a history is cut off in the middle.
+const MOMENTS: usize = 6;
+
+/// Damage cases for each of these.
+const DAMAGES: u64 = 12;
+
+/// The longest frame in such a history.
+const FRAME_SIZE_MAX: usize = 1024;
+
+counts! {
+    /// The totals of a campaign.
+    RepairCounts {
+        /// Damaged stores.
+        rounds: u64,
+        /// Those in which no problem was found, and which open.
+        unnoticed: u64,
+        /// Stores repaired without losses.
+        whole: u64,
+        /// Stores repaired with losses, certain or possible.
+        reported: u64,
+        /// Stores rebuilt without a manifest.
+        rebuilt: u64,
+        /// Those of them with exactly the original content.
+        exact: u64,
+    }
+}
+
+/// What a history left at some point.
+struct Scene {
+    disk: SimVfs,
+    oracle: Oracle,
+    /// The files after each earlier step.
+    older: Vec<StoreFiles>,
+}
+
+/// Repairs what a history leaves, damaged in many ways.
+///
+/// # Errors
+/// The first repair that went wrong.
+pub fn sweep(setup: &Setup) -> Result<RepairCounts, Box<Artifact>> {
+    let mut counts = RepairCounts::default();
+    let failed = |case, broken| Trial::Repair { case }.failed(setup, broken);
+    for (number, scene) in (0u64..).zip(scenes(setup).map_err(|broken| failed(0, broken))?) {
+        for case in number * DAMAGES..(number + 1) * DAMAGES {
+            round(setup, &scene, case, &mut counts).map_err(|broken| failed(case, broken))?;
+        }
+    }
+    Ok(counts)
+}
+
+/// Repeats one repair.
+///
+/// # Errors
+/// What is wrong with the result.
+pub fn run(setup: &Setup, case: u64) -> Result<(), Broken> {
+    let scenes = scenes(setup)?;
+    match scenes.get((case / DAMAGES) as usize) {
+        Some(scene) => round(setup, scene, case, &mut RepairCounts::default()),
+        None => Ok(()),
+    }
+}
+
+/// The history closed, killed at its end, and cut off at points in between.
+fn scenes(setup: &Setup) -> Result<Vec<Scene>, Broken> {
+    let mut player = Player::new(setup);
+    let moments = Arc::new(Mutex::new(Moments::new(setup, Arc::clone(&player.oracle))));
+    player.open()?;
+    let passing = Arc::clone(&moments);
+    player.watch(move |disk, _| {
+        let moments = Arc::clone(&passing);
+        disk.set_observer(Box::new(move |_, disk| moments.lock().pass(disk)));
+    });
+    for step in &setup.steps {
+        player.step(step)?;
+        let files = store_files(&player.vfs);
+        moments.lock().older.push(files);
+    }
+    player.vfs.clear_observer();
+    let oracle = Arc::clone(&player.oracle);
+    let disk = player.vfs.clone();
+    let (killed, acknowledged) = (disk.kill(), oracle.lock().clone());
+    player.finish()?;
+    let mut moments = moments.lock();
+    let older = std::mem::take(&mut moments.older);
+    let mut scenes = std::mem::take(&mut moments.scenes);
+    for scene in &mut scenes {
+        scene.older = older[..scene.older.len()].to_vec();
+    }
+    scenes.push(Scene { disk: killed, oracle: acknowledged, older: older.clone() });
+    scenes.push(Scene { disk: disk.kill(), oracle: oracle.lock().clone(), older });
+    Ok(scenes)
+}
+
+/// A uniform random sample of the moments in a history.
+struct Moments {
+    oracle: Arc<Mutex<Oracle>>,
+    dice: SeededDice,
+    passed: u64,
+    older: Vec<StoreFiles>,
+    scenes: Vec<Scene>,
+}
+
+impl Moments {
+    fn new(setup: &Setup, oracle: Arc<Mutex<Oracle>>) -> Moments {
+        let dice = SeededDice::new(setup.seed, 0x4e9a);
+        Moments { oracle, dice, passed: 0, older: Vec::new(), scenes: Vec::new() }
+    }
+
+    fn pass(&mut self, disk: &SimVfs) {
+        self.passed += 1;
+        let place = match self.scenes.len() {
+            fewer if fewer < MOMENTS => fewer,
+            _ => self.dice.below(self.passed) as usize,
+        };
+        if place >= MOMENTS {
+            return;
+        }
+        let mut oracle = self.oracle.lock().clone();
+        let disk = match self.dice.below(3) {
+            0 => {
+                oracle.lose_power();
+                let plans = CrashPlan::all(self.passed).count() as u64;
+                let plan = CrashPlan::all(self.passed).nth(self.dice.below(plans) as usize);
+                plan.map_or_else(|| disk.kill(), |plan| disk.crash(&plan))
+            }
+            _ => disk.kill(),
+        };
+        // Only their number matters, since they are filled in later.
+        let older = vec![StoreFiles::new(); self.older.len()];
+        let scene = Scene { disk, oracle, older };
+        match self.scenes.get_mut(place) {
+            Some(old) => *old = scene,
+            None => self.scenes.push(scene),
+        }
+    }
+}
+
+fn is_map(path: &Path) -> bool {
+    path.extension().is_none()
+}
+
+impl Scene {
+    /// One to three damaged files; all manifests count as one.
+    fn cases(&self, files: &StoreFiles, dice: &mut SeededDice) -> Vec<DamagedFile> {
+        let mut cases = Vec::new();
+        let mut paths: Vec<&PathBuf> = files.keys().collect();
+        let count = 1 + dice.below(3) as usize;
+        if dice.below(2) == 0 {
+            let manifests = paths.extract_if(.., |path| is_map(path) && !path.ends_with("CURRENT"));
+            let gone = |path: &PathBuf| DamagedFile { path: path.clone(), harm: Harm::Missing };
+            cases.extend(manifests.map(gone));
+        }
+        let first = usize::from(!cases.is_empty());
+        for _ in first..count.min(paths.len()) {
+            let path = paths.swap_remove(dice.below(paths.len() as u64) as usize);
+            let mut harms = harm::harms(path, &files[path], &self.older, dice);
+            let harm = harms.swap_remove(dice.below(harms.len() as u64) as usize);
+            cases.push(DamagedFile { path: path.clone(), harm });
+        }
+        cases
+    }
+}
+
+/// Damages a copy of what is left, repairs it, and checks the result.
+fn round(setup: &Setup, scene: &Scene, case: u64, counts: &mut RepairCounts) -> Result<(), Broken> {
+    let files = store_files(&scene.disk);
+    if !files.contains_key(&Path::new(DIR).join("CURRENT")) {
+        // The store did not exist yet.
+        return Ok(());
+    }
+    let mut dice = SeededDice::new(setup.seed ^ case << 32, 0xda3a);
+    let cases = scene.cases(&files, &mut dice);
+    let disk = scene.disk.kill();
+    for case in &cases {
+        harm::damage(&disk, case, &scene.older, &StoreFiles::new())?;
+    }
+    if store_files(&disk) == files {
+        return Ok(());
+    }
+    counts.rounds += 1;
+    let floors =
+        cases.iter().map(|case| damage::floor(case, FRAME_SIZE_MAX, &files, &scene.oracle));
+    let floor = floors.min().unwrap_or_default();
+    let only_maps = cases.iter().all(|case| is_map(&case.path));
+    repaired(setup, &disk, &scene.oracle, (floor, only_maps), counts).map_err(|broken| {
+        let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
+        Broken::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
+    })
+}
+
+fn repaired(
+    setup: &Setup,
+    disk: &SimVfs,
+    oracle: &Oracle,
+    (floor, only_maps): (usize, bool),
+    counts: &mut RepairCounts,
+) -> Result<(), Broken> {
+    let plan = failing("a plan", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
+    let open = |dir: &str| {
+        let options = setup.shape.on(disk.clone(), &InlineRuntime::new(4000));
+        options.create(false).open(Path::new(dir))
+    };
+    if !plan.is_needed() {
+        counts.unnoticed += 1;
+        return failing("opening what is not damaged", open(DIR)).map(drop);
+    }
+    let made = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
+    failing("a repair", made)?;
+    tools::sound(disk, Path::new(OUT))?;
+    let db = failing("opening what was made", open(OUT))?;
+    let content = content_of(&db.snapshot())?;
+    let due: Vec<Pairs> =
+        (floor..=oracle.issued()).map(|batches| oracle.content(batches)).collect();
+    let is_exact = due.contains(&content);
+    let is_rebuilt = plan.losses.iter().any(|loss| loss.path == Path::new(DIR));
+    counts.whole += u64::from(plan.losses.is_empty());
+    counts.reported += u64::from(!plan.losses.is_empty());
+    counts.rebuilt += u64::from(is_rebuilt);
+    counts.exact += u64::from(is_rebuilt && is_exact);
+    if is_exact {
+        return Ok(());
+    }
+    if let Some((key, _)) = content.iter().find(|(key, value)| !oracle.wrote(key, value)) {
+        return Err(Broken::new("only what was written", format!("{}", key.escape_ascii())));
+    }
+    let keys: BTreeSet<&Vec<u8>> = content.keys().chain(oracle.keys()).collect();
+    for key in keys {
+        let is_due = due.iter().any(|due| due.get(key) == content.get(key));
+        // Without the store's time, expired values reappear.
+        let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_maps);
+        if !is_due && !is_reported(&plan, key, only_maps) && !is_revived() {
+            return Err(different(key, &content, &due, plan.losses.is_empty()));
+        }
+    }
+    match plan.losses.is_empty() {
+        true => Err(Broken::new("whole batches where nothing is lost", "parts of some")),
+        false => Ok(()),
+    }
+}
+
+/// Whether the report says that this key may have changed. Lost manifests are no excuse if nothing
+/// else is damaged.
+fn is_reported(plan: &RepairPlan, key: &[u8], only_maps: bool) -> bool {
+    plan.losses.iter().any(|loss| {
+        let in_range = loss.keys.as_ref().is_none_or(|(first, last)| {
+            first.as_ref().is_none_or(|first| first.as_slice() <= key) && key <= last.as_slice()
+        });
+        in_range && !(only_maps && loss.path == Path::new(DIR))
+    })
+}
+
+fn different(key: &[u8], content: &Pairs, due: &[Pairs], is_whole: bool) -> Broken {
+    let shown = |value: Option<&Vec<u8>>| match value {
+        Some(value) => format!("\"{}\"", value[..value.len().min(14)].escape_ascii()),
+        None => "nothing".to_owned(),
+    };
+    let wanted: BTreeSet<String> = due.iter().map(|due| shown(due.get(key))).collect();
+    let wanted: Vec<String> = wanted.into_iter().collect();
+    let said = if is_whole { "nothing is lost" } else { "other losses" };
+    let (key, found) = (key.escape_ascii(), shown(content.get(key)));
+    Broken::new(format!("{key} = {}", wanted.join(" or ")), format!("{found}, and {said}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For some histories, no repair hides a loss or restores deleted data, and every kind of
+    /// answer occurs.
+    #[test]
+    fn repairs_hide_nothing_and_bring_nothing_back() {
+        let mut all = RepairCounts::default();
+        for seed in 0..60 {
+            let setup = Setup::churning(seed);
+            match sweep(&setup) {
+                Ok(counts) => all += counts,
+                Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
+            }
+        }
+        println!("{all:?}");
+        assert!(all.whole > 100 && all.reported > 100 && all.exact > 100, "{all:?}");
+    }
+}

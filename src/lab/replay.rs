@@ -1,0 +1,23 @@
+//! Repeats a recorded failure, with the campaign that found it.
+
+use super::artifact::{Artifact, Trial};
+use super::oracle::Broken;
+use super::{damage, faults, metamorphic, mixed, power, repair};
+
+impl Artifact {
+    /// Repeats the trial.
+    ///
+    /// # Errors
+    /// The promise that is broken.
+    pub fn replay(&self) -> Result<(), Broken> {
+        let setup = &self.setup;
+        match &self.cause {
+            Trial::Power { crashes } => power::crash_once(setup, crashes).map_err(|now| now.broken),
+            Trial::Faults { fault } => faults::run(setup, fault).map(drop),
+            Trial::Damage { case } => damage::run(setup, *case),
+            Trial::Repair { case } => repair::run(setup, *case),
+            Trial::Metamorphic { variant } => metamorphic::run(setup, *variant).map(drop),
+            Trial::Mixed {} => mixed::again(setup).map_err(|now| now.broken),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! What a snapshot must look like from inside the writing process.
+
+use super::oracle::{Broken, Pairs, content_of};
+use super::workload::{WRITERS, counted, counter_key, origin, owner};
+use crate::Db;
+
+/// The pairs written by one writer.
+pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
+    let counter = counter_key(stream);
+    let is_own = |key: &Vec<u8>| owner(key) == Some(stream) || *key == counter;
+    let own = pairs.iter().filter(|(key, _)| is_own(key));
+    own.map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Checks a new snapshot: it must be the same each time, in both directions and key by key; hold
+/// exactly what the calling writer has written, if there is one; and hold nothing of another writer
+/// that is newer than that one's counter.
+pub(super) fn look(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Broken> {
+    let snapshot = db.snapshot();
+    let shown = content_of(&snapshot)?;
+    if content_of(&snapshot)? != shown {
+        return Err(Broken::new(
+            "a snapshot that is the same twice",
+            "other pairs the second time",
+        ));
+    }
+    if let Some((stream, written)) = writer
+        && of_writer(stream, &shown) != *written
+    {
+        let expected = format!("what stream {stream} has written");
+        return Err(Broken::new(expected, "something else at a snapshot"));
+    }
+    let counts =
+        [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| counted(it)));
+    for (key, value) in &shown {
+        let Some(writer) = owner(key).filter(|writer| *writer < WRITERS) else { continue };
+        let known = counts[writer as usize].unwrap_or(0);
+        if !origin(value).is_some_and(|(stream, n)| stream == writer && n <= known) {
+            let found = format!("\"{}\" of a later one at a snapshot", key.escape_ascii());
+            return Err(Broken::new(format!("operations up to number {known}"), found));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::workload::{StreamKind, Streams, value};
+
+    /// A correct store with two writers, then one with a missing key, then one with a value that is
+    /// newer than its writer's counter.
+    #[test]
+    fn a_snapshot_that_lacks_something_or_has_too_much_is_noticed() {
+        let home = tempfile::tempdir().unwrap();
+        let db = Db::open(home.path()).unwrap();
+        let streams = Streams::new(StreamKind::Workload, 1, 0);
+        let mut written = Pairs::new();
+        for n in 1..40 {
+            for stream in [1, 3] {
+                let op = streams.op(stream, n);
+                db.write(op.batch(&written), crate::Durability::Buffered).unwrap();
+                if stream == 1 {
+                    op.apply(&mut written);
+                }
+            }
+        }
+        let look = || look(&db, Some((1, &written))).map_err(|broken| broken.expected);
+        assert_eq!(look(), Ok(()));
+        let (key, value_of_it) = written.first_key_value().unwrap();
+        let key = crate::StoredKey::from_stored(&key[..]);
+        db.delete(&key).unwrap();
+        assert!(look().unwrap_err().contains("what stream 1 has written"));
+        db.put(&key, value_of_it).unwrap();
+        assert_eq!(look(), Ok(()));
+        db.put("a000-3", value(3, 40, 0, 10)).unwrap();
+        assert!(look().unwrap_err().contains("up to number 39"));
+    }
+}

@@ -1,0 +1,418 @@
+//! Several threads on one store, and what each of them may see.
+//!
+//! The system decides who meets whom. But every write returns its sequence number: afterwards the
+//! writes are added to the oracle in their order, as if one thread had made them all. Whatever was
+//! read must be the content at one of the moments between the beginning and the end of the read;
+//! at which one, snapshots, transactions and checkpoints say themselves.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::vec;
+
+use parking_lot::Mutex;
+
+use super::history::{HistoryStep, KeyChange, Shape};
+use super::oracle::{Batch, Broken, Oracle, Pairs, content_of, effects, failing, first_difference};
+use super::player::{self, DIR, transacted, write_batch};
+use super::tools;
+use crate::runtime::inline::InlineRuntime;
+use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::{Priority, Runtime, Step};
+use crate::vfs::sim::{CrashPlan, SimVfs};
+use crate::{Db, Durability, Error, Iter, Keyspace, Snapshot, Transaction, WriteBatch};
+
+/// How long a disk operation takes, in microseconds: long enough for others to come in between.
+const OPERATION_US: u64 = 20;
+
+/// After how long unfinished threads count as hanging, in microseconds.
+const HANG_US: u64 = 60_000_000;
+
+/// The store, for all threads.
+pub(super) struct SharedStore {
+    pub(super) db: Db,
+    pub(super) vfs: SimVfs,
+    pub(super) shape: Shape,
+    pub(super) runtime: InlineRuntime,
+    /// The store's time in the beginning; only the first thread moves it.
+    pub(super) now_ms: u64,
+    /// Batches written before.
+    pub(super) batches: usize,
+}
+
+/// A batch that was written.
+struct WrittenBatch {
+    batch: Batch,
+    /// Its last sequence number.
+    last: u64,
+    is_ingest: bool,
+}
+
+/// Pairs that were read.
+struct Reading {
+    what: &'static str,
+    /// The first and the last sequence number at which it may have looked.
+    between: (u64, u64),
+    /// Only the keys of this keyspace were read.
+    keyspace: Option<Keyspace>,
+    pairs: Pairs,
+}
+
+/// What the threads did and saw.
+#[derive(Default)]
+pub(super) struct ThreadNotes {
+    written: Vec<WrittenBatch>,
+    readings: Vec<Reading>,
+    /// Snapshots that are still held.
+    held: Vec<Snapshot>,
+    broken: Option<Broken>,
+}
+
+/// Plays each list of steps on a thread of its own, while this one does the store's background work.
+///
+/// # Errors
+/// When they do not come to an end.
+pub(super) fn play(
+    shared: SharedStore,
+    threads: &[Vec<HistoryStep>],
+) -> Result<(Option<Db>, ThreadNotes), Broken> {
+    let (shared, notes) = (Arc::new(shared), Arc::<Mutex<ThreadNotes>>::default());
+    let system = ThreadRuntime::default();
+    let slow = system.clone();
+    shared.vfs.set_observer(Box::new(move |_, _| slow.sleep_us(OPERATION_US)));
+    let workers: Vec<_> = (0..)
+        .zip(threads)
+        .map(|(number, steps)| {
+            let mut thread = Some(HistoryThread {
+                shared: Arc::clone(&shared),
+                notes: Arc::clone(&notes),
+                steps: steps.clone().into_iter(),
+                number,
+                batch: (8 * shared.batches + number + 1) * 1_000_000,
+                now_ms: shared.now_ms,
+                held: Vec::new(),
+                is_done: false,
+            });
+            let step = move || match thread.as_mut().is_some_and(HistoryThread::go_on) {
+                true => Step::Worked,
+                false => {
+                    thread = None;
+                    Step::Idle
+                }
+            };
+            system.spawn(&format!("thread-{number}"), Priority::Normal, Box::new(step))
+        })
+        .collect();
+    workers.iter().for_each(|worker| worker.wake());
+    let mut turn = 0;
+    // Submitted transactions keep the notes until they are told.
+    while Arc::strong_count(&shared) + Arc::strong_count(&notes) > 2 {
+        turn += 1;
+        if !shared.runtime.step_one(turn) {
+            system.sleep_us(OPERATION_US);
+        }
+        if system.monotonic_us() > HANG_US {
+            // Hanging threads cannot be stopped.
+            std::mem::forget(workers);
+            return Err(Broken::new("threads that come to an end", "they wait for ever"));
+        }
+    }
+    drop(workers);
+    shared.vfs.clear_observer();
+    let notes = std::mem::take(&mut *notes.lock());
+    Ok((Arc::into_inner(shared).map(|shared| shared.db), notes))
+}
+
+impl ThreadNotes {
+    /// Adds what was written to the oracle, and checks what was read. Returns the snapshots that are
+    /// still held, with how many batches each shows.
+    ///
+    /// # Errors
+    /// What nobody can have seen.
+    pub(super) fn judge(mut self, oracle: &mut Oracle) -> Result<Vec<(Snapshot, usize)>, Broken> {
+        if let Some(broken) = self.broken {
+            return Err(broken);
+        }
+        self.written.sort_by_key(|written| written.last);
+        for WrittenBatch { batch, last, is_ingest } in self.written {
+            oracle.written(batch, last, is_ingest)?;
+        }
+        let ends: Vec<u64> = (0..=oracle.issued()).map(|batches| oracle.ops(batches)).collect();
+        for reading in &self.readings {
+            reading.judge(oracle, &ends)?;
+        }
+        let shown = |held: Snapshot| {
+            let batches = ends.binary_search(&held.seqno().0);
+            let odd = |_| Broken::new("a snapshot between two batches", held.seqno().to_string());
+            batches.map_err(odd).map(|batches| (held, batches))
+        };
+        self.held.into_iter().map(shown).collect()
+    }
+}
+
+impl Reading {
+    /// `ends` has the last sequence number after each number of batches.
+    fn judge(&self, oracle: &Oracle, ends: &[u64]) -> Result<(), Broken> {
+        let Reading { what, between: (from, to), keyspace, pairs } = self;
+        let moments = (0..ends.len()).filter(|&batches| (*from..=*to).contains(&ends[batches]));
+        let mut differs = None;
+        for batches in moments {
+            let mut due = oracle.content(batches);
+            due.retain(|key, _| keyspace.is_none_or(|it| Keyspace::split(key).0 == it));
+            differs = first_difference(&due, pairs);
+            if differs.is_none() {
+                return Ok(());
+            }
+        }
+        let Broken { expected, found } = differs
+            .unwrap_or_else(|| Broken::new("the end of a batch", "a moment between two ends"));
+        Err(Broken::new(expected, format!("{found}, by {what} between {from} and {to}")))
+    }
+}
+
+/// One of the threads.
+struct HistoryThread {
+    shared: Arc<SharedStore>,
+    notes: Arc<Mutex<ThreadNotes>>,
+    steps: vec::IntoIter<HistoryStep>,
+    number: usize,
+    /// The number in the values of its last batch.
+    batch: usize,
+    now_ms: u64,
+    held: Vec<Snapshot>,
+    is_done: bool,
+}
+
+impl Drop for HistoryThread {
+    fn drop(&mut self) {
+        let mut notes = self.notes.lock();
+        notes.held.append(&mut self.held);
+        if !self.is_done {
+            notes.broken.get_or_insert_with(|| Broken::new("no panic", "one in a thread"));
+        }
+    }
+}
+
+impl HistoryThread {
+    /// Takes the next step; returns false after the last, and when something is wrong.
+    fn go_on(&mut self) -> bool {
+        let Some(step) = self.steps.next() else {
+            self.is_done = true;
+            return false;
+        };
+        let Err(broken) = self.step(&step) else { return true };
+        self.is_done = true;
+        self.notes.lock().broken.get_or_insert(broken);
+        false
+    }
+
+    fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
+        let shared = Arc::clone(&self.shared);
+        let db = &shared.db;
+        match step {
+            HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
+            HistoryStep::Ingest { changes, .. } => self.ingest(changes)?,
+            HistoryStep::Sync => failing("a sync", db.sync())?,
+            HistoryStep::Flush => failing("a flush", db.flush())?,
+            HistoryStep::Compact { from, to } => {
+                failing("a compaction", player::compact(db, from, to))?;
+            }
+            HistoryStep::Snapshot => self.held.push(db.snapshot()),
+            HistoryStep::Release if !self.held.is_empty() => {
+                let held = self.held.remove(0);
+                let at = held.seqno().0;
+                self.read("a snapshot", (at, at), content_of(&held)?);
+            }
+            HistoryStep::Iterate => {
+                let before = db.stats().last_seqno.0;
+                let pairs = failing("a scan", pairs(db.everything(), None))?;
+                self.read("a scan", (before, db.stats().last_seqno.0), pairs);
+            }
+            HistoryStep::Refresh => {
+                let before = db.stats().last_seqno.0;
+                let options = shared.shape.on(shared.vfs.clone(), &shared.runtime);
+                let reader = failing("a reader", options.open_read_only(DIR))?;
+                self.read_copy("a reader", before, &reader)?;
+            }
+            HistoryStep::Checkpoint => self.checkpoint()?,
+            HistoryStep::Inspect => tools::sound(&shared.vfs, DIR.as_ref())?,
+            // The rest needs the store for itself.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn read(&self, what: &'static str, between: (u64, u64), pairs: Pairs) {
+        self.notes.lock().readings.push(Reading { what, between, keyspace: None, pairs });
+    }
+
+    /// Reads a handle of its own, which shows at least what was there before it was asked for.
+    fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Broken> {
+        let at = copy.stats().last_seqno.0;
+        if at < before {
+            return Err(Broken::new(format!("{what} of {before} at least"), at.to_string()));
+        }
+        self.read(what, (at, at), content_of(&copy.snapshot())?);
+        Ok(())
+    }
+
+    /// The operations of these changes.
+    fn effects(&mut self, changes: &[KeyChange]) -> Batch {
+        let is_time = |change: &KeyChange| change.size.is_none() && change.ms.is_some();
+        let changes = changes.iter().filter(|change| self.number == 0 || !is_time(change));
+        let changes: Vec<KeyChange> = changes.cloned().collect();
+        self.batch += 1;
+        let batch = effects(&changes, self.batch, self.now_ms);
+        let passed = changes.iter().filter(|change| is_time(change)).filter_map(|it| it.ms);
+        self.now_ms += passed.sum::<u64>();
+        batch
+    }
+
+    /// Writes a batch: as it is, in a transaction, or in one that is submitted.
+    fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
+        let batch = self.effects(changes);
+        let Some((key, _)) = batch.first() else { return Ok(()) };
+        let durability = if sync { Durability::Sync } else { Durability::Buffered };
+        let (keyspace, ops) = (Keyspace::split(key).0, write_batch(&batch));
+        let written = |last| WrittenBatch { batch, last, is_ingest: false };
+        let db = &self.shared.db;
+        match self.batch % 4 {
+            0 => {
+                let turn = move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
+                let reads = failing("a transaction", db.transact_with(durability, turn))?;
+                reads.note(keyspace, written, &self.notes);
+            }
+            1 => {
+                let notes = Arc::clone(&self.notes);
+                let turn = move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
+                let told = move |turn: crate::Result<TransactionReads>| match turn {
+                    Ok(reads) => reads.note(keyspace, written, &notes),
+                    Err(Error::NotInMemory) => {}
+                    Err(error) => {
+                        let broken = Broken::new("a submitted transaction", error.to_string());
+                        notes.lock().broken.get_or_insert(broken);
+                    }
+                };
+                failing("a submission", db.submit(durability, turn, told))?;
+            }
+            _ => {
+                let last = failing("a write", db.write(ops, durability))?.0;
+                self.notes.lock().written.push(written(last));
+            }
+        }
+        Ok(())
+    }
+
+    fn ingest(&mut self, changes: &[KeyChange]) -> Result<(), Broken> {
+        let batch = self.effects(&player::for_ingest(changes));
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let mut writer = failing("an ingest", self.shared.db.ingest_writer())?;
+        player::add_to_ingest(&mut writer, &batch)?;
+        let last = failing("the commit of an ingest", writer.commit())?.0;
+        self.notes.lock().written.push(WrittenBatch { batch, last, is_ingest: true });
+        Ok(())
+    }
+
+    fn checkpoint(&mut self) -> Result<(), Broken> {
+        self.batch += 1;
+        let SharedStore { db, vfs, shape, .. } = &*self.shared;
+        let dir = PathBuf::from(format!("/beach/copy{}", self.batch));
+        let before = db.stats().last_seqno.0;
+        failing("a checkpoint", db.checkpoint(&dir))?;
+        let options = shape.on(vfs.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(6000));
+        let copy = failing("opening a checkpoint", options.open_read_only(&dir))?;
+        self.read_copy("a checkpoint", before, &copy)
+    }
+}
+
+/// What a transaction read before and after its writes.
+struct TransactionReads {
+    before: (u64, Pairs),
+    after: (u64, Pairs),
+}
+
+impl TransactionReads {
+    fn take(
+        tx: &mut Transaction,
+        keyspace: Keyspace,
+        ops: &WriteBatch,
+    ) -> crate::Result<TransactionReads> {
+        let before = (tx.last_seqno().0, pairs(tx.prefix(keyspace), Some(keyspace))?);
+        let last = transacted(tx, ops).0;
+        Ok(TransactionReads { before, after: (last, pairs(tx.prefix(keyspace), Some(keyspace))?) })
+    }
+
+    fn note(
+        self,
+        keyspace: Keyspace,
+        written: impl FnOnce(u64) -> WrittenBatch,
+        notes: &Mutex<ThreadNotes>,
+    ) {
+        let written = written(self.after.0);
+        // It keeps the time at which it began.
+        let has_time =
+            written.batch.iter().any(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
+        let after = (!has_time).then_some(self.after);
+        let mut notes = notes.lock();
+        for (at, pairs) in [self.before].into_iter().chain(after) {
+            let (what, keyspace) = ("a transaction", Some(keyspace));
+            notes.readings.push(Reading { what, between: (at, at), keyspace, pairs });
+        }
+        notes.written.push(written);
+    }
+}
+
+/// What an iterator returns, by stored key; one over a keyspace leaves its number out.
+fn pairs(iter: Iter, of: Option<Keyspace>) -> crate::Result<Pairs> {
+    let stored = |key: Vec<u8>| of.map_or_else(|| key.clone(), |it| it.key(&key).into_stored());
+    iter.map(|pair| pair.map(|(key, value)| (stored(key), value.to_vec()))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::history::Setup;
+    use crate::lab::player::Player;
+
+    fn notes(setup: &Setup) -> ThreadNotes {
+        let runtime = InlineRuntime::new(1);
+        let vfs = SimVfs::new();
+        let db = setup.shape.on(vfs.clone(), &runtime).open(std::path::Path::new(DIR)).unwrap();
+        let shared = SharedStore { db, vfs, shape: setup.shape, runtime, now_ms: 0, batches: 0 };
+        let [HistoryStep::Together { threads }] = &setup.steps[..] else { panic!("{setup:?}") };
+        play(shared, threads).unwrap().1
+    }
+
+    /// Three threads that write and read the same keys: all their notes fit together, but not if a write is left out, or
+    /// if a reader saw a value too late.
+    #[test]
+    fn only_what_was_written_can_have_been_read() {
+        let round = |size: u64| {
+            let put = |key| HistoryStep::put(key, size, false);
+            let read = [HistoryStep::Snapshot, HistoryStep::Iterate, HistoryStep::Checkpoint];
+            let read = read.into_iter().chain([HistoryStep::Release, HistoryStep::Refresh]);
+            [put("a"), put("b"), HistoryStep::delete("a", true)].into_iter().chain(read)
+        };
+        let steps = |thread: u64| (0..4).flat_map(|n| round(10 * thread + n)).collect::<Vec<_>>();
+        let together = HistoryStep::Together { threads: (0..3).map(steps).collect() };
+        let setup = Setup { seed: 1, shape: Shape::default(), steps: vec![together] };
+        let mut player = Player::new(&setup);
+        player.open().unwrap();
+        player.step(&setup.steps[0]).unwrap();
+        player.finish().unwrap();
+
+        let judge =
+            |notes: ThreadNotes| notes.judge(&mut Oracle::new(false)).map(|held| held.len());
+        assert_eq!(judge(notes(&setup)), Ok(0));
+        let mut lost = notes(&setup);
+        lost.written.swap_remove(7);
+        assert!(judge(lost).is_err());
+        let mut late = notes(&setup);
+        let last = late.readings.iter().map(|reading| reading.between.1).max().unwrap();
+        let first =
+            late.readings.iter_mut().find(|it| it.keyspace.is_none() && it.between.1 < last / 2);
+        first.unwrap().between = (last, last);
+        assert!(judge(late).is_err());
+    }
+}

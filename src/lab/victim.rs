@@ -1,0 +1,142 @@
+//! A worker process from the outside: its input, its output, and its end.
+
+use std::ffi::OsString;
+use std::io::{self, BufRead, BufReader};
+use std::process::{ChildStdout, Command, ExitStatus};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+use super::protocol::{self, AckedOp, Said, WorkOrder};
+use crate::runtime::processes::ChildProcess;
+use crate::runtime::{Priority, Runtime, Step, Worker};
+
+/// The longest sleep between checks whether to stop, in microseconds.
+const NAP_US: u64 = 20_000;
+
+/// The worker's output so far.
+#[derive(Debug, Default)]
+pub(super) struct Heard {
+    /// The store is open; how many bytes of log were replayed.
+    pub(super) open: Option<u64>,
+    /// In the order of the output.
+    pub(super) acked: Vec<AckedOp>,
+    /// Snapshots checked and found right.
+    pub(super) looked: u64,
+    /// What was wrong.
+    pub(super) broken: Option<String>,
+    /// The output has ended.
+    pub(super) ended: bool,
+}
+
+/// A running worker, and the thread that reads its output. Dropping it kills the worker and waits for it.
+pub(super) struct Victim<'r> {
+    runtime: &'r dyn Runtime,
+    child: ChildProcess,
+    heard: Arc<(Mutex<Heard>, Condvar)>,
+    listener: Arc<dyn Worker>,
+}
+
+impl<'r> Victim<'r> {
+    /// Starts a worker and tells it where to continue.
+    pub(super) fn start(
+        words: &[OsString],
+        failpoint: Option<&str>,
+        runtime: &'r dyn Runtime,
+        order: &WorkOrder,
+    ) -> io::Result<Victim<'r>> {
+        let [program, words @ ..] = words else { return Err(io::ErrorKind::InvalidInput.into()) };
+        let mut command = Command::new(program);
+        command.args(words).env_remove("BEACH_FAILPOINT");
+        if let Some(failpoint) = failpoint {
+            command.env("BEACH_FAILPOINT", failpoint);
+        }
+        let mut child = ChildProcess::start(&mut command)?;
+        // If the worker has already exited, this fails, but its output is still read.
+        let _ = child.send(&protocol::line(order));
+        let heard = Arc::new((Mutex::new(Heard::default()), Condvar::new()));
+        let (mut lines, shared) = (child.output.take(), Arc::clone(&heard));
+        let step = Box::new(move || listen(&mut lines, &shared));
+        let listener = runtime.spawn("listener", Priority::Normal, step);
+        listener.wake();
+        Ok(Victim { runtime, child, heard, listener })
+    }
+
+    /// Waits until `done` returns true, the time is up, or `stopping` returns true.
+    pub(super) fn wait(&self, us: u64, stopping: &dyn Fn() -> bool, done: impl Fn(&Heard) -> bool) {
+        let (heard, changed) = &*self.heard;
+        let mut heard = heard.lock();
+        let until = self.runtime.monotonic_us() + us;
+        while !done(&heard) && !stopping() {
+            let left = until.saturating_sub(self.runtime.monotonic_us());
+            if left == 0 {
+                break;
+            }
+            changed.wait_for(&mut heard, Duration::from_micros(left.min(NAP_US)));
+        }
+    }
+
+    /// Ends the input, so that the worker closes the store and exits.
+    pub(super) fn finish(&mut self) {
+        self.child.close_input();
+    }
+
+    /// Whether the worker has exited by itself.
+    pub(super) fn has_ended(&self) -> bool {
+        self.heard.0.lock().ended
+    }
+
+    /// Kills the process, waits for it, and reads the rest of its output.
+    pub(super) fn kill(mut self) -> io::Result<(ExitStatus, Heard)> {
+        let status = self.child.kill()?;
+        let (heard, changed) = &*self.heard;
+        let mut heard = heard.lock();
+        // The pipe ends with the process, and so does the listener.
+        while !heard.ended {
+            changed.wait(&mut heard);
+        }
+        Ok((status, std::mem::take(&mut heard)))
+    }
+}
+
+impl Drop for Victim<'_> {
+    fn drop(&mut self) {
+        // Already dead, unless an error came first; then nothing more can be done.
+        let _ = self.child.kill();
+        self.listener.stop();
+    }
+}
+
+/// Reads one line.
+fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &(Mutex<Heard>, Condvar)) -> Step {
+    let mut text = String::new();
+    let read = lines.as_mut().map_or(Ok(0), |lines| lines.read_line(&mut text));
+    let mut heard = shared.0.lock();
+    let is_news = match protocol::parse(&text) {
+        _ if !matches!(read, Ok(1..)) => {
+            heard.ended = true;
+            shared.1.notify_all();
+            return Step::Idle;
+        }
+        Some(Said::Open { replayed_bytes }) => heard.open.replace(replayed_bytes).is_none(),
+        Some(Said::Ack(acked)) => {
+            heard.acked.push(acked);
+            heard.acked.len() == 1
+        }
+        Some(Said::Looked) => {
+            heard.looked += 1;
+            false
+        }
+        Some(Said::Failed { detail }) => {
+            heard.broken.replace(format!("the store says: {detail}")).is_none()
+        }
+        Some(Said::Broken { detail }) => heard.broken.replace(detail).is_none(),
+        // Truncated by the kill.
+        None => false,
+    };
+    if is_news {
+        shared.1.notify_all();
+    }
+    Step::Worked
+}

@@ -1,0 +1,409 @@
+//! The writers: one thread for each stream of operations, and some that only read.
+//!
+//! In a process that will be killed, they report to the controller; in a crowd on a simulated disk, to the
+//! thread that started them. Each operation is acknowledged before the next one of its stream begins, so at
+//! most one per stream is done but unacknowledged. A writer that checks a snapshot compares it with the result
+//! of its own operations so far, and reports any difference at once.
+
+use std::io::{BufRead, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::bank;
+use super::oracle::{Broken, Pairs};
+use super::protocol::{self, AckedOp, Said, WorkOrder};
+use super::site::{SLOTS, Site, tiny_options};
+use super::snapshots;
+use super::workload::{
+    KEEPER, StreamKind, StreamOp, Streams, Task, Upkeep, WriteVia, counted, counter_key,
+};
+use crate::runtime::{Priority, Runtime, Step, Worker};
+use crate::vfs::Vfs;
+use crate::vfs::os::OsVfs;
+use crate::{Db, Durability, Error, Result, SeqNo, StoredKey, WriteBatch};
+
+/// The settings of a worker process.
+#[derive(Clone, Debug)]
+pub struct Duty {
+    /// The directory of the crash test.
+    pub dir: PathBuf,
+    /// Whether the store is a bank.
+    pub bank: bool,
+    /// Number of threads that check snapshots all the time.
+    pub readers: u64,
+    /// The store's file system.
+    pub vfs: Arc<dyn Vfs>,
+    /// Set when the store is about to be closed.
+    pub closing: Arc<AtomicBool>,
+}
+
+impl Duty {
+    /// A worker without readers on the real file system.
+    #[must_use]
+    pub fn new(dir: &Path) -> Duty {
+        let (vfs, closing) = (Arc::new(OsVfs), Arc::default());
+        Duty { dir: dir.to_owned(), bank: false, readers: 0, vfs, closing }
+    }
+}
+
+/// Runs the operations determined by the first line of `input` until the input ends, then closes
+/// the store; or runs until the process is killed.
+///
+/// # Errors
+/// From opening and closing the store; errors of operations go to `output`.
+pub fn work(
+    duty: &Duty,
+    runtime: &Arc<dyn Runtime>,
+    input: &mut dyn BufRead,
+    output: Box<dyn Write + Send>,
+) -> Result<()> {
+    let site = Site::new(&duty.dir);
+    let db = tiny_options().vfs(Arc::clone(&duty.vfs)).open(site.store())?;
+    if duty.bank {
+        bank::found(&db)?;
+    }
+    let mut text = String::new();
+    // Without an order, the controller is gone.
+    let order = input.read_line(&mut text).ok().and_then(|_| protocol::parse::<WorkOrder>(&text));
+    let Some(order) = order else { return db.close() };
+    let kind = if duty.bank { StreamKind::Bank } else { StreamKind::Workload };
+    let output = Mutex::new(output);
+    let say = move |said: Said| {
+        let mut output = output.lock();
+        // If nobody reads the output, the input has ended too.
+        let _ = output.write_all(protocol::line(&said).as_bytes()).and_then(|()| output.flush());
+    };
+    say(Said::Open { replayed_bytes: db.recovery().replayed_bytes });
+    let streams = Streams::new(kind, order.seed, order.epoch);
+    let shared = WorkPlace {
+        db,
+        streams,
+        runtime: Arc::clone(runtime),
+        checkpoints: (0..SLOTS).map(|slot| site.checkpoint(slot)).collect(),
+        say: Box::new(say),
+    };
+    let threads = WriterThreads::start(shared, 0..=KEEPER, &order.done, u64::MAX, duty.readers)?;
+    // Nothing more is sent: the input ends when the worker should stop.
+    let _ = input.read_line(&mut text);
+    let db = threads.stop();
+    duty.closing.store(true, Ordering::Relaxed);
+    db.map_or(Ok(()), Db::close)
+}
+
+/// What the threads share.
+pub(super) struct WorkPlace {
+    pub(super) db: Db,
+    pub(super) streams: Streams,
+    pub(super) runtime: Arc<dyn Runtime>,
+    /// Paths for the first checkpoints; later ones are skipped.
+    pub(super) checkpoints: Vec<PathBuf>,
+    pub(super) say: Box<dyn Fn(Said) + Send + Sync>,
+}
+
+/// The threads.
+pub(super) struct WriterThreads {
+    place: Arc<WorkPlace>,
+    workers: Vec<Arc<dyn Worker>>,
+    /// Number of streams that are not finished.
+    unfinished: Arc<AtomicU64>,
+}
+
+impl WriterThreads {
+    /// Starts the readers, and a thread for each stream, which continues after the operation in
+    /// `done` and stops after number `last`.
+    pub(super) fn start(
+        place: WorkPlace,
+        streams: impl Iterator<Item = u64>,
+        done: &[u64],
+        last: u64,
+        readers: u64,
+    ) -> Result<WriterThreads> {
+        let place = Arc::new(place);
+        let pairs =
+            place.db.everything().map(|pair| pair.map(|(key, value)| (key, value.to_vec())));
+        let pairs = pairs.collect::<Result<Pairs>>()?;
+        let (mut workers, unfinished) = (Vec::new(), Arc::<AtomicU64>::default());
+        for stream in streams {
+            unfinished.fetch_add(1, Ordering::Relaxed);
+            let written = snapshots::of_writer(stream, &pairs);
+            let n = done.get(stream as usize).copied().unwrap_or(0);
+            let mut hand = Hand {
+                place: Arc::clone(&place),
+                stream,
+                n,
+                last,
+                unfinished: Arc::clone(&unfinished),
+                written,
+                checkpoints: 0,
+            };
+            let step = Box::new(move || hand.step());
+            let name = format!("stream-{stream}");
+            workers.push(place.runtime.spawn(&name, Priority::Normal, step));
+        }
+        for _ in 0..readers {
+            let shared = Arc::clone(&place);
+            let step = Box::new(move || match shared.guarded(|| shared.look(None)) {
+                Ok(()) => Step::Worked,
+                Err(_) => Step::Idle,
+            });
+            workers.push(place.runtime.spawn("reader", Priority::Normal, step));
+        }
+        workers.iter().for_each(|worker| worker.wake());
+        Ok(WriterThreads { place, workers, unfinished })
+    }
+
+    /// Whether any has operations left.
+    pub(super) fn are_at_work(&self) -> bool {
+        self.unfinished.load(Ordering::Acquire) > 0
+    }
+
+    /// Lets each thread finish its operation, and returns the store if nothing else uses it.
+    pub(super) fn stop(self) -> Option<Db> {
+        self.workers.iter().for_each(|worker| worker.stop());
+        drop(self.workers);
+        Arc::into_inner(self.place).map(|place| place.db)
+    }
+}
+
+/// Why an operation failed.
+enum Trouble {
+    Engine(Error),
+    /// The store returned something wrong.
+    Wrong(Broken),
+}
+
+impl From<Error> for Trouble {
+    fn from(error: Error) -> Trouble {
+        Trouble::Engine(error)
+    }
+}
+
+impl From<Broken> for Trouble {
+    fn from(broken: Broken) -> Trouble {
+        Trouble::Wrong(broken)
+    }
+}
+
+impl WorkPlace {
+    /// Runs something and reports what went wrong, including a panic.
+    fn guarded(&self, work: impl FnOnce() -> Result<(), Trouble>) -> Result<(), Trouble> {
+        let fallen = Fallen(self);
+        let done = work();
+        std::mem::forget(fallen);
+        match &done {
+            Ok(()) => {}
+            Err(Trouble::Engine(error)) => (self.say)(Said::Failed { detail: error.to_string() }),
+            Err(Trouble::Wrong(Broken { expected, found })) => {
+                let detail = format!("expected {expected}, found {found}");
+                (self.say)(Said::Broken { detail });
+            }
+        }
+        done
+    }
+
+    /// Checks a snapshot, as a writer that has written these pairs, or as a mere reader.
+    fn look(&self, writer: Option<(u64, &Pairs)>) -> Result<(), Trouble> {
+        match self.streams.kind() {
+            StreamKind::Bank => bank::look(&self.db)?,
+            StreamKind::Workload | StreamKind::Crowd => snapshots::look(&self.db, writer)?,
+        }
+        (self.say)(Said::Looked);
+        Ok(())
+    }
+}
+
+/// Reports a panic of the thread when it is dropped.
+struct Fallen<'p>(&'p WorkPlace);
+
+impl Drop for Fallen<'_> {
+    fn drop(&mut self) {
+        (self.0.say)(Said::Broken { detail: "a thread of the worker panicked".to_owned() });
+    }
+}
+
+/// Runs the operations of one stream.
+struct Hand {
+    place: Arc<WorkPlace>,
+    stream: u64,
+    /// The last completed operation, and the last one to run.
+    n: u64,
+    last: u64,
+    unfinished: Arc<AtomicU64>,
+    /// What the store must hold from this stream.
+    written: Pairs,
+    checkpoints: usize,
+}
+
+impl Hand {
+    fn step(&mut self) -> Step {
+        if self.n == self.last {
+            return Step::Idle;
+        }
+        self.n += 1;
+        let place = Arc::clone(&self.place);
+        let op = place.streams.op(self.stream, self.n);
+        let done = place.guarded(|| self.perform(&op));
+        // An operation that was refused and left nothing is repeated.
+        let nothing = || place.db.write(WriteBatch::new(), Durability::Buffered);
+        if matches!(done, Err(Trouble::Engine(_))) && nothing().is_ok() {
+            self.n -= 1;
+        }
+        if self.n == self.last {
+            self.unfinished.fetch_sub(1, Ordering::AcqRel);
+        }
+        Step::Worked
+    }
+
+    fn perform(&mut self, op: &StreamOp) -> Result<(), Trouble> {
+        let place = Arc::clone(&self.place);
+        let db = &place.db;
+        let mut checkpoint = None;
+        let seqno = match &op.task {
+            Task::Write { .. } if op.via == WriteVia::Ingest => ingest(db, op)?,
+            Task::Write { .. } => db.write(op.batch(&self.written), durability(op))?,
+            Task::Transfer { from, to, .. } => {
+                let (op, from, to) = (op.clone(), *from, *to);
+                db.transact_with(durability(&op), move |tx| bank::perform(tx, &op, from, to))?
+            }
+            Task::Keep(upkeep) => {
+                let (seqno, slot) = self.keep(upkeep)?;
+                checkpoint = slot;
+                seqno
+            }
+        };
+        let (stream, n) = (op.stream, op.n);
+        (place.say)(Said::Ack(AckedOp { stream, n, seqno: seqno.0, checkpoint }));
+        if stream == KEEPER {
+            return Ok(());
+        }
+        let read = db.get(counter_key(stream))?.and_then(|value| counted(&value));
+        if read != Some(n) {
+            let expected =
+                format!("operation {n} of writer {stream} right after it was acknowledged");
+            return Err(Broken::new(expected, format!("{read:?}")).into());
+        }
+        if let Task::Write { look, .. } = op.task {
+            op.apply(&mut self.written);
+            if look {
+                place.look(Some((stream, &self.written)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The sequence number up to which everything is durable, or that a checkpoint holds, and the checkpoint's slot.
+    fn keep(&mut self, upkeep: &Upkeep) -> Result<(SeqNo, Option<u64>)> {
+        let db = &self.place.db;
+        let before = db.stats().last_seqno;
+        match upkeep {
+            Upkeep::Flush => db.flush()?,
+            Upkeep::Sync => db.sync()?,
+            Upkeep::Compact(from, Some(to)) => db.compact(from.as_str()..to.as_str())?,
+            Upkeep::Compact(from, None) => db.compact(from.as_str()..)?,
+            Upkeep::Checkpoint => {
+                let slot = self.checkpoints;
+                let Some(dir) = self.place.checkpoints.get(slot) else { return Ok((before, None)) };
+                self.checkpoints += 1;
+                return Ok((db.checkpoint(dir)?.last_seqno, Some(slot as u64)));
+            }
+            Upkeep::Nap(us) => self.place.runtime.sleep_us(*us),
+        }
+        Ok((before, None))
+    }
+}
+
+fn durability(op: &StreamOp) -> Durability {
+    if op.via == WriteVia::Synced { Durability::Sync } else { Durability::Buffered }
+}
+
+fn ingest(db: &Db, op: &StreamOp) -> Result<SeqNo> {
+    let mut writer = db.ingest_writer()?;
+    let mut effects = op.effects(&Pairs::new());
+    effects.sort();
+    for (key, value) in effects {
+        let key = StoredKey::from_stored(key);
+        match value {
+            Some(value) => writer.put(key, value)?,
+            None => writer.delete(key)?,
+        }
+    }
+    writer.commit()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::io::{self, BufReader, Read};
+
+    use super::*;
+    use crate::lab::workload::WRITERS;
+    use crate::runtime::threads::ThreadRuntime;
+
+    /// A worker's output, which a test reads afterwards.
+    #[derive(Clone, Default)]
+    struct Pipe(Arc<Mutex<Vec<u8>>>);
+
+    impl Write for Pipe {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().write(bytes)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    /// A worker's input: an order, and the end once the output has reached this size.
+    struct Patient(Option<String>, Pipe, usize);
+
+    impl Read for Patient {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            if let Some(order) = self.0.take() {
+                buffer[..order.len()].copy_from_slice(order.as_bytes());
+                return Ok(order.len());
+            }
+            let clock = ThreadRuntime::default();
+            while self.1.0.lock().len() < self.2 {
+                clock.sleep_us(1000);
+            }
+            Ok(0)
+        }
+    }
+
+    /// Runs a worker until its output reaches this size, lets it close its store, and returns the output.
+    pub(in crate::lab) fn said_by(duty: &Duty, bytes: usize) -> Vec<Said> {
+        let pipe = Pipe::default();
+        let order = protocol::line(&WorkOrder { seed: 2, epoch: 0, done: Vec::new() });
+        let mut input = BufReader::new(Patient(Some(order), pipe.clone(), bytes));
+        let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
+        work(duty, &runtime, &mut input, Box::new(pipe.clone())).unwrap();
+        let text = String::from_utf8(pipe.0.lock().clone()).unwrap();
+        text.split_inclusive('\n').map(|line| protocol::parse(line).unwrap()).collect()
+    }
+
+    /// A few hundred operations of each stream in one process: each is acknowledged, in the order of its
+    /// stream, snapshots were checked, checkpoints made, nothing was wrong, and the store is closed.
+    #[test]
+    fn a_worker_answers_each_operation_and_closes_the_store() {
+        let home = tempfile::tempdir().unwrap();
+        let duty = Duty::new(home.path());
+        let (mut last, mut looked, mut slots) = ([0; KEEPER as usize + 1], 0, 0);
+        for said in said_by(&duty, 100_000) {
+            match said {
+                Said::Ack(AckedOp { stream, n, checkpoint, .. }) => {
+                    assert_eq!(n, last[stream as usize] + 1);
+                    last[stream as usize] = n;
+                    slots += u64::from(checkpoint.is_some());
+                }
+                Said::Looked => looked += 1,
+                Said::Open { .. } => {}
+                Said::Failed { detail } | Said::Broken { detail } => panic!("{detail}"),
+            }
+        }
+        assert!(last[..WRITERS as usize].iter().all(|n| *n > 50), "{last:?}");
+        assert!(looked > 3 && slots > 0, "{looked} {slots}");
+        assert!(tiny_options().open(duty.dir.join("store")).unwrap().recovery().clean);
+    }
+}

@@ -1,0 +1,420 @@
+//! The workload: streams of operations, each a pure function of a seed, the stream, and a number.
+//!
+//! Each *writer* has its own stream and its own keys, spread over the whole key space. Each
+//! operation also writes its number under the writer's [`counter_key`]. So a writer's operations
+//! are totally ordered, and the store's content shows how many of them it holds. The *keeper*, one
+//! more stream, writes nothing: it flushes, compacts, syncs, and makes checkpoints.
+
+use super::bank;
+use super::dice::SeededDice;
+use super::history::{KeyChange, key_bytes};
+use super::oracle::Pairs;
+use crate::{Attributes, Keyspace, StoredKey, WriteBatch};
+
+/// Number of writing streams.
+pub(super) const WRITERS: u64 = 4;
+
+/// The stream of the keeper.
+pub(super) const KEEPER: u64 = WRITERS;
+
+/// Keys per writer in each of the spaces.
+const KEYS: u64 = 50;
+
+/// The first letters of keys, all of which occur in a writer's batches. The last one stands for another keyspace.
+const SPACES: [char; 4] = ['a', 'h', 'p', '\u{100}'];
+
+/// How an operation gets into the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WriteVia {
+    /// A batch that has reached the kernel when the write returns.
+    Buffered,
+    /// A batch that is durable when the write returns.
+    Synced,
+    /// An ingest of tables, past the log.
+    Ingest,
+}
+
+/// The keeper's operations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Upkeep {
+    /// Flush the memtable.
+    Flush,
+    /// Make buffered writes durable.
+    Sync,
+    /// Compact the keys from the first to the second (none: to the end).
+    Compact(String, Option<String>),
+    /// Make a checkpoint.
+    Checkpoint,
+    /// Sleep for this many microseconds.
+    Nap(u64),
+}
+
+/// The work of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Task {
+    /// Changes that become visible together, along with the counter.
+    Write {
+        /// In order; ascending for an ingest.
+        changes: Vec<KeyChange>,
+        /// Whether the writer then checks a snapshot.
+        look: bool,
+    },
+    /// A transfer between two accounts of the bank.
+    Transfer {
+        /// From which account.
+        from: u64,
+        /// To which.
+        to: u64,
+        /// How much.
+        amount: u64,
+    },
+    /// An operation of the keeper.
+    Keep(Upkeep),
+}
+
+/// One operation of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct StreamOp {
+    /// Its stream.
+    pub(super) stream: u64,
+    /// Its number in the stream, from 1.
+    pub(super) n: u64,
+    /// How it is written.
+    pub(super) via: WriteVia,
+    /// What it does.
+    pub(super) task: Task,
+}
+
+/// The key of a writer's counter, which holds the number of its last operation.
+#[must_use]
+pub(super) fn counter_key(stream: u64) -> Vec<u8> {
+    format!("~{stream}").into_bytes()
+}
+
+/// The number in a counter's value.
+#[must_use]
+pub(super) fn counted(value: &[u8]) -> Option<u64> {
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
+/// The value written by the change with this index in an operation: first its origin, then padding.
+#[must_use]
+pub(super) fn value(stream: u64, n: u64, index: u64, size: u64) -> Vec<u8> {
+    let mut value = format!("{stream}.{n}.{index};").into_bytes();
+    let mut dice = SeededDice::new(n, stream << 32 | index);
+    // Half of the values are compressible text, the others are noise.
+    let noise = dice.below(2) == 0;
+    while (value.len() as u64) < size {
+        value.push(if noise { dice.below(256) as u8 } else { b'a' + (value.len() % 26) as u8 });
+    }
+    value
+}
+
+/// Which operation of which stream wrote a value.
+#[must_use]
+pub(super) fn origin(value: &[u8]) -> Option<(u64, u64)> {
+    let stamp = value.split(|byte| *byte == b';').next()?;
+    let mut parts = std::str::from_utf8(stamp).ok()?.split('.');
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+}
+
+/// The writer that owns a key; none for a counter.
+#[must_use]
+pub(super) fn owner(key: &[u8]) -> Option<u64> {
+    let (_, stream) = std::str::from_utf8(Keyspace::split(key).1).ok()?.split_once('-')?;
+    stream.parse().ok()
+}
+
+impl StreamOp {
+    /// What this operation changes in a store with these pairs: keys with their new value, or none.
+    /// The last one is the counter.
+    #[must_use]
+    pub(super) fn effects(&self, before: &Pairs) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+        let mut effects = match &self.task {
+            Task::Write { changes, .. } => (0..)
+                .zip(changes)
+                .map(|(index, change)| {
+                    let value = change.size.map(|size| value(self.stream, self.n, index, size));
+                    (key_bytes(&change.key), value)
+                })
+                .collect(),
+            Task::Transfer { from, to, amount } => bank::moved(before, *from, *to, *amount),
+            Task::Keep(_) => return Vec::new(),
+        };
+        effects.push((counter_key(self.stream), Some(self.n.to_string().into_bytes())));
+        effects
+    }
+
+    /// Applies the effects, and returns how many there are.
+    pub(super) fn apply(&self, content: &mut Pairs) -> u64 {
+        let effects = self.effects(content);
+        let count = effects.len() as u64;
+        for (key, value) in effects {
+            match value {
+                Some(value) => content.insert(key, value),
+                None => content.remove(&key),
+            };
+        }
+        count
+    }
+
+    /// The effects as a write batch.
+    #[must_use]
+    pub(super) fn batch(&self, before: &Pairs) -> WriteBatch {
+        let mut batch = WriteBatch::new();
+        for (key, value) in self.effects(before) {
+            let key = StoredKey::from_stored(key);
+            match (value, self.n % 4) {
+                (Some(value), _) => batch.put(key, value),
+                // There is no key of another writer between these two.
+                (None, 0) => batch.delete_range::<StoredKey, _>(&key..=&key),
+                // An expired value counts as absent.
+                (None, 1) => batch.put_with(key, "expired", Attributes::expiring(0)),
+                (None, _) => batch.delete(key),
+            };
+        }
+        batch
+    }
+
+    /// Whether everything up to the returned sequence number is durable afterwards.
+    #[must_use]
+    pub(super) fn is_promise(&self) -> bool {
+        match &self.task {
+            Task::Write { .. } | Task::Transfer { .. } => self.via != WriteVia::Buffered,
+            Task::Keep(Upkeep::Flush | Upkeep::Sync | Upkeep::Compact(..)) => true,
+            Task::Keep(Upkeep::Checkpoint | Upkeep::Nap(_)) => false,
+        }
+    }
+}
+
+/// The kind of workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamKind {
+    /// Puts, deletes, batches, ingests; flushes, compactions, checkpoints.
+    Workload,
+    /// Transfers between accounts.
+    Bank,
+    /// Small batches, most of them durable, so that writers wait for each other.
+    Crowd,
+}
+
+impl StreamKind {
+    /// `run` or `bank`, like the campaigns with real kills; or `crowd`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            StreamKind::Workload => "run",
+            StreamKind::Bank => "bank",
+            StreamKind::Crowd => "crowd",
+        }
+    }
+}
+
+/// All streams for one store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Streams {
+    kind: StreamKind,
+    seed: u64,
+    /// The percentage of synced writes: after some kills much is not promised to be durable, after
+    /// others little.
+    synced: u64,
+}
+
+impl Streams {
+    /// The streams for the `epoch`th store of a run.
+    #[must_use]
+    pub(super) fn new(kind: StreamKind, seed: u64, epoch: u64) -> Streams {
+        let mut dice = SeededDice::new(seed, epoch.wrapping_add(1 << 40));
+        match kind {
+            StreamKind::Workload => {
+                let synced = dice.one_of(&[0, 1, 22]);
+                Streams { kind, synced, seed: dice.0.next_u64() }
+            }
+            StreamKind::Bank => {
+                Streams { kind, synced: 10, seed: SeededDice::new(seed, epoch).below(u64::MAX) }
+            }
+            StreamKind::Crowd => Streams { kind, synced: 80, seed: dice.0.next_u64() },
+        }
+    }
+
+    /// The kind of workload.
+    #[must_use]
+    pub(super) fn kind(self) -> StreamKind {
+        self.kind
+    }
+
+    /// The operation with this number, from 1.
+    #[must_use]
+    pub(super) fn op(self, stream: u64, n: u64) -> StreamOp {
+        let mut dice = SeededDice::new(self.seed, stream << 48 | n);
+        let (via, task) = match self.kind {
+            _ if stream == KEEPER => (WriteVia::Buffered, Task::Keep(upkeep(&mut dice))),
+            StreamKind::Bank => bank::transfer(&mut dice),
+            StreamKind::Workload | StreamKind::Crowd => self.write(&mut dice, stream),
+        };
+        StreamOp { stream, n, via, task }
+    }
+
+    fn write(self, dice: &mut SeededDice, stream: u64) -> (WriteVia, Task) {
+        // One writer writes single keys, one small batches, one large ones, and one sometimes ingests.
+        let count = match stream {
+            _ if self.kind == StreamKind::Crowd => 1 + dice.below(2),
+            0 => 1,
+            1 => 1 + dice.below(8),
+            2 => 1 + dice.below(4),
+            _ => 1 + dice.below(30),
+        };
+        let mut changes: Vec<KeyChange> = (0..count).map(|_| self.change(dice, stream)).collect();
+        let via = match dice.below(100) {
+            0..3 if stream == 2 && self.kind == StreamKind::Workload => WriteVia::Ingest,
+            roll if (3..3 + self.synced).contains(&roll) => WriteVia::Synced,
+            _ => WriteVia::Buffered,
+        };
+        if via == WriteVia::Ingest {
+            changes.sort_by_key(|change| key_bytes(&change.key));
+            changes.dedup_by(|one, other| one.key == other.key);
+        }
+        let look = dice.below(if self.kind == StreamKind::Crowd { 8 } else { 40 }) == 0;
+        (via, Task::Write { changes, look })
+    }
+
+    fn change(self, dice: &mut SeededDice, stream: u64) -> KeyChange {
+        let space = dice.one_of(&SPACES);
+        let key = format!("{space}{:03}-{stream}", dice.below(KEYS));
+        let is_gone = dice.below(4) == 0;
+        let sizes =
+            if self.kind == StreamKind::Crowd { [0, 10, 20, 100] } else { [0, 10, 100, 700] };
+        let size = dice.one_of(&sizes) + dice.below(50);
+        KeyChange::new(key, (!is_gone).then_some(size))
+    }
+}
+
+fn upkeep(dice: &mut SeededDice) -> Upkeep {
+    let nap = 500 + dice.below(6_000);
+    match dice.below(20) {
+        0 => Upkeep::Flush,
+        1 => Upkeep::Sync,
+        2 => Upkeep::Compact(String::new(), None),
+        3 => {
+            let space = dice.below(3) as usize;
+            let letter = |index: usize| SPACES[index].to_string();
+            Upkeep::Compact(letter(space), Some(letter(space + 1)))
+        }
+        4..7 => Upkeep::Checkpoint,
+        _ => Upkeep::Nap(nap),
+    }
+}
+
+/// What the store must hold after a given number of operations of each writer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct StreamModel {
+    streams: Streams,
+    /// Every pair.
+    pub(super) content: Pairs,
+    /// The last operation included for each writer.
+    pub(super) done: [u64; WRITERS as usize],
+    /// The sequence numbers these took, including those of ingests, which may have skipped some.
+    pub(super) seqnos: u64,
+    /// Number of ingests.
+    pub(super) ingests: u64,
+}
+
+impl StreamModel {
+    /// For a store in which nothing has happened except the creation of the bank.
+    #[must_use]
+    pub(super) fn new(streams: Streams) -> StreamModel {
+        let is_bank = streams.kind == StreamKind::Bank;
+        let content = if is_bank { bank::deposits().collect() } else { Pairs::new() };
+        let seqnos = content.len() as u64;
+        StreamModel { streams, content, done: [0; WRITERS as usize], seqnos, ingests: 0 }
+    }
+
+    /// Applies the operations of each writer up to the number in `upto`.
+    pub(super) fn advance(&mut self, upto: &[u64; WRITERS as usize]) {
+        for (writer, upto) in (0..).zip(upto) {
+            let done = &mut self.done[writer as usize];
+            for n in *done + 1..=*upto {
+                let op = self.streams.op(writer, n);
+                let is_ingest = op.via == WriteVia::Ingest;
+                let count = op.apply(&mut self.content);
+                self.ingests += u64::from(is_ingest);
+                self.seqnos += if is_ingest { 1 } else { count };
+                *done = n;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Compares two runs of a seed with each other, with another seed, and with a later store.
+    #[test]
+    fn a_seed_gives_one_workload() {
+        for kind in [StreamKind::Workload, StreamKind::Bank, StreamKind::Crowd] {
+            for stream in 0..=KEEPER {
+                let ops = |seed, epoch| {
+                    let streams = Streams::new(kind, seed, epoch);
+                    (1..50).map(|n| streams.op(stream, n)).collect::<Vec<_>>()
+                };
+                assert_eq!(ops(7, 0), ops(7, 0));
+                assert_ne!(ops(7, 0), ops(8, 0));
+                assert_ne!(ops(7, 0), ops(7, 1));
+            }
+        }
+    }
+
+    /// Everything that the test is about occurs within a few hundred operations.
+    #[test]
+    fn a_workload_has_everything_in_it() {
+        let lives = (0..4).map(|epoch| Streams::new(StreamKind::Workload, 1, epoch));
+        let all: Vec<StreamOp> = lives
+            .flat_map(|life| (0..=KEEPER).flat_map(move |s| (1..200).map(move |n| life.op(s, n))))
+            .collect();
+        let count = |what: &dyn Fn(&Task) -> bool| all.iter().filter(|op| what(&op.task)).count();
+        for wanted in [WriteVia::Buffered, WriteVia::Synced, WriteVia::Ingest] {
+            assert!(all.iter().filter(|op| op.via == wanted).count() > 5);
+        }
+        let keeps = |kept: fn(&Upkeep) -> bool| {
+            count(&|task| matches!(task, Task::Keep(upkeep) if kept(upkeep)))
+        };
+        assert!(keeps(|it| *it == Upkeep::Flush) > 5 && keeps(|it| *it == Upkeep::Checkpoint) > 5);
+        assert!(keeps(|it| matches!(it, Upkeep::Compact(_, Some(_)))) > 5);
+        assert!(count(&|task| matches!(task, Task::Write { look: true, .. })) > 5);
+        let deletes = |change: &KeyChange| change.size.is_none();
+        assert!(
+            count(
+                &|task| matches!(task, Task::Write { changes, .. } if changes.iter().any(deletes))
+            ) > 100
+        );
+        assert!(all.iter().all(|op| op.batch(&Pairs::new()).check().is_ok()));
+    }
+
+    /// Two steps give the same result as one.
+    #[test]
+    fn a_model_advances_from_where_it_is() {
+        for kind in [StreamKind::Workload, StreamKind::Bank] {
+            let mut one = StreamModel::new(Streams::new(kind, 3, 0));
+            let mut two = one.clone();
+            one.advance(&[40, 0, 70, 0]);
+            two.advance(&[0, 0, 11, 0]);
+            two.advance(&[40, 0, 11, 0]);
+            two.advance(&[40, 0, 70, 0]);
+            assert_eq!(one, two);
+            assert_eq!(one.content[&counter_key(2)], b"70");
+        }
+    }
+
+    /// A value shows who wrote it, and a key who owns it.
+    #[test]
+    fn a_value_and_its_key_tell_where_they_come_from() {
+        let op = Streams::new(StreamKind::Workload, 5, 0).op(3, 17);
+        let effects = op.effects(&Pairs::new());
+        let (key, written) = effects.into_iter().find(|it| it.1.is_some()).unwrap();
+        assert_eq!((owner(&key), origin(&written.unwrap())), (Some(3), Some((3, 17))));
+        assert_eq!(owner(&counter_key(3)), None);
+        assert_eq!(value(1, 2, 3, 100).len(), 100);
+        assert_eq!(value(1, 2, 3, 0), b"1.2.3;");
+    }
+}
