@@ -7,6 +7,8 @@
 use std::path::Path;
 use std::{fmt, io};
 
+use crate::inspect::check;
+use crate::inspect::finding::Code;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Corruption, Error};
@@ -221,6 +223,11 @@ impl fmt::Display for CommandError {
             CommandError::Signal(signal) => write!(f, "stopped by signal {signal}")?,
             CommandError::During(story) => write!(f, "{story:#}")?,
         }
+        if let CommandError::Engine(Error::Corruption(damage)) = self
+            && let Some(code) = refusal_code(damage)
+        {
+            write!(f, " (beach explain {code})")?;
+        }
         match self.next_step() {
             Some(command) => write!(f, "; run: {command}"),
             None => Ok(()),
@@ -257,6 +264,13 @@ fn next_step_for(damage: &Corruption) -> String {
     } else {
         format!("beach-manifest {dir}")
     }
+}
+
+/// The finding for damage that keeps a store from opening. Damage within a table does not.
+fn refusal_code(damage: &Corruption) -> Option<Code> {
+    let is_in_table =
+        damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
+    if is_in_table { None } else { check::code_of(&OsVfs, damage) }
 }
 
 /// Whether a store could be created here.

@@ -27,7 +27,7 @@ use super::frames::Expect;
 use super::manifest::summed_up;
 use super::store::{self, manifest_numbers, open_if_there};
 use super::view::View;
-use crate::error::{Error, Result};
+use crate::error::{Corruption, Error, Result};
 use crate::format::names;
 use crate::format::state::State;
 use crate::types::FileNumber;
@@ -102,6 +102,17 @@ pub fn check<E: From<Error>>(
         check_one(vfs, &log, &options, visit, &mut report)?;
     }
     Ok(report)
+}
+
+/// What [`check`] calls the damage for which a store was refused. Reads no table.
+#[must_use]
+pub fn code_of(vfs: &dyn Vfs, damage: &Corruption) -> Option<Code> {
+    let (view, logs) = logs::confirmed(vfs, damage.path.parent()?).ok()?;
+    let found = view.findings.iter().chain(&logs.findings);
+    let found = found.filter(|it| it.severity() == Severity::Damage);
+    // If two files do not fit together, either may be blamed.
+    let nearest = found.min_by_key(|it| (it.path != damage.path, it.offset != damage.offset));
+    nearest.map(|it| it.code)
 }
 
 /// Checks one store and adds to the report.

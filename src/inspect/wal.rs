@@ -15,6 +15,7 @@ use crate::format::frame::{
     BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload, frame_size,
 };
 use crate::format::header::{FileKind, HEADER_SIZE};
+use crate::record::LogEnding;
 use crate::record::{Item, Scanner};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::File;
@@ -123,6 +124,20 @@ pub struct LogTotals {
     /// The frames up to the first hole.
     #[serde(skip)]
     pub prefix: LogPrefix,
+}
+
+impl LogTotals {
+    /// How the log ends, if it was read with this expectation.
+    pub(super) fn ending(&self, expect: &Expect) -> LogEnding {
+        let LogPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
+        LogEnding {
+            recorded_end: expect.end,
+            valid_end,
+            is_ended,
+            is_broken,
+            promised: self.promised,
+        }
+    }
 }
 
 /// The frames of a log before the first bad place.

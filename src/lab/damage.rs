@@ -377,7 +377,48 @@ fn read(db: &Db, oracle: &Oracle, batches: usize) -> Result<Vec<Error>, Broken> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inspect::check::{CheckOptions, check, code_of};
+    use crate::inspect::finding::{Finding, Severity};
     use crate::lab::oracle::Pairs;
+
+    /// Thousands of damaged stores: one is refused exactly if the check finds damage in what opening reads, and under a code that
+    /// the check reports. What fails when it is read, the check finds as well.
+    #[test]
+    fn the_check_and_opening_agree() -> Result<(), Broken> {
+        let (mut stores, mut wrong) = (0, Vec::new());
+        for seed in 0..24 {
+            let setup = setup(seed / 2);
+            let subject = Subject::new(&setup, seed % 2 == 1)?;
+            for case in &subject.some {
+                let image = subject.disk.kill();
+                harm::damage(&image, case, &subject.older, &subject.twin)?;
+                let mut found = Vec::<Finding>::new();
+                let checked =
+                    check::<Error>(&image, Path::new(DIR), &CheckOptions::default(), &mut |it| {
+                        found.extend(Some(it).filter(|it| it.severity() == Severity::Damage));
+                        Ok(())
+                    });
+                let is_sound = checked.is_ok_and(|report| report.is_sound());
+                let is_read =
+                    |it: &Finding| !["table", "history"].contains(&FILES[subject.sort(&it.path)]);
+                let opened =
+                    setup.shape.on(image.clone(), &InlineRuntime::new(EXAMINE_SEED)).open(DIR);
+                let agree = match &opened {
+                    Ok(db) if is_sound => db.everything().all(|pair| pair.is_ok()),
+                    Ok(_) => !found.iter().any(is_read),
+                    Err(Error::Corruption(damage)) => code_of(&image, damage)
+                        .is_some_and(|code| found.iter().any(|it| it.code == code)),
+                    Err(_) => !is_sound,
+                };
+                if !agree {
+                    wrong.push(format!("seed {seed}, {case}: {opened:?}, but {found:?}"));
+                }
+                stores += 1;
+            }
+        }
+        assert!(wrong.is_empty() && stores > 2000, "of {stores}:\n{}", wrong.join("\n"));
+        Ok(())
+    }
 
     /// For some histories, killed and closed, every answer is right, and every kind of answer occurs.
     #[test]

@@ -50,6 +50,14 @@ pub struct Bad {
     pub bytes: u64,
 }
 
+impl LogScan {
+    /// Whether any frame verifies, even after a bad one.
+    pub(crate) fn has_frames(&self) -> bool {
+        self.valid_end > HEADER_SIZE as u64
+            || self.first_bad.as_ref().is_some_and(|bad| bad.frames_after > 0)
+    }
+}
+
 /// Callback of [`scan_log`] for each frame of the gapless prefix: offset, kind, payload.
 pub type OnFrame<'a> = dyn FnMut(u64, FrameKind, &[u8]) -> Result<()> + 'a;
 

@@ -15,6 +15,7 @@
 mod identify;
 mod log;
 mod reader;
+mod standing;
 #[cfg(test)]
 mod testing;
 mod window;
@@ -23,4 +24,5 @@ mod writer;
 pub use identify::{FileType, identify, no_dir, read_current};
 pub use log::{Bad, LogScan, OnFrame, read_header, scan_log};
 pub use reader::{Item, Scanner};
+pub(crate) use standing::{LogEnding, LogStanding, standing};
 pub use writer::{Writer, WrittenFrame};

@@ -152,7 +152,7 @@ fn log_is_blank(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
     match record::read_header(&*file, FileKind::Wal) {
         Ok(header) => {
             let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))?;
-            Ok(!has_frames(&scan))
+            Ok(!scan.has_frames())
         }
         Err(error @ Error::Io { .. }) => Err(error),
         // Without a header no frame can be verified; zeros are blank, anything else is not.
@@ -195,10 +195,6 @@ fn begins_as_ours(file: &dyn File) -> Result<bool> {
     let mut start = [0; 8];
     let read = file.read_at(&mut start, 0)?;
     Ok(start == [0; 8] || start[..read] == magic[..read])
-}
-
-fn has_frames(scan: &LogScan) -> bool {
-    scan.valid_end > FIRST_FRAME || scan.first_bad.as_ref().is_some_and(|bad| bad.frames_after > 0)
 }
 
 /// Reads and judges the store whose CURRENT names manifest `number`.
@@ -249,7 +245,7 @@ fn load_state(
         })?;
         log.records_end = replay.records_end;
         // Rule 4: replay stops at the first hole.
-        gapless &= log.facts.is_complete();
+        gapless &= log.facts.ending().is_whole();
         logs.push(log);
     }
     let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
@@ -429,7 +425,7 @@ fn check_unnamed_logs(
             Err(_) => continue,
         };
         let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))?;
-        if header.store == store && has_frames(&scan) {
+        if header.store == store && scan.has_frames() {
             let detail = "it holds records of this store, but the manifest does not name it";
             return Err(Error::corruption(path, FIRST_FRAME, detail));
         }

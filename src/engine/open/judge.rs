@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use crate::engine::stats::DroppedTail;
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::Error;
-use crate::record::{Bad, LogScan};
+use crate::record::{self, Bad, LogEnding, LogScan, LogStanding};
 use crate::types::FileNumber;
 
 /// What is known about a log before it is judged.
@@ -27,18 +27,10 @@ pub(super) struct LogFacts {
 }
 
 impl LogFacts {
-    /// Whether any frame verifies, even after a bad one.
-    fn has_frames(&self) -> bool {
-        self.scan.valid_end > FIRST_FRAME
-            || self.scan.first_bad.as_ref().is_some_and(|bad| bad.frames_after > 0)
-    }
-
-    /// Whether it still has all its records, so that replay may continue with the next log.
-    pub(super) fn is_complete(&self) -> bool {
-        match self.recorded_end {
-            Some(end) => self.scan.first_bad.is_none() && self.scan.valid_end == end,
-            None => self.scan.ended,
-        }
+    pub(super) fn ending(&self) -> LogEnding {
+        let LogScan { valid_end, promised, ended: is_ended, .. } = self.scan;
+        let (recorded_end, is_broken) = (self.recorded_end, self.scan.first_bad.is_some());
+        LogEnding { recorded_end, valid_end, is_ended, is_broken, promised }
     }
 
     fn damage(&self, offset: u64, detail: impl Into<String>) -> Error {
@@ -63,6 +55,7 @@ pub(super) fn judge_logs(
     promised: Option<(FileNumber, u64)>,
 ) -> Result<LogVerdict, Error> {
     let mut verdict = LogVerdict { live: logs.len(), closed: false, dropped: Vec::new() };
+    let endings: Vec<_> = logs.iter().map(LogFacts::ending).collect();
     for (index, log) in logs.iter().enumerate() {
         let later = &logs[index + 1..];
         if let Some(end) = log.recorded_end {
@@ -72,18 +65,18 @@ pub(super) fn judge_logs(
         let by_manifest = promised.filter(|(number, _)| *number == log.number);
         let promised = log.scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto));
         check_promised(log, promised)?;
-        if log.scan.ended && log.scan.first_bad.is_none() {
+        let standing = record::standing(&endings, index);
+        if standing == LogStanding::Whole {
             continue;
         }
         check_flipped(log.scan.first_bad.as_ref(), log)?;
         if log.scan.ended {
             return Err(log.damage(log.scan.valid_end, "bytes after the end of a finished log"));
         }
-        // Rule 4: a log is strict once a later one promises that it was synced.
-        if let Some(next) = later.iter().find(|next| next.scan.promised > 0) {
+        if let LogStanding::Contradicted(next) = standing {
             let detail = format!(
                 "the log breaks off here, but log {} says that it was synced to its end",
-                next.number
+                logs[next].number
             );
             return Err(log.damage(log.scan.valid_end, detail));
         }
@@ -92,7 +85,7 @@ pub(super) fn judge_logs(
         verdict.live = index + 1;
         verdict.closed = later.is_empty() && log.scan.closed.is_some();
         verdict.dropped.extend(dropped_tail(log));
-        verdict.dropped.extend(later.iter().filter(|log| log.has_frames()).map(whole_log));
+        verdict.dropped.extend(later.iter().filter(|log| log.scan.has_frames()).map(whole_log));
         for log in later {
             check_flipped(log.scan.first_bad.as_ref(), log)?;
         }
@@ -135,7 +128,7 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
     let bad = log.scan.first_bad.as_ref()?;
     let reason = match bad.frames_after {
         0 => format!("torn tail: {}", bad.detail),
-        count => format!("unsynced writes out of order, {count} frames behind: {}", bad.detail),
+        count => format!("unsynced writes out of order, {count} frames after it: {}", bad.detail),
     };
     let bytes = log.scan.size - bad.offset;
     Some(DroppedTail { path: log.path.clone(), offset: bad.offset, bytes, reason })

@@ -1,9 +1,7 @@
 //! Checks each log, and how the logs follow each other.
 //!
-//! The rules are those of recovery. Operations after the last one in tables continue without a gap
-//! from log to log. A log may break off only if no later log promises that something was synced,
-//! because a promise covers all earlier logs; what follows such a break never counted. If a log of
-//! this store has records but no edit ever named it, the manifest is an older one.
+//! Operations after the last one in tables continue without a gap from log to log. If a log of this store has records but
+//! no edit ever named it, the manifest is an older one.
 //!
 //! A writer may be appending to the newest log, or rotate it between two readings, so a problem
 //! counts only if a second reading with a fresh view shows exactly the same.
@@ -17,6 +15,7 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::store;
 use crate::inspect::view::{StoreLog, View};
 use crate::inspect::wal::{LogTotals, read_log};
+use crate::record::{self, LogStanding};
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
 
@@ -77,12 +76,6 @@ struct CheckedLog<'v> {
 }
 
 impl CheckedLog<'_> {
-    /// Whether every record it ever held is there, so that the next log may continue it.
-    fn is_complete(&self) -> bool {
-        let prefix = &self.totals.prefix;
-        !prefix.is_broken && self.log.expect.end.map_or(prefix.is_ended, |end| prefix.end == end)
-    }
-
     fn finding(&self, code: Code, what: String) -> Finding {
         Finding::new(code, self.log.file.path(), what)
     }
@@ -93,6 +86,7 @@ fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut last = state.last_seqno;
     let mut before = "the tables".to_owned();
+    let endings: Vec<_> = logs.iter().map(|it| it.totals.ending(&it.log.expect)).collect();
     for (index, log) in logs.iter().enumerate() {
         if let Some((first, last_in_it, (offset, size))) = log.totals.prefix.seqnos {
             let expected = last.plus(1);
@@ -104,7 +98,8 @@ fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             last = last_in_it;
             before = format!("the operations up to log {}", log.log.number);
         }
-        if log.is_complete() {
+        let standing = record::standing(&endings, index);
+        if standing == LogStanding::Whole {
             continue;
         }
         if log.totals.damaged > 0 {
@@ -115,14 +110,14 @@ fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
                 .map_or(last, |(first, ..)| SeqNo(first.0.saturating_sub(1)));
             continue;
         }
-        let later = &logs[index + 1..];
-        if let Some(next) = later.iter().find(|next| next.totals.promised > 0) {
+        if let LogStanding::Contradicted(next) = standing {
             let what = "the log breaks off here".to_owned();
-            let why = format!("log {} promises that it was synced to its end", next.log.number);
+            let why =
+                format!("log {} promises that it was synced to its end", logs[next].log.number);
             found.push(log.finding(Code::LogsGap, what).at(log.totals.prefix.end, 0).because(why));
             continue;
         }
-        for next in later.iter().filter(|next| next.totals.frames > 0) {
+        for next in logs[index + 1..].iter().filter(|next| next.totals.frames > 0) {
             let (start, end) = (HEADER_SIZE as u64, next.totals.prefix.end);
             let what = format!("nothing in it counts, because log {} breaks off", log.log.number);
             let why = "nobody promised that it was synced: a crash may leave this";

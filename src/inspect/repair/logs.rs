@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
+use crate::record::{self, LogEnding, LogStanding};
 use crate::types::SeqNo;
 
 /// A log, and which of its operations count.
@@ -15,8 +16,8 @@ pub(super) struct LogPart {
     pub(super) log: StoreLog,
     /// From this sequence number on, a younger log has the operations.
     pub(super) upto: Option<SeqNo>,
-    /// A later log promises that this one was synced to its end.
-    pub(super) is_promised: bool,
+    /// It breaks off, although a later log promises that it was synced to its end.
+    pub(super) is_contradicted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -43,16 +44,18 @@ impl LogPart {
 pub(super) fn share_out(parts: &mut [LogPart]) -> Result<()> {
     parts.sort_by_key(|part| part.log.number);
     let mut upto: Option<SeqNo> = None;
-    let mut promised = false;
-    for part in parts.iter_mut().rev() {
-        (part.upto, part.is_promised) = (upto, promised);
+    let mut endings = vec![LogEnding::default(); parts.len()];
+    for (index, part) in parts.iter_mut().enumerate().rev() {
+        part.upto = upto;
         let read = read_log(&*part.log.file, &part.log.expect, &mut |_| Ok::<(), Error>(()));
         let totals = match read {
             // The survey reports what is wrong with it.
             Err(Error::NotOurs { .. }) => LogTotals::default(),
             read => read?,
         };
-        promised |= totals.promised > 0;
+        endings[index] = totals.ending(&part.log.expect);
+        part.is_contradicted =
+            matches!(record::standing(&endings, index), LogStanding::Contradicted(_));
         upto = totals.first_seqno.into_iter().chain(upto).min();
     }
     Ok(())
@@ -135,8 +138,7 @@ pub(super) fn survey(
         let loss = Loss::unknown(path, what).at(file.size()?, cut);
         survey.losses.push(Loss { seqnos: (survey.last(), None), ..loss });
     }
-    let is_whole = totals.prefix.is_ended && !totals.prefix.is_broken;
-    if part.is_promised && expect.end.is_none() && !is_whole {
+    if part.is_contradicted && expect.end.is_none() {
         let what =
             "the log breaks off, although a later one promises that it was synced to its end";
         survey.findings.push(Finding::new(Code::LogsGap, path, what));

@@ -203,7 +203,7 @@ impl Stock {
                 }
                 log.expect.end = self.history.log_ends.get(&log.number).copied();
             }
-            self.logs.push(LogPart { log, upto: None, is_promised: false });
+            self.logs.push(LogPart { log, upto: None, is_contradicted: false });
         }
     }
 

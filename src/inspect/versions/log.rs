@@ -188,10 +188,7 @@ impl Logs {
             }
             read => read?,
         };
-        let broken_off = match expect.end {
-            None if !totals.prefix.is_ended => dead.or(Some(Dead::BehindTail)),
-            _ => dead,
-        };
+        let broken_off = dead.or((!totals.ending(expect).is_whole()).then_some(Dead::BehindTail));
         let (offset, mut unused) = unused;
         if let (Some(id), true) = (id, expect.end == Some(offset)) {
             let dead = if source.is_live { Dead::BehindEnd } else { Dead::DroppedLog };

@@ -92,7 +92,7 @@ impl Image {
             if (log.meta.id, log.facts.recorded_end) != (now.meta.id, now.end) {
                 return Ok(None);
             }
-            if log.facts.is_complete() {
+            if log.facts.ending().is_whole() {
                 continue;
             }
             let (writer, last_seqno) = (&mut self.memtable_writer, &mut self.last_seqno);
