@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -48,6 +49,9 @@ pub(crate) type ServerAddresses = [SocketAddr; 2];
 /// How long a server may take to answer a status request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// Below the ports that systems hand out to connections: one of those may be taken at any time while its server is down.
+const PORTS: Range<u16> = 20_000..32_000;
+
 /// The servers. Dropping this kills them.
 #[derive(Debug)]
 pub(crate) struct ServerCrew {
@@ -57,7 +61,12 @@ pub(crate) struct ServerCrew {
 
 /// Free addresses of this machine for `count` servers.
 pub(crate) fn free_addresses(count: u64) -> io::Result<Vec<ServerAddresses>> {
-    let free = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr();
+    let skipped = std::process::id() as usize * 61 % PORTS.len();
+    let mut ports = PORTS.cycle().skip(skipped).take(PORTS.len());
+    let mut free = || {
+        let listener = ports.find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok());
+        listener.ok_or(io::ErrorKind::AddrInUse)?.local_addr()
+    };
     (0..count).map(|_| Ok([free()?, free()?])).collect()
 }
 
