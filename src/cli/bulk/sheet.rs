@@ -72,6 +72,8 @@ pub(super) struct Sheet {
     separator: u8,
     quotes: Quotes,
     has_escapes: bool,
+    /// The header has a space after each separator, so spaces around cells are layout.
+    is_padded: bool,
     columns: Vec<Column>,
     /// The numbers of the columns with the keys and the values.
     key: usize,
@@ -104,7 +106,7 @@ impl Sheet {
             separators = vec![*separator];
             lines.next_line()?;
         }
-        let (separator, names) = find_header(lines, wanted, &separators, quotes)?;
+        let (separator, names, is_padded) = find_header(lines, wanted, &separators, quotes)?;
         let key = wanted.key.as_ref().and_then(|key| find(&names, key)).unwrap_or_default();
         let value = wanted.value.as_ref().and_then(|value| find(&names, value));
         let twice = names.iter().enumerate().find(|(at, name)| {
@@ -118,7 +120,15 @@ impl Sheet {
             let field = [&serde_json::to_vec(&name).unwrap_or_default(), &b":"[..]].concat();
             Column { name, field }
         });
-        Ok(Sheet { separator, quotes, has_escapes, columns: columns.collect(), key, value })
+        Ok(Sheet {
+            separator,
+            quotes,
+            has_escapes,
+            is_padded,
+            columns: columns.collect(),
+            key,
+            value,
+        })
     }
 
     /// The next record; rows without any text are none.
@@ -139,9 +149,15 @@ impl Sheet {
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
             return Err(format!("{cells} cells, but {columns} columns"));
         }
+        if row.iter().all(|cell| is_rule(cell) || is_blank(cell)) {
+            return Err("a separator line, not a row; --lenient skips such lines".to_owned());
+        }
         // Some programs leave out the separators of empty cells at the end.
         row.resize(columns, Vec::new());
         for cell in &mut row {
+            if self.is_padded {
+                *cell = cell.trim_ascii().to_vec();
+            }
             if self.has_escapes && cell.contains(&b'\\') {
                 // PostgreSQL's null, which its CSV has as an empty cell.
                 *cell = if cell == b"\\N" { Vec::new() } else { Encoding::Escape.decode(cell)? };
@@ -183,6 +199,11 @@ fn is_blank(cell: &[u8]) -> bool {
     cell.trim_ascii().is_empty()
 }
 
+/// Whether it is a line drawn under a header or around a table, as in Markdown and in what SQL shells print.
+fn is_rule(cell: &[u8]) -> bool {
+    cell.trim_ascii().len() >= 3 && cell.iter().all(|byte| b"-=`+: ".contains(byte))
+}
+
 /// The number of the column with this name. Capital letters count only if there are several.
 fn find(names: &[String], wanted: &str) -> Option<usize> {
     let mut alike = (0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(wanted));
@@ -190,8 +211,8 @@ fn find(names: &[String], wanted: &str) -> Option<usize> {
     names.iter().position(|name| name == wanted).or(only)
 }
 
-/// The separator and the names of the columns.
-type ColumnNames = (u8, Vec<String>);
+/// The separator, the names of the columns, and whether they are padded.
+type ColumnNames = (u8, Vec<String>, bool);
 
 /// Finds the line that names the columns, and what separates them.
 ///
@@ -213,7 +234,7 @@ fn find_header(
         let readings = read_header(lines, separators, quotes, |names| missing(names).is_none())?;
         let Some(readings) = readings else { break };
         let number = lines.number();
-        let found = readings.iter().find(|(_, names)| missing(names).is_none());
+        let found = readings.iter().find(|(_, names, _)| missing(names).is_none());
         match (found, filled(&above.1)) {
             (Some(header), 0) => return Ok(header.clone()),
             (Some(header), 1) if filled(&header.1) > 1 => return Ok(header.clone()),
@@ -223,7 +244,7 @@ fn find_header(
             }
             _ => {}
         }
-        let best = readings.into_iter().map(|(_, names)| names).max_by_key(|it| filled(it));
+        let best = readings.into_iter().map(|(_, names, _)| names).max_by_key(|it| filled(it));
         let best = best.unwrap_or_default();
         if filled(&best).min(2) > filled(&above.1) {
             above = (number, best);
@@ -278,7 +299,8 @@ fn read_header(
             Err(Problem::Line { number, why })
         }
         false => {
-            let readings = rows.iter().map(|row| (row.separator, names(row))).collect();
+            let readings =
+                rows.iter().map(|row| (row.separator, names(row), is_padded(row))).collect();
             Ok(Some(readings).filter(|_| number > 0))
         }
     }
@@ -287,4 +309,9 @@ fn read_header(
 /// The cells of a header. People leave a space after a comma.
 fn names(row: &Row) -> Vec<String> {
     row.cells.iter().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect()
+}
+
+fn is_padded(header: &Row) -> bool {
+    let mut later = header.cells.iter().skip(1).filter(|cell| !is_blank(cell)).peekable();
+    later.peek().is_some() && later.all(|cell| cell.starts_with(b" "))
 }

@@ -35,6 +35,7 @@ fn the_same_rows_are_loaded_whatever_saved_them() {
         &short,
         empty,
         &title,
+        "sku; name; price\nA1; Spade, rød; 12,50\nB2; 5'9\" tall; \n",
         &format!("sep=;\r\n{semicolons}"),
         &csv.replace(',', "|").replace("Spade| rød", "Spade, rød").replace("12|50", "12,50"),
     ] {
@@ -112,6 +113,8 @@ fn what_is_ambiguous_is_told_with_what_decides() {
         (key, &b"sku,name\nA1,caf\xe9\n"[..], "--charset windows-1252"),
         (key, b"caf\xe9,sku\n", "--charset windows-1252"),
         (key, b"s\0k\0u\0\n\0", "--charset utf-16le"),
+        (key, b"| sku | name |\n|---|:--|\n| A1 | x |\n", "a separator line"),
+        (key, b"```csv\nsku,name\nA1,x\n```\n", "a separator line"),
         (key, b"sku,name\n,Bob\n", "no key"),
         (key, b"sku,name\nA1,x,y\n", "3 cells, but 2 columns"),
         (key, b"sku\tname\nA1\t\"Big\" Bob\n", "--no-quotes"),
