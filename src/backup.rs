@@ -224,6 +224,13 @@ pub fn newest(path: &Path) -> Result<PathBuf> {
     })
 }
 
+/// The backups in a directory that are newer than this one, which was chosen because they are incomplete.
+#[cfg(feature = "cli")]
+pub(crate) fn passed_over(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
+    let all = named(dir)?.into_iter().map(|(_, path)| path);
+    Ok(all.skip_while(|path| path != chosen).skip(1).collect())
+}
+
 /// The newest backup that is older than this one and does not share its damaged file.
 #[must_use]
 pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {

@@ -54,6 +54,9 @@ pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Out
 pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
     let target = args.store.dir()?;
     let backup = backup::newest(from)?;
+    for newer in backup::passed_over(from, &backup)? {
+        out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT", newer.display()));
+    }
     let restored = check::watched(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });

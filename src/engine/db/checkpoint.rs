@@ -244,7 +244,7 @@ fn claim(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
 /// Checks that a checkpoint can be made in a directory.
 pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     let taken = |why: &str| {
-        let detail = format!("no checkpoint can be made in {}: {why}", dir.display());
+        let detail = format!("no new store can be made in {}: {why}", dir.display());
         Err(Error::InvalidArgument(detail))
     };
     match record::read_current(vfs, dir) {

@@ -279,6 +279,16 @@ fn a_backup_on_the_disk_of_its_store_says_so() {
     }
 }
 
+#[test]
+fn a_restore_names_a_newer_backup_that_was_copied_in_part() {
+    let (home, dir) = store();
+    let backups = home.path().join("backups");
+    let [_, newer] = [(); 2].map(|()| beach(&dir, &["backup", text(&backups)]).1);
+    std::fs::remove_file(Path::new(newer.trim()).join("CURRENT")).expect("it was there");
+    let (code, _, error) = beach(&home.path().join("then"), &["restore", text(&backups)]);
+    assert!(code == 0 && error.contains(&format!("{} is newer", newer.trim())), "{error}");
+}
+
 /// A client that could choose the directory for backups could write anywhere on the server's machine.
 #[test]
 fn a_client_does_not_choose_the_directory() {
