@@ -170,3 +170,12 @@ fn a_log_that_no_edit_names_counts_without_its_header() {
     let artifact = beachdb::crash::artifact::Artifact::from_json(&json).expect("an artifact");
     assert_eq!(artifact.replay(), Ok(()));
 }
+
+/// What an earlier run has written is no violation, and somebody's store no playground.
+#[cfg(feature = "server")]
+#[test]
+fn servers_are_killed_only_in_an_empty_directory() {
+    let home = tempfile::tempdir().expect("a directory");
+    let status = || ran(home.path(), &["server", "--dir", "store", "--cycles", "2"]).0;
+    assert_eq!([status(), status()], [0, 2]);
+}

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::cli::scratch::is_taken;
 use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::{SeededDice, tiny_options};
 use crate::runtime::Runtime;
@@ -21,7 +22,7 @@ use crate::server::{Answer, Caller, Server, ServerOptions};
 /// `server`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ServerKillArgs {
-    /// The directory of the store: absent, empty, or left by an earlier test
+    /// The directory of the store: absent or empty
     #[arg(long)]
     pub dir: PathBuf,
     /// How many servers to kill
@@ -223,6 +224,12 @@ fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
 
 /// Kills servers, and checks what they leave.
 pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome {
+    if is_taken(&wanted.dir) {
+        // Nobody has books of what is there.
+        let what =
+            format!("{} is not empty; remove it, or name another directory", wanted.dir.display());
+        return Err(CommandError::Usage(what));
+    }
     let runtime = ThreadRuntime::default();
     let seed = wanted.seed.unwrap_or_else(|| runtime.random_u64() >> 16);
     let mut books = vec![ClientBooks::default(); CLIENTS as usize];
