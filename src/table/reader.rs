@@ -205,7 +205,7 @@ impl Table {
     ///
     /// # Errors
     /// As [`Table::get`].
-    #[inline]
+    #[inline(always)]
     pub fn get_watched(
         &self,
         user: &[u8],
@@ -241,7 +241,7 @@ impl Table {
 
     /// The only data block that can hold a key, by its leaf and its position; none if there is none. A leaf that had to be
     /// read stays in memory if `keep` says so.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(
         &self,
         user: &[u8],

@@ -212,9 +212,10 @@ impl Version {
     ) -> impl Iterator<Item = &'a Arc<TableFile>> {
         // Rule 15: L0 is searched newest table first.
         let top = self.levels[0].iter().filter(move |table| table.covers(key));
-        let below = self.levels[1..].iter().filter_map(move |tables| {
+        let below = self.levels[1..].iter().filter(|tables| !tables.is_empty());
+        let below = below.filter_map(move |tables| {
             let index = tables.partition_point(|table| table.meta.largest.user.as_slice() < key);
-            tables.get(index).filter(|table| table.covers(key))
+            tables.get(index).filter(|table| table.meta.smallest.user.as_slice() <= key)
         });
         top.chain(below)
     }

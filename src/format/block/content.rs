@@ -160,7 +160,7 @@ impl Block {
 
     /// The part of the user key at `index` after the prefix.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn suffix(&self, index: usize) -> &[u8] {
         &self.content[self.range(self.key_ends(), self.suffixes as usize, index)]
     }
@@ -300,13 +300,13 @@ impl Block {
         compare_bytes(self.suffix(index), suffix).then_with(|| trailer.cmp(&self.trailer(index)))
     }
 
-    #[inline]
+    #[inline(always)]
     fn range(&self, ends: usize, data: usize, index: usize) -> Range<usize> {
         let start = if index == 0 { 0 } else { self.end(ends, index - 1) };
         data + start..data + self.end(ends, index)
     }
 
-    #[inline]
+    #[inline(always)]
     fn end(&self, ends: usize, index: usize) -> usize {
         if self.wide {
             let at = ends + index * 4;
