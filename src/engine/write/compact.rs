@@ -30,6 +30,9 @@ use crate::types::{FileNumber, Level, SeqNo};
 /// log syncs.
 const SYNC_BYTES: u64 = 8 << 20;
 
+/// With this many tables in L0, ingests wait.
+const TOP_TABLES_MAX: usize = 128;
+
 /// Maximum time to sleep until a deadline, in case the system clock is changed.
 const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
 const EXPIRY_WAIT_MIN_MS: u64 = 1000;
@@ -358,6 +361,21 @@ impl StoreWriter {
         let waited = self.wait_for_compactor(|| self.compactions.is_up_to_date());
         self.compactions.waiting.fetch_sub(1, Ordering::AcqRel);
         waited
+    }
+
+    /// Waits while L0 has very many tables and merges are reducing them. Delays by the byte do not slow down whoever ingests
+    /// tiny tables.
+    pub(super) fn wait_for_room_on_top(&self) {
+        let count = || self.superversion.load().version.levels[0].len();
+        if count() < TOP_TABLES_MAX {
+            return;
+        }
+        self.wait_for(&self.compactor, || {
+            let has_ended = self.poison.is_set() || self.compactions.is_closing();
+            let state = self.compactions.state.lock();
+            let rests = state.up_to_date || state.stopped || state.failures > 0;
+            count() < TOP_TABLES_MAX / 8 || has_ended || rests
+        });
     }
 
     /// Cancels the running job, and makes waiting threads return.

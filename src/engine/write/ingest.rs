@@ -153,6 +153,9 @@ impl<'a> IngestWriter<'a> {
             return Ok(self.store.visible_seqno());
         }
         self.store.check_turn()?;
+        if self.is_placed_deep() {
+            self.store.wait_for_room_on_top();
+        }
         loop {
             let last = self.store.visible_seqno();
             if last >= self.seqno {

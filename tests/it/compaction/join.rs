@@ -54,6 +54,20 @@ fn many_small_tables_become_a_few() {
     }
 }
 
+/// The worker gets no time unless somebody waits for it.
+#[test]
+fn tiny_ingests_do_not_outrun_merges() {
+    let store = store();
+    let db = &store.db;
+    write_keys(db, ["0", "g"].into_iter().map(str::to_owned));
+    db.flush().expect("flush");
+    for n in 0..1500u32 {
+        ingest(db, &format!("{:08x}", (n % 100).wrapping_mul(0x9e37_79b9)));
+        assert!(db.stats().levels[0].tables <= 128, "after {n} ingests");
+    }
+    assert_eq!(db.iter().count(), 102);
+}
+
 /// A thousand small tables are there when the store opens, among them a large one: the small ones are joined on either
 /// side of it, by a compaction or because something else is written, and the large one is not touched.
 #[test]
