@@ -99,7 +99,7 @@ impl Connection {
                     self.is_readable = self.is_ending || read == space.len();
                     client.input.filled(read);
                     size += read;
-                    if client.input.begins_large() {
+                    if self.pause != Pause::Output && client.input.begins_large() {
                         break;
                     }
                 }
