@@ -205,6 +205,6 @@ pub enum Clock {
     /// The system clock, except that it never goes back.
     #[default]
     System,
-    /// The time last written with [`WriteBatch::set_time`]; 0 before the first.
+    /// The time last written with [`crate::WriteBatch::set_time`]; 0 before the first.
     Written,
 }

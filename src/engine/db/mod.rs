@@ -145,7 +145,7 @@ impl Db {
     /// Returns the value of `key`, or `None`, if that takes no disk read.
     ///
     /// # Errors
-    /// [`Error::NotInMemory`] if it takes one; otherwise as [`Db::get`].
+    /// [`crate::Error::NotInMemory`] if it takes one; otherwise as [`Db::get`].
     pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
         crate::table::from_memory(|| self.get(key)).0
     }

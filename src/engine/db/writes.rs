@@ -295,7 +295,7 @@ impl Db {
         IngestWriter::new(self.writer()?)
     }
 
-    /// Adds tables built with [`TableBuilder`] to the store, atomically and durably, and returns their
+    /// Adds tables built with [`crate::TableBuilder`] to the store, atomically and durably, and returns their
     /// sequence number. They may come in any order. If a key already exists, the table's entry
     /// replaces it.
     ///
