@@ -49,6 +49,27 @@ def read(path, workload):
     return name, at, [float(row["ops_per_second"]) for row in rows], [int(row["ops"]) for row in rows]
 
 
+def text(x, y, words, more=""):
+    return f'<text x="{x:.1f}" y="{y:.1f}" fill="{INK}" {more}>{escape(words)}</text>'
+
+
+def page(title, note, across, parts):
+    """The picture around `parts`: its title, a note below that, and the axes."""
+    right, bottom = WIDTH - RIGHT, HEIGHT - BOTTOM
+    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" '
+             f'width="{WIDTH}" height="{HEIGHT}" font-family="sans-serif" font-size="13">',
+             f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>',
+             text(LEFT, 26, title, 'font-size="17" font-weight="bold"'),
+             text(LEFT, 45, note),
+             *parts,
+             f'<path d="M{LEFT} {TOP}V{bottom}H{right}" fill="none" stroke="{INK}"/>',
+             text((LEFT + right) / 2, HEIGHT - 14, across, 'text-anchor="middle"'),
+             text(0, 0, "operations a second",
+                  f'text-anchor="middle" transform="translate(22 {(TOP + bottom) / 2:.0f}) rotate(-90)"'),
+             "</svg>"]
+    return "\n".join(parts) + "\n"
+
+
 def plot(title, at, rates, ops):
     mean = sum(ops) / at[-1]
     # A splinter of a second at the end is drawn and not counted.
@@ -58,14 +79,7 @@ def plot(title, at, rates, ops):
     right, bottom = WIDTH - RIGHT, HEIGHT - BOTTOM
     x = lambda second: LEFT + (right - LEFT) * second / x_most
     y = lambda rate: bottom - (bottom - TOP) * rate / y_most
-    text = lambda px, py, words, more="": (
-        f'<text x="{px:.1f}" y="{py:.1f}" fill="{INK}" {more}>{escape(words)}</text>')
-    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" '
-             f'width="{WIDTH}" height="{HEIGHT}" font-family="sans-serif" font-size="13">',
-             f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>',
-             text(LEFT, 26, title, 'font-size="17" font-weight="bold"'),
-             text(LEFT, 45, f"mean {short(float(f'{mean:.3g}'))}, worst second "
-                            f"{short(float(f'{worst:.3g}'))} ({worst / mean:.0%} of it)")]
+    parts = []
     for value in ticks(y_most):
         parts.append(f'<path d="M{LEFT} {y(value):.1f}H{right}" stroke="{FAINT}"/>')
         parts.append(text(LEFT - 8, y(value) + 4, short(value), 'text-anchor="end"'))
@@ -78,12 +92,8 @@ def plot(title, at, rates, ops):
                                        (mean / 3, THIRD, 'stroke-dasharray="7 5"', "a third of it")]:
         parts.append(f'<path d="M{LEFT} {y(value):.1f}H{right}" stroke="{color}" stroke-width="1.5" {dashes}/>')
         parts.append(text(right + 8, y(value) + 4, f"{name}: {short(float(f'{value:.3g}'))}", f'style="fill:{color}"'))
-    parts += [f'<path d="M{LEFT} {TOP}V{bottom}H{right}" fill="none" stroke="{INK}"/>',
-              text((LEFT + right) / 2, HEIGHT - 14, "seconds", 'text-anchor="middle"'),
-              text(0, 0, "operations a second",
-                   f'text-anchor="middle" transform="translate(22 {(TOP + bottom) / 2:.0f}) rotate(-90)"'),
-              "</svg>"]
-    return "\n".join(parts) + "\n"
+    note = f"mean {short(float(f'{mean:.3g}'))}, worst second {short(float(f'{worst:.3g}'))} ({worst / mean:.0%} of it)"
+    return page(title, note, "seconds", parts)
 
 
 def main():

@@ -1,0 +1,77 @@
+#!/usr/bin/env python3
+"""How the speed of a store depends on the number of its keys, at the default memory.
+
+usage: benches/sizes.py PICTURE.svg [MILLIONS...]
+
+Fills a store of each size, reads it, prints the table of docs/workloads.md and draws it. Needs `cargo build --release`,
+and for a hundred million keys 10 GB in the temporary directory and as much memory for the page cache.
+"""
+
+import json
+import math
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+
+from plot import BOTTOM, FAINT, HEIGHT, INK, LEFT, RIGHT, TOP, WIDTH, page, short, text
+
+BEACH = os.environ.get("BEACH", pathlib.Path(__file__).parent.parent / "target/release/beach")
+CURVES = {
+    "filluniquerandom": ("puts", "#c05621"),
+    "readrandom": ("gets", "#1f6f8b"),
+    "readmissing": ("gets of absent keys", "#2f855a"),
+    "seekrandom": ("seeks", "#6b46c1"),
+}
+
+
+def measure(millions):
+    """Operations a second of each workload."""
+    rates = {}
+    with tempfile.TemporaryDirectory() as place:
+        bench = [BEACH, "--db", place + "/store", "bench", "--json", "--no-verify", "--num", str(millions * 10**6)]
+        for words in ("filluniquerandom flush waitcompact", "--use-existing readrandom readmissing seekrandom --duration 4"):
+            said = subprocess.run(bench + words.split(), check=True, stdout=subprocess.PIPE).stdout
+            for row in map(json.loads, said.splitlines()):
+                if row.get("workload") == "readrandom" and row["found"] != row["ops"]:
+                    sys.exit(f"{row['ops'] - row['found']} keys were not found")
+                rates[row.get("workload")] = row.get("ops_per_second")
+    return [rates[workload] for workload in CURVES]
+
+
+def draw(rows):
+    """Both axes are logarithmic."""
+    right, bottom = WIDTH - RIGHT, HEIGHT - BOTTOM
+    rates = [rate for row in rows.values() for rate in row]
+    low, high = math.floor(math.log10(min(rates))), math.ceil(math.log10(max(rates)))
+    x = lambda size: LEFT + (right - LEFT) * math.log(size / min(rows)) / math.log(max(rows) / min(rows))
+    y = lambda rate: bottom - (bottom - TOP) * (math.log10(rate) - low) / (high - low)
+    parts = []
+    for rate in (10**power for power in range(low, high + 1)):
+        parts.append(f'<path d="M{LEFT} {y(rate):.1f}H{right}" stroke="{FAINT}"/>')
+        parts.append(text(LEFT - 8, y(rate) + 4, short(rate), 'text-anchor="end"'))
+    for size in rows:
+        parts.append(f'<path d="M{x(size):.1f} {bottom}v5" stroke="{INK}"/>')
+        parts.append(text(x(size), bottom + 20, str(size), 'text-anchor="middle"'))
+    for (name, color), curve in zip(CURVES.values(), zip(*rows.values())):
+        points = "L".join(f"{x(size):.1f} {y(rate):.1f}" for size, rate in zip(rows, curve))
+        parts.append(f'<path d="M{points}" fill="none" stroke="{color}" stroke-width="2"/>')
+        parts.append(text(right + 8, y(curve[-1]) + 4, name, f'style="fill:{color}"'))
+    return page("Speed by the number of keys", "one thread, 256 MiB of memory", "millions of keys", parts)
+
+
+def main():
+    if len(sys.argv) < 2 or len(sys.argv) == 3 or sys.argv[1].startswith("-"):
+        sys.exit(__doc__)
+    print("| million keys |", " | ".join(name for name, _ in CURVES.values()), "|")
+    print("|---" * (len(CURVES) + 1) + "|")
+    rows = {}
+    for size in sorted(map(int, sys.argv[2:])) or [1, 2, 4, 10, 25, 50, 100]:
+        rows[size] = measure(size)
+        print(f"| {size} |", " | ".join(f"{round(rate, -3):,.0f}" for rate in rows[size]), "|", flush=True)
+    pathlib.Path(sys.argv[1]).write_text(draw(rows))
+
+
+if __name__ == "__main__":
+    main()
