@@ -29,6 +29,7 @@ pub(super) fn load(args: &Args, wanted: &LoadArgs, out: &mut Output) -> Outcome 
     let reader = DumpReader::open(input, wanted.format, wanted.table.clone())
         .map_err(|why| refuse(&wanted.file, why))?;
     let progress = out.bytes_bar("load", size);
+    let was_there = args.store.dir()?.exists();
     let db = session::open_writer(args, true, out)?;
     let keyspaces = Keyspaces { here: session::keyspace(args, &db)?, known: HashMap::new() };
     let mut loader = Loader { wanted, reader, progress, keyspaces, loaded: 0, skipped: 0 };
@@ -40,7 +41,7 @@ pub(super) fn load(args: &Args, wanted: &LoadArgs, out: &mut Output) -> Outcome 
     let Loader { loaded: records, skipped, reader, progress, .. } = loader;
     drop(progress);
     let closed = match ended.is_err() && records == 0 && db.recovery().created {
-        true => session::unmake(args, db, out),
+        true => session::unmake(args, db, was_there, out),
         false => session::close(db, wanted.no_sync),
     };
     let status = ended.map_err(|failure| followed(failure, records))?;

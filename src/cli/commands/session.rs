@@ -251,9 +251,9 @@ pub(super) fn close(db: Rc<Db>, no_sync: bool) -> Outcome<()> {
 }
 
 /// Removes a store that this command has made without storing anything, unless an earlier command of the script has. It is locked
-/// until it is gone, so that nobody else can have begun to use it.
+/// until it is gone, so that nobody else can have begun to use it. A directory that `was_there` stays, with its owner and rights.
 #[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
-pub(super) fn unmake(args: &Args, db: Rc<Db>, out: &mut Output) -> Outcome<()> {
+pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output) -> Outcome<()> {
     let dir = args.store.dir()?;
     if STDIN_IS_SCRIPT.get() && db.stats().last_seqno > SeqNo::ZERO {
         return close(db, false);
@@ -269,7 +269,7 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, out: &mut Output) -> Outcome<()> {
         let ours = files.flatten().filter(|file| file.file_name().to_str().is_some_and(is_ours));
         ours.for_each(|file| drop(std::fs::remove_file(file.path())));
     });
-    let gone = gone.and_then(|()| std::fs::remove_dir(dir));
+    let gone = gone.and_then(|()| if was_there { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);
     if gone.is_ok() {
         out.hint(format_args!("removed the new store again: {}", dir.display()));

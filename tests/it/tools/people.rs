@@ -155,6 +155,11 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     let new = Place::new();
     new.feed(&[], format!("load {}\n", bad.display())).expect(2).says("removed the new store");
     assert!(!new.db().exists());
+    // Somebody has made the directory for a service.
+    let made = Place::new();
+    std::fs::create_dir(made.db()).expect("a directory");
+    made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).says("nothing was stored");
+    assert_eq!(std::fs::read_dir(made.db()).expect("it is still there").count(), 0);
     // Somebody else waits for the same new store.
     for _ in 0..20 {
         let new = Place::new();
