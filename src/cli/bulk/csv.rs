@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::str;
 
 use super::rows::{self, Quotes, Row};
+use super::sheet::NOT_UTF8;
 use super::{DumpItem, Lines, Problem, Record, Total};
 use crate::Attributes;
 use crate::cli::Encoding;
@@ -73,6 +74,9 @@ pub(super) fn is_header(line: &[u8]) -> bool {
 fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, String> {
     if cells.len() != columns.len() {
         return Err(format!("{} cells, but {} columns", cells.len(), columns.len()));
+    }
+    if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
+        return Err(NOT_UTF8.to_owned());
     }
     let mut cell = |name: &str| {
         let index = columns.iter().position(|column| *column == name)?;

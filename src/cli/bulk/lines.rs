@@ -43,6 +43,11 @@ impl Lines {
         self.position
     }
 
+    /// Whether the last line read ended with a carriage return, as none of ours does.
+    pub(super) fn had_return(&self) -> bool {
+        self.ending.starts_with(b"\r")
+    }
+
     /// A problem with the last line read.
     pub(crate) fn problem(&self, why: impl Into<String>) -> Problem {
         Problem::Line { number: self.number, why: why.into() }

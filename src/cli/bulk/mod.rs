@@ -37,7 +37,7 @@ pub(crate) use lines::Lines;
 pub(crate) use sheet::SheetArgs;
 
 use documents::Documents;
-use sheet::Sheet;
+use sheet::{NOT_UTF8, Sheet};
 
 /// The version of the three dump formats, for reading and writing.
 pub(crate) const DUMP_VERSION: u64 = 1;
@@ -158,6 +158,8 @@ pub(crate) struct DumpReader {
     ends: Option<[Vec<u8>; 2]>,
     /// Whether something shows that `scan` did not print a TSV file without a header.
     is_strange: bool,
+    /// Whether a record of a TSV file without a header had the empty key.
+    has_empty_key: bool,
     /// Whether the format was given, and not detected.
     is_told: bool,
 }
@@ -198,6 +200,7 @@ impl DumpReader {
             skipped,
             ends,
             is_strange,
+            has_empty_key: false,
             is_told,
         })
     }
@@ -206,7 +209,7 @@ impl DumpReader {
     pub(crate) fn doubt(&self) -> Option<String> {
         let [first, _] = self.ends.as_ref().filter(|_| self.is_strange)?;
         Some(format!(
-            "each line was read as key, tab and value with backslash escapes, the first one ({}) too; see --key and --escapes",
+            "each line was read as key, tab and value with backslash escapes, the first one ({}) too, and quotes as text; see --key and --escapes",
             Encoding::Escape.encode(first)
         ))
     }
@@ -243,9 +246,18 @@ impl DumpReader {
             let what = "neither key nor value; --lenient skips such a line, --format tsv stores it";
             return Err(self.lines.problem(what));
         }
+        if key.is_empty() && std::mem::replace(&mut self.has_empty_key, true) && !self.is_told {
+            let what = "a second line without a key; --lenient skips it, --format tsv stores it over the first";
+            return Err(self.lines.problem(what));
+        }
+        // A spreadsheet has saved it, or it has a header.
+        let is_quoted = |cell: &[u8]| matches!(cell, [b'"', .., b'"']);
+        let is_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
+        self.is_strange |= self.lines.had_return() || is_quoted(key) || is_quoted(value);
+        self.is_strange |= is_header && self.ends.is_none();
         match &mut self.ends {
             Some([_, last]) => {
-                self.is_strange |= key < last;
+                self.is_strange |= key <= last;
                 last.clone_from(key);
             }
             None => self.ends = Some([key.clone(), key.clone()]),
@@ -290,6 +302,12 @@ impl Iterator for DumpReader {
                     text.and_then(|text| json(&text).map_err(|why| lines.problem(why)))
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
+                    // `scan` escapes such bytes.
+                    if !self.promised && !self.is_told && str::from_utf8(line).is_err() {
+                        return Err(format!(
+                            "{NOT_UTF8}; --format tsv stores the bytes as they are"
+                        ));
+                    }
                     let has_escapes = wanted.escapes != Some(false);
                     self.is_strange |= wanted.escapes.is_none() && line.contains(&b'\\');
                     tsv::parse(line, has_escapes)

@@ -13,7 +13,7 @@ const SEPARATORS: &[u8] = b",;\t|";
 /// The header is looked for in this many lines, since titles may stand above it.
 const HEADER_LINES_MAX: usize = 50;
 
-const NOT_UTF8: &str = "it is not UTF-8; if it was saved on Windows, add --charset windows-1252 or that of its country";
+pub(super) const NOT_UTF8: &str = "it is not UTF-8; if it was saved on Windows, add --charset windows-1252 or that of its country";
 
 /// How to read a table.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -103,6 +103,11 @@ fn backslashes_are_as_they_are_or_as_one_asks() {
     );
     // A header that became a record is at least named.
     assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("the first one (sku) too"));
+    for input in
+        ["ID\tname\r\nx\t1\r\n", "key\tvalue\nx\t1\n", "x\t\"Smith, John\"\n", "x\t1\nx\t2\n"]
+    {
+        assert!(value(&[], input).1.contains("quotes as text; see --key"), "{input}");
+    }
 }
 
 /// What can be read in two ways is refused, with the option that decides, and nothing is stored.
@@ -125,7 +130,10 @@ fn what_is_ambiguous_is_told_with_what_decides() {
         (key, b"sku,a,a\n1,2,3\n", "two columns are called \"a\""),
         (key, b"sku,,\n1,2,3\n", "columns without a name"),
         (&[], b"b\t1\n\t\n", "neither key nor value"),
+        (&[], b"\tBob\n\tCy\n", "a second line without a key"),
         (&[], b"key,value\n,1\n", "the key is empty"),
+        (&[], b"a\tcaf\xe9\r\n", "--charset windows-1252"),
+        (&[], b"key,value\r\na,caf\xe9\r\n", "--charset windows-1252"),
     ] {
         let place = Place::new();
         let ran = place.feed(&[&["load", "-"], options].concat(), input);
