@@ -15,6 +15,8 @@ const HEADER_LINES_MAX: usize = 50;
 
 pub(super) const NOT_UTF8: &str = "it is not UTF-8; if it was saved on Windows, add --charset windows-1252 or that of its country";
 
+const BARE_RETURN: &str = "a carriage return within the names of the columns; if it ends the lines, pipe the file through tr '\\r' '\\n'";
+
 /// How to read a table.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Tables and JSON from other programs")]
@@ -149,8 +151,11 @@ impl Sheet {
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
             return Err(format!("{cells} cells, but {columns} columns"));
         }
-        if row.iter().all(|cell| is_rule(cell) || is_blank(cell)) {
+        if is_rule(&row) {
             return Err("a separator line, not a row; --lenient skips such lines".to_owned());
+        }
+        if self.repeats_header(&row) {
+            return Err("the names of the columns again; --lenient skips such lines".to_owned());
         }
         // Some programs leave out the separators of empty cells at the end.
         row.resize(columns, Vec::new());
@@ -171,6 +176,14 @@ impl Sheet {
             return Err(format!("no key: {:?} is empty in this row", self.columns[self.key].name));
         }
         Ok(Record { key, value, ..Record::default() })
+    }
+
+    /// Whether this is the header of another file that was appended, perhaps with its byte order mark.
+    fn repeats_header(&self, row: &Cells) -> bool {
+        self.columns.iter().enumerate().all(|(at, column)| {
+            let text = str::from_utf8(row.get(at).map(Vec::as_slice).unwrap_or_default());
+            text.is_ok_and(|text| text.trim_matches(['\u{feff}', '"', ' ']) == column.name)
+        })
     }
 
     /// The row as a JSON object of strings, without the key and without empty cells of columns that have no name.
@@ -200,8 +213,14 @@ fn is_blank(cell: &[u8]) -> bool {
 }
 
 /// Whether it is a line drawn under a header or around a table, as in Markdown and in what SQL shells print.
-fn is_rule(cell: &[u8]) -> bool {
-    cell.trim_ascii().len() >= 3 && cell.iter().all(|byte| b"-=`+: ".contains(byte))
+fn is_rule(row: &Cells) -> bool {
+    let marks = || row.iter().flat_map(|cell| cell.trim_ascii());
+    // Under a short name, it is short too.
+    let is_long = || {
+        row.iter().any(|cell| cell.trim_ascii().len() >= 3)
+            || marks().filter(|byte| **byte == b'-').count() >= 2
+    };
+    marks().all(|byte| b"-=`+: ".contains(byte)) && is_long()
 }
 
 /// The number of the column with this name. Capital letters count only if there are several.
@@ -279,6 +298,10 @@ fn read_header(
         let Some(line) = line else { break };
         if str::from_utf8(line).is_err() {
             return Err(lines.problem(NOT_UTF8));
+        }
+        // Only the input's first bytes tell how its lines end, and a pipe may deliver less than a line.
+        if number == 0 && line.contains(&b'\r') {
+            return Err(lines.problem(BARE_RETURN));
         }
         rows.retain_mut(|row| {
             let added = if number == 0 || row.is_open() { row.add(line) } else { Ok(()) };
