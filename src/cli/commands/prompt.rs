@@ -70,6 +70,13 @@ fn split(line: &[u8]) -> Option<Vec<OsString>> {
     (!words.had_error).then_some(found)
 }
 
+/// The same lines without the carriage returns at their ends.
+fn without_returns(text: &[u8]) -> Vec<u8> {
+    let lines = text.split(|byte| *byte == b'\n');
+    let lines: Vec<&[u8]> = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line)).collect();
+    lines.join(&b'\n')
+}
+
 /// The complete command line for a line of input; `None` if the line is empty.
 fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
     let mut words = words.into_iter().peekable();
@@ -84,13 +91,17 @@ fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
 fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> Outcome {
     let (mut status, mut has_run) = (Status::Done, false);
     let (mut text, mut began) = (Vec::new(), 1);
+    let mut is_from_windows = false;
     for (number, line) in (1..).zip(input.split(b'\n')) {
         text.extend(line.map_err(unread)?);
-        // Windows ends lines with a carriage return, too.
-        let Some(words) = split(text.strip_suffix(b"\r").unwrap_or(&text)) else {
+        // Windows ends lines with a carriage return, too: also those within a command.
+        let has_returns = is_from_windows || text.ends_with(b"\r");
+        let words = if has_returns { split(&without_returns(&text)) } else { split(&text) };
+        let Some(words) = words else {
             text.push(b'\n');
             continue;
         };
+        is_from_windows = has_returns;
         let at = std::mem::replace(&mut began, number + 1);
         text.clear();
         let Some(words) = whole_line(args, words) else { continue };

@@ -73,7 +73,7 @@ pub(super) fn user(args: &Args, wanted: &UserArgs, out: &mut Output) -> Outcome 
 pub(super) fn first_line(file: &Path) -> Outcome<String> {
     let bytes = session::read_input(file, 4096)?;
     let text = saved::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
-    let text = text.lines().next().unwrap_or_default().to_owned();
+    let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
     match text.is_empty() {
         true => Err(CommandError::Usage(format!("{} has no password", file.display()))),
         false => Ok(text),

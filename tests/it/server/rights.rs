@@ -168,3 +168,26 @@ fn a_server_that_others_reach_by_http_keeps_its_password() {
     let refused = client.ask(&["CONFIG", "SET", "requirepass", ""]);
     assert!(refused.starts_with("-ERR without a password, other machines"), "{refused}");
 }
+
+/// As Notepad, PowerShell and old Macs save a password and a list of users.
+#[test]
+fn passwords_and_users_are_the_same_whatever_saved_them() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (users, file) = (home.path().join("users.txt"), home.path().join("saved.txt"));
+    let password = user(&users, &["alice"]);
+    let users = std::fs::read_to_string(&users).expect("users");
+    for (option, text, name, password) in [
+        ("--password-file", "sesame\n", "default", "sesame"),
+        ("--users", &*users, "alice", &*password),
+    ] {
+        let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [marked.into_bytes(), wide, text.replace('\n', "\r").into_bytes()] {
+            std::fs::write(&file, bytes).expect("written");
+            let store = tempfile::tempdir().expect("a directory");
+            let options = [option, file.to_str().expect("text")];
+            let server = ServerProcess::start(&store.path().join("sand"), &options);
+            known(&server, name, password);
+        }
+    }
+}

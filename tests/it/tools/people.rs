@@ -206,8 +206,8 @@ fn known_files_are_told_by_name() {
 /// A script, a password and a file of options from Windows are what they are elsewhere.
 #[test]
 fn commands_and_options_saved_on_windows_mean_the_same() {
-    let script = "put tide low\r\nput crab \"walks sideways\"\r\n\r\nscan\r\n";
-    let rows = "crab\twalks sideways\ntide\tlow\n";
+    let script = "put tide low\r\nput crab \\\r\n  \"walks\r\nsideways\"\r\n\r\nscan\r\n";
+    let rows = "crab\twalks\\nsideways\ntide\tlow\n";
     for bytes in [
         script.as_bytes().to_vec(),
         format!("\u{feff}{script}").into_bytes(),
