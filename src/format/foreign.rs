@@ -23,8 +23,19 @@ const REDIS_LOG: &str =
     "commands of Redis, which a server takes: beach serve, then redis-cli -p 7379 --pipe < FILE";
 const OFFICE: &str = "an Office file; save its sheet as CSV";
 
+const ZIP: &[u8] = b"PK\x03\x04";
+
+/// The name of the first member tells these from other ZIP archives.
+const ZIPPED: [(usize, &[u8], &str); 5] = [
+    (30, b"[Content_Types].xml", OFFICE),
+    (30, b"_rels/", OFFICE),
+    (30, b"docProps/", OFFICE),
+    (30, b"xl/", OFFICE),
+    (30, b"mimetypeapplication/vnd.oasis", OFFICE),
+];
+
 /// Signatures of other files that might be mistaken for a dump. The first that fits counts.
-const OTHERS: [(usize, &[u8], &str); 17] = [
+const OTHERS: [(usize, &[u8], &str); 12] = [
     (
         0,
         b"REDIS0",
@@ -33,17 +44,12 @@ const OTHERS: [(usize, &[u8], &str); 17] = [
     (0, b"*2\r\n$6\r\nSELECT\r\n", REDIS_LOG),
     (0, b"*3\r\n$3\r\nSET\r\n", REDIS_LOG),
     (0, b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", OFFICE),
-    (30, b"[Content_Types].xml", OFFICE),
-    (30, b"_rels/", OFFICE),
-    (30, b"docProps/", OFFICE),
-    (30, b"xl/", OFFICE),
-    (30, b"mimetypeapplication/vnd.oasis", OFFICE),
     (0, &[0; 16], "zeros"),
     (0, b"\x1f\x8b", "gzip data, to be unpacked first"),
     (0, b"\x28\xb5\x2f\xfd", "Zstandard data, to be unpacked first"),
     (0, b"\xfd7zXZ\0", "xz data, to be unpacked first"),
     (0, b"BZh91AY&SY", "bzip2 data, to be unpacked first"),
-    (0, b"PK\x03\x04", "a ZIP archive, to be unpacked first"),
+    (0, ZIP, "a ZIP archive, to be unpacked first"),
     (0, b"\xff\xfe", "UTF-16 text, to be made UTF-8 first"),
     (0, b"\xfe\xff", "UTF-16 text, to be made UTF-8 first"),
 ];
@@ -64,7 +70,8 @@ pub fn database(head: &[u8]) -> Option<&'static str> {
 /// The type of a file with these first bytes, if it is neither a BeachDB file nor plain text.
 #[must_use]
 pub fn recognise(head: &[u8]) -> Option<&'static str> {
-    database(head).or_else(|| find(&OTHERS, head))
+    let zipped = find(&ZIPPED, head).filter(|_| head.starts_with(ZIP));
+    database(head).or(zipped).or_else(|| find(&OTHERS, head))
 }
 
 /// Whether this is a `CURRENT` of LevelDB or one of its relatives; ours has a checksum.

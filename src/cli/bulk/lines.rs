@@ -65,10 +65,11 @@ impl Lines {
         })
     }
 
-    /// The first bytes of the input, up to the end of a line; possibly less than a line.
+    /// The first line that is not blank, or as much of it as has arrived.
     pub(super) fn head(&mut self) -> Result<&[u8], Problem> {
         let head = self.input.fill_buf().map_err(Problem::Io)?;
-        Ok(head.split(|byte| *byte == b'\n').next().unwrap_or_default())
+        let mut lines = head.split(|byte| *byte == b'\n');
+        Ok(lines.find(|line| line.iter().any(|byte| !b" \r".contains(byte))).unwrap_or_default())
     }
 
     /// Skips the first lines, blank ones too.

@@ -387,8 +387,8 @@ impl InputForm {
         wanted: &SheetArgs,
     ) -> Result<InputForm, Problem> {
         // A key may look like an array too, but has a tab after it.
-        let head = lines.head()?.trim_ascii_start();
-        let is_array = head.starts_with(b"[") && !head.contains(&b'\t');
+        let head = lines.head()?;
+        let is_array = head.trim_ascii_start().starts_with(b"[") && !head.contains(&b'\t');
         if is_array && matches!(format, None | Some(Format::Ndjson)) {
             return Ok(InputForm::Json(Documents::default()));
         }

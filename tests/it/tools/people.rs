@@ -57,7 +57,8 @@ fn json_is_loaded_by_a_field() {
     let array = format!("[{}]", lines.trim_end().replace('\n', ", "));
     let long = format!("[\n{}\n]\n", indented.trim_end().replace("}\n{", "},\n{"));
     let rows = "1\t{\"name\":\"Ada\",\"at\":1.50}\n20\t{\"name\":\"Bob\",\"at\":12345678901234567890123}\n";
-    for input in [lines, indented, &array, &long, &lines.replace('\n', "\r\n")] {
+    let late = format!("\r\n{long}");
+    for input in [lines, indented, &array, &long, &late, &lines.replace('\n', "\r\n")] {
         assert_eq!(loaded(&["--key", "id"], input), rows, "{input}");
         let names = loaded(&["--key", "name", "--value", "id"], input);
         assert_eq!(names, "Ada\t1\nBob\t20\n", "{input}");
@@ -155,6 +156,10 @@ fn what_is_ambiguous_is_told_with_what_decides() {
     assert_eq!(loaded(&[], "key,value\na,1\n,\n"), "a\t1\n");
     // What `scan` prints for an empty key with an empty value.
     assert_eq!(loaded(&[], "\t\nb\t1\n"), "\t\nb\t1\n");
+    // Neither a JSON array, nor an Office file with `xl/` at byte 30.
+    for printed in ["\t[1,2]\nb\t1\n", "img:1\thttps://example.com/img/xl/1.png\n"] {
+        assert_eq!(loaded(&[], printed), printed);
+    }
 }
 
 /// A store that a refused load has made is removed again, but never one that has something in it.
