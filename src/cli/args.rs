@@ -17,7 +17,7 @@ use std::time::Duration;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 
-use crate::cli::output::Color;
+use crate::cli::output::{Color, preferred_width};
 use crate::cli::{CommandError, Encoding, Outcome, Status, ValueDecoder};
 use crate::text::parse_duration;
 use crate::{FORMAT_VERSION, Keyspace};
@@ -144,7 +144,10 @@ impl StoreArgs {
 
 /// A binary's complete definition, the source of help, completions and manual pages.
 pub(crate) fn definition<A: CommandFactory>() -> clap::Command {
-    let command = A::command().version(version()).disable_help_subcommand(true);
+    let mut command = A::command().version(version()).disable_help_subcommand(true);
+    if let Some(width) = preferred_width().filter(|width| *width > 0) {
+        command = command.term_width(width.into());
+    }
     let name = command.get_name().to_owned();
     with_examples(command, &name)
 }
@@ -224,7 +227,9 @@ fn parse_value_like_option(words: &[OsString]) -> Option<Args> {
     (1..words.len()).filter(|index| hyphened(&words[*index])).find_map(|index| {
         let mut tried = words.to_vec();
         tried[index] = OsString::from("\0");
-        let mut args = parse::<Args>(&tried).ok()?;
+        // Not with `parse`: without this word, it might choose other colors for the error.
+        let given = definition::<Args>().try_get_matches_from(&tried).ok()?;
+        let mut args = Args::from_arg_matches(&given).ok()?;
         let Some(Verb::Put(put)) = &mut args.verb else { return None };
         let value = put.value.as_mut().filter(|value| **value == tried[index])?;
         value.clone_from(&words[index]);

@@ -144,22 +144,20 @@ impl Output {
 
     /// The terminal's width in columns, if standard output is one; `COLUMNS` says what its user prefers.
     pub(crate) fn width(&self) -> Option<usize> {
-        let preferred = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
-        let width = || preferred.or_else(|| comfy_table::Table::new().width());
+        let width = || preferred_width().or_else(|| comfy_table::Table::new().width());
         self.is_terminal.then(width)?.filter(|width| *width > 0).map(usize::from)
     }
 
     /// What this program draws, in ASCII on a terminal whose locale has no other characters. Keys and values stay as they are.
     pub(crate) fn drawn(&self, text: &str) -> String {
-        let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set).unwrap_or_default();
-        let locale = locale.to_ascii_lowercase().replace('-', "");
-        if !self.is_terminal || locale.contains("utf8") {
+        if !self.is_terminal || has_unicode() {
             return text.to_owned();
         }
         let ascii = |c| match c {
             'µ' => 'u',
             '…' => '.',
+            '·' => '-',
+            '→' => '>',
             c if c.is_ascii() => c,
             _ => '#',
         };
@@ -371,6 +369,18 @@ impl Write for Output {
     fn flush(&mut self) -> io::Result<()> {
         self.data.flush()
     }
+}
+
+/// The width that `COLUMNS` asks for.
+pub(crate) fn preferred_width() -> Option<u16> {
+    std::env::var("COLUMNS").ok()?.parse().ok()
+}
+
+/// Whether the locale has more characters than ASCII.
+pub(crate) fn has_unicode() -> bool {
+    let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set).unwrap_or_default();
+    locale.to_ascii_lowercase().replace('-', "").contains("utf8")
 }
 
 /// A human-readable size: `512 B`, `3.9 KiB`, `64.0 MiB`.

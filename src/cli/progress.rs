@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressDrawTarget, ProgressStyle};
 
+use crate::cli::output::has_unicode;
 use crate::cli::{Output, waiting};
 
 /// How long work runs before its bar appears.
@@ -93,7 +94,9 @@ impl Drop for ProgressBar {
 }
 
 fn style(template: &str) -> ProgressStyle {
-    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    if has_unicode() { style } else { style.progress_chars("#-") }
 }
 
 #[cfg(test)]

@@ -65,6 +65,7 @@ impl Guide<'_> {
 
     fn say(&mut self, text: &str) -> Outcome<()> {
         self.out.report(fields!("note", step: self.step, text))?;
+        let text = self.out.drawn(text);
         self.out.line(format_args!("   {text}"))
     }
 
@@ -343,7 +344,7 @@ impl Guide<'_> {
         }
         match lines.len().saturating_sub(LINES_MAX) {
             0 => Ok(()),
-            more => self.say(&self.out.drawn(&format!("  … and {more} more lines"))),
+            more => self.say(&format!("  … and {more} more lines")),
         }
     }
 }

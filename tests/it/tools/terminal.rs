@@ -56,6 +56,8 @@ fn colors_are_where_the_terminal_has_them_and_its_user_wants_them() {
         }
         let never = shown(&[&["--color", "never"], words].concat(), &[]);
         assert!(!never.contains("\x1b["), "{never}");
+        let last = shown(&[words, &["--color", "never"]].concat(), &[]);
+        assert!(!last.contains("\x1b["), "{last}");
         let piped = |color: &str| {
             let output = Command::new(BEACH).arg(color).args(words).output().expect("it runs");
             String::from_utf8(output.stdout).expect("text").contains("\x1b[")
@@ -71,6 +73,8 @@ fn text_is_as_wide_as_one_prefers() {
         let width = text.lines().map(|line| line.trim_end().chars().count()).max();
         assert!(widest.contains(&width.unwrap_or_default()), "{columns}: {text}");
     }
+    let help = shown(&["get", "--help"], &[("COLUMNS", "60"), ("TERM", "dumb")]);
+    assert!(help.lines().all(|line| line.trim_end().chars().count() <= 60), "{help}");
 }
 
 /// Keys are printed as they are, in any locale.
@@ -82,6 +86,7 @@ fn nothing_is_drawn_that_the_locale_has_no_characters_for() {
     assert!(lsm("C").contains("µ"), "the key of the table");
     let why = shown(&["--db", &db, "explain", "get", "apple"], &[("LC_ALL", "POSIX")]);
     assert!(why.contains(" us") && !why.contains('µ'), "{why}");
+    assert!(shown(&["explain", "BT005"], &[("LC_ALL", "C")]).is_ascii());
 }
 
 /// As `tail -f FILE | head -n 1` does.
