@@ -14,7 +14,8 @@ pub fn is_ready(input: &impl AsFd) -> bool {
 /// Whether nobody reads this pipe or terminal any more.
 #[must_use]
 pub fn is_deserted(output: &impl AsFd) -> bool {
-    let mut polled = [PollFd::new(output, PollFlags::empty())];
+    // On macOS, a descriptor for which no event is asked for is not looked at. This one never comes.
+    let mut polled = [PollFd::new(output, PollFlags::RDBAND)];
     poll(&mut polled, Some(&Timespec::default())).is_ok()
         && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }

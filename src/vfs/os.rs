@@ -353,6 +353,19 @@ fn network(_: impl AsFd) -> Option<&'static str> {
     Some("unknown")
 }
 
+/// Syncs a file. On macOS, `sync_data` asks to empty the drive's cache, which SMB and some other file systems do not know.
+fn sync_file(file: &fs::File) -> io::Result<()> {
+    let is_unknown = |error: &io::Error| {
+        matches!(Errno::from_io_error(error), Some(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL))
+    };
+    match file.sync_data() {
+        Err(error) if cfg!(target_vendor = "apple") && is_unknown(&error) => {
+            Ok(rustix::fs::fsync(file)?)
+        }
+        synced => synced,
+    }
+}
+
 /// Syncs a directory. On macOS, `fsync` would leave it in the drive's cache; `File::sync_data` takes care of that itself.
 fn sync_opened(dir: &OwnedFd) -> rustix::io::Result<()> {
     #[cfg(target_vendor = "apple")]
@@ -446,7 +459,7 @@ impl File for OsFile {
     fn sync(&self) -> Result<()> {
         #[cfg(target_os = "linux")]
         self.mapped.before_sync();
-        self.file.sync_data().map_err(self.failed("sync"))
+        sync_file(&self.file).map_err(self.failed("sync"))
     }
 
     #[cfg(target_os = "linux")]

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::chown;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -231,8 +229,12 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
 }
 
 /// Plays the role of systemd, with a socket path and with an abstract name.
+#[cfg(target_os = "linux")]
 #[test]
 fn systemd_is_told_that_a_server_is_ready_lives_reloads_and_ends() {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
     let home = tempfile::tempdir().expect("a directory");
     let path = home.path().join("notify");
     let name = format!("beachdb test {}", std::process::id());
