@@ -248,6 +248,7 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
         let ran = load(format!("{good}{bad}k9\tv\n"), 2);
         ran.prints("").says(why).says("nothing was stored");
     }
+    load("apple\t1\nBanana\t2\n".to_owned(), 2).says("LC_ALL=C sort");
     load(format!("#beach-dump version=1\n{good}"), 3).says("cut").says("nothing was stored");
     place.run(["scan"]).expect(0).prints("a\told\n");
     place.run(["lsm"]).expect(0).prints("no tables; everything is in the log\n");

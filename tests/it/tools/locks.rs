@@ -52,7 +52,7 @@ fn a_held_lock_is_waited_for_and_its_holder_named() {
         &["load", "--format", "tsv", "-"],
     ] {
         let began = Instant::now();
-        let ran = place.run(words.iter().copied().chain(["--wait", "0.3"]));
+        let ran = place.run(words.iter().copied().chain(["--wait", "0.3s"]));
         ran.expect(4).prints("").says(&pid).says("LOCK").says("--wait SECS");
         assert!(began.elapsed() >= Duration::from_millis(300), "{words:?}");
     }

@@ -234,3 +234,12 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
         assert!(ran.text().contains("durability second\n"), "{name}: {}", ran.text());
     }
 }
+
+/// Excel takes a CSV file for UTF-8 only if it begins with a byte order mark.
+#[test]
+fn a_dump_for_excel_is_marked_and_loads_again() {
+    let place = Place::with(&[("a", "rød")]);
+    let marked = place.run(["dump", "--format", "csv", "--bom"]).expect(0);
+    assert!(marked.text().starts_with("\u{feff}t,key,value,"));
+    assert_eq!(loaded(&[], marked.text()), "a\trød\n");
+}
