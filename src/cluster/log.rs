@@ -252,6 +252,11 @@ impl RaftLog {
         self.shared.ends.lock().last.map_or(0, |last| last.index)
     }
 
+    /// The last vote that is durable.
+    pub(super) fn last_vote(&self) -> Option<VoteOf<RaftTypes>> {
+        self.shared.ends.lock().vote
+    }
+
     /// Where the store notes the last entry that it has applied.
     pub(super) fn applied(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.shared.applied)

@@ -51,6 +51,11 @@ impl StoreMoment {
         found.map(|it| from_json(&it)).transpose()
     }
 
+    /// The last entry that it has applied.
+    pub(super) fn last_applied(&self) -> io::Result<Option<LogPlace>> {
+        Ok(self.applied()?.map(|applied| applied.last))
+    }
+
     pub(super) fn members(&self) -> io::Result<Members> {
         let found = self.0.get(Keyspace::SYSTEM.key(MEMBERS)).map_err(failed)?;
         Ok(found.map(|it| from_json(&it)).transpose()?.unwrap_or_default())

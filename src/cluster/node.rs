@@ -12,7 +12,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
-use openraft::raft::ReadPolicy;
+use openraft::raft::{AppendEntriesRequest, ReadPolicy};
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{Config, Raft, RaftTypeConfig, SnapshotPolicy};
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use super::enrolment::{incoming_dir, own_log};
 use super::entry::{ClusterNode, Proposal, ProposalEnd, RaftTypes};
 use super::log::RaftLog;
-use super::machine::StateMachine;
+use super::machine::{StateMachine, StoreMoment};
 use super::members::{ClusterStatus, MemberChange};
 use super::peers::Peers;
 use super::reception::receive;
@@ -230,6 +230,30 @@ impl NodeShared {
         let _ = block_in_place(|| self.log.set_birth(0));
         (self.tell)(ClusterNews::Ended(why.clone()));
         Err(why)
+    }
+
+    /// Ends this server if a leader has other entries where its store has applied some. openraft does not compare those: it would
+    /// go on after them, with a store that differs from the others for good.
+    pub(super) fn check_history(
+        &self,
+        request: &AppendEntriesRequest<RaftTypes>,
+    ) -> io::Result<()> {
+        let Some(own) = StoreMoment(self.db.snapshot()).last_applied()? else { return Ok(()) };
+        let own = own.id();
+        let theirs = request.entries.iter().map(|entry| entry.log_id);
+        let mut theirs = request.prev_log_id.into_iter().chain(theirs);
+        let differs = theirs.any(|it| it.index <= own.index && it > own);
+        // A former leader may have entries that were never committed.
+        let is_current = || Some(request.vote) >= self.log.last_vote();
+        if !(differs && is_current()) {
+            return Ok(());
+        }
+        let why = format!(
+            "its store has writes that the others have lost, as if the directory of one of them was put back: save what is needed from it, remove server {} (beach cluster remove {}) and let a new one join",
+            self.me.node, self.me.node
+        );
+        (self.tell)(ClusterNews::Ended(why.clone()));
+        Err(io::Error::other(why))
     }
 
     pub(super) fn incoming_dir(&self) -> PathBuf {

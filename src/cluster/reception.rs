@@ -101,6 +101,7 @@ async fn converse(node: &NodeShared, mut wire: Wire) -> io::Result<()> {
             PeerRequest::Append(mut request) => {
                 let index = request.prev_log_id.map_or(0, |before| before.index + 1);
                 request.entries = read_entries(index, &bytes)?;
+                node.check_history(&request)?;
                 let answer = node.raft()?.append_entries(request).await;
                 reply(&mut wire, answer).await?;
             }

@@ -388,15 +388,7 @@ fn a_server_put_back_in_time_is_refused() {
     assert_eq!(servers.ask(leader, &["SET", "k", "newest"]), "+OK\r\n");
     until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnewest\n").then_some(()));
     servers.kill(back);
-    // The files are put back into the directories that they had.
-    for place in ["", "raft"] {
-        let files = |dir: &Path| fs::read_dir(dir.join(place)).expect("files").flatten();
-        let is_file = |it: &fs::DirEntry| it.path().is_file();
-        files(&dir).filter(is_file).for_each(|it| fs::remove_file(it.path()).expect("removed"));
-        for file in files(&copy).filter(is_file) {
-            fs::copy(file.path(), dir.join(place).join(file.file_name())).expect("a copy");
-        }
-    }
+    put_back(&copy, &dir);
     let own = format!("127.0.0.1:{}", servers.peer_ports[back - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     for wanted in [5, 2] {
@@ -409,6 +401,37 @@ fn a_server_put_back_in_time_is_refused() {
     servers.start(leader, &[]);
     let answer = servers.connect(leader).ask(&["GET", "k"]);
     assert!(answer.starts_with("-CLUSTERDOWN there is no leader"), "{answer}");
+}
+
+/// If nobody could notice that, the others go on without some writes. Who has them does not follow as if nothing had happened.
+#[test]
+fn a_server_with_writes_that_the_others_lost_ends() {
+    let mut servers = Servers::begin(3);
+    let leader = servers.leader();
+    let (back, away) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (dir, copy) = (servers.dir(back), servers.home.path().join("copy"));
+    servers.kill(back);
+    copy_dir(&dir, &copy);
+    servers.start(back, &[]);
+    servers.kill(away);
+    let set = |servers: &Servers, number, key| {
+        until("it is written", || {
+            (servers.ask(number, &["SET", key, "1"]) == "+OK\r\n").then_some(())
+        });
+    };
+    set(&servers, leader, "lost");
+    until("it has it", || (servers.beach(leader, &["scan"]).1 == "lost\t1\n").then_some(()));
+    servers.kill(leader);
+    servers.kill(back);
+    put_back(&copy, &dir);
+    servers.start(back, &[]);
+    servers.start(away, &[]);
+    set(&servers, away, "later");
+    let own = format!("127.0.0.1:{}", servers.peer_ports[leader - 1]);
+    let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
+    let (status, _, why) = servers.beach(leader, &again);
+    assert!(status == 5 && why.contains("the others have lost"), "{status}: {why}");
+    assert_eq!(servers.beach(leader, &["scan"]).1, "lost\t1\n");
 }
 
 /// The others find a server at its new address, even if it leads; and a removed server notices that, and stops.
@@ -494,6 +517,18 @@ fn http_statuses_are_true_when_the_leader_fails() {
     servers.kill(number % 3 + 1);
     let alone = servers.running[number - 1].as_ref().expect("it runs");
     assert_eq!(ask(alone, "GET /v1/keys/0", "").status, 503);
+}
+
+/// Puts files back into the directories that they had.
+fn put_back(copy: &Path, dir: &Path) {
+    for place in ["", "raft"] {
+        let files = |dir: &Path| fs::read_dir(dir.join(place)).expect("files").flatten();
+        let is_file = |it: &fs::DirEntry| it.path().is_file();
+        files(dir).filter(is_file).for_each(|it| fs::remove_file(it.path()).expect("removed"));
+        for file in files(copy).filter(is_file) {
+            fs::copy(file.path(), dir.join(place).join(file.file_name())).expect("a copy");
+        }
+    }
 }
 
 fn copy_dir(from: &Path, to: &Path) {
