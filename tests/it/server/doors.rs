@@ -277,6 +277,26 @@ fn small_requests_pass_large_ones_that_wait() {
     assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
 }
 
+/// Together they are larger than the memory for them, and none is complete before the others have begun.
+#[test]
+fn batches_that_arrive_together_take_turns() {
+    let (_home, server) = served(&["--http", "127.0.0.1:0", "--memory", "64M"]);
+    let (port, piece) = (server.http.expect("HTTP"), vec![b' '; 100_000]);
+    let post = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+        let head = "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10000000\r\n\r\n";
+        stream.write_all(head.as_bytes()).expect("sent");
+        for _ in 0..100 {
+            stream.write_all(&piece).expect("sent");
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        let mut begin = [0; 12];
+        stream.read_exact(&mut begin).expect("an answer");
+        assert_eq!(&begin, b"HTTP/1.1 200");
+    };
+    std::thread::scope(|scope| (0..12).for_each(|_| drop(scope.spawn(post))));
+}
+
 /// Beyond the limit, a client is told so over TLS as well, and the limit is the one that `INFO` names.
 #[test]
 fn too_many_clients_are_told_over_tls() {

@@ -21,7 +21,7 @@ use crate::Attributes;
 use crate::format::ranges;
 use crate::server::caller::{AnswerHead, write_request, write_word};
 use crate::server::dataset::{NAME_SIZE_MAX, PAIR_SIZE, STRING_SIZE_MAX};
-use crate::server::doors::SILENCE_MAX;
+use crate::server::doors::{SHARES, SILENCE_MAX};
 use crate::text::json::line;
 use crate::text::operation::{Operation, Record, parse_known_operation};
 use crate::text::{ByteString, fields, parse_duration};
@@ -326,25 +326,31 @@ impl HttpClient<'_> {
         Ok(tag_of(hash.digest128()))
     }
 
-    /// A complete body, and the permit to hold it in memory, which is taken as it arrives.
+    /// A complete body, and the permit to hold it in memory. What is only announced takes little.
     async fn collected(
         &self,
         request: &mut Request<Incoming>,
-    ) -> Result<(Vec<u8>, Vec<OwnedSemaphorePermit>), HttpRefusal> {
+    ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), HttpRefusal> {
         if request.body().size_hint().lower() > BODY_SIZE_MAX as u64 {
             return Err(too_large(BODY_SIZE_MAX));
         }
-        let (mut all, mut held, mut room) = (Vec::new(), Vec::new(), 0);
+        let announced = request.body().size_hint().exact().map(|size| size as usize);
+        let (mut all, mut held, mut room) = (Vec::new(), None, 0);
         while let Some(piece) = next_piece(request.body_mut()).await? {
             all.extend_from_slice(&piece);
             if all.len() > BODY_SIZE_MAX {
                 return Err(too_large(BODY_SIZE_MAX));
             }
             if all.len() > room {
-                // As much again each time: few permits, and at most twice what has arrived.
-                let more = all.len().max(PIECE_SIZE);
-                held.push(self.state.hold(more).await.ok_or_else(HttpRefusal::crowded)?);
-                room += more;
+                // Each time from a larger share: who holds a part of one and waits for more of it may wait for ever.
+                let [(small, _), (medium, _), _] = SHARES;
+                room = match announced {
+                    _ if all.len() <= small => announced.unwrap_or(small).min(small),
+                    Some(size) => size,
+                    None if all.len() <= medium => medium,
+                    None => BODY_SIZE_MAX,
+                };
+                held = Some(self.state.hold(room).await.ok_or_else(HttpRefusal::crowded)?);
             }
         }
         Ok((all, held))
