@@ -65,6 +65,21 @@ fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
     Ok(())
 }
 
+/// Over HTTP, a page of pairs with a large value counts like the value alone.
+#[test]
+fn pages_that_nobody_reads_wait_for_memory() {
+    let (_home, server) = served(&[MEMORY, &["--http", "127.0.0.1:0"]].concat());
+    assert_eq!(server.connect().ask(&["SET", "large", &"x".repeat(8 * MIB)]), "+OK\r\n");
+    let begin = |_| {
+        let mut client = Connection::to(server.http.expect("HTTP"));
+        client.send(b"GET /v1/keys HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        client
+    };
+    let _stuck: Vec<Connection> = (0..40).map(begin).collect();
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert!(peak_mib(&server) < 192, "{} MiB", peak_mib(&server));
+}
+
 /// A write first fetches what it will look at.
 #[test]
 fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {

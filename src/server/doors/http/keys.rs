@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use http_body_util::channel::{Channel, Sender};
 use http_body_util::{BodyExt, Either};
@@ -11,7 +12,7 @@ use hyper::header::{
 };
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
@@ -21,7 +22,7 @@ use crate::Attributes;
 use crate::format::ranges;
 use crate::server::caller::{AnswerHead, write_request, write_word};
 use crate::server::dataset::{NAME_SIZE_MAX, PAIR_SIZE, STRING_SIZE_MAX};
-use crate::server::doors::{SHARES, SILENCE_MAX};
+use crate::server::doors::{DoorState, SHARES, SILENCE_MAX};
 use crate::text::json::line;
 use crate::text::operation::{Operation, Record, parse_known_operation};
 use crate::text::{ByteString, fields, parse_duration};
@@ -32,6 +33,9 @@ const BODY_SIZE_MAX: usize = 32 << 20;
 /// The default number of pairs per page, and the size in bytes at which a page ends.
 const PAGE_LIMIT: &[u8] = b"1000";
 const PAGE_SIZE: usize = 4 << 20;
+
+/// Bytes of a page's lines that are sent together.
+const LINES_SIZE: usize = 64 << 10;
 
 /// Bytes of a batch to send before reading the replies.
 const PIECE_SIZE: usize = 32 << 10;
@@ -132,7 +136,8 @@ impl HttpClient<'_> {
         let pairs = if has_values { count / 2 } else { count };
         let limit = str::from_utf8(limit).ok().and_then(|it| it.parse().ok()).unwrap_or(0);
         let (out, body) = Channel::new(4);
-        let page = RangeLines { pairs, has_values, is_reversed, limit, query };
+        let state = Arc::clone(self.state);
+        let page = RangeLines { state, pairs, has_values, is_reversed, limit, query };
         tokio::spawn(page.write(at, out));
         let mut page = Response::new(Either::Right(body));
         let kind = HeaderValue::from_static("application/x-ndjson");
@@ -362,13 +367,13 @@ fn too_large(size_max: usize) -> HttpRefusal {
     HttpRefusal::Wrong(StatusCode::PAYLOAD_TOO_LARGE, what)
 }
 
-/// A value being sent to a client that may be slow.
-struct HeldValue {
+/// A value being sent to a client that may be slow, and what is dropped when it has left.
+struct HeldValue<T> {
     value: Vec<u8>,
-    _held: OwnedSemaphorePermit,
+    _held: T,
 }
 
-impl AsRef<[u8]> for HeldValue {
+impl<T> AsRef<[u8]> for HeldValue<T> {
     fn as_ref(&self) -> &[u8] {
         &self.value
     }
@@ -435,6 +440,7 @@ fn commands_of(operation: Operation) -> Result<(Option<String>, Vec<Vec<u8>>), S
 
 /// A page of a range while it is sent.
 struct RangeLines {
+    state: Arc<DoorState>,
     pairs: usize,
     has_values: bool,
     is_reversed: bool,
@@ -458,21 +464,36 @@ impl RangeLines {
         let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         let (mut last, mut size, mut lines) = (Vec::new(), 0, Vec::new());
         for _ in 0..self.pairs {
-            last = next(asker).await?;
-            let value = if self.has_values { Some(next(asker).await?) } else { None };
+            let key_size = next_size(asker).await?;
+            last = asker.bytes(key_size).await?;
+            let (mut value, mut held) = (None, None);
+            if self.has_values {
+                let value_size = next_size(asker).await?;
+                if value_size > LINES_SIZE {
+                    held = Some(self.state.hold(value_size).await.ok_or(io::ErrorKind::TimedOut)?);
+                }
+                value = Some(asker.bytes(value_size).await?);
+            }
             size += last.len() + value.as_ref().map_or(0, Vec::len) + PAIR_SIZE;
             lines.extend(line(
                 &fields!("entry", key: ByteString(&last), value: value.as_deref().map(ByteString)),
             ));
-            if lines.len() > 64 << 10 {
-                out.send_data(std::mem::take(&mut lines).into()).await.map_err(gone)?;
+            drop(value);
+            if lines.len() > LINES_SIZE {
+                let piece = HeldValue { value: std::mem::take(&mut lines), _held: held };
+                out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
             }
         }
         let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
         let next = has_more.then(|| self.next_address(last));
         let end = fields!("summary", records: self.pairs, next: next, complete: true);
         lines.extend(line(&end));
-        out.send_data(lines.into()).await.map_err(gone)
+        // The channel can lose its last piece if the sender is dropped before that was taken.
+        let (held, taken) = oneshot::channel::<()>();
+        let piece = HeldValue { value: lines, _held: held };
+        out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
+        let _ = timeout(SILENCE_MAX, taken).await;
+        Ok(())
     }
 
     /// The same request for the pairs after a key.
@@ -489,9 +510,10 @@ impl RangeLines {
     }
 }
 
-async fn next(asker: &mut Asker) -> io::Result<Vec<u8>> {
+/// The size of the string that comes next.
+async fn next_size(asker: &mut Asker) -> io::Result<usize> {
     match asker.head().await? {
-        AnswerHead::Bytes(size) => asker.bytes(size).await,
+        AnswerHead::Bytes(size) => Ok(size),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }
