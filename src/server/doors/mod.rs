@@ -293,8 +293,11 @@ async fn pass_on(socket: impl AsyncRead + AsyncWrite, guest: UnixStream) {
         std::future::pending::<()>().await;
     };
     let answers = async {
-        let _ = copy(&mut from_loop, &mut to_client).await;
-        let _ = to_client.shutdown().await;
+        let copied = copy(&mut from_loop, &mut to_client).await;
+        // Saying goodbye to a client that does not read would take as long again.
+        if !copied.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
+            let _ = to_client.shutdown().await;
+        }
     };
     tokio::select! {
         () = asks => {}

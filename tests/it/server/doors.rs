@@ -342,14 +342,16 @@ fn a_client_that_reads_nothing_is_disconnected_over_tls() {
     };
     let mut client = secured(server.port, &certificate).expect("TLS");
     let with_one_client = sockets();
-    for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "2"]] {
+    for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "4"]] {
         client.write_all(&request(words)).expect("sent");
         assert_eq!(read_answer(&mut std::io::BufReader::new(&mut client)), b"+OK\r\n");
     }
     client = secured(server.port, &certificate).expect("TLS");
     client.write_all(&request(&["GET", "k"]).repeat(200)).expect("sent");
+    let began = std::time::Instant::now();
     // A client has its own socket, and a pair on the way to the event loop.
     until("its sockets are closed", || (sockets() == with_one_client - 3).then_some(()));
+    assert!(began.elapsed().as_secs() < 8, "twice the time: {:?}", began.elapsed());
 }
 
 /// An incomplete body is not stored.
