@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, EXPECT, HOST, HeaderMap, HeaderValue, ORIGIN};
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{AUTHORIZATION, CONNECTION, EXPECT, HOST, HeaderMap, HeaderValue, ORIGIN};
 use hyper::{Method, Request, StatusCode, Version};
 use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
@@ -101,11 +101,21 @@ impl<'a> HttpClient<'a> {
             Err(refusal) => refusal,
         };
         // A client that is still sending may only see its connection break. One that asked first waits for the answer.
-        if !request.headers().contains_key(EXPECT) {
-            let body = request.body_mut();
-            while let Ok(Some(Ok(_))) = timeout(PATIENCE, body.frame()).await {}
+        let has_asked = request.headers().contains_key(EXPECT);
+        let mut is_read = request.body().is_end_stream();
+        while !has_asked && !is_read {
+            match timeout(PATIENCE, request.body_mut().frame()).await {
+                Ok(Some(Ok(_))) => {}
+                Ok(None) => is_read = true,
+                _ => break,
+            }
         }
-        Ok(refusal.page())
+        let mut page = refusal.page();
+        if !is_read {
+            // It ends here, and the client must not send its next request on it.
+            page.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(page)
     }
 
     async fn route(&self, request: &mut Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
@@ -303,7 +313,9 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
 
 impl From<io::Error> for HttpRefusal {
     fn from(error: io::Error) -> HttpRefusal {
-        HttpRefusal::unavailable(format!("the server is stopping: {error}"))
+        HttpRefusal::unavailable(format!(
+            "the server is stopping, or has given up waiting for this client: {error}"
+        ))
     }
 }
 

@@ -249,6 +249,11 @@ fn a_refused_body_is_read_to_its_end() {
         }
         stream.read_exact(&mut vec![0; size]).expect("its body");
     }
+    // If the body takes too long, the answer says that the connection ends.
+    let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: *\r\nContent-Length: 1\r\n\r\n";
+    stream.get_mut().write_all(head.as_bytes()).expect("sent");
+    let answer = std::io::read_to_string(stream).expect("an answer");
+    assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
 }
 
 /// Slow downloads of large values and half-sent batches take memory, but leave some for small requests.
