@@ -301,6 +301,27 @@ fn servers_know_each_other_by_certificates() {
     assert_eq!(servers.beach(1, &["get", "k"]).1, "v\n");
 }
 
+/// Without a word about it, nobody finds out why a cluster does not form.
+#[test]
+fn a_failed_handshake_between_servers_is_logged() {
+    let home = tempfile::tempdir().expect("a directory");
+    let file = |name: &str| home.path().join(name).to_str().expect("a name").to_owned();
+    assert_eq!(beach(home.path(), &["cert", &file("peers"), "--name", "127.0.0.1"]).0, 0);
+    let [cert, key, log, store] = ["peers.pem", "peers.key", "log", "n1"].map(file);
+    let own = format!("127.0.0.1:{}", free_port());
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_beach"));
+    command.args(["--db", &store, "serve", "--listen", "127.0.0.1:0", "-q", "--log", "text"]);
+    command.args(["--node", "1", "--bootstrap", "--peer-listen", &own]);
+    command.args(["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert]);
+    command.stderr(fs::File::create(&log).expect("a file"));
+    let _server = ServerProcess::run(command, false);
+    let mut stranger = TcpStream::connect(&own).expect("a connection");
+    stranger.write_all(b"this is not TLS\n").expect("sent");
+    until("it is logged", || {
+        fs::read_to_string(&log).ok().filter(|it| it.contains("another server was not let in"))
+    });
+}
+
 /// Certificates with a host name only, as authorities issue them, and new ones before the old ones end: a server that restarts
 /// then has to be let in by one that does not.
 #[test]

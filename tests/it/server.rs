@@ -41,7 +41,10 @@ impl ServerProcess {
     }
 
     /// Runs a command that starts a server, and waits until it is ready.
-    fn run(mut command: impl std::borrow::BorrowMut<Command>, has_http: bool) -> ServerProcess {
+    pub(crate) fn run(
+        mut command: impl std::borrow::BorrowMut<Command>,
+        has_http: bool,
+    ) -> ServerProcess {
         let mut process = command.borrow_mut().stdout(Stdio::piped()).spawn().expect("it starts");
         let mut output = BufReader::new(process.stdout.as_mut().expect("its output"));
         let mut port = || {

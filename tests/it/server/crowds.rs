@@ -44,6 +44,35 @@ fn a_thousand_clients_log_in_at_once() {
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
+/// More searches than there are threads for them, and each takes minutes.
+#[test]
+fn a_login_does_not_wait_for_long_commands() {
+    let home = tempfile::tempdir().expect("a directory");
+    let users = home.path().join("users.txt").display().to_string();
+    let [first, second] = ["first", "second"].map(|name| {
+        let made = Command::new(env!("CARGO_BIN_EXE_beach"))
+            .args(["user", &users, name, "--role", "write"])
+            .output();
+        String::from_utf8(made.expect("it runs").stdout).expect("text").trim().to_owned()
+    });
+    let options = ["--users", &users, "--durability", "none"];
+    let server = ServerProcess::start(&home.path().join("sand"), &options);
+    let mut clients: Vec<Connection> = (0..8).map(|_| server.connect()).collect();
+    for client in &mut clients {
+        assert_eq!(client.ask(&["AUTH", "first", &first]), "+OK\r\n");
+    }
+    for number in 0..400 {
+        let key = format!("{}{number}", "a".repeat(10_000));
+        assert_eq!(clients[0].ask(&["SET", &key, "v"]), "+OK\r\n");
+    }
+    let search = request(&["KEYS", &format!("*{}b*", "a".repeat(5000))]);
+    clients.iter_mut().for_each(|client| client.send(&search));
+    std::thread::sleep(Duration::from_millis(100));
+    let began = Instant::now();
+    assert_eq!(server.connect().ask(&["AUTH", "second", &second]), "+OK\r\n");
+    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+}
+
 /// Some libraries send a whole pipeline before they read the first reply.
 #[test]
 fn a_pipeline_is_answered_however_long_it_is() {
@@ -148,4 +177,5 @@ fn answers_are_what_libraries_rely_on() {
         assert!(answer.starts_with('-') && answer.contains(wrong), "{words:?}: {answer}");
     }
     assert_eq!(client.ask(&["CONFIG", "SET", "save", "3600 1"]), "+OK\r\n");
+    assert_eq!(client.ask(&["CONFIG", "SET", "tcp-keepalive", "60"]), "+OK\r\n");
 }

@@ -213,13 +213,15 @@ fn statuses_are_what_http_clients_expect() {
     assert_eq!(answer("GET /v1/keys/x", "").status, 404);
     assert_eq!(answer("GET /v1/keys/tide", "").body, "low");
 
-    // Too large, which the server knows before it has arrived.
-    let mut stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
+    // Too large, which the server knows before it has arrived; and without a host.
     let half = "PUT /v1/keys/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 300000000\r\n\r\nx";
-    stream.write_all(half.as_bytes()).expect("sent");
-    let mut begin = [0; 12];
-    stream.read_exact(&mut begin).expect("an answer");
-    assert_eq!(&begin, b"HTTP/1.1 413");
+    for (sent, wanted) in [(half, b"HTTP/1.1 413"), ("GET / HTTP/1.1\r\n\r\n", b"HTTP/1.1 400")] {
+        let mut stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
+        stream.write_all(sent.as_bytes()).expect("sent");
+        let mut begin = [0; 12];
+        stream.read_exact(&mut begin).expect("an answer");
+        assert_eq!(&begin, wanted);
+    }
 }
 
 /// A refusal that comes while the client is still sending leaves the connection usable.
