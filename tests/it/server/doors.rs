@@ -224,6 +224,18 @@ fn statuses_are_what_http_clients_expect() {
     }
 }
 
+/// `If-Match: *` asks only that the key exists, whoever writes it meanwhile.
+#[test]
+fn a_key_that_others_write_still_exists() {
+    let (_home, server) = served(&["--http", "127.0.0.1:0", "--durability", "none"]);
+    let status = |method| ask(&server, &format!("{method} /v1/keys/k\nIf-Match: *"), "v").status;
+    assert_eq!([status("PUT"), status("DELETE")], [412, 412]);
+    assert_eq!(server.connect().ask(&["SET", "k", "1"]), "+OK\r\n");
+    let write = || (0..50).for_each(|_| assert_eq!(status("PUT"), 204));
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(write))));
+    assert_eq!([status("DELETE"), status("DELETE")], [204, 412]);
+}
+
 /// A refusal that comes while the client is still sending leaves the connection usable.
 #[test]
 fn a_refused_body_is_read_to_its_end() {

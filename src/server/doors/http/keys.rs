@@ -250,6 +250,10 @@ impl HttpClient<'_> {
         }
         let mut is_new = false;
         let has_conditions = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+        // The command itself can tell that, whatever others write meanwhile.
+        let must_exist =
+            headers.get_all(IF_MATCH).iter().eq(["*"]) && !headers.contains_key(IF_NONE_MATCH);
+        let has_conditions = has_conditions && !must_exist;
         if has_conditions {
             accepted(asker.ask(&[b"WATCH", key]).await?)?;
             let value = accepted(asker.ask(&[b"GET", key]).await?)?;
@@ -265,9 +269,12 @@ impl HttpClient<'_> {
             accepted(asker.ask(&["MULTI"]).await?)?;
         }
         let tag = if request.method() == Method::PUT {
-            Some(self.put(asker, request, (key, query), has_conditions).await?)
+            Some(self.put(asker, request, (key, query), has_conditions, must_exist).await?)
         } else {
-            accepted(asker.ask(&[b"DEL", key]).await.map_err(HttpRefusal::unknown)?)?;
+            let deleted = accepted(asker.ask(&[b"DEL", key]).await.map_err(HttpRefusal::unknown)?)?;
+            if must_exist && deleted == Answer::Number(0) {
+                return Err(unmet());
+            }
             None
         };
         if has_conditions {
@@ -288,6 +295,7 @@ impl HttpClient<'_> {
         request: &mut Request<Incoming>,
         (key, query): (&[u8], &Query),
         is_queued: bool,
+        must_exist: bool,
     ) -> Result<String, HttpRefusal> {
         let ttl =
             find(query, "ttl").map(|it| parse_duration(&String::from_utf8_lossy(it))).transpose();
@@ -297,7 +305,8 @@ impl HttpClient<'_> {
         }
         let ms = ttl.map(|ttl| ttl.as_millis().min(i64::MAX as u128 / 2).to_string());
         let begin = |size: u64| {
-            let mut begin = format!("*{}\r\n", if ms.is_some() { 5 } else { 3 }).into_bytes();
+            let words = 3 + 2 * usize::from(ms.is_some()) + usize::from(must_exist);
+            let mut begin = format!("*{words}\r\n").into_bytes();
             write_word(&mut begin, b"SET");
             write_word(&mut begin, key);
             begin.extend_from_slice(format!("${size}\r\n").as_bytes());
@@ -325,10 +334,15 @@ impl HttpClient<'_> {
             write_word(&mut end, b"PX");
             write_word(&mut end, ms.as_bytes());
         }
+        if must_exist {
+            write_word(&mut end, b"XX");
+        }
         asker.send(&end).await?;
         let lost = if is_queued { HttpRefusal::from } else { HttpRefusal::unknown };
-        accepted(asker.answer().await.map_err(lost)?)?;
-        Ok(tag_of(hash.digest128()))
+        match accepted(asker.answer().await.map_err(lost)?)? {
+            Answer::Bytes(None) => Err(unmet()),
+            _ => Ok(tag_of(hash.digest128())),
+        }
     }
 
     /// A complete body, and the permit to hold it in memory. What is only announced takes little.
