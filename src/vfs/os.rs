@@ -136,6 +136,30 @@ impl OsVfs {
         }
     }
 
+    /// If this is root, gives a new store that is root's to the owner of the store that it was made from.
+    #[cfg(feature = "cli")]
+    pub(crate) fn hand_over_store(dir: &Path, source: &Path) {
+        let (Ok(from), Ok(made)) = (rustix::fs::stat(source), rustix::fs::stat(dir)) else {
+            return;
+        };
+        if !rustix::process::geteuid().is_root() || made.st_uid != 0 || from.st_uid == 0 {
+            return;
+        }
+        let (owner, group) = (Uid::from_raw(from.st_uid), Gid::from_raw(from.st_gid));
+        // The directory last: from then on its owner can change what the names stand for.
+        let files = OsVfs.names(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
+        for path in files.chain([dir.to_owned()]) {
+            // Where root may not do that, it stays as the file system made it.
+            let _ = rustix::fs::chownat(
+                CWD,
+                &path,
+                Some(owner),
+                Some(group),
+                AtFlags::SYMLINK_NOFOLLOW,
+            );
+        }
+    }
+
     fn open_dir(&self, path: &Path) -> io::Result<OwnedFd> {
         self.open_at(path, OFlags::RDONLY | OFlags::DIRECTORY)
     }

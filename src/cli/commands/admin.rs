@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::session;
 use crate::cli::{Args, Nullable, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::vfs::os::OsVfs;
 use crate::{Db, Level, Stats};
 
 pub(super) use compact::compact;
@@ -27,6 +28,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
 /// Writes a snapshot of the store to a new directory. It uses a read-only handle, so it works beside a writer.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcome {
     let made = session::read(args, out, |db| db.checkpoint(target))?;
+    OsVfs::hand_over_store(target, args.store.dir()?);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
     out.hint(format_args!(
         "{} holds {} of {}, {linked} of them shared with {}",

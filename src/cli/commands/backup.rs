@@ -10,6 +10,7 @@ use crate::cli::{
     Args, ByteString, CommandError, Outcome, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::utc;
+use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Outcome {
@@ -61,6 +62,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
         backup::restore(&backup, target, options)
     });
     let restored = restored.map_err(|error| refused(error, &backup, target))?;
+    OsVfs::hand_over_store(target, &backup);
     let made = restored.checkpoint;
     let (tables, bytes) = (made.tables, made.table_bytes);
     out.line(format_args!(

@@ -32,6 +32,7 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
     let made =
         target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut tell));
     let made = made.transpose()?.map(|made| (made, older));
+    target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
     conclude(args, wanted, &plan, made.as_ref(), out)?;
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
 }

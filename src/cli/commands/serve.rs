@@ -296,8 +296,14 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> Outcome {
         let there = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
         OsVfs::check_writable(there.ancestors().find(|it| it.exists()).unwrap_or(&there))?;
     }
-    if db.is_some() {
+    if let Some(db) = &db {
         check_files(dir)?;
+        // No error: after a clean end, it starts on most file systems, and root has room in reserve.
+        if db.disk_space().is_some_and(|(free, _)| free < 1 << 20) {
+            out.warn(
+                "the disk is full: a server cannot start there after a crash, nor take writes",
+            );
+        }
     }
     let options = config::effective(&args.words);
     // The output is a valid file for --config.

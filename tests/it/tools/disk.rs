@@ -153,3 +153,27 @@ fn a_store_is_made_where_directories_cannot_be_synced() {
     ran.expect(0).says("without syncs of directories").says("locks and syncs may not hold there");
     place.run(["get", "a"]).expect(0).prints("1\n");
 }
+
+/// Root mends the store of a service in a directory that is its own.
+#[test]
+fn what_root_makes_of_a_store_belongs_to_its_owner() {
+    use std::os::unix::fs::{MetadataExt, chown};
+
+    let place = Place::with(&[("a", "1")]);
+    if chown(place.db(), Some(1234), Some(5678)).is_err() {
+        return eprintln!("skipped: only root can give a directory away");
+    }
+    let path = |name| place.path(name).display().to_string();
+    let [copy, restored, repaired] = ["copy", "restored", "repaired"].map(path);
+    place.run(["checkpoint", &copy]).expect(0);
+    Ran::of(super::bare().args(["--db", &restored, "restore", &copy])).expect(0);
+    place.file("db/CURRENT", "");
+    place.run(["repair", "-o", &repaired]).expect(0);
+    for dir in [copy, restored, repaired] {
+        let files = super::picture(dir.as_ref()).into_keys();
+        for path in files.chain([dir.into()]) {
+            let found = path.metadata().expect("it is there");
+            assert_eq!((found.uid(), found.gid()), (1234, 5678), "{}", path.display());
+        }
+    }
+}
