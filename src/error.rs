@@ -3,7 +3,9 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 /// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -33,7 +35,7 @@ pub enum Error {
 
     /// Another process has the store open for writing, or this one: a store that was closed stays locked until its last
     /// iterator, cursor and snapshot are gone.
-    #[error("{} is locked by {}", path.display(), holder(*pid))]
+    #[error("{} is locked by {}", path.display(), holder(path, *pid))]
     Locked {
         /// The lock file.
         path: PathBuf,
@@ -158,10 +160,30 @@ impl fmt::Display for Corruption {
     }
 }
 
-fn holder(pid: Option<u32>) -> String {
+/// What is left of a store that was closed, and keeps it locked.
+pub(crate) trait LockHolder: Send + Sync {
+    /// Names it, if this is the store's lock file.
+    fn describe(self: Arc<Self>, lock: &Path) -> Option<String>;
+}
+
+/// Programs match on the fields of [`Error::Locked`], so what its text says beyond them is kept here.
+static HOLDERS: Mutex<Vec<Weak<dyn LockHolder>>> = Mutex::new(Vec::new());
+
+/// Has [`Error::Locked`] name this holder as long as it lives.
+pub(crate) fn note_holder(holder: Weak<dyn LockHolder>) {
+    let mut holders = HOLDERS.lock();
+    holders.retain(|it| it.strong_count() > 0);
+    holders.push(holder);
+}
+
+fn holder(lock: &Path, pid: Option<u32>) -> String {
     match pid {
         Some(pid) if pid == std::process::id() => {
-            "this process: it is open here, or was closed while an iterator, a cursor or a snapshot of it is left".to_owned()
+            let holders = HOLDERS.lock().clone();
+            match holders.iter().find_map(|it| it.upgrade()?.describe(lock)) {
+                Some(left) => format!("this process: it was closed, but is still held by {left}"),
+                None => "this process: it is open here".to_owned(),
+            }
         }
         Some(pid) => format!("process {pid}"),
         None => "another process".to_owned(),

@@ -9,7 +9,7 @@ use std::ops::RangeBounds;
 use super::attributes::Attributes;
 use super::coding::{ByteReader, put_sized};
 use super::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
-use super::keyspace::{Key, KeyBounds, StoredKey};
+use super::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
 use super::ranges;
 use crate::types::ValueKind;
 
@@ -190,7 +190,11 @@ impl WriteBatch {
     /// Adds an operation on a stored key.
     #[inline]
     pub(crate) fn push(&mut self, kind: ValueKind, key: &[u8], value: &[u8]) -> &mut WriteBatch {
-        if self.admit(key, value) {
+        if let Err(reason) = Keyspace::check_exists(key)
+            && !matches!(kind, ValueKind::Delete | ValueKind::DeleteRange)
+        {
+            self.refused.get_or_insert_with(|| reason.to_owned());
+        } else if self.admit(key, value) {
             self.bytes.reserve(key.len() + value.len() + OP_OVERHEAD_MAX);
             self.bytes.push(kind as u8);
             put_sized(&mut self.bytes, key);

@@ -75,6 +75,15 @@ impl Keyspace {
         Ok(())
     }
 
+    /// Checks that a value may be stored under this key. All unknown names share one number, which has to stay empty.
+    #[inline]
+    pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
+        match Keyspace::split(stored).0 {
+            Keyspace::NOWHERE => Err("the keyspace does not exist: Db::keyspace creates it"),
+            _ => Ok(()),
+        }
+    }
+
     /// Splits a stored key into its keyspace and the user key.
     #[must_use]
     #[inline]

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::key::{KEY_SIZE_MAX, Trailer};
 use super::keyspace::KeyBounds;
 use crate::types::{SeqNo, ValueKind};
@@ -70,6 +72,9 @@ fn is_over(to: &[u8], key: &[u8]) -> bool {
     !to.is_empty() && to <= key
 }
 
+/// Finds the last of all current and possible reads that does not see a sequence number.
+pub type ReaderBefore<'a> = &'a dyn Fn(SeqNo) -> Option<SeqNo>;
+
 /// The range tombstones of a memtable, of a tree, or of a store.
 #[derive(Clone, Debug, Default)]
 pub struct RangeTombstones {
@@ -118,11 +123,12 @@ impl RangeTombstones {
     /// any is possible. With readers, it must be newer than the existing ones, and every write must have been reported
     /// with [`RangeTombstones::wrote`].
     pub fn insert(&mut self, tombstone: &RangeTombstone, readers: Option<&[SeqNo]>) {
-        self.cover(tombstone, readers, false);
+        let before = readers.map(|all| |newer| all.iter().copied().rfind(|reader| *reader < newer));
+        self.cover(tombstone, before.as_ref().map(|it| it as ReaderBefore<'_>), false);
     }
 
     /// Adds all of `newer`, as [`RangeTombstones::insert`] does with one.
-    pub fn append(&mut self, newer: RangeTombstones, readers: Option<&[SeqNo]>) {
+    pub fn append(&mut self, newer: RangeTombstones, readers: Option<ReaderBefore<'_>>) {
         for (from, Span { to, deletes, is_renewed }) in newer.spans {
             let is_renewed = is_renewed.into_inner();
             for seqno in deletes.into_iter().rev() {
@@ -133,7 +139,7 @@ impl RangeTombstones {
     }
 
     /// `is_renewed` says whether something may have been written there since.
-    fn cover(&mut self, it: &RangeTombstone, readers: Option<&[SeqNo]>, is_renewed: bool) {
+    fn cover(&mut self, it: &RangeTombstone, readers: Option<ReaderBefore<'_>>, is_renewed: bool) {
         let RangeTombstone { from, to, seqno } = it;
         if is_over(to, from) {
             return;
@@ -179,7 +185,7 @@ impl RangeTombstones {
 
     /// Merges the spans on either side of a key if no reader can tell the difference. The newer delete then covers
     /// both, unless something was written between the two.
-    fn join_before(&mut self, key: &[u8], readers: Option<&[SeqNo]>) {
+    fn join_before(&mut self, key: &[u8], readers: Option<ReaderBefore<'_>>) {
         let Some(readers) = readers else { return };
         let mut before = self.spans.range_mut::<[u8], _>(up_to(key)).rev();
         let (Some((start, second)), Some((_, first))) = (before.next(), before.next()) else {
@@ -187,7 +193,7 @@ impl RangeTombstones {
         };
         let (&[a], &[b]) = (&*first.deletes, &*second.deletes) else { return };
         let (older, newer) = if a < b { (&*first, b) } else { (&*second, a) };
-        let is_told = newest_before(readers, newer).is_some_and(|reader| a.min(b) <= reader);
+        let is_told = readers(newer).is_some_and(|reader| a.min(b) <= reader);
         if first.to != *start || is_told || older.is_renewed.load(Ordering::Relaxed) {
             return;
         }
@@ -237,7 +243,8 @@ impl RangeTombstones {
     #[must_use]
     pub fn over(&self, key: &[u8], upto: SeqNo) -> Option<Covered<'_>> {
         let (from, span) = self.span(key)?;
-        let (at, seqno) = span.deletes.iter().enumerate().find(|(_, seqno)| **seqno <= upto)?;
+        let at = span.deletes.partition_point(|seqno| *seqno > upto);
+        let seqno = span.deletes.get(at)?;
         let is_final = at == 0 && !span.is_renewed.load(Ordering::Acquire);
         Some(Covered { from, to: &span.to, seqno: *seqno, is_final })
     }
@@ -246,7 +253,7 @@ impl RangeTombstones {
     /// reads, ascending; all other reads see the latest state.
     #[must_use]
     pub fn bury(&self, key: &[u8], version: SeqNo, readers: &[SeqNo]) -> bool {
-        let reader = readers.iter().find(|reader| **reader >= version);
+        let reader = readers.get(readers.partition_point(|reader| *reader < version));
         let newest = self.over(key, reader.copied().unwrap_or(SeqNo::MAX));
         newest.is_some_and(|newest| newest.seqno > version)
     }
@@ -294,21 +301,21 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Bound::Unbounded, Bound::Excluded(key))
 }
 
-/// The last of these ascending readers that does not see `newer`.
-fn newest_before(readers: &[SeqNo], newer: SeqNo) -> Option<SeqNo> {
-    readers[..readers.partition_point(|reader| *reader < newer)].last().copied()
-}
-
 /// Drops the deletes, given newest first, that are not the newest for any reader.
-fn keep_needed(deletes: &mut Vec<SeqNo>, mut readers: &[SeqNo]) {
+///
+/// Thousands of snapshots may each need one of their own. So a new delete looks at those before it until one is needed, and
+/// beyond that only now and then, the more seldom the more there are.
+fn keep_needed(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
+    const FEW: u64 = 64;
+    let is_needed = |delete: SeqNo, newer| readers(newer).is_some_and(|reader| reader >= delete);
+    let count = deletes.len() as u64;
+    if count > FEW && !xxh3_64(&deletes[0].0.to_le_bytes()).is_multiple_of(count / 8) {
+        let unneeded = deletes.windows(2).take_while(|pair| !is_needed(pair[1], pair[0])).count();
+        deletes.drain(1..1 + unneeded);
+        return;
+    }
     let mut newer = None;
-    deletes.retain(|delete| {
-        let Some(newer) = newer.replace(*delete) else { return true };
-        while let Some((_, rest)) = readers.split_last().filter(|(last, _)| **last >= newer) {
-            readers = rest;
-        }
-        readers.last().is_some_and(|reader| reader >= delete)
-    });
+    deletes.retain(|delete| newer.replace(*delete).is_none_or(|newer| is_needed(*delete, newer)));
 }
 
 #[cfg(test)]

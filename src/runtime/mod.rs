@@ -74,6 +74,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         self.monotonic_us().saturating_mul(1000)
     }
 
+    /// When the machine started, by the wall clock as it is set now; `None` if that is not known.
+    fn machine_started_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// 64 random bits.
     fn random_u64(&self) -> u64;
 

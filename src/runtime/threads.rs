@@ -57,6 +57,16 @@ impl Runtime for ThreadRuntime {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
+    fn machine_started_ms(&self) -> Option<u64> {
+        // Both go on while the machine sleeps.
+        #[cfg(target_os = "linux")]
+        let up = clock_gettime(ClockId::Boottime);
+        #[cfg(not(target_os = "linux"))]
+        let up = clock_gettime(ClockId::Monotonic);
+        let up_ms = up.tv_sec.unsigned_abs() * 1000 + up.tv_nsec.unsigned_abs() / 1_000_000;
+        self.now_ms().checked_sub(up_ms)
+    }
+
     fn random_u64(&self) -> u64 {
         #[cfg(target_os = "linux")]
         {

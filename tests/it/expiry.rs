@@ -349,6 +349,21 @@ impl Runtime for OddClock {
     }
 }
 
+/// There is room again by the time of the next write, which hears nothing of it.
+#[test]
+fn a_time_that_found_the_disk_full_fails_no_later_write() -> Result<()> {
+    let (vfs, runtime) = (FaultVfs::over_sim(SimVfs::new()), InlineRuntime::new(1));
+    let db = tiny(vfs.clone(), &runtime).clock(Clock::System).open(Path::new(DIR))?;
+    db.put_with("lease", "ada", db.expiring_in(Duration::from_secs(1)))?;
+    wait(&runtime, 2_000_000);
+    let (path_contains, error) = (".wal".to_owned(), FaultError::Enospc);
+    vfs.add(Fault { op: OpKind::Write, path_contains, after: 0, times: Times::Always, error });
+    assert_eq!(db.get("lease")?, None);
+    wait(&runtime, 2_000_000);
+    vfs.clear();
+    db.put("lease", "bob").map(drop)
+}
+
 /// A read during the renewal of a lease finds the old value or the new one, never nothing.
 #[test]
 fn what_is_renewed_in_time_is_never_absent() -> Result<()> {

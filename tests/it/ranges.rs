@@ -183,3 +183,26 @@ fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
     assert_eq!(db.iter().count(), 1000);
     Ok(())
 }
+
+/// Each snapshot needs a delete of its own. Looking at all of them for each new one took minutes.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "it measures")]
+fn snapshots_between_deletes_of_one_range_cost_little() -> Result<()> {
+    let (_, db) = store(Options::new());
+    let (began, mut snapshots) = (std::time::Instant::now(), Vec::new());
+    for n in 0..60_000 {
+        let mut batch = WriteBatch::new();
+        batch.delete_prefix("k").put([b"k", &key(n)[..]].concat(), "v");
+        db.write(batch, Durability::Buffered)?;
+        snapshots.push((n, db.snapshot()));
+        if n % 7 == 6 {
+            snapshots.swap_remove(snapshots.len() / 3);
+        }
+    }
+    assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
+    for (n, snapshot) in &snapshots {
+        let has = |n| snapshot.get([b"k", &key(n)[..]].concat()).map(|value| value.is_some());
+        assert!(has(*n)? && !has(n.wrapping_sub(1))?, "{n}");
+    }
+    Ok(())
+}

@@ -26,7 +26,7 @@ use super::read::trace::Trace;
 use super::read::value::Value;
 use super::stats::Recovery;
 use super::write::writer::StoreWriter;
-use crate::error::Result;
+use crate::error::{self, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::table::Unwatched;
@@ -248,6 +248,10 @@ impl Drop for Db {
             return;
         }
         writer.close_quietly();
+        // The handle and its writer have one each.
+        if Arc::strong_count(&self.reader) > 2 {
+            error::note_holder(Arc::<StoreReader>::downgrade(&self.reader));
+        }
     }
 }
 

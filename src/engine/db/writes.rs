@@ -246,7 +246,7 @@ impl Db {
     }
 
     /// Merges everything in `range` into one sorted run, dropping the tombstones and old versions that no
-    /// snapshot needs, and returns when that is done; `..` is the whole store, with all keyspaces. Memtables
+    /// snapshot needs, and returns when that is done; [`Db::compact_all`] does it for all keyspaces. Memtables
     /// are flushed first; data written meanwhile may stay where it is.
     ///
     /// Takes as long as reading and rewriting the range, and needs as much free space as the tables

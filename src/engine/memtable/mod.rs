@@ -27,7 +27,7 @@ use parking_lot::RwLock;
 
 use crate::format::batch;
 use crate::format::key::Trailer;
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::ranges::{RangeTombstone, RangeTombstones, ReaderBefore};
 use crate::types::{SeqNo, ValueKind};
 
 use entry::SearchKey;
@@ -185,19 +185,20 @@ impl MemtableWriter {
         self.count(key, trailer, value);
     }
 
-    /// Makes the range tombstones inserted so far effective. `readers` returns the sequence numbers of all current and
-    /// possible reads, ascending, or `None` if any is possible. To be called before anybody reads at a sequence number
+    /// Makes the range tombstones inserted so far effective, and returns whether there were any. Without `readers`, any
+    /// read is possible. To be called before anybody reads at a sequence number
     /// that sees them; until then, a range that is deleted many times costs no more than one that is deleted once.
     #[inline]
-    pub fn publish_ranges(&mut self, readers: impl FnOnce() -> Option<Vec<SeqNo>>) {
+    pub fn publish_ranges(&mut self, readers: Option<ReaderBefore<'_>>) -> bool {
         if self.unseen.is_empty() {
-            return;
+            return false;
         }
         let unseen = std::mem::take(&mut self.unseen);
         let size = |it: RangeTombstone| (it.from.len() + it.to.len()) as u64 + RANGE_SIZE;
         add(&self.memtable.counters.ranges, unseen.iter().map(size).sum());
-        let (ranges, readers) = (self.memtable.ranges.get_or_init(RwLock::default), readers());
-        Arc::make_mut(&mut *ranges.write()).append(unseen, readers.as_deref());
+        let ranges = self.memtable.ranges.get_or_init(RwLock::default);
+        Arc::make_mut(&mut *ranges.write()).append(unseen, readers);
+        true
     }
 
     fn count(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {

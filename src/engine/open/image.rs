@@ -474,7 +474,7 @@ impl Replay {
     fn batch(&mut self, payload: &[u8]) -> Result<(), String> {
         replay_batch(&mut self.memtable_writer, &mut self.last_seqno, payload)?;
         // Nobody reads the memtable before it is complete.
-        self.memtable_writer.publish_ranges(|| Some(Vec::new()));
+        self.memtable_writer.publish_ranges(Some(&|_| None));
         Ok(())
     }
 }

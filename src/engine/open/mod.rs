@@ -272,7 +272,7 @@ pub(super) fn new_reader(
     let is_dirty = writer.as_ref().is_some_and(|(_, wal)| wal.is_dirty());
     clock.read(&view, recovery.last_seqno, !is_dirty)?;
     tables.budget.share_with_memtables(&view, 0);
-    Ok(StoreReader {
+    let reader = StoreReader {
         options,
         files,
         tables,
@@ -288,7 +288,9 @@ pub(super) fn new_reader(
         clock,
         snapshots: SnapshotList::default(),
         last_keyspace: AtomicU32::new(0),
-    })
+    };
+    reader.stay_ahead();
+    Ok(reader)
 }
 
 fn opened(recovery: &Recovery) -> Event {
@@ -325,6 +327,9 @@ fn start_workers(writer: &Arc<StoreWriter>) {
         |table: &TableMeta| table.expiry.half_ms < u64::MAX || !table.ranges.tombstones.is_empty();
     if writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
         writer.wake_compactor();
+    }
+    if writer.superversion.load().memtable.ranges().is_some() {
+        writer.look_at_ranges_soon(false);
     }
 }
 

@@ -4,6 +4,9 @@
 //! time. The next group of writes is preceded by it, as an ordinary pair in the store's own keyspace: whatever survives a
 //! crash was written after everything that its writers had read. If nobody writes, a worker does, a second later.
 //!
+//! After the system clock was set back, the store's time goes on from where it was, ahead of it. So that it also does between
+//! short processes, how far it is ahead is written with it, and counts until the machine is restarted or its clock is set again.
+//!
 //! A read uses a consistent view, sequence number and time: a value that is renewed before its deadline is never
 //! absent.
 //!
@@ -24,7 +27,8 @@ use crate::engine::options::Clock;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::batch::{TIME_KEY, read_time};
+use crate::format::batch::{TIME_KEY, WriteBatch, read_time};
+use crate::format::keyspace::StoredKey;
 use crate::runtime::Worker;
 use crate::table::Unwatched;
 use crate::types::SeqNo;
@@ -34,6 +38,12 @@ pub(super) const UNKNOWN_MS: u64 = u64::MAX;
 
 /// How long a time that a read has relied on waits for somebody to write, in microseconds.
 const WAIT_US: u64 = 1_000_000;
+
+/// Beside the written time: that time, how far it was ahead of the system clock, and when by that clock the machine had started.
+const AHEAD_KEY: &[u8] = b"\xff\xff\x01ahead";
+
+/// Starts of a machine that differ by no more than this are the same, in milliseconds.
+const START_SLACK_MS: u64 = 1000;
 
 /// A point in the store's history at which a read looks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,6 +165,40 @@ impl StoreReader {
             self.clock.relied_ms.fetch_max(floor_ms, Ordering::SeqCst);
         }
         behind_ms.load(Ordering::Acquire) + ticks_ms
+    }
+
+    /// Adds the store's time to a batch, and how far it is ahead.
+    pub(crate) fn note_time(&self, batch: &mut WriteBatch, now_ms: u64) {
+        batch.set_time(now_ms);
+        if let ahead_ms @ 1.. = self.ahead_ms()
+            && let Some(started_ms) = self.files.runtime.machine_started_ms()
+        {
+            batch.put(
+                StoredKey::from_stored(AHEAD_KEY),
+                format!("{now_ms} {ahead_ms} {started_ms}"),
+            );
+        }
+    }
+
+    /// Keeps the store's time as far ahead as it was when it was written, if the system clock has run evenly since.
+    pub(crate) fn stay_ahead(&self) {
+        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
+        if written_ms == 0 || self.options.clock == Clock::Written {
+            return;
+        }
+        let view = self.superversion.load();
+        // If it cannot be read, the time goes on from the written one.
+        let found = get::get(&view, AHEAD_KEY, self.seqno_of(&view), &mut Unwatched);
+        let Ok(Some(found)) = found else { return };
+        let numbers: Vec<_> = found.bytes().split(|byte| *byte == b' ').map(read_time).collect();
+        let [Some(time_ms), Some(ahead_ms), Some(started_ms)] = numbers[..] else { return };
+        let runtime = &self.files.runtime;
+        let is_same_start = |now: u64| now.abs_diff(started_ms) <= START_SLACK_MS;
+        if time_ms == written_ms && runtime.machine_started_ms().is_some_and(is_same_start) {
+            let now_ms = runtime.now_ms().saturating_add(ahead_ms);
+            self.clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
+            self.now_ms();
+        }
     }
 
     /// How far the store's time is ahead of the system clock.

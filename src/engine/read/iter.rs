@@ -76,7 +76,7 @@ impl Iter {
     }
 
     /// Moves the front to the first key at or after `key`, forwards or backwards, and leaves the back
-    /// where it is.
+    /// where it is. `key` is one of the iterator's keyspace, without that being named.
     ///
     /// The iterator then yields everything from `key` on, within its range, that was not taken from the
     /// back. Pairs that were skipped or already taken from the front are yielded again, from either end.

@@ -3,6 +3,7 @@
 //! Readers take no lock: they load `superversion`, then `visible`.
 
 use std::ops::Deref;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
@@ -20,7 +21,7 @@ use crate::engine::tree::files::Files;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::tables::TableSpace;
 use crate::engine::tree::version::Version;
-use crate::error::{Error, Result};
+use crate::error::{Error, LockHolder, Result};
 use crate::format::edit;
 use crate::types::SeqNo;
 use crate::vfs::Lock;
@@ -109,11 +110,10 @@ impl StoreReader {
         self.lock.as_ref().is_some_and(|lock| lock.is_held())
     }
 
-    /// The sequence numbers of all current and possible reads, ascending.
-    pub(crate) fn readers(&self) -> Vec<SeqNo> {
-        let mut readers = self.snapshots.seqnos();
-        readers.push(self.visible_seqno());
-        readers
+    /// The last of all current and possible reads that does not see `newer`.
+    pub(crate) fn reader_before(&self, newer: SeqNo) -> Option<SeqNo> {
+        let visible = self.visible_seqno();
+        if visible < newer { Some(visible) } else { self.snapshots.last_before(newer) }
     }
 
     /// # Errors
@@ -168,6 +168,28 @@ impl StoreReader {
 
     pub(crate) fn report(&self, event: &Event) {
         self.options.events.report(event);
+    }
+}
+
+impl LockHolder for StoreReader {
+    fn describe(self: Arc<Self>, lock: &Path) -> Option<String> {
+        let absolute = |path: &Path| std::path::absolute(path).ok();
+        if lock.parent().and_then(absolute) != absolute(&self.files.dir) {
+            return None;
+        }
+        let snapshots = self.snapshots.held();
+        // Each snapshot has one reference, and so has this call.
+        let has_iterator = Arc::strong_count(&self) > snapshots.len() + 1;
+        let snapshots = match snapshots[..] {
+            [] => None,
+            [only] => Some(format!("the snapshot at sequence number {only}")),
+            [oldest, ..] => Some(format!(
+                "{} snapshots, the oldest at sequence number {oldest}",
+                snapshots.len()
+            )),
+        };
+        let iterator = has_iterator.then(|| "an iterator or a cursor".to_owned());
+        Some(Vec::from_iter(snapshots.into_iter().chain(iterator)).join(", and "))
     }
 }
 

@@ -77,6 +77,19 @@ impl SnapshotList {
         seqnos
     }
 
+    /// The last pinned sequence number before this one.
+    pub(crate) fn last_before(&self, seqno: SeqNo) -> Option<SeqNo> {
+        let pinned = self.pinned.lock();
+        pinned.range(..ReadPoint { seqno, now_ms: 0 }).next_back().map(|(at, _)| at.seqno)
+    }
+
+    /// The sequence numbers of the live snapshots, without the pins of other reads.
+    pub(crate) fn held(&self) -> Vec<SeqNo> {
+        let pinned = self.pinned.lock();
+        let snapshots = pinned.iter().filter(|(at, _)| at.now_ms != NO_TIME_MS);
+        snapshots.flat_map(|(at, count)| std::iter::repeat_n(at.seqno, *count)).collect()
+    }
+
     /// The number of live snapshots, and the oldest.
     pub(crate) fn summary(&self) -> (usize, Option<SeqNo>) {
         let pinned = self.pinned.lock();

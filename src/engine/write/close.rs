@@ -36,7 +36,7 @@ impl StoreWriter {
     /// Flushes and compacts what the next open should not have to: otherwise many short-lived processes in a
     /// row would replay ever more, and leave ever more tables.
     fn tidy(&self) -> Result<()> {
-        let flushes = self.should_flush();
+        let flushes = self.should_flush() || self.leaves_deleted_space();
         let is_limited = flushes && self.is_far_behind();
         if is_limited {
             // Before the flush, after which the next compaction begins.

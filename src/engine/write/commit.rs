@@ -208,7 +208,9 @@ impl StoreWriter {
             let count = inserted.map_err(Error::InvalidArgument)?;
             next = next.plus(count);
         }
-        writing.memtable.publish_ranges(|| Some(self.readers()));
+        if writing.memtable.publish_ranges(Some(&|newer| self.reader_before(newer))) {
+            self.look_at_ranges_soon(true);
+        }
         writing.last_seqno = SeqNo(next.0 - 1);
         let time_ms = group.iter().rev().find_map(|request| request.batch.time_ms());
         let _held = time_ms.map(|time_ms| {

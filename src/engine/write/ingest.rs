@@ -36,7 +36,7 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::key::Trailer;
-use crate::format::keyspace::Key;
+use crate::format::keyspace::{Key, Keyspace};
 use crate::format::names;
 use crate::format::table::{Origin, Properties, TableMeta};
 use crate::table::{Table, TableIter, TableWriter, WriterOptions};
@@ -179,6 +179,7 @@ impl<'a> IngestWriter<'a> {
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         self.check()?;
         self.order.check(key, value)?;
+        Keyspace::check_exists(key).map_err(|reason| Error::InvalidArgument(reason.to_owned()))?;
         let size = (key.len() + value.len()) as u64;
         self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
         let added = self.append(key, kind, value);
@@ -287,6 +288,7 @@ impl<'a> IngestWriter<'a> {
         let store = self.store;
         // Rule 10: a table has its name when everything older is in tables, not before.
         self.name_tables().map_err(Failure::Refused)?;
+        let _installing = store.installing.lock();
         let mut manifest = store.manifest.lock();
         manifest.mend()?;
         // Until the view is published, the next job would be picked without the tables. Until the number is
@@ -298,7 +300,8 @@ impl<'a> IngestWriter<'a> {
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
         self.made.clear();
-        let version = store.version_after(&manifest, &edit)?;
+        let version = store.version_after(&edit)?;
+        store.check_version(&manifest, &version)?;
         let (memtable, memtable_writer) = Memtable::new();
         writing.memtable = memtable_writer;
         store.replace_view(|view| SuperVersion {

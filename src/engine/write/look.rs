@@ -67,7 +67,11 @@ fn older_versions(file: &TableFile) -> Result<u64> {
 }
 
 /// Size of the data blocks in which range tombstones delete everything that was there before them.
-fn deleted_bytes(file: &Arc<TableFile>, ranges: &RangeTombstones, upto: SeqNo) -> Result<u64> {
+pub(super) fn deleted_bytes(
+    file: &Arc<TableFile>,
+    ranges: &RangeTombstones,
+    upto: SeqNo,
+) -> Result<u64> {
     let table = file.table()?;
     let meta = &file.meta;
     let applied = meta.ranges.applied_upto.max(meta.min_seqno);

@@ -9,6 +9,7 @@ pub(super) mod ingest;
 mod look;
 pub(super) mod manifest;
 pub(super) mod queue;
+mod space;
 mod throttle;
 mod time;
 pub(super) mod transaction;

@@ -8,6 +8,7 @@ use crate::engine::tree::files::Failure;
 use crate::error::Result;
 use crate::format::batch::WriteBatch;
 use crate::runtime::Step;
+use crate::vfs;
 
 impl StoreWriter {
     /// Writes the time if reads have found deadlines passed since it was last written. The leader of a group calls it first.
@@ -24,14 +25,27 @@ impl StoreWriter {
             return Ok(());
         }
         let mut batch = WriteBatch::new();
-        batch.set_time(self.now_ms());
+        self.note_time(&mut batch, self.now_ms());
         let mut time = Request { batch, durability: Durability::Buffered, evaluate: None };
         self.commit_group(&mut [&mut time]).map(drop)
     }
 
-    /// One step of the worker.
+    /// One step of the worker that does what has waited for a second.
     pub(crate) fn clock_step(&self) -> Step {
+        let alarm = PoisonOnPanic(self);
+        let step = match (self.time_step(), self.ranges_step()) {
+            (Step::After(one), Step::After(other)) => Step::After(one.min(other)),
+            (step, Step::Idle) | (_, step) => step,
+        };
+        std::mem::forget(alarm);
+        step
+    }
+
+    fn time_step(&self) -> Step {
         let due_us = self.clock.due_us.load(Ordering::SeqCst);
+        if due_us == 0 {
+            return Step::Idle;
+        }
         let wait_us = due_us.saturating_sub(self.files.runtime.monotonic_us());
         if wait_us > 0 {
             return Step::After(wait_us);
@@ -40,14 +54,13 @@ impl StoreWriter {
         if self.check_turn().is_err() {
             return Step::Idle;
         }
-        let alarm = PoisonOnPanic(self);
-        // On a full disk, what has expired stays so for this handle only, and the next write reports the error.
+        // On a full disk, what has expired stays so for this handle only. The next write tries again, when there may be room.
         if let Err(error) = self.settle_time()
             && !self.poison.is_set()
+            && !vfs::is_refusal(&error)
         {
             self.background_failed(Failure::Refused(error));
         }
-        std::mem::forget(alarm);
         Step::Idle
     }
 

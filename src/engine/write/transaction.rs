@@ -35,7 +35,7 @@ use crate::format::ranges;
 use crate::table::{self, MissingPart, Unwatched};
 use crate::types::{SeqNo, ValueKind};
 
-/// After this many turns, a transaction whose blocks keep getting evicted reads from disk within its turn.
+/// After this many turns, a transaction that still misses blocks reads from disk within its turn.
 const TURNS_MAX: u32 = 16;
 
 /// The handle through which a transaction reads and writes; see [`crate::Db::transact`].
@@ -162,7 +162,7 @@ impl Transaction {
         let trailer = Trailer::new(self.last_seqno(), kind);
         if let Some(own) = self.own.as_mut().filter(|_| self.batch.check().is_ok()) {
             own.insert_entry(key, trailer, value);
-            own.publish_ranges(|| Some(self.reader.snapshots.seqnos()));
+            own.publish_ranges(Some(&|newer| self.reader.snapshots.last_before(newer)));
         }
         self
     }
@@ -195,7 +195,7 @@ fn on_top_of(view: &mut Arc<SuperVersion>) -> MemtableWriter {
 /// are still to come.
 fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
     let inserted = writer.insert_batch(first, batch.as_bytes());
-    writer.publish_ranges(|| Some(reader.snapshots.seqnos()));
+    writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
     debug_assert!(inserted.is_ok(), "{inserted:?}");
 }
 
@@ -333,7 +333,7 @@ impl StoreWriter {
             let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
             if let now_ms @ 1.. = WithinTransaction::relied_on_ms() {
                 // The caller may learn of the expiry even from an error.
-                batch.set_time(now_ms);
+                transaction.reader.note_time(&mut batch, now_ms);
             }
             *end.lock() = Some((TurnEnd::Done(done, batch.size_bytes() as u64), work));
             batch

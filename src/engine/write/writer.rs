@@ -1,6 +1,6 @@
 //! The state that the writers and the workers of an open store share.
 //!
-//! Lock order, for code that takes more than one: `queue` (inside [`super::queue`]), `writing`, `manifest`,
+//! Lock order, for code that takes more than one: `queue` (inside [`super::queue`]), `writing`, `installing`, `manifest`,
 //! `tree`, the state of `compactions`, the list of `snapshots`. The locks of the promises that marks carry
 //! are taken last, one at a time. Readers take none of these: they load `superversion`, then `visible`.
 
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::manifest::{Manifest, contradiction};
 use super::queue::CommitQueue;
+use super::space::NewRanges;
 use super::throttle::Throttle;
 use super::wal::Wal;
 use crate::engine::compaction::state::Compactions;
@@ -31,6 +32,8 @@ pub(crate) struct StoreWriter {
     pub(crate) queue: CommitQueue,
     /// Held by the current writer.
     pub(crate) writing: Mutex<Writing>,
+    /// Held by whoever makes the next version, until it is published.
+    pub(super) installing: Mutex<()>,
     pub(crate) manifest: Mutex<Manifest>,
     pub(super) poison: Poison,
     /// The error of the last failed background job, until a write reports it.
@@ -42,6 +45,7 @@ pub(crate) struct StoreWriter {
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
     pub(crate) compactions: Compactions,
     pub(crate) throttle: Throttle,
+    pub(super) new_ranges: NewRanges,
     pub(super) next_job: AtomicU64,
     /// Last, so that the store stays locked until the files above are closed.
     pub(crate) reader: Arc<StoreReader>,
@@ -116,6 +120,7 @@ impl StoreWriter {
         StoreWriter {
             queue: CommitQueue::default(),
             writing: Mutex::new(writing),
+            installing: Mutex::new(()),
             manifest: Mutex::new(manifest),
             poison: Poison::default(),
             background_error: Mutex::new(None),
@@ -125,6 +130,7 @@ impl StoreWriter {
             compactor: OnceLock::new(),
             compactions: Compactions::default(),
             throttle: Throttle::default(),
+            new_ranges: NewRanges::default(),
             // Every job appends an edit, so the number of edits is above all job ids so far.
             next_job: AtomicU64::new(edits.saturating_add(1)),
             reader: Arc::new(reader),
@@ -161,11 +167,14 @@ impl StoreWriter {
         count: impl FnOnce(&mut edit::Counters),
         without: Option<&Arc<Immutable>>,
     ) -> Result<(), Failure> {
+        let installing = self.installing.lock();
+        // With many range tombstones this takes long, and a writer whose log grows needs the manifest.
+        let version = self.version_after(&edit)?;
         let mut manifest = self.manifest.lock();
         let mut counters = manifest.state().counters;
         count(&mut counters);
-        let edit = manifest.append(Edit { counters: Some(counters), ..edit })?;
-        let version = self.version_after(&manifest, &edit)?;
+        manifest.append(Edit { counters: Some(counters), ..edit })?;
+        self.check_version(&manifest, &version)?;
         self.replace_view(|view| SuperVersion {
             memtable: Arc::clone(&view.memtable),
             immutables: (view.immutables.iter())
@@ -175,26 +184,31 @@ impl StoreWriter {
             version,
             frozen_at: None,
         });
-        drop(manifest);
+        drop((manifest, installing));
         self.compactions.tree_changed();
         self.update_pressure();
         self.wake_compactor();
         Ok(())
     }
 
-    /// The version after the manifest's last edit.
-    pub(super) fn version_after(
-        &self,
-        manifest: &Manifest,
-        edit: &Edit,
-    ) -> Result<Arc<Version>, Failure> {
+    /// The version after an edit; `installing` is held.
+    pub(super) fn version_after(&self, edit: &Edit) -> Result<Arc<Version>, Failure> {
         let version = self.superversion.load().version.after(edit, &self.tables);
         let version = version.map_err(Failure::Poison)?;
         // Now, so that no reader has to wait for it.
         version.ranges();
+        Ok(Arc::new(version))
+    }
+
+    /// Checks that a version is the one after the manifest's last edit.
+    pub(super) fn check_version(
+        &self,
+        manifest: &Manifest,
+        version: &Version,
+    ) -> Result<(), Failure> {
         let (there, named) = (version.tables().count(), manifest.state().tree.count());
         if there == named {
-            return Ok(Arc::new(version));
+            return Ok(());
         }
         let reason = format!("it has {there} tables, the manifest {named}");
         Err(Failure::Poison(contradiction(&self.files, &reason)))

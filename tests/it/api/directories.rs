@@ -368,3 +368,39 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
     assert!(second > first && size == 64 << 10, "{second} of {size} bytes");
     Ok(())
 }
+
+/// A store that was closed opens again once the last snapshot and iterator are gone; until then the error names them.
+#[test]
+fn what_keeps_a_closed_store_locked_is_named() -> Result<()> {
+    let (_dir, sand) = sand();
+    let refusal = || Db::open(&sand).expect_err("it is locked").to_string();
+    let db = Db::open(&sand)?;
+    db.put("a", "1")?;
+    let first = db.snapshot();
+    db.put("b", "2")?;
+    let (second, pairs) = (db.snapshot(), db.iter());
+    assert!(refusal().ends_with("this process: it is open here"), "{}", refusal());
+    db.close()?;
+    let all = "2 snapshots, the oldest at sequence number 1, and an iterator or a cursor";
+    assert!(refusal().ends_with(all), "{}", refusal());
+    drop((first, pairs));
+    assert!(refusal().ends_with("held by the snapshot at sequence number 2"), "{}", refusal());
+    drop(second);
+    Db::open(&sand).map(drop)
+}
+
+/// All names that a snapshot or a reader does not know share one handle: what was put there would show under each of them.
+#[test]
+fn nothing_is_written_to_a_keyspace_that_does_not_exist() -> Result<()> {
+    let (_dir, sand) = sand();
+    let (db, reader) = (Db::open(&sand)?, Db::open_read_only(&sand)?);
+    let (unknown, early) = (db.snapshot().keyspace("ada")?, reader.keyspace("ada")?);
+    let refused = db.put(unknown.key("secret"), "1");
+    assert!(matches!(refused, Err(Error::InvalidArgument(_))), "{refused:?}");
+    assert!(db.ingest_writer()?.put(unknown.key("secret"), "1").is_err());
+    db.put(db.keyspace("ada")?.key("secret"), "1")?;
+    reader.refresh()?;
+    assert_eq!(reader.get(early.key("secret"))?, None, "it has to be asked for again");
+    assert!(reader.get(reader.keyspace("ada")?.key("secret"))?.is_some());
+    Ok(())
+}

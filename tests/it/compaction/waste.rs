@@ -109,11 +109,51 @@ fn a_deleted_range_leaves_no_space_behind() {
         pass(&store, 1);
         assert!(size(db) > 5_000_000, "{} bytes", size(db));
         db.delete_prefix(logs.key("log ")).expect("delete");
-        db.flush().expect("flush");
         pass(&store, 10);
         assert!(size(db) < 10_000, "{} bytes are left", size(db));
         assert_eq!(db.iter().count(), 1);
     }
+}
+
+/// Nobody flushes: what was deleted is only in the log, or the store is closed at once, or it is dropped and opened again.
+#[test]
+fn a_deleted_range_is_flushed_by_itself() {
+    for way in ["in the log", "closed", "dropped"] {
+        let mut store = store();
+        fill(&store.db, 0..3000, 1);
+        if way != "in the log" {
+            store.db.flush().expect("flush");
+        }
+        store.db.delete_prefix("log ").expect("delete");
+        if way != "in the log" {
+            if way == "closed" {
+                store.db.close().expect("close")
+            } else {
+                drop(store.db)
+            }
+            let shape = Shape { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY };
+            store.db = shape.on(store.sim.clone(), &store.runtime).open(DIR).expect("a store");
+        }
+        if way != "closed" {
+            pass(&store, 3);
+        }
+        let taken = size(&store.db) + store.db.stats().logs.expect("logs").1;
+        assert!(taken < 500_000, "{taken} bytes are left, {way}");
+        assert_eq!(store.db.iter().count(), 0);
+    }
+}
+
+/// Range deletes that free little are no reason for a flush.
+#[test]
+fn small_deleted_ranges_wait_for_the_next_flush() {
+    let store = store();
+    fill(&store.db, 0..3000, 1);
+    store.db.flush().expect("flush");
+    for n in (0..3000).step_by(5) {
+        store.db.delete_prefix(format!("log {n:06}")).expect("delete");
+    }
+    pass(&store, 3);
+    assert_eq!(store.db.stats().flushes, 1);
 }
 
 /// Ranges that delete little of each table are not worth rewriting all of them.

@@ -163,3 +163,21 @@ fn a_deadline_is_told_by_the_system_clock() {
     let hour = |ran: &Ran| ran.text().split('\t').nth(2).map(|time| time[..13].to_owned());
     assert!(hour(&told) == hour(&expected) || now_ms % 3_600_000 > 3_500_000, "{told:?}");
 }
+
+/// No process has the store open while the second passes.
+#[test]
+fn a_lock_ends_in_time_after_the_clock_was_wrong() {
+    let (place, _) = after_a_wrong_clock();
+    place.run(["put", "--ttl", "1h", "session", "ada"]).expect(0);
+    place.run(["put", "--ttl", "1s", "lock", "ada"]).expect(0);
+    let deadline = || {
+        let told = &place.run(["ttl", "--json", "session"]).expect(0).objects()[0];
+        told["expires_ms"].as_u64().expect("a deadline")
+    };
+    let before = deadline();
+    #[allow(clippy::disallowed_methods, reason = "real time has to pass")]
+    std::thread::sleep(std::time::Duration::from_millis(1100));
+    place.run(["get", "lock"]).expect(1);
+    place.run(["put", "--if-absent", "lock", "bob"]).expect(0);
+    assert!(deadline().abs_diff(before) < 500, "{before}, then {}", deadline());
+}

@@ -104,7 +104,7 @@ impl Image {
                         FrameKind::Batch => {
                             replay_batch(writer, last_seqno, payload)?;
                             // The memtable is being read, and nobody knows at which sequence numbers.
-                            writer.publish_ranges(|| None);
+                            writer.publish_ranges(None);
                         }
                         FrameKind::Mark => {
                             let mark = MarkPayload::decode(payload)?;
