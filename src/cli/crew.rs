@@ -1,7 +1,7 @@
 //! Runs the servers of a cluster on this machine, each in its own process. They end with the process that runs them.
 
 use std::fs;
-use std::io::{self};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::os::unix::process::CommandExt;
@@ -87,12 +87,8 @@ impl ServerCrew {
         };
         let crew = ServerCrew { members: (1..).zip(addresses).map(member).collect(), command };
         let first = crew.members[0].peer_listen.to_string();
-        for number in 0..crew.count() {
-            match number {
-                0 => crew.run(0, &["--bootstrap"])?,
-                _ => crew.run(number, &["--join", &first])?,
-            }
-        }
+        crew.run(0, &["--bootstrap"])?;
+        (1..crew.count()).try_for_each(|number| crew.run(number, &["--join", &first]))?;
         Ok(crew)
     }
 
@@ -156,11 +152,6 @@ impl ServerCrew {
     /// The directory of a server's store.
     pub(crate) fn dir(&self, number: u64) -> &Path {
         &self.members[number as usize].dir
-    }
-
-    /// The directories of all stores.
-    pub(crate) fn dirs(&self) -> impl Iterator<Item = &Path> {
-        self.members.iter().map(|member| &*member.dir)
     }
 
     pub(crate) fn condition(&self, number: u64) -> ServerCondition {

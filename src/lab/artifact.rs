@@ -28,8 +28,9 @@ pub struct Artifact {
 }
 
 /// What a campaign does to the store of a history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Trial {
     /// The power fails or the process is killed.
     Power {
@@ -65,14 +66,7 @@ impl Trial {
     /// The campaign's name.
     #[must_use]
     pub fn name(&self) -> &'static str {
-        match self {
-            Trial::Power { .. } => "power",
-            Trial::Faults { .. } => "faults",
-            Trial::Damage { .. } => "damage",
-            Trial::Repair { .. } => "repair",
-            Trial::Metamorphic { .. } => "metamorphic",
-            Trial::Mixed {} => "mixed",
-        }
+        self.into()
     }
 
     /// The artifact for a promise broken by this trial.
@@ -89,13 +83,13 @@ impl fmt::Display for Trial {
             Trial::Power { crashes } if crashes.is_empty() => f.write_str("no crash"),
             Trial::Power { crashes } => {
                 for (index, Crash { op, plan }) in crashes.iter().enumerate() {
-                    let where_it_is = if index == 0 { "" } else { ", then in the opening, " };
+                    f.write_str(if index == 0 { "" } else { ", then in the opening, " })?;
                     match plan {
                         Some(CrashPlan { data, dir, .. }) => write!(
                             f,
-                            "{where_it_is}power lost at operation {op} (data {data:?}, names {dir:?})"
+                            "power lost at operation {op} (data {data:?}, names {dir:?})"
                         )?,
-                        None => write!(f, "{where_it_is}killed at operation {op}")?,
+                        None => write!(f, "killed at operation {op}")?,
                     }
                 }
                 Ok(())

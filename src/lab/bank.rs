@@ -5,9 +5,10 @@
 //! determine every balance, whatever the order of the tellers.
 
 use super::dice::SeededDice;
-use super::oracle::{Broken, Pairs, failing};
-use super::workload::{StreamOp, Task, WriteVia};
-use crate::{Db, Durability, Result, SeqNo, Snapshot, Transaction, WriteBatch};
+use super::oracle::{Broken, Pairs, ensure, failing};
+use super::player::transacted;
+use super::workload::{NewValue, StreamOp, Task, WriteVia};
+use crate::{Db, Durability, Result, SeqNo, Transaction, WriteBatch};
 
 /// Number of accounts.
 const ACCOUNTS: u64 = 60;
@@ -64,23 +65,12 @@ pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -
             before.insert(account, value.to_vec());
         }
     }
-    for (key, value) in op.effects(&before) {
-        match value {
-            Some(value) => tx.put(key, value),
-            None => tx.delete(key),
-        };
-    }
-    Ok(tx.last_seqno())
+    Ok(transacted(tx, &op.batch(&before)))
 }
 
 /// The balances of two accounts after a transfer. A missing account counts as empty, which the next
 /// sum reveals.
-pub(super) fn moved(
-    before: &Pairs,
-    from: u64,
-    to: u64,
-    amount: u64,
-) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+pub(super) fn moved(before: &Pairs, from: u64, to: u64, amount: u64) -> Vec<NewValue> {
     let change = |(number, more): (u64, i64)| {
         let account = account(number);
         let balance = before.get(&account).and_then(|value| balance(value)).unwrap_or(0);
@@ -93,23 +83,15 @@ pub(super) fn moved(
 pub(super) fn look(db: &Db) -> Result<(), Broken> {
     let snapshot = db.snapshot();
     let values = failing("gets of the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;
-    let gotten = values.iter().flatten().filter_map(|value| balance(value)).collect();
-    for (way, balances) in [("scan", failing("a scan", scanned(&snapshot))?), ("get", gotten)] {
+    let scanned = snapshot.prefix("account").map(|pair| pair.map(|(_, value)| Some(value)));
+    for (way, values) in [("scan", failing("a scan", scanned.collect())?), ("get", values)] {
+        let balances: Vec<i64> = values.iter().flatten().filter_map(|it| balance(it)).collect();
         let (count, sum) = (balances.len() as u64, balances.iter().sum::<i64>());
-        if (count, sum) != (ACCOUNTS, TOTAL) {
-            let found = format!("{sum} on {count} by a {way} at snapshot {}", snapshot.seqno());
-            return Err(Broken::new(format!("{TOTAL} on {ACCOUNTS} accounts"), found));
-        }
+        let expected = format_args!("{TOTAL} on {ACCOUNTS} accounts");
+        let found = format_args!("{sum} on {count} by a {way} at snapshot {}", snapshot.seqno());
+        ensure((count, sum) == (ACCOUNTS, TOTAL), expected, found)?;
     }
     Ok(())
-}
-
-fn scanned(snapshot: &Snapshot) -> Result<Vec<i64>> {
-    let mut balances = Vec::new();
-    for item in snapshot.prefix("account") {
-        balances.extend(balance(&item?.1));
-    }
-    Ok(balances)
 }
 
 #[cfg(test)]

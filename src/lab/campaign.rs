@@ -5,7 +5,7 @@
 //! writers' counters add up to the last one, nothing is missing in between. And the content must be
 //! exactly the result of these operations.
 
-use super::oracle::{Broken, Pairs, content_of, failing, first_difference};
+use super::oracle::{Broken, Pairs, content_of, ensure, failing, first_difference};
 use super::protocol::AckedOp;
 use super::workload::{StreamModel, Streams, WRITERS, counted, counter_key};
 use crate::Db;
@@ -55,14 +55,12 @@ impl Books {
                 own.map(|ack| ack.n).max().unwrap_or(0).max(done)
             };
             let (floor, most) = (last(kept), last(u64::MAX) + 1);
-            if *found < floor || *found > most {
-                let (due, what) = match *found < floor {
-                    true => (floor, "acknowledged"),
-                    false => (most - 1, "acknowledged, one under way"),
-                };
-                let expected = format!("{due} operations of writer {writer} ({what})");
-                return Err(Broken::new(expected, format!("{found} of them")));
-            }
+            let (due, what) = match *found < floor {
+                true => (floor, "acknowledged"),
+                false => (most - 1, "acknowledged, one under way"),
+            };
+            let expected = format_args!("{due} operations of writer {writer} ({what})");
+            ensure((floor..=most).contains(found), expected, format_args!("{found} of them"))?;
             in_flight += u64::from(*found == most);
         }
         let last = db.stats().last_seqno.0;
@@ -70,10 +68,8 @@ impl Books {
             let expected = format!("operation {} of writer {} at {}", ack.n, ack.stream, ack.seqno);
             return Err(Broken::new(expected, format!("a store that ends at {last}")));
         }
-        if last < self.seqno {
-            let expected = format!("sequence number {} at least, as before", self.seqno);
-            return Err(Broken::new(expected, format!("{last}")));
-        }
+        let expected = format_args!("sequence number {} at least, as before", self.seqno);
+        ensure(last >= self.seqno, expected, last)?;
         self.model.advance(&found);
         self.judge_content(db)?;
         self.seen(last);
@@ -94,11 +90,9 @@ impl Books {
             // Killed before the bank was created.
             return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
         }
-        let expected = self.model.seqnos + self.slack;
-        if last < expected || last > expected && self.model.ingests == self.ingests {
-            let expected = format!("{expected} as the last sequence number: what the counters say");
-            return Err(Broken::new(expected, format!("{last}")));
-        }
+        let due = self.model.seqnos + self.slack;
+        let expected = format_args!("{due} as the last sequence number: what the counters say");
+        ensure(last == due || last > due && self.model.ingests != self.ingests, expected, last)?;
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
 
@@ -112,22 +106,15 @@ impl Books {
     ) -> Result<(), Broken> {
         let last = db.stats().last_seqno.0;
         let made = acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
-        if let Some(made) = made.filter(|made| *made != last) {
-            return Err(Broken::new(
-                format!("checkpoint {slot} ends at {made}"),
-                format!("{last}"),
-            ));
-        }
+        let made = made.unwrap_or(last);
+        ensure(made == last, format_args!("checkpoint {slot} ends at {made}"), last)?;
         let found = counters(db)?;
-        for ack in acked.iter().filter(|ack| ack.stream < WRITERS) {
-            let is_there = ack.n <= found[ack.stream as usize];
-            if is_there != (ack.seqno <= last) {
-                let expected = format!("checkpoint {slot} of {last} holds what came until then");
-                let there = if is_there { "there" } else { "missing" };
-                let AckedOp { stream, n, seqno, .. } = ack;
-                let found = format!("operation {n} of writer {stream}, at {seqno}, is {there}");
-                return Err(Broken::new(expected, found));
-            }
+        for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
+            let is_there = n <= found[stream as usize];
+            let expected = format_args!("checkpoint {slot} of {last} holds what came until then");
+            let there = if is_there { "there" } else { "missing" };
+            let found = format_args!("operation {n} of writer {stream}, at {seqno}, is {there}");
+            ensure(is_there == (seqno <= last), expected, found)?;
         }
         let mut then = self.clone();
         then.model.advance(&found);

@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 use super::campaign::Books;
 use super::dice::SeededDice;
 use super::failpoints::FAILPOINTS;
-use super::oracle::{Broken, failing};
-use super::protocol::{AckedOp, WorkOrder};
+use super::oracle::{Broken, ensure, failing};
+use super::protocol::{AckedOp, Heard, WorkOrder};
 use super::site::{SLOTS, Site, tiny_options};
-use super::victim::{Heard, Victim};
+use super::tools;
+use super::victim::Victim;
 use super::workload::{KEEPER, StreamKind, Streams, WRITERS};
 use crate::runtime::Runtime;
+use crate::vfs::os::OsVfs;
 use crate::{Db, Error, Result};
 
 /// How long a worker may take to open the store and acknowledge something, or to close it.
@@ -165,15 +167,11 @@ pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Resul
     let acked: Vec<(u64, u64, u64, Option<u64>)> =
         serde_json::from_value(artifact["acknowledged"].clone())
             .map_err(|_| wrong("acknowledged"))?;
-    let acked = acked.into_iter().map(|(stream, n, seqno, checkpoint)| AckedOp {
-        stream,
-        n,
-        seqno,
-        checkpoint,
-    });
+    let op = |(stream, n, seqno, checkpoint)| AckedOp { stream, n, seqno, checkpoint };
+    let acked: Vec<AckedOp> = acked.into_iter().map(op).collect();
     let (site, cycle) = (&Site::new(dir), number("cycle")?);
     let (books, report) = (Books::as_of(streams, &done, seqno), &mut Report::default());
-    Look { site, runtime, cycle, books, report }.all(&acked.collect::<Vec<_>>()).map(drop)
+    Look { site, runtime, cycle, books, report }.all(&acked).map(drop)
 }
 
 struct KillRun<'c> {
@@ -221,13 +219,7 @@ impl KillRun<'_> {
                 self.report.stores += 1;
                 self.books = Books::new(Streams::new(config.kind, config.seed, self.epoch()));
             }
-            let kills = self.report.kills;
-            let Some((heard, fired)) = self.kill_one(number, &plan, stopping)? else {
-                return Ok(());
-            };
-            let mut cycle = self.look(number, &heard)?;
-            cycle.killed = self.report.kills > kills;
-            cycle.failpoint = fired;
+            let Some(cycle) = self.cycle(number, &plan, stopping)? else { break };
             self.report.cycles = number;
             self.times.push(cycle.reopen_us);
             seen(&cycle);
@@ -268,13 +260,13 @@ impl KillRun<'_> {
         (name, visit)
     }
 
-    /// Runs a worker and ends it; none when told to stop.
-    fn kill_one(
+    /// Runs a worker, ends it, and checks what it left; none when told to stop.
+    fn cycle(
         &mut self,
         number: u64,
         plan: &KillPlan,
         stopping: &dyn Fn() -> bool,
-    ) -> Result<Option<(Heard, Option<&'static str>)>, EarlyEnd> {
+    ) -> Result<Option<Cycle>, EarlyEnd> {
         let failpoint = plan.failpoint.map(|(name, visit)| format!("{name}:{visit}"));
         let mut done = self.books.model.done.to_vec();
         done.push(self.kept);
@@ -282,7 +274,7 @@ impl KillRun<'_> {
         let words = &self.config.worker;
         let victim = Victim::start(words, failpoint.as_deref(), self.runtime, &order);
         let mut victim = victim.map_err(EarlyEnd::Process)?;
-        let over = |heard: &Heard| heard.ended || heard.broken.is_some();
+        let over = |heard: &Heard| heard.ended || heard.complaint().is_some();
         if !plan.early {
             victim.wait(PATIENCE_US, stopping, |heard| !heard.acked.is_empty() || over(heard));
         }
@@ -298,27 +290,19 @@ impl KillRun<'_> {
             return Ok(None);
         }
         let fired = plan.failpoint.filter(|_| ended && status.signal() == Some(9)).map(|it| it.0);
-        self.count_end(number, plan, (&heard, fired), status)?;
-        Ok(Some((heard, fired)))
+        let closed = plan.orderly && status.success();
+        let is_gone = !closed && status.signal() != Some(9);
+        let gone = || format!("the worker ended by itself with {status}; it says why above");
+        if let Some(found) = heard.complaint().or_else(|| is_gone.then(gone)) {
+            let broken = Broken::new("a worker that is told nothing but yes", found);
+            return Err(self.violation(number, broken, &heard));
+        }
+        self.count_end(plan, &heard, fired, closed);
+        let cycle = self.look(number, &heard)?;
+        Ok(Some(Cycle { killed: !closed, failpoint: fired, ..cycle }))
     }
 
-    fn count_end(
-        &mut self,
-        number: u64,
-        plan: &KillPlan,
-        (heard, fired): (&Heard, Option<&'static str>),
-        status: std::process::ExitStatus,
-    ) -> Result<(), EarlyEnd> {
-        let closed = plan.orderly && status.success();
-        let what = match &heard.broken {
-            Some(what) => Some(what.clone()),
-            None if closed || status.signal() == Some(9) => None,
-            None => Some(format!("the worker ended by itself with {status}; it says why above")),
-        };
-        if let Some(found) = what {
-            let broken = Broken::new("a worker that is told nothing but yes", found);
-            return Err(self.violation(number, broken, heard));
-        }
+    fn count_end(&mut self, plan: &KillPlan, heard: &Heard, fired: Option<&str>, closed: bool) {
         if let Some(count) = fired.and_then(|name| self.report.fired.get_mut(name)) {
             *count += 1;
         }
@@ -327,27 +311,19 @@ impl KillRun<'_> {
         let report = &mut self.report;
         report.kills += u64::from(!closed);
         report.closed += u64::from(closed);
-        report.kills_while_opening += u64::from(!closed && heard.open.is_none());
+        report.kills_while_opening += u64::from(!closed && !heard.is_open);
         report.kills_while_closing += u64::from(!closed && plan.orderly);
         report.snapshots += heard.looked;
-        Ok(())
     }
 
     /// Checks what the worker left.
     fn look(&mut self, number: u64, heard: &Heard) -> Result<Cycle, EarlyEnd> {
-        let look = Look {
-            site: &self.site,
-            runtime: self.runtime,
-            cycle: number,
-            books: self.books.clone(),
-            report: &mut self.report,
-        };
-        let (cycle, books) = match look.all(&heard.acked) {
-            Err(EarlyEnd::Violation(_, broken)) => {
-                return Err(self.violation(number, broken, heard));
-            }
-            looked => looked?,
-        };
+        let (site, runtime, books) = (&self.site, self.runtime, self.books.clone());
+        let look = Look { site, runtime, cycle: number, books, report: &mut self.report };
+        let (cycle, books) = look.all(&heard.acked).map_err(|end| match end {
+            EarlyEnd::Violation(_, broken) => self.violation(number, broken, heard),
+            other => other,
+        })?;
         self.books = books;
         self.report.operations += cycle.acknowledged;
         self.report.kills_in_flight += u64::from(cycle.in_flight > 0);
@@ -355,7 +331,7 @@ impl KillRun<'_> {
     }
 
     /// Writes the artifact.
-    fn violation(&self, cycle: u64, broken: Broken, heard: &Heard) -> EarlyEnd {
+    fn violation(&self, cycle: u64, mut broken: Broken, heard: &Heard) -> EarlyEnd {
         let acked =
             heard.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
         let dir = std::path::absolute(&self.config.dir).unwrap_or_else(|_| self.config.dir.clone());
@@ -372,13 +348,11 @@ impl KillRun<'_> {
             "expected": broken.expected,
             "found": broken.found,
         });
-        match self.site.write(&self.site.artifact(), format!("{artifact:#}\n").as_bytes()) {
-            Ok(()) => EarlyEnd::Violation(cycle, broken),
-            Err(error) => {
-                let found = format!("{}; the artifact could not be written: {error}", broken.found);
-                EarlyEnd::Violation(cycle, Broken { found, ..broken })
-            }
+        let text = format!("{artifact:#}\n");
+        if let Err(error) = self.site.write(&self.site.artifact(), text.as_bytes()) {
+            broken.found += &format!("; the artifact could not be written: {error}");
         }
+        EarlyEnd::Violation(cycle, broken)
     }
 
     fn count_edits(&mut self) -> Result<()> {
@@ -412,15 +386,13 @@ impl Look<'_> {
         let replayed_bytes = db.recovery().replayed_bytes;
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
         self.go_on(db).map_err(violated)?;
-        if let Some(what) = self.site.unsound(&self.site.copy())? {
+        if let Some(what) = tools::damage_in(&OsVfs, &self.site.copy())? {
             return Err(violated(Broken::new("a store without findings", what)));
         }
         self.site.wipe_checkpoints()?;
         // What is left does not show how and where the worker was killed.
-        let (cycle, killed, failpoint) = (number, false, None);
-        let cycle =
-            Cycle { cycle, killed, acknowledged, in_flight, replayed_bytes, reopen_us, failpoint };
-        Ok((cycle, self.books))
+        let unknown = Cycle { cycle: number, ..Cycle::default() };
+        Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.books))
     }
 
     /// Closes the recovered store, or drops it, and opens it again: everything must still be there,
@@ -441,10 +413,9 @@ impl Look<'_> {
         failing("a close", db.close())?;
         let db = open()?;
         let found = (db.stats().last_seqno.0, failing("a get", db.get("~~"))?.is_some());
-        if (written, found) != (last + 1, (last + 1, true)) {
-            let expected = format!("a write at {} and nothing after it", last + 1);
-            return Err(Broken::new(expected, format!("{written}, {found:?}")));
-        }
+        let expected = format_args!("a write at {} and nothing after it", last + 1);
+        let is_last = (written, found) == (last + 1, (last + 1, true));
+        ensure(is_last, expected, format_args!("{written}, {found:?}"))?;
         failing("a close", db.close())
     }
 

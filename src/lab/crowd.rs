@@ -9,7 +9,6 @@
 //!
 //! The system schedules the threads: a seed determines what is written and what fails, not who meets whom.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -18,7 +17,7 @@ use super::campaign::Books;
 use super::counts::counts;
 use super::oracle::{Broken, failing};
 use super::player::DIR;
-use super::protocol::{AckedOp, Said};
+use super::protocol::{AckedOp, Heard};
 use super::worker::{WorkPlace, WriterThreads};
 use super::workload::{KEEPER, StreamKind, Streams, WRITERS};
 use crate::Options;
@@ -65,28 +64,15 @@ struct LeftByCrash {
 /// What the threads report.
 #[derive(Default)]
 struct CrowdReport {
-    acked: Vec<AckedOp>,
-    failed: u64,
-    snapshots: u64,
-    broken: Option<String>,
+    heard: Heard,
     crashes: Vec<LeftByCrash>,
 }
 
 impl CrowdReport {
-    fn hear(&mut self, said: Said) {
-        match said {
-            Said::Open { .. } => {}
-            Said::Ack(acked) => self.acked.push(acked),
-            Said::Looked => self.snapshots += 1,
-            Said::Failed { .. } => self.failed += 1,
-            Said::Broken { detail } => self.broken = Some(detail),
-        }
-    }
-
     /// Simulates a kill and a power failure on a copy; the disk itself continues.
     fn crash(&mut self, disk: &SimVfs, plan: &CrashPlan) {
         for (disk, is_kill) in [(disk.crash(plan), false), (disk.kill(), true)] {
-            self.crashes.push(LeftByCrash { disk, is_kill, acked: self.acked.clone() });
+            self.crashes.push(LeftByCrash { disk, is_kill, acked: self.heard.acked.clone() });
         }
     }
 }
@@ -100,16 +86,11 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     let vfs = FaultVfs::over_sim(sim.clone());
     let options = Options::new().memtable_size(4000).log_size(4096).manifest_size(1000);
     let options = options.vfs(Arc::new(vfs.clone())).runtime(Arc::clone(runtime));
-    let db = failing("opening the store", options.clone().open(Path::new(DIR)))?;
+    let db = failing("opening the store", options.clone().open(DIR))?;
     if !number.is_multiple_of(6) {
         let op = if number.is_multiple_of(2) { OpKind::Write } else { OpKind::Sync };
-        vfs.add(Fault {
-            op,
-            path_contains: ".wal".to_owned(),
-            after: number / 2 % 17,
-            times: Times::Once,
-            error: FaultError::Eio,
-        });
+        let (path_contains, after) = (".wal".to_owned(), number / 2 % 17);
+        vfs.add(Fault { op, path_contains, after, times: Times::Once, error: FaultError::Eio });
     }
     let report = Arc::new(Mutex::new(CrowdReport::default()));
     let (slow, watching) = (Arc::clone(runtime), Arc::clone(&report));
@@ -127,7 +108,7 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         streams,
         runtime: Arc::clone(runtime),
         checkpoints: Vec::new(),
-        say: Box::new(move |said| hearing.lock().hear(said)),
+        say: Box::new(move |said| hearing.lock().heard.hear(said)),
     };
     // With the keeper active, fewer writes share a sync.
     let hands = 0..if number.is_multiple_of(3) { KEEPER + 1 } else { WRITERS };
@@ -148,23 +129,24 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     let mut report = std::mem::take(&mut *report.lock());
     report.crash(&sim, &CrashPlan::LOSE_ALL);
     drop(db);
-    if let Some(broken) = report.broken {
+    let CrowdReport { heard, crashes } = report;
+    if let Some(broken) = heard.broken {
         return Err(Broken::new("a crowd without complaints", broken));
     }
-    for LeftByCrash { disk, is_kill, acked } in &report.crashes {
-        let db = options.clone().vfs(Arc::new(disk.clone())).open(Path::new(DIR));
+    for LeftByCrash { disk, is_kill, acked } in &crashes {
+        let db = options.clone().vfs(Arc::new(disk.clone())).open(DIR);
         let mut books = Books::new(streams);
         let kept = if *is_kill { u64::MAX } else { books.durable(acked) };
         books.judge(&failing("opening the store afterwards", db)?, acked, kept)?;
     }
-    let written = report.acked.iter().filter(|ack| ack.stream < WRITERS);
+    let written = heard.acked.iter().filter(|ack| ack.stream < WRITERS);
     let synced = written.clone().filter(|ack| streams.op(ack.stream, ack.n).is_promise());
     Ok(CrowdCounts {
         runs: 1,
         acknowledged: written.count() as u64,
-        failed: report.failed,
+        failed: heard.errors.len() as u64,
         shared: (synced.count() as u64).saturating_sub(syncs),
-        snapshots: report.snapshots,
+        snapshots: heard.looked,
     })
 }
 

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 
 use super::artifact::{Artifact, Trial};
 use super::dice::SeededDice;
-use super::history::{HistoryStep, Setup, Shape, drawn_change};
-use super::oracle::{Broken, Oracle, failing, get_past_errors, scan_to_error};
+use super::history::{HistoryStep, LARGE, Setup, Shape, drawn_change};
+use super::oracle::{Broken, Oracle, ensure, failing, get_past_errors, scan_to_error};
 use super::player::{DIR, Player, StoreFiles, store_files};
 use crate::inspect::frames::Expect;
 use crate::inspect::manifest::read_manifest;
@@ -41,15 +41,8 @@ const EXAMINE_SEED: u64 = 5000;
 #[must_use]
 pub fn setup(seed: u64) -> Setup {
     let mut dice = SeededDice::new(seed, 0xda_4a9e);
-    let shape = Shape {
-        strategy: dice.below(3) as u8,
-        // A small memtable leaves logs behind that wait for a flush.
-        memtable_size: if dice.below(3) == 0 { 700 } else { 1 << 20 },
-        table_size: 600,
-        manifest_size: if dice.below(3) == 0 { 500 } else { 1 << 20 },
-        compressed: dice.below(2) == 0,
-        ..Shape::default()
-    };
+    // A small memtable leaves logs behind that wait for a flush.
+    let shape = Shape::drawn(&mut dice, &[700, LARGE, LARGE], &[600], &[500, LARGE, LARGE]);
     let mut steps = vec![write(&mut dice, true)];
     for _ in 0..4 + dice.below(7) {
         steps.push(match dice.below(11) {
@@ -103,10 +96,8 @@ pub fn sweep(setup: &Setup, every_bit: bool) -> Result<DamageCounts, Box<Artifac
 /// The wrong answer.
 pub fn run(setup: &Setup, number: u64) -> Result<(), Broken> {
     let subject = Subject::new(setup, number % 2 == 1)?;
-    match subject.case(number / 2) {
-        Some(case) => subject.run(setup, &case, &mut DamageCounts::default()),
-        None => Ok(()),
-    }
+    let Some(case) = subject.case(number / 2) else { return Ok(()) };
+    subject.run(setup, &case, &mut DamageCounts::default())
 }
 
 /// A store of which copies are damaged again and again.
@@ -174,22 +165,17 @@ impl Subject {
         if image.dump().get(path) == self.files.get(path) {
             return Ok(());
         }
-        let examined = examine(setup, &image, &self.oracle, self.floor(case));
+        let floor = floor(case, LAST_FRAME_SIZE, &self.files, &self.oracle);
+        let examined = examine(setup, &image, &self.oracle, floor);
         let (found, kept) = examined
             .map_err(|broken| Broken::new(format!("({case}) {}", broken.expected), broken.found))?;
         let must_refuse = self.must_refuse(case);
-        if found != CameToLight::AtOpen && must_refuse {
-            return Err(Broken::new(format!("({case}) a refusal"), "it opens"));
-        }
+        let is_refused = found == CameToLight::AtOpen;
+        ensure(is_refused || !must_refuse, format_args!("({case}) a refusal"), "it opens")?;
         let size = self.files.get(path).map_or(0, Vec::len);
         let is_earlier = kept.is_some_and(|kept| kept < self.oracle.acknowledged());
         counts.at(self.sort(path), size, &case.harm).note(found, must_refuse, is_earlier);
         Ok(())
-    }
-
-    /// The file as it was after an earlier step.
-    fn copy(&self, moment: usize, path: &Path) -> Option<&Vec<u8>> {
-        self.older.get(moment)?.get(path)
     }
 
     /// This file's index in [`FILES`].
@@ -212,15 +198,11 @@ impl Subject {
         match &case.harm {
             _ if Some(path) == live_manifest(&self.files) || path.ends_with("CURRENT") => true,
             Harm::Missing | Harm::Cut(_) | Harm::Twin { at: 0, .. } => is_log(path),
-            Harm::Older(moment) => self.copy(*moment, path).is_some_and(|copy| {
+            Harm::Older(moment) => self.older[*moment].get(path).is_some_and(|copy| {
                 self.promises.get(path).is_some_and(|&promised| (used(copy) as u64) < promised)
             }),
             _ => false,
         }
-    }
-
-    fn floor(&self, case: &DamagedFile) -> usize {
-        floor(case, LAST_FRAME_SIZE, &self.files, &self.oracle)
     }
 }
 
@@ -244,10 +226,7 @@ pub(super) fn floor(
         _ => return oracle.acknowledged(),
     };
     let used = files.get(&case.path).map_or(0, |bytes| used(bytes));
-    match is_log && end + last_frame > used {
-        true => 0,
-        false => oracle.durable(),
-    }
+    if is_log && end + last_frame > used { 0 } else { oracle.durable() }
 }
 
 /// The current manifest.
@@ -304,22 +283,12 @@ fn played(
     closed: bool,
     older: &mut Vec<StoreFiles>,
 ) -> Result<(SimVfs, Oracle), Broken> {
-    let mut player = Player::new(setup);
-    player.open()?;
+    let mut player = Player::opened(setup)?;
     for step in &setup.steps {
         player.step(step)?;
         older.push(store_files(&player.vfs));
     }
-    let oracle = std::sync::Arc::clone(&player.oracle);
-    let disk = if closed {
-        let disk = player.vfs.clone();
-        player.finish()?;
-        disk.kill()
-    } else {
-        player.vfs.kill()
-    };
-    let oracle = oracle.lock().clone();
-    Ok((disk, oracle))
+    if closed { player.closed() } else { Ok(player.killed()) }
 }
 
 /// Opens a damaged store and reads everything. Returns where the damage was noticed, and how many
@@ -336,10 +305,8 @@ fn examine(
         Ok(db) => db,
         Err(error) => {
             is_damage(&error)?;
-            return match store_files(image) == before {
-                true => Ok((CameToLight::AtOpen, None)),
-                false => Err(Broken::new("a refused store as it was", "another")),
-            };
+            ensure(store_files(image) == before, "a refused store as it was", "another")?;
+            return Ok((CameToLight::AtOpen, None));
         }
     };
     let last = db.stats().last_seqno.0;

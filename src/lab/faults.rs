@@ -6,18 +6,15 @@
 //! - a failed append or sync poisons the handle, and only that batch has an unknown outcome;
 //! - what a kill or a power failure leaves afterwards opens and holds what it must.
 
-use std::path::Path;
-
-use parking_lot::Mutex;
-
 use super::artifact::{Artifact, Trial};
 use super::counts::counts;
 use super::damage::{is_log, used};
 use super::dice::SeededDice;
 use super::history::{HistoryStep, KeyChange, Setup};
-use super::oracle::{Broken, Oracle, get_past_errors, scan_to_error};
-use super::player::{DIR, StoreFiles, compact, issue, store_files};
+use super::oracle::{Broken, Oracle, ensure, get_past_errors, scan_to_error};
+use super::player::{DIR, StoreFiles, compact, durability, store_files, write_batch};
 use super::power::{self, PowerCounts};
+use crate::format::header::HEADER_SIZE;
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -50,9 +47,6 @@ pub const PLACES: &[(OpKind, &str)] = &[
     (OpKind::List, ""),
     (OpKind::Lock, ""),
 ];
-
-/// The offset of a log's first frame.
-const LOG_HEADER_SIZE: usize = 64;
 
 /// Every way to fail.
 pub const WAYS: [(Times, FaultError); 6] = [
@@ -117,18 +111,13 @@ pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
     let mut counts = run.counts;
     counts.injected = run.vfs.injected();
     if counts.injected > 0 {
-        let is_unknown = {
-            let oracle = run.oracle.lock();
-            oracle.issued() > oracle.acknowledged()
-        };
         counts.runs = 1;
-        counts.unknown = u64::from(is_unknown);
+        counts.unknown = u64::from(run.oracle.issued() > run.oracle.acknowledged());
         counts.silent = u64::from(counts.told == 0);
         counts.unnoticed = u64::from(counts.told == 0 && !run.was_unclean);
         counts.poisoned = counts.poisoned.min(1);
-        if counts.unnoticed > 0 && must_be_told(fault) {
-            return Err(Broken::new("an error", "silence about a fault in the log"));
-        }
+        let is_hidden = counts.unnoticed > 0 && must_be_told(fault);
+        ensure(!is_hidden, "an error", "silence about a fault in the log")?;
     }
     run.check_what_is_left([CrashPlan::LOSE_ALL])?;
     Ok(counts)
@@ -174,7 +163,7 @@ struct FaultyRun<'s> {
     sim: SimVfs,
     vfs: FaultVfs,
     runtime: InlineRuntime,
-    oracle: Mutex<Oracle>,
+    oracle: Oracle,
     db: Option<Db>,
     snapshots: Vec<(Snapshot, usize)>,
     checkpoints: u64,
@@ -195,7 +184,7 @@ impl<'s> FaultyRun<'s> {
             sim,
             vfs,
             runtime: InlineRuntime::new(setup.seed),
-            oracle: Mutex::default(),
+            oracle: Oracle::default(),
             db: None,
             snapshots: Vec::new(),
             checkpoints: 0,
@@ -222,35 +211,27 @@ impl<'s> FaultyRun<'s> {
     /// Opens the store and records its state; false if it cannot be opened.
     fn open(&mut self) -> Result<bool, Broken> {
         let options = self.setup.shape.on(self.vfs.clone(), &self.runtime);
-        let opened = options.open(Path::new(DIR));
-        let db = match opened {
+        let db = match options.open(DIR) {
             Ok(db) => db,
-            Err(error) => {
-                self.io(&error)?;
-                return Ok(false);
-            }
+            Err(error) => return self.io(&error).map(|()| false),
         };
         let is_clean = db.recovery().clean;
         self.was_unclean |= !is_clean;
-        if self.unclean_due && is_clean {
-            return Err(Broken::new("an unclean end", "the mark of a close after a failure"));
-        }
+        let found = "the mark of a close after a failure";
+        ensure(!(self.unclean_due && is_clean), "an unclean end", found)?;
         self.unclean_due = false;
         self.logs = self.logs();
         let kept = db.recovery().last_seqno.0;
-        {
-            let mut oracle = self.oracle.lock();
-            let acknowledged = oracle.acknowledged();
-            let batches =
-                (acknowledged..=oracle.issued()).find(|&batches| oracle.ops(batches) == kept);
-            let Some(batches) = batches else {
-                let due = oracle.ops(acknowledged);
-                return Err(Broken::new(format!("{due} operations at least"), format!("{kept}")));
-            };
-            oracle.keep_first(batches);
-            if !is_clean {
-                oracle.all_durable();
-            }
+        let oracle = &mut self.oracle;
+        let acknowledged = oracle.acknowledged();
+        let Some(batches) = (acknowledged..=oracle.issued()).find(|&it| oracle.ops(it) == kept)
+        else {
+            let due = oracle.ops(acknowledged);
+            return Err(Broken::new(format!("{due} operations at least"), format!("{kept}")));
+        };
+        oracle.keep_first(batches);
+        if !is_clean {
+            oracle.all_durable();
         }
         self.db = Some(db);
         Ok(true)
@@ -265,21 +246,16 @@ impl<'s> FaultyRun<'s> {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             // Ingests have a sweep of their own.
             HistoryStep::Ingest { changes, .. } => self.write(changes, true)?,
-            HistoryStep::Sync => self.durable_by(Db::sync)?,
-            HistoryStep::Flush => self.durable_by(Db::flush)?,
-            HistoryStep::Compact { from, to } => self.durable_by(|db| compact(db, from, to))?,
-            HistoryStep::WaitForCompactions => {
-                if let Err(error) = self.db()?.wait_for_compactions() {
-                    self.failed(&error)?;
-                }
-            }
+            HistoryStep::Sync => self.durable_if(self.db()?.sync())?,
+            HistoryStep::Flush => self.durable_if(self.db()?.flush())?,
+            HistoryStep::Compact { from, to } => self.durable_if(compact(self.db()?, from, to))?,
+            HistoryStep::WaitForCompactions => self.may_fail(self.db()?.wait_for_compactions())?,
             HistoryStep::Background => self.runtime.run_until_idle(),
             HistoryStep::BackgroundStep { worker } => {
                 self.runtime.step_one(usize::from(*worker));
             }
             HistoryStep::Snapshot => {
-                let snapshot = self.db()?.snapshot();
-                self.snapshots.push((snapshot, self.oracle.lock().acknowledged()));
+                self.snapshots.push((self.db()?.snapshot(), self.oracle.acknowledged()));
             }
             HistoryStep::Release if !self.snapshots.is_empty() => {
                 let (snapshot, batches) = self.snapshots.remove(0);
@@ -299,9 +275,7 @@ impl<'s> FaultyRun<'s> {
             HistoryStep::Checkpoint => {
                 self.checkpoints += 1;
                 let dir = format!("/beach/copy{}", self.checkpoints);
-                if let Err(error) = self.db()?.checkpoint(&dir) {
-                    self.failed(&error)?;
-                }
+                self.may_fail(self.db()?.checkpoint(&dir).map(drop))?;
             }
         }
         Ok(())
@@ -325,7 +299,7 @@ impl<'s> FaultyRun<'s> {
         let mut files = store_files(&self.sim);
         files.retain(|path, _| path.starts_with(DIR) && is_log(path));
         files.values_mut().for_each(|bytes| bytes.truncate(used(bytes)));
-        files.retain(|_, bytes| bytes.len() > LOG_HEADER_SIZE);
+        files.retain(|_, bytes| bytes.len() > HEADER_SIZE);
         files
     }
 
@@ -346,45 +320,37 @@ impl<'s> FaultyRun<'s> {
                 refused.put("~refused", "1");
                 refused
             }
-            false => issue(&self.oracle, changes),
+            false => write_batch(self.oracle.issue(changes)),
         };
-        let durability = if sync { Durability::Sync } else { Durability::Buffered };
-        match self.db()?.write(batch, durability) {
+        match self.db()?.write(batch, durability(sync)) {
             Ok(_) if was_poisoned => {
                 Err(Broken::new("a refusal", "a write that was acknowledged after a failure"))
             }
-            Ok(seqno) => self.oracle.lock().acknowledge_at(seqno, sync),
-            Err(error) if was_poisoned => self.failed(&error),
+            Ok(seqno) => self.oracle.acknowledge_at(seqno, sync),
+            Err(error) if was_poisoned => self.may_fail(Err(error)),
             Err(error) => {
                 self.io(&error)?;
                 if self.is_poisoned()? {
                     self.counts.poisoned += 1;
                 } else {
-                    self.oracle.lock().withdraw();
+                    self.oracle.withdraw();
                 }
                 Ok(())
             }
         }
     }
 
-    /// Runs a call that makes everything acknowledged durable if it succeeds.
-    fn durable_by(&mut self, call: impl FnOnce(&Db) -> Result<()>) -> Result<(), Broken> {
-        let result = call(self.db()?);
-        self.durable_if(result)
-    }
-
+    /// Takes the result of a call that makes everything acknowledged durable if it succeeds.
     fn durable_if(&mut self, result: Result<()>) -> Result<(), Broken> {
-        match result {
-            Ok(()) => self.oracle.lock().all_durable(),
-            Err(error) => self.failed(&error)?,
+        if result.is_ok() {
+            self.oracle.all_durable();
         }
-        Ok(())
+        self.may_fail(result)
     }
 
     fn close(&mut self) -> Result<(), Broken> {
         self.read()?;
-        while !self.snapshots.is_empty() {
-            let (snapshot, batches) = self.snapshots.remove(0);
+        for (snapshot, batches) in std::mem::take(&mut self.snapshots) {
             self.read_snapshot(&snapshot, batches)?;
         }
         let has_failed_job = self.has_failed_job()?;
@@ -395,14 +361,12 @@ impl<'s> FaultyRun<'s> {
     }
 
     fn read(&mut self) -> Result<(), Broken> {
-        let snapshot = self.db()?.snapshot();
-        let batches = self.oracle.lock().acknowledged();
-        self.read_snapshot(&snapshot, batches)
+        self.read_snapshot(&self.db()?.snapshot(), self.oracle.acknowledged())
     }
 
     /// Everything readable is right, and everything else is an error.
     fn read_snapshot(&mut self, snapshot: &Snapshot, batches: usize) -> Result<(), Broken> {
-        let due = self.oracle.lock().content(batches);
+        let due = self.oracle.content(batches);
         let mut failures = get_past_errors(snapshot, due.keys(), &due)?;
         failures.extend(scan_to_error(snapshot.everything(), due.iter(), "a scan")?);
         failures.iter().try_for_each(|error| self.io(error))
@@ -411,21 +375,17 @@ impl<'s> FaultyRun<'s> {
     /// Checks for the I/O error that the fault should cause.
     fn io(&mut self, error: &Error) -> Result<(), Broken> {
         self.counts.told += 1;
-        match error {
-            Error::Io { .. } => Ok(()),
-            other => Err(Broken::new("the system's error", other.to_string())),
-        }
+        ensure(matches!(error, Error::Io { .. }), "the system's error", error)
     }
 
-    /// The same, or an error because of an earlier failure.
-    fn failed(&mut self, error: &Error) -> Result<(), Broken> {
-        match error {
-            Error::Poisoned(_) if self.vfs.injected() > 0 => {
-                self.counts.told += 1;
-                Ok(())
-            }
-            error => self.io(error),
+    /// Checks for success, that error, or one because of an earlier failure.
+    fn may_fail(&mut self, result: Result<()>) -> Result<(), Broken> {
+        match result {
+            Ok(()) => {}
+            Err(Error::Poisoned(_)) if self.vfs.injected() > 0 => self.counts.told += 1,
+            Err(error) => self.io(&error)?,
         }
+        Ok(())
     }
 
     /// Checks that what a kill or these power failures leave can be opened, and holds what it must.
@@ -438,9 +398,9 @@ impl<'s> FaultyRun<'s> {
         self.snapshots.clear();
         self.db = None;
         self.vfs.clear();
-        let oracle = self.oracle.lock();
+        let oracle = &self.oracle;
         let check = |left: &SimVfs, floor| {
-            power::check_image(self.setup, left, &oracle, floor, &mut PowerCounts::default())
+            power::check_image(self.setup, left, oracle, floor, &mut PowerCounts::default())
         };
         check(&killed, oracle.acknowledged())?;
         lost.iter().try_for_each(|lost| check(lost, oracle.durable()))

@@ -50,7 +50,25 @@ impl Default for Shape {
     }
 }
 
+/// A threshold that no history reaches.
+pub(super) const LARGE: u64 = 1 << 20;
+
 impl Shape {
+    /// Any strategy that keeps its data, one of each of these sizes, and compression or none.
+    pub(super) fn drawn(
+        dice: &mut SeededDice,
+        memtable: &[u64],
+        table: &[u64],
+        manifest: &[u64],
+    ) -> Shape {
+        let strategy = dice.below(3) as u8;
+        // Where there is no choice, no number is drawn.
+        let size = |all: &[u64]| if let [only] = all { *only } else { dice.one_of(all) };
+        let [memtable_size, table_size, manifest_size] = [memtable, table, manifest].map(size);
+        let compressed = dice.below(2) == 0;
+        Shape { strategy, memtable_size, table_size, manifest_size, compressed, ..Shape::default() }
+    }
+
     /// Options with these thresholds.
     #[must_use]
     pub fn options(&self) -> Options {
@@ -270,14 +288,8 @@ impl Setup {
     #[must_use]
     pub fn seeded(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0x1157);
-        let shape = Shape {
-            strategy: dice.below(3) as u8,
-            memtable_size: dice.one_of(&[1000, 1500, 4000]),
-            table_size: dice.one_of(&[1, 600, 32 << 20]),
-            manifest_size: dice.one_of(&[500, 700, 4000]),
-            compressed: dice.below(2) == 0,
-            ..Shape::default()
-        };
+        let shape =
+            Shape::drawn(&mut dice, &[1000, 1500, 4000], &[1, 600, 32 << 20], &[500, 700, 4000]);
         let length = 6 + dice.below(20);
         Setup { seed, shape, steps: (0..length).map(|_| seeded_step(&mut dice)).collect() }
     }
@@ -287,14 +299,7 @@ impl Setup {
     #[must_use]
     pub fn layered(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0x1a7e);
-        let shape = Shape {
-            strategy: dice.below(3) as u8,
-            memtable_size: 1 << 20,
-            table_size: dice.one_of(&[1, 600]),
-            manifest_size: 1 << 20,
-            compressed: dice.below(2) == 0,
-            ..Shape::default()
-        };
+        let shape = Shape::drawn(&mut dice, &[LARGE], &[1, 600], &[LARGE]);
         let length = 20 + dice.below(40);
         Setup { seed, shape, steps: (0..length).map(|_| layered_step(&mut dice)).collect() }
     }
@@ -304,14 +309,8 @@ impl Setup {
     #[must_use]
     pub fn churning(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0xc4a2);
-        let shape = Shape {
-            strategy: dice.below(3) as u8,
-            memtable_size: dice.one_of(&[700, 1500, 1 << 20]),
-            table_size: dice.one_of(&[1, 200, 600]),
-            manifest_size: dice.one_of(&[500, 2000, 1 << 20]),
-            compressed: dice.below(2) == 0,
-            ..Shape::default()
-        };
+        let shape =
+            Shape::drawn(&mut dice, &[700, 1500, LARGE], &[1, 200, 600], &[500, 2000, LARGE]);
         let length = 10 + dice.below(30);
         Setup { seed, shape, steps: (0..length).map(|_| churning_step(&mut dice)).collect() }
     }
@@ -321,14 +320,8 @@ impl Setup {
     #[must_use]
     pub fn mixed(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0x313d);
-        let shape = Shape {
-            strategy: dice.below(3) as u8,
-            memtable_size: dice.one_of(&[700, 1500, 4000, 1 << 20]),
-            table_size: dice.one_of(&[1, 600, 32 << 20]),
-            manifest_size: dice.one_of(&[500, 4000, 1 << 20]),
-            compressed: dice.below(2) == 0,
-            ..Shape::default()
-        };
+        let memtable = [700, 1500, 4000, LARGE];
+        let shape = Shape::drawn(&mut dice, &memtable, &[1, 600, 32 << 20], &[500, 4000, LARGE]);
         let length = 30 + dice.below(60);
         let mut steps: Vec<_> = (0..length).map(|_| mixed_step(&mut dice, seed % 2 == 1)).collect();
         steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
@@ -397,22 +390,10 @@ pub(super) fn drawn_change(
     if dice.below(4) == 0 {
         return KeyChange::time(1 + dice.below(3));
     }
-    drawn_delete(dice, name, key, keys)
-}
-
-/// Deletes the key, or with equal chance a range that starts there.
-fn drawn_delete(
-    dice: &mut SeededDice,
-    name: impl Fn(u64) -> String,
-    key: u64,
-    keys: u64,
-) -> KeyChange {
+    // A delete of the key, or with equal chance of a range that starts there.
     match dice.below(2) {
         0 => KeyChange::new(name(key), None),
-        _ => {
-            let to = key + 1 + dice.below(keys - key);
-            KeyChange::delete_range(name(key), name(to))
-        }
+        _ => KeyChange::delete_range(name(key), name(key + 1 + dice.below(keys - key))),
     }
 }
 

@@ -39,8 +39,7 @@ pub fn variant(setup: &Setup, number: u64) -> Setup {
 pub fn run(setup: &Setup, number: u64) -> Result<Vec<(SeqNo, Pairs)>, Broken> {
     let varied = variant(setup, number);
     let mut dice = SeededDice::new(setup.seed ^ number, 0xa11);
-    let mut player = Player::new(&varied);
-    player.open()?;
+    let mut player = Player::opened(&varied)?;
     let mut answers = Vec::new();
     for step in &varied.steps {
         player.step(step)?;

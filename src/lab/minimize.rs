@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::artifact::{Artifact, Trial};
-use super::history::{HistoryStep, Setup, Shape};
+use super::history::{HistoryStep, KeyChange, Setup, Shape};
 use super::oracle::Broken;
 use super::power::{self, Crash};
 use super::{damage, faults, metamorphic, mixed, repair};
@@ -69,15 +69,9 @@ fn fewer_crashes(
             }
         }
     }
-    let mut best = None;
-    let mut left = crashes.to_vec();
-    let shorter = (1..crashes.len()).map(|count| crashes[..count].to_vec());
-    if let Some((fewer, broken)) =
-        shorter.filter_map(|few| Some((few.clone(), fails(&few)?))).next()
-    {
-        best = Some(broken);
-        left = fewer;
-    }
+    let shorter = (1..crashes.len()).find_map(|count| Some((count, fails(&crashes[..count])?)));
+    let (count, mut best) = shorter.unzip();
+    let mut left = crashes[..count.unwrap_or(crashes.len())].to_vec();
     for index in 0..left.len() {
         for plan in PLAIN {
             let mut plainer = left.clone();
@@ -116,13 +110,12 @@ fn fails(cause: &Trial, setup: &Setup) -> Option<Artifact> {
 
 /// The same with any test for failure.
 pub fn minimize_with(artifact: &Artifact, fails: &mut Fails<'_>) -> Option<Minimized> {
-    let mut shrinking = Shrinking { best: artifact.clone(), tried: 0, fails };
-    shrinking.best = shrinking.fails(&artifact.setup)?;
+    let mut shrinking = Shrinking { best: fails(&artifact.setup)?, tried: 1, fails };
     loop {
         let before = shrinking.best.setup.clone();
         shrinking.steps();
         shrinking.contents();
-        shrinking.shape();
+        shrinking.attempt(|setup| setup.shape = Shape::default());
         if shrinking.best.setup == before {
             let Shrinking { best, tried, .. } = shrinking;
             return Some(Minimized { artifact: best, tried });
@@ -137,20 +130,15 @@ struct Shrinking<'s, 'f> {
 }
 
 impl Shrinking<'_, '_> {
-    fn fails(&mut self, setup: &Setup) -> Option<Artifact> {
-        self.tried += 1;
-        (self.fails)(setup)
-    }
-
-    /// Keeps this setup if it still fails.
-    fn try_setup(&mut self, setup: Setup) -> bool {
-        match self.fails(&setup) {
-            Some(artifact) => {
-                self.best = artifact;
-                true
-            }
-            None => false,
+    /// Keeps a change of the best setup, if it changes anything and the result still fails.
+    fn attempt(&mut self, change: impl FnOnce(&mut Setup)) -> bool {
+        let mut setup = self.best.setup.clone();
+        change(&mut setup);
+        if setup == self.best.setup {
+            return false;
         }
+        self.tried += 1;
+        (self.fails)(&setup).map(|artifact| self.best = artifact).is_some()
     }
 
     /// Removes steps, and those of threads that are needed.
@@ -159,10 +147,8 @@ impl Shrinking<'_, '_> {
         for index in (0..self.best.setup.steps.len()).rev() {
             let step = self.best.setup.steps.get(index);
             let Some(HistoryStep::Together { threads }) = step else { continue };
-            let count = threads.len();
-            let mut setup = self.best.setup.clone();
-            setup.steps.splice(index..=index, threads.concat());
-            if self.try_setup(setup) {
+            let (count, in_turn) = (threads.len(), threads.concat());
+            if self.attempt(|setup| drop(setup.steps.splice(index..=index, in_turn))) {
                 self.shorten(None);
                 continue;
             }
@@ -176,11 +162,8 @@ impl Shrinking<'_, '_> {
         loop {
             let mut at = 0;
             while at < list(&mut self.best.setup, thread).len() {
-                let mut setup = self.best.setup.clone();
-                let steps = list(&mut setup, thread);
-                let end = (at + size).min(steps.len());
-                steps.drain(at..end);
-                if !self.try_setup(setup) {
+                let end = (at + size).min(list(&mut self.best.setup, thread).len());
+                if !self.attempt(|setup| drop(list(setup, thread).drain(at..end))) {
                     at += size;
                 }
             }
@@ -204,37 +187,25 @@ impl Shrinking<'_, '_> {
     }
 
     fn drop_a_change(&mut self, index: usize) -> bool {
-        let HistoryStep::Write { changes, .. } = &self.best.setup.steps[index] else {
-            return false;
-        };
-        let count = changes.len();
-        count > 1
-            && (0..count).any(|change| {
-                let mut setup = self.best.setup.clone();
-                if let HistoryStep::Write { changes, .. } = &mut setup.steps[index] {
-                    changes.remove(change);
-                }
-                self.try_setup(setup)
-            })
+        let count = batch(&mut self.best.setup, index).map_or(0, |changes| changes.len());
+        let without =
+            |at| move |setup: &mut Setup| drop(batch(setup, index).map(|it| it.remove(at)));
+        count > 1 && (0..count).any(|at| self.attempt(without(at)))
     }
 
-    fn resize(&mut self, index: usize, size: u64) -> bool {
-        let mut setup = self.best.setup.clone();
-        if let HistoryStep::Write { changes, .. } = &mut setup.steps[index] {
-            for change in changes.iter_mut().filter_map(|change| change.size.as_mut()) {
-                *change = (*change).min(size);
+    fn resize(&mut self, index: usize, most: u64) -> bool {
+        self.attempt(|setup| {
+            for change in batch(setup, index).into_iter().flatten() {
+                change.size = change.size.map(|size| size.min(most));
             }
-        }
-        setup != self.best.setup && self.try_setup(setup)
+        })
     }
+}
 
-    /// Prefers the default thresholds.
-    fn shape(&mut self) {
-        if self.best.setup.shape != Shape::default() {
-            let setup = Setup { shape: Shape::default(), ..self.best.setup.clone() };
-            self.try_setup(setup);
-        }
-    }
+/// The changes of a step, if it is a write.
+fn batch(setup: &mut Setup, index: usize) -> Option<&mut Vec<KeyChange>> {
+    let HistoryStep::Write { changes, .. } = &mut setup.steps[index] else { return None };
+    Some(changes)
 }
 
 /// The steps of a history, or of a thread in one of its steps.

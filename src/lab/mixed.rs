@@ -38,8 +38,7 @@ pub fn run(setup: &Setup) -> Result<MixedCounts, Box<Artifact>> {
 }
 
 fn played(setup: &Setup) -> Result<MixedCounts, Broken> {
-    let mut player = Player::new(setup);
-    player.open()?;
+    let mut player = Player::opened(setup)?;
     for (index, step) in setup.steps.iter().enumerate() {
         let at = |broken: Broken| {
             let step = serde_json::json!(step)["do"].to_string();

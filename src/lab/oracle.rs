@@ -1,6 +1,7 @@
 //! What a store may hold after a crash: a prefix of the history's batches, each complete.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -29,7 +30,8 @@ pub enum OpEffect {
 }
 
 /// A broken promise: what was expected, and what was found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("expected {expected}, found {found}")]
 pub struct Broken {
     /// The expected state.
     #[serde(default)]
@@ -45,6 +47,15 @@ impl Broken {
     pub fn new(expected: impl Into<String>, found: impl Into<String>) -> Broken {
         Broken { expected: expected.into(), found: found.into() }
     }
+}
+
+/// Checks that a promise holds. The texts are formatted only if it does not.
+pub(super) fn ensure(
+    holds: bool,
+    expected: impl Display,
+    found: impl Display,
+) -> Result<(), Broken> {
+    if holds { Ok(()) } else { Err(Broken::new(expected.to_string(), found.to_string())) }
 }
 
 /// Every batch ever issued, and what is known about its outcome.
@@ -101,10 +112,8 @@ impl Oracle {
     ) -> Result<(), Broken> {
         let before = self.ops(self.batches.len());
         let due = before + if is_ingest { 1 } else { batch.len() as u64 };
-        if last < due || last > due && !is_ingest {
-            let expected = format!("sequence number {due} for what was written after {before}");
-            return Err(Broken::new(expected, last.to_string()));
-        }
+        let expected = format_args!("sequence number {due} for what was written after {before}");
+        ensure(last == due || last > due && is_ingest, expected, last)?;
         self.push(batch);
         self.ingested(last);
         self.acknowledge(false);
@@ -156,10 +165,8 @@ impl Oracle {
     /// When it is not the sequence number of the batch's last operation.
     pub fn acknowledge_at(&mut self, seqno: SeqNo, durable: bool) -> Result<(), Broken> {
         self.acknowledge(durable);
-        match self.ops(self.acknowledged) {
-            due if due == seqno.0 => Ok(()),
-            due => Err(Broken::new(format!("sequence number {due}"), seqno.to_string())),
-        }
+        let due = self.ops(self.acknowledged);
+        ensure(seqno.0 == due, format_args!("sequence number {due}"), seqno)
     }
 
     /// Records that everything acknowledged is durable.
@@ -223,6 +230,11 @@ impl Oracle {
         content.into_iter().map(|(key, (value, _))| (key.to_vec(), value.to_vec())).collect()
     }
 
+    /// The content after all acknowledged batches, and the store's time then.
+    pub(super) fn present(&self) -> (Pairs, u64) {
+        (self.content(self.acknowledged), self.now_ms(self.acknowledged))
+    }
+
     /// The store's time after the first `batches`.
     #[must_use]
     pub fn now_ms(&self, batches: usize) -> u64 {
@@ -275,10 +287,8 @@ impl Oracle {
             let expected = "a sequence number at the end of a batch";
             return Err(Broken::new(expected, format!("last sequence number {last}")));
         };
-        if kept < floor {
-            let expected = format!("the first {floor} batches at least");
-            return Err(Broken::new(expected, format!("{kept} batches")));
-        }
+        let expected = format_args!("the first {floor} batches at least");
+        ensure(kept >= floor, expected, format_args!("{kept} batches"))?;
         self.check_shown(&db.snapshot(), kept)?;
         Ok(kept)
     }
@@ -307,10 +317,9 @@ impl Oracle {
         let found = content_of(snapshot)?;
         let due = self.due(batches, &found)?;
         for (key, _) in self.batches.iter().flatten().filter(|(key, _)| !due.contains_key(key)) {
-            if failing("a get", get_stored(snapshot, key))?.is_some() {
-                let expected = format!("no value under {}", key.escape_ascii());
-                return Err(Broken::new(expected, "one that only a get sees"));
-            }
+            let value = failing("a get", get_stored(snapshot, key))?;
+            let expected = format_args!("no value under {}", key.escape_ascii());
+            ensure(value.is_none(), expected, "one that only a get sees")?;
         }
         Ok(due)
     }
@@ -320,14 +329,18 @@ fn get_stored(snapshot: &Snapshot, key: &[u8]) -> crate::Result<Option<Value>> {
     snapshot.get(StoredKey::from_stored(key))
 }
 
+/// A pair from an iterator, with a copy of its value.
+pub(super) fn owned(pair: crate::Result<(Vec<u8>, Value)>) -> crate::Result<(Vec<u8>, Vec<u8>)> {
+    pair.map(|(key, value)| (key, value.to_vec()))
+}
+
 /// Everything a snapshot shows, by stored key; its scans and gets must agree.
 ///
 /// # Errors
 /// Where they disagree, or what could not be read.
 pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Broken> {
     let read = |what, pairs: &mut dyn Iterator<Item = crate::Result<(Vec<u8>, Value)>>| {
-        let pairs = pairs.map(|pair| pair.map(|(key, value)| (key, value.to_vec())));
-        failing(what, pairs.collect::<crate::Result<Vec<_>>>())
+        failing(what, pairs.map(owned).collect::<crate::Result<Vec<_>>>())
     };
     let forwards = read("a scan", &mut snapshot.everything())?;
     let mut backwards = read("a reverse scan", &mut snapshot.everything().rev())?;
@@ -336,15 +349,12 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Broken> {
         let found = format!("{} before {}", two[0].0.escape_ascii(), two[1].0.escape_ascii());
         return Err(Broken::new("each key once, in order", found));
     }
-    if forwards != backwards {
-        return Err(Broken::new("a reverse scan like the scan", "other pairs"));
-    }
+    ensure(forwards == backwards, "a reverse scan like the scan", "other pairs")?;
     let content: Pairs = forwards.into_iter().collect();
     for (key, value) in &content {
-        if failing("a get", get_stored(snapshot, key))?.as_deref() != Some(value.as_slice()) {
-            let found = format!("another under {}", key.escape_ascii());
-            return Err(Broken::new("a get with the value of the scan", found));
-        }
+        let gotten = failing("a get", get_stored(snapshot, key))?;
+        let found = format_args!("another under {}", key.escape_ascii());
+        ensure(gotten.as_deref() == Some(&value[..]), "a get with the value of the scan", found)?;
     }
     let mut keyspaces: Vec<Keyspace> = content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.dedup();
@@ -353,10 +363,8 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Broken> {
         let pairs = read("a scan of a keyspace", &mut snapshot.prefix(keyspace))?;
         apart.extend(pairs.into_iter().map(|(key, it)| (keyspace.key(key).into_stored(), it)));
     }
-    match first_difference(&content, &apart) {
-        Some(_) => Err(Broken::new("keyspaces that hold what the store does", "other pairs")),
-        None => Ok(content),
-    }
+    ensure(apart == content, "keyspaces that hold what the store does", "other pairs")?;
+    Ok(content)
 }
 
 /// Scans a store that is damaged or fails: every pair must be the next expected one until the first
@@ -382,10 +390,8 @@ pub fn scan_to_error<'d>(
             Err(_) => return Err(Broken::new("nothing after an error", format!("more of {what}"))),
         }
     }
-    match due.next() {
-        None => Ok(None),
-        Some(_) => Err(Broken::new("all pairs or an error", format!("{what} that ended early"))),
-    }
+    ensure(due.next().is_none(), "all pairs or an error", format_args!("{what} that ended early"))?;
+    Ok(None)
 }
 
 /// Gets keys from such a store: each must have the expected value, or an error. Returns the errors.
@@ -464,8 +470,6 @@ fn shown(content: &Pairs) -> String {
         let start = &value[..value.len().min(14)];
         format!("{} = \"{}\" ({} bytes)", key.escape_ascii(), start.escape_ascii(), value.len())
     };
-    match content.is_empty() {
-        true => "nothing".to_owned(),
-        false => content.iter().map(pair).collect::<Vec<_>>().join(", "),
-    }
+    let pairs: Vec<String> = content.iter().map(pair).collect();
+    if pairs.is_empty() { "nothing".to_owned() } else { pairs.join(", ") }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::counts::counts;
 use super::history::{HistoryStep, KeyChange, Setup, Shape, key_bytes};
-use super::oracle::{Batch, Broken, OpEffect, Oracle, Pairs, failing};
+use super::oracle::{Batch, Broken, OpEffect, Oracle, Pairs, ensure, failing, owned};
 use super::together::{self, SharedStore};
 use super::tools;
 use crate::inspect::{Op, repair};
@@ -87,9 +87,8 @@ impl Shape {
     }
 }
 
-/// Builds a batch from some changes, and records it as issued.
-pub(super) fn issue(oracle: &Mutex<Oracle>, changes: &[KeyChange]) -> WriteBatch {
-    write_batch(oracle.lock().issue(changes))
+pub(super) fn durability(sync: bool) -> Durability {
+    if sync { Durability::Sync } else { Durability::Buffered }
 }
 
 /// These operations as the store takes them.
@@ -134,18 +133,26 @@ pub(super) fn for_ingest(changes: &[KeyChange]) -> Vec<KeyChange> {
     changes.into_values().map(single).collect()
 }
 
-/// Adds these operations to an ingest.
-pub(super) fn add_to_ingest(writer: &mut IngestWriter<'_>, ops: &Batch) -> Result<(), Broken> {
+/// Begins an ingest of these operations.
+pub(super) fn begin_ingest<'d>(db: &'d Db, ops: &Batch) -> crate::Result<IngestWriter<'d>> {
+    let mut writer = db.ingest_writer()?;
     for (key, written) in ops {
         let key = StoredKey::from_stored(&key[..]);
-        let added = match written {
+        match written {
             OpEffect::Value(value) => writer.put(key, value),
             OpEffect::Expiring(value, at) => writer.put_with(key, value, Attributes::expiring(*at)),
             OpEffect::Deleted | OpEffect::DeletedUpTo(_) => writer.delete(key),
-        };
-        failing("an entry of an ingest", added)?;
+        }?;
     }
-    Ok(())
+    Ok(writer)
+}
+
+/// Makes a checkpoint, which is durable at once, and opens what a power failure leaves of it.
+pub(super) fn checkpoint(db: &Db, shape: Shape, vfs: &SimVfs, number: u64) -> Result<Db, Broken> {
+    let dir = format!("/beach/copy{number}");
+    failing("a checkpoint", db.checkpoint(&dir))?;
+    let options = shape.on(vfs.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(6000));
+    failing("opening a checkpoint", options.open_read_only(&dir))
 }
 
 /// A snapshot or iterator that is held.
@@ -198,6 +205,23 @@ impl Player {
             on_disk: None,
             happened: Happened::default(),
         }
+    }
+
+    /// Starts on an empty disk, and opens the store.
+    pub(super) fn opened(setup: &Setup) -> Result<Player, Broken> {
+        let mut player = Player::new(setup);
+        player.open().map(|()| player)
+    }
+
+    /// What a kill would leave now, and what must be in it.
+    pub(super) fn killed(&self) -> (SimVfs, Oracle) {
+        (self.vfs.kill(), self.oracle.lock().clone())
+    }
+
+    /// The same after [`Player::finish`].
+    pub(super) fn closed(self) -> Result<(SimVfs, Oracle), Broken> {
+        let (disk, oracle) = (self.vfs.clone(), Arc::clone(&self.oracle));
+        self.finish().map(|_| (disk.kill(), oracle.lock().clone()))
     }
 
     /// Calls `on_disk` with the disk and the number of operations on earlier ones, immediately and
@@ -263,9 +287,7 @@ impl Player {
                 self.let_go()?;
                 self.close()?;
                 self.open()?;
-                if !self.db()?.recovery().clean {
-                    return Err(Broken::new("a clean end", "an unclean one after a close"));
-                }
+                ensure(self.db()?.recovery().clean, "a clean end", "an unclean one after a close")?;
             }
             HistoryStep::Drop => {
                 self.let_go()?;
@@ -315,11 +337,10 @@ impl Player {
         if changes.is_empty() {
             return Ok(());
         }
-        let batch = issue(&self.oracle, changes);
-        let durability = if sync { Durability::Sync } else { Durability::Buffered };
+        let batch = write_batch(self.oracle.lock().issue(changes));
         let written = match batch.len() % 2 {
-            0 => self.db()?.transact_with(durability, move |tx| Ok(transacted(tx, &batch))),
-            _ => self.db()?.write(batch, durability),
+            0 => self.db()?.transact_with(durability(sync), move |tx| Ok(transacted(tx, &batch))),
+            _ => self.db()?.write(batch, durability(sync)),
         };
         let seqno = failing("a write", written)?;
         self.oracle.lock().acknowledge_at(seqno, sync)
@@ -331,13 +352,12 @@ impl Player {
         if changes.is_empty() {
             return Ok(());
         }
-        let mut writer = failing("an ingest", self.db()?.ingest_writer())?;
         // Its values depend on its number, which it gets only after the other writes have theirs.
         let mut then = self.oracle.lock().clone();
         if !meanwhile.is_empty() {
             then.issue(meanwhile);
         }
-        add_to_ingest(&mut writer, then.issue(&changes))?;
+        let writer = failing("an ingest", begin_ingest(self.db()?, then.issue(&changes)))?;
         self.write(meanwhile, true)?;
         self.oracle.lock().issue_ingest(&changes);
         let seqno = failing("the commit of an ingest", writer.commit())?;
@@ -357,15 +377,10 @@ impl Player {
     fn iterate(&mut self) -> Result<(), Broken> {
         let mut pairs = self.db()?.everything();
         let ends = [pairs.next(), pairs.next_back()];
-        let mut due = {
-            let oracle = self.oracle.lock();
-            oracle.content(oracle.acknowledged())
-        };
+        let (mut due, _) = self.oracle.lock().present();
         for (end, due) in ends.into_iter().zip([due.pop_first(), due.pop_last()]) {
-            let end = end.transpose().map(|end| end.map(|(key, value)| (key, value.to_vec())));
-            if failing("an end of an iterator", end)? != due {
-                return Err(Broken::new("an iterator with the ends of the store", "others"));
-            }
+            let end = failing("an end of an iterator", end.map(owned).transpose())?;
+            ensure(end == due, "an iterator with the ends of the store", "others")?;
         }
         self.hold(None, pairs)
     }
@@ -382,17 +397,12 @@ impl Player {
         if let Some(snapshot) = snapshot {
             oracle.check_shown(&snapshot, batches)?;
         }
-        let shown = pairs.map(|pair| failing("an old iterator", pair));
-        let shown = shown.map(|pair| pair.map(|(key, value)| (key, value.to_vec())));
-        let shown = shown.collect::<Result<Pairs, Broken>>()?;
+        let shown: Pairs = failing("an old iterator", pairs.map(owned).collect())?;
         if is_begun {
             let mut due = oracle.content(batches);
             due.pop_first();
             due.pop_last();
-            if shown != due {
-                return Err(Broken::new("the rest of an old iterator", "something else"));
-            }
-            return Ok(());
+            return ensure(shown == due, "the rest of an old iterator", "something else");
         }
         oracle.due(batches, &shown).map(drop)
     }
@@ -434,43 +444,26 @@ impl Player {
             look(snapshot, &plain.collect());
         }
         let (tree, files) = (live_tables(self.db()?), table_files(&self.vfs)?);
-        match tree.is_subset(&files) {
-            true => Ok(()),
-            false => {
-                Err(Broken::new(format!("files for the tables {tree:?}"), format!("{files:?}")))
-            }
-        }
+        let expected = format_args!("files for the tables {tree:?}");
+        ensure(tree.is_subset(&files), expected, format_args!("{files:?}"))
     }
 
-    /// A checkpoint holds everything acknowledged, and is durable at once.
+    /// A checkpoint holds everything acknowledged.
     fn checkpoint(&mut self) -> Result<(), Broken> {
         self.happened.checkpoints += 1;
-        let dir = format!("/beach/copy{}", self.happened.checkpoints);
-        failing("a checkpoint", self.db()?.checkpoint(&dir))?;
-        let options =
-            self.shape.on(self.vfs.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(6000));
-        let copy = failing("opening a checkpoint", options.open_read_only(&dir))?;
+        let copy = checkpoint(self.db()?, self.shape, &self.vfs, self.happened.checkpoints)?;
         let oracle = self.oracle.lock();
-        oracle.check(&copy, oracle.acknowledged())?;
-        Ok(())
-    }
-
-    /// What the store holds now, and its time.
-    fn present(&self) -> (Pairs, u64) {
-        let oracle = self.oracle.lock();
-        let batches = oracle.acknowledged();
-        (oracle.content(batches), oracle.now_ms(batches))
+        oracle.check(&copy, oracle.acknowledged()).map(drop)
     }
 
     /// The tools say of the files what the store says, and of a copy what a repair makes of it.
     fn inspect(&self) -> Result<(), Broken> {
-        let (content, now_ms) = self.present();
+        let (content, now_ms) = self.oracle.lock().present();
         tools::agree(&self.vfs, Path::new(DIR), &content, now_ms)?;
         let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
         let plan = failing("a plan", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
-        if plan.is_needed() || !plan.losses.is_empty() {
-            return Err(Broken::new("nothing to repair", "a plan to do so"));
-        }
+        let is_whole = !plan.is_needed() && plan.losses.is_empty();
+        ensure(is_whole, "nothing to repair", "a plan to do so")?;
         failing("a repair", plan.apply(&copy, out, &InlineRuntime::new(6001)))?;
         tools::agree(&copy, out, &content, now_ms)
     }
@@ -480,29 +473,24 @@ impl Player {
         let _held = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
         self.durable_by("a compaction of everything", |db| compact(db, &None, &None))?;
-        let (content, now_ms) = self.present();
+        let (content, now_ms) = self.oracle.lock().present();
         let [live, in_logs, shadowed, tombstones] =
             tools::usage(&self.vfs, Path::new(DIR), now_ms)?;
         let ranges: usize =
             self.db()?.tables().iter().map(|(_, table)| table.ranges.tombstones.len()).sum();
-        match (live, in_logs + shadowed + tombstones + ranges as u64) {
-            (live, 0) if live == content.len() as u64 => Ok(()),
-            _ => Err(Broken::new(
-                format!("{} live values in tables, and nothing else", content.len()),
-                format!(
-                    "{live}, and {in_logs} in logs, {shadowed} obsolete ones, {tombstones} tombstones, {ranges} deleted ranges"
-                ),
-            )),
-        }
+        let others = in_logs + shadowed + tombstones + ranges as u64;
+        let expected = format_args!("{} live values in tables, and nothing else", content.len());
+        let found = format_args!(
+            "{live}, and {in_logs} in logs, {shadowed} obsolete ones, {tombstones} tombstones, {ranges} deleted ranges"
+        );
+        ensure((live, others) == (content.len() as u64, 0), expected, found)
     }
 
     /// Plays several lists of steps at the same time.
     fn together(&mut self, threads: &[Vec<HistoryStep>]) -> Result<(), Broken> {
         let Some(db) = self.db.take() else { return Ok(()) };
-        let (batches, now_ms) = {
-            let oracle = self.oracle.lock();
-            (oracle.acknowledged(), oracle.now_ms(oracle.acknowledged()))
-        };
+        let batches = self.oracle.lock().acknowledged();
+        let now_ms = self.oracle.lock().now_ms(batches);
         let (vfs, runtime) = (self.vfs.clone(), self.runtime.clone());
         let shared = SharedStore { db, vfs, shape: self.shape, runtime, now_ms, batches };
         let (db, notes) = together::play(shared, threads)?;
@@ -556,10 +544,8 @@ impl Player {
     /// # Errors
     /// As [`Player::step`].
     pub fn finish(mut self) -> Result<Happened, Broken> {
-        {
-            let oracle = self.oracle.lock();
-            oracle.check_shown(&self.db()?.snapshot(), oracle.acknowledged())?;
-        }
+        let batches = self.oracle.lock().acknowledged();
+        self.oracle.lock().check_shown(&self.db()?.snapshot(), batches)?;
         self.let_go()?;
         self.close()?;
         Ok(self.happened)

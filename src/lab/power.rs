@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::artifact::{Artifact, Trial};
 use super::counts::counts;
 use super::history::Setup;
-use super::oracle::{Broken, Oracle, failing};
+use super::oracle::{Broken, Oracle, ensure, failing};
 use super::player::{DIR, Happened, Player, live_tables, store_files, table_files};
 use crate::Error;
 use crate::runtime::inline::InlineRuntime;
@@ -47,10 +47,7 @@ pub struct Crash {
 impl Crash {
     /// What the crash leaves of this disk.
     fn image(self, vfs: &SimVfs) -> SimVfs {
-        match self.plan {
-            Some(plan) => vfs.crash(&plan),
-            None => vfs.kill(),
-        }
+        self.plan.map_or_else(|| vfs.kill(), |plan| vfs.crash(&plan))
     }
 }
 
@@ -140,32 +137,29 @@ pub fn crash_everywhere(
         checked: Arc::clone(checked),
         found: Arc::new(Mutex::new(Ok(PowerCounts::default()))),
     };
-    let found = Arc::clone(&crasher.found);
-    let played = play(&mut player, setup, from, crasher);
+    let played = play(&mut player, setup, from, &crasher);
     let disk = player.vfs.clone();
     let finished = played.and_then(|()| player.finish());
     disk.clear_observer();
-    let mut counts = found.lock().clone()?;
+    let mut counts = crasher.found.lock().clone()?;
     let happened =
         finished.map_err(|broken| Trial::Power { crashes: Vec::new() }.failed(setup, broken))?;
     counts += PowerCounts { histories: 1, happened, ..PowerCounts::default() };
     Ok(counts)
 }
 
-fn play(player: &mut Player, setup: &Setup, from: usize, crasher: Crasher) -> Result<(), Broken> {
-    let found = Arc::clone(&crasher.found);
-    let mut crasher = Some(crasher);
-    let mut begin = |player: &mut Player, step: usize| {
-        if let Some(crasher) = crasher.take_if(|_| step == from) {
+fn play(player: &mut Player, setup: &Setup, from: usize, crasher: &Crasher) -> Result<(), Broken> {
+    // Step 0 opens the store.
+    for (index, step) in [None].into_iter().chain(setup.steps.iter().map(Some)).enumerate() {
+        if index == from {
+            let crasher = crasher.clone();
             player.watch(move |vfs, base| crasher.watch(vfs, base));
         }
-    };
-    begin(player, 0);
-    player.open()?;
-    for (index, step) in setup.steps.iter().enumerate() {
-        begin(player, index + 1);
-        player.step(step)?;
-        if found.lock().is_err() {
+        match step {
+            None => player.open()?,
+            Some(step) => player.step(step)?,
+        }
+        if crasher.found.lock().is_err() {
             break;
         }
     }
@@ -292,15 +286,10 @@ impl Crasher {
         // A copy for crashes during opening, since the check itself writes.
         let is_deep = crashes.len() < 3 && key.is_multiple_of(DEEPER);
         let before = is_deep.then(|| image.kill());
-        check_image(&self.setup, image, oracle, floor, counts)
-            .and_then(|()| match &before {
-                Some(before) => refuse_damage(&self.setup, before, key, counts),
-                None => Ok(()),
-            })
-            .map_err(|broken| {
-                Trial::Power { crashes: crashes.to_vec() }.failed(&self.setup, broken)
-            })?;
+        let failed = |it| Trial::Power { crashes: crashes.to_vec() }.failed(&self.setup, it);
+        check_image(&self.setup, image, oracle, floor, counts).map_err(failed)?;
         let Some(before) = before else { return Ok(()) };
+        refuse_damage(&self.setup, &before, key, counts).map_err(failed)?;
         let some = |op| {
             let plans = CrashPlan::all(op ^ 0x5eed).skip(op as usize % DEEP_PLANS);
             plans.step_by(DEEP_PLANS).map(|plan| Crash { op, plan: Some(plan) }).collect()
@@ -334,17 +323,12 @@ fn refuse_damage(
     failing("a flipped bit", flipped)?;
     let due = store_files(&damaged);
     let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
-    match options.open(Path::new(DIR)) {
-        Err(Error::Corruption(_)) => {}
-        Err(other) => return Err(Broken::new("a refusal for corruption", other.to_string())),
-        Ok(_) => {
-            let found = format!("it opens with a flipped bit in {}", target.display());
-            return Err(Broken::new("a refusal for corruption", found));
-        }
-    }
-    if store_files(&damaged) != due {
-        return Err(Broken::new("a refused store as it was", "another"));
-    }
+    let (is_refused, found) = match options.open(DIR) {
+        Err(error) => (matches!(error, Error::Corruption(_)), error.to_string()),
+        Ok(_) => (false, format!("it opens with a flipped bit in {}", target.display())),
+    };
+    ensure(is_refused, "a refusal for corruption", found)?;
+    ensure(store_files(&damaged) == due, "a refused store as it was", "another")?;
     counts.refused += 1;
     Ok(())
 }
@@ -358,19 +342,15 @@ pub(super) fn check_image(
     counts: &mut PowerCounts,
 ) -> Result<(), Broken> {
     if !failing("a look", vfs.exists(Path::new(DIR)))? {
-        return match floor {
-            0 => Ok(()),
-            _ => Err(Broken::new(format!("{floor} batches at least"), "no store")),
-        };
+        return ensure(floor == 0, format_args!("{floor} batches at least"), "no store");
     }
     let runtime = InlineRuntime::new(CHECK_SEED);
     let open = || setup.shape.on(vfs.clone(), &runtime).open(Path::new(DIR));
     let before = table_files(vfs)?;
     let db = failing("opening the store", open())?;
     let (files, tree) = (table_files(vfs)?, live_tables(&db));
-    if files != tree {
-        return Err(Broken::new(format!("the files of the tables {tree:?}"), format!("{files:?}")));
-    }
+    let expected = format_args!("the files of the tables {tree:?}");
+    ensure(files == tree, expected, format_args!("{files:?}"))?;
     counts.orphans += before.difference(&files).count() as u64;
     counts.unclean += u64::from(!db.recovery().clean);
     counts.torn_tails += u64::from(!db.recovery().dropped.is_empty());
@@ -379,16 +359,12 @@ pub(super) fn check_image(
     counts.unknown_kept += u64::from(kept > oracle.acknowledged());
     let due = db.stats().last_seqno.0 + 1;
     let after = failing("a write afterwards", db.put(b"~afterwards", b"1"))?;
-    if after.0 != due {
-        return Err(Broken::new(format!("sequence number {due} afterwards"), after.to_string()));
-    }
+    ensure(after.0 == due, format_args!("sequence number {due} afterwards"), after)?;
     drop(db);
     let db = failing("opening it again", open())?;
     let value = failing("a get afterwards", db.get(b"~afterwards"))?;
-    if db.stats().last_seqno != after || value.as_deref() != Some(b"1") {
-        return Err(Broken::new("the write after the crash", "it is gone at the next opening"));
-    }
-    Ok(())
+    let is_there = db.stats().last_seqno == after && value.as_deref() == Some(b"1");
+    ensure(is_there, "the write after the crash", "it is gone at the next opening")
 }
 
 #[cfg(test)]

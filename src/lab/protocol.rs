@@ -57,6 +57,41 @@ pub(super) enum Said {
     },
 }
 
+/// What a worker has said so far.
+#[derive(Debug, Default)]
+pub(super) struct Heard {
+    /// The store is open.
+    pub(super) is_open: bool,
+    /// In the order of the output.
+    pub(super) acked: Vec<AckedOp>,
+    /// Snapshots checked and found right.
+    pub(super) looked: u64,
+    /// The errors that the store returned.
+    pub(super) errors: Vec<String>,
+    /// The last promise that was broken.
+    pub(super) broken: Option<String>,
+    /// The output has ended.
+    pub(super) ended: bool,
+}
+
+impl Heard {
+    pub(super) fn hear(&mut self, said: Said) {
+        match said {
+            Said::Open { .. } => self.is_open = true,
+            Said::Ack(acked) => self.acked.push(acked),
+            Said::Looked => self.looked += 1,
+            Said::Failed { detail } => self.errors.push(detail),
+            Said::Broken { detail } => self.broken = Some(detail),
+        }
+    }
+
+    /// What was wrong, on a disk that does not fail.
+    pub(super) fn complaint(&self) -> Option<String> {
+        let error = || self.errors.last().map(|error| format!("the store says: {error}"));
+        self.broken.clone().or_else(error)
+    }
+}
+
 /// Encodes a message as a line.
 pub(super) fn line(said: &impl Serialize) -> String {
     format!("{}\n", serde_json::json!(said))

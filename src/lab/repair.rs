@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 
 use super::artifact::{Artifact, Trial};
 use super::counts::counts;
+use super::damage;
 use super::damage::harm::{self, DamagedFile, Harm};
-use super::damage::{self};
 use super::dice::SeededDice;
 use super::history::Setup;
-use super::oracle::{Broken, Oracle, Pairs, content_of, failing};
+use super::oracle::{Broken, Oracle, Pairs, content_of, ensure, failing};
 use super::player::{DIR, Player, StoreFiles, store_files};
 use super::tools;
 use crate::format::batch::TIME_KEY;
@@ -88,17 +88,16 @@ pub fn sweep(setup: &Setup) -> Result<RepairCounts, Box<Artifact>> {
 /// What is wrong with the result.
 pub fn run(setup: &Setup, case: u64) -> Result<(), Broken> {
     let scenes = scenes(setup)?;
-    match scenes.get((case / DAMAGES) as usize) {
-        Some(scene) => round(setup, scene, case, &mut RepairCounts::default()),
-        None => Ok(()),
-    }
+    let Some(scene) = scenes.get((case / DAMAGES) as usize) else { return Ok(()) };
+    round(setup, scene, case, &mut RepairCounts::default())
 }
 
 /// The history closed, killed at its end, and cut off at points in between.
 fn scenes(setup: &Setup) -> Result<Vec<Scene>, Broken> {
-    let mut player = Player::new(setup);
-    let moments = Arc::new(Mutex::new(Moments::new(setup, Arc::clone(&player.oracle))));
-    player.open()?;
+    let mut player = Player::opened(setup)?;
+    let (oracle, dice) = (Arc::clone(&player.oracle), SeededDice::new(setup.seed, 0x4e9a));
+    let moments = Moments { oracle, dice, passed: 0, older: Vec::new(), scenes: Vec::new() };
+    let moments = Arc::new(Mutex::new(moments));
     let passing = Arc::clone(&moments);
     player.watch(move |disk, _| {
         let moments = Arc::clone(&passing);
@@ -110,19 +109,10 @@ fn scenes(setup: &Setup) -> Result<Vec<Scene>, Broken> {
         moments.lock().older.push(files);
     }
     player.vfs.clear_observer();
-    let oracle = Arc::clone(&player.oracle);
-    let disk = player.vfs.clone();
-    let (killed, acknowledged) = (disk.kill(), oracle.lock().clone());
-    player.finish()?;
-    let mut moments = moments.lock();
-    let older = std::mem::take(&mut moments.older);
-    let mut scenes = std::mem::take(&mut moments.scenes);
-    for scene in &mut scenes {
-        scene.older = older[..scene.older.len()].to_vec();
-    }
-    scenes.push(Scene { disk: killed, oracle: acknowledged, older: older.clone() });
-    scenes.push(Scene { disk: disk.kill(), oracle: oracle.lock().clone(), older });
-    Ok(scenes)
+    let ends = [player.killed(), player.closed()?];
+    let Moments { older, scenes, .. } = &mut *moments.lock();
+    scenes.extend(ends.map(|(disk, oracle)| Scene { disk, oracle, older: older.clone() }));
+    Ok(std::mem::take(scenes))
 }
 
 /// A uniform random sample of the moments in a history.
@@ -135,11 +125,6 @@ struct Moments {
 }
 
 impl Moments {
-    fn new(setup: &Setup, oracle: Arc<Mutex<Oracle>>) -> Moments {
-        let dice = SeededDice::new(setup.seed, 0x4e9a);
-        Moments { oracle, dice, passed: 0, older: Vec::new(), scenes: Vec::new() }
-    }
-
     fn pass(&mut self, disk: &SimVfs) {
         self.passed += 1;
         let place = match self.scenes.len() {
@@ -153,15 +138,11 @@ impl Moments {
         let disk = match self.dice.below(3) {
             0 => {
                 oracle.lose_power();
-                let plans = CrashPlan::all(self.passed).count() as u64;
-                let plan = CrashPlan::all(self.passed).nth(self.dice.below(plans) as usize);
-                plan.map_or_else(|| disk.kill(), |plan| disk.crash(&plan))
+                disk.crash(&self.dice.one_of(&CrashPlan::all(self.passed).collect::<Vec<_>>()))
             }
             _ => disk.kill(),
         };
-        // Only their number matters, since they are filled in later.
-        let older = vec![StoreFiles::new(); self.older.len()];
-        let scene = Scene { disk, oracle, older };
+        let scene = Scene { disk, oracle, older: self.older.clone() };
         match self.scenes.get_mut(place) {
             Some(old) => *old = scene,
             None => self.scenes.push(scene),
@@ -266,10 +247,7 @@ fn repaired(
             return Err(different(key, &content, &due, plan.losses.is_empty()));
         }
     }
-    match plan.losses.is_empty() {
-        true => Err(Broken::new("whole batches where nothing is lost", "parts of some")),
-        false => Ok(()),
-    }
+    ensure(!plan.losses.is_empty(), "whole batches where nothing is lost", "parts of some")
 }
 
 /// Whether the report says that this key may have changed. Lost manifests are no excuse if nothing

@@ -9,7 +9,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::frames::Expect;
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::os::OsVfs;
@@ -107,11 +106,7 @@ impl Site {
 
     /// Removes the files in a directory, but not the directory.
     pub(super) fn wipe(&self, dir: &Path) -> Result<()> {
-        if !self.vfs.exists(dir)? {
-            return Ok(());
-        }
-        let names = self.vfs.list(dir)?;
-        names.iter().try_for_each(|name| self.vfs.remove(&dir.join(name)))
+        self.names(dir)?.iter().try_for_each(|name| self.vfs.remove(&dir.join(name)))
     }
 
     /// Copies the store as it is. Tables are immutable, so a hard link is enough; older manifests
@@ -120,13 +115,10 @@ impl Site {
         let (from, to) = (self.store(), self.copy());
         self.wipe(&to)?;
         self.vfs.create_dir_all(&to)?;
-        if !self.vfs.exists(&from)? {
-            return Ok(());
-        }
         let current = from.join("CURRENT");
         let current = if self.vfs.exists(&current)? { self.read(&current)? } else { Vec::new() };
         let current = current.split(|byte| *byte == b' ').next().unwrap_or_default();
-        for name in self.vfs.list(&from)? {
+        for name in self.names(&from)? {
             let is_past = name.starts_with("MANIFEST-") && name.as_bytes() < current;
             if is_past || name == "LOCK" {
                 continue;
@@ -150,8 +142,13 @@ impl Site {
         self.vfs.create(path)?.write_at(bytes, 0)
     }
 
+    /// The names in a directory, which need not exist.
+    fn names(&self, dir: &Path) -> Result<Vec<String>> {
+        if self.vfs.exists(dir)? { self.vfs.list(dir) } else { Ok(Vec::new()) }
+    }
+
     pub(super) fn is_empty(&self, dir: &Path) -> Result<bool> {
-        Ok(!self.vfs.exists(dir)? || self.vfs.list(dir)?.is_empty())
+        Ok(self.names(dir)?.is_empty())
     }
 
     /// Whether there is a store, possibly a damaged one.
@@ -159,26 +156,10 @@ impl Site {
         self.vfs.exists(&dir.join("CURRENT"))
     }
 
-    /// What an inspection finds wrong with a closed store.
-    pub(super) fn unsound(&self, dir: &Path) -> Result<Option<String>> {
-        let mut first = None;
-        let options = CheckOptions::default();
-        let report = check(&self.vfs, dir, &options, &mut |found| {
-            if found.is_damage() {
-                first.get_or_insert(found.to_string());
-            }
-            Ok::<(), Error>(())
-        })?;
-        Ok(first.or_else(|| report.failed.first().map(ToString::to_string)))
-    }
-
     /// Calls `seen` with the reason of each edit in the store's manifests.
     pub(super) fn edits(&self, seen: &mut dyn FnMut(String)) -> Result<()> {
         let dir = self.store();
-        if !self.vfs.exists(&dir)? {
-            return Ok(());
-        }
-        for name in self.vfs.list(&dir)?.iter().filter(|name| name.starts_with("MANIFEST-")) {
+        for name in self.names(&dir)?.iter().filter(|name| name.starts_with("MANIFEST-")) {
             let file = self.vfs.open(&dir.join(name), Access::Read)?;
             let read = read_manifest::<Error>(&*file, &Expect::default(), &mut |item| {
                 if let ManifestItem::Frame(edit) = item
@@ -247,7 +228,7 @@ mod tests {
         copy.put("a", "3").unwrap();
         copy.compact::<&str, _>(..).unwrap();
         copy.close().unwrap();
-        assert_eq!(site.unsound(&site.copy()).unwrap(), None);
+        assert_eq!(crate::lab::tools::damage_in(&OsVfs, &site.copy()).unwrap(), None);
         assert_eq!(db.get("a").unwrap().as_deref(), Some(&b"1"[..]));
         assert_eq!(db.get("b").unwrap().as_deref(), Some(&b"2"[..]));
         let mut reasons = Vec::new();

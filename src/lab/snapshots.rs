@@ -1,6 +1,6 @@
 //! What a snapshot must look like from inside the writing process.
 
-use super::oracle::{Broken, Pairs, content_of};
+use super::oracle::{Broken, Pairs, content_of, ensure};
 use super::workload::{WRITERS, counted, counter_key, origin, owner};
 use crate::Db;
 
@@ -18,27 +18,20 @@ pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
 pub(super) fn look(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Broken> {
     let snapshot = db.snapshot();
     let shown = content_of(&snapshot)?;
-    if content_of(&snapshot)? != shown {
-        return Err(Broken::new(
-            "a snapshot that is the same twice",
-            "other pairs the second time",
-        ));
-    }
-    if let Some((stream, written)) = writer
-        && of_writer(stream, &shown) != *written
-    {
-        let expected = format!("what stream {stream} has written");
-        return Err(Broken::new(expected, "something else at a snapshot"));
+    let again = content_of(&snapshot)?;
+    ensure(again == shown, "a snapshot that is the same twice", "other pairs the second time")?;
+    if let Some((stream, written)) = writer {
+        let expected = format_args!("what stream {stream} has written");
+        ensure(of_writer(stream, &shown) == *written, expected, "something else at a snapshot")?;
     }
     let counts =
         [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| counted(it)));
     for (key, value) in &shown {
         let Some(writer) = owner(key).filter(|writer| *writer < WRITERS) else { continue };
         let known = counts[writer as usize].unwrap_or(0);
-        if !origin(value).is_some_and(|(stream, n)| stream == writer && n <= known) {
-            let found = format!("\"{}\" of a later one at a snapshot", key.escape_ascii());
-            return Err(Broken::new(format!("operations up to number {known}"), found));
-        }
+        let is_known = origin(value).is_some_and(|(stream, n)| stream == writer && n <= known);
+        let found = format_args!("\"{}\" of a later one at a snapshot", key.escape_ascii());
+        ensure(is_known, format_args!("operations up to number {known}"), found)?;
     }
     Ok(())
 }

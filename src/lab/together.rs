@@ -5,21 +5,22 @@
 //! read must be the content at one of the moments between the beginning and the end of the read;
 //! at which one, snapshots, transactions and checkpoints say themselves.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::vec;
 
 use parking_lot::Mutex;
 
 use super::history::{HistoryStep, KeyChange, Shape};
-use super::oracle::{Batch, Broken, Oracle, Pairs, content_of, effects, failing, first_difference};
+use super::oracle::{
+    Batch, Broken, Oracle, Pairs, content_of, effects, ensure, failing, first_difference,
+};
 use super::player::{self, DIR, transacted, write_batch};
 use super::tools;
 use crate::runtime::inline::InlineRuntime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Priority, Runtime, Step};
-use crate::vfs::sim::{CrashPlan, SimVfs};
-use crate::{Db, Durability, Error, Iter, Keyspace, Snapshot, Transaction, WriteBatch};
+use crate::vfs::sim::SimVfs;
+use crate::{Db, Error, Iter, Keyspace, Snapshot, Transaction, WriteBatch};
 
 /// How long a disk operation takes, in microseconds: long enough for others to come in between.
 const OPERATION_US: u64 = 20;
@@ -92,12 +93,9 @@ pub(super) fn play(
                 held: Vec::new(),
                 is_done: false,
             });
-            let step = move || match thread.as_mut().is_some_and(HistoryThread::go_on) {
-                true => Step::Worked,
-                false => {
-                    thread = None;
-                    Step::Idle
-                }
+            let step = move || {
+                thread.take_if(|thread| !thread.go_on());
+                if thread.is_some() { Step::Worked } else { Step::Idle }
             };
             system.spawn(&format!("thread-{number}"), Priority::Normal, Box::new(step))
         })
@@ -233,7 +231,12 @@ impl HistoryThread {
                 let reader = failing("a reader", options.open_read_only(DIR))?;
                 self.read_copy("a reader", before, &reader)?;
             }
-            HistoryStep::Checkpoint => self.checkpoint()?,
+            HistoryStep::Checkpoint => {
+                self.batch += 1;
+                let before = db.stats().last_seqno.0;
+                let copy = player::checkpoint(db, shared.shape, &shared.vfs, self.batch as u64)?;
+                self.read_copy("a checkpoint", before, &copy)?;
+            }
             HistoryStep::Inspect => tools::sound(&shared.vfs, DIR.as_ref())?,
             // The rest needs the store for itself.
             _ => {}
@@ -248,9 +251,7 @@ impl HistoryThread {
     /// Reads a handle of its own, which shows at least what was there before it was asked for.
     fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Broken> {
         let at = copy.stats().last_seqno.0;
-        if at < before {
-            return Err(Broken::new(format!("{what} of {before} at least"), at.to_string()));
-        }
+        ensure(at >= before, format_args!("{what} of {before} at least"), at)?;
         self.read(what, (at, at), content_of(&copy.snapshot())?);
         Ok(())
     }
@@ -271,19 +272,18 @@ impl HistoryThread {
     fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
         let batch = self.effects(changes);
         let Some((key, _)) = batch.first() else { return Ok(()) };
-        let durability = if sync { Durability::Sync } else { Durability::Buffered };
+        let durability = player::durability(sync);
         let (keyspace, ops) = (Keyspace::split(key).0, write_batch(&batch));
         let written = |last| WrittenBatch { batch, last, is_ingest: false };
         let db = &self.shared.db;
+        let turn = |ops| move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
         match self.batch % 4 {
             0 => {
-                let turn = move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
-                let reads = failing("a transaction", db.transact_with(durability, turn))?;
+                let reads = failing("a transaction", db.transact_with(durability, turn(ops)))?;
                 reads.note(keyspace, written, &self.notes);
             }
             1 => {
                 let notes = Arc::clone(&self.notes);
-                let turn = move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
                 let told = move |turn: crate::Result<TransactionReads>| match turn {
                     Ok(reads) => reads.note(keyspace, written, &notes),
                     Err(Error::NotInMemory) => {}
@@ -292,7 +292,7 @@ impl HistoryThread {
                         notes.lock().broken.get_or_insert(broken);
                     }
                 };
-                failing("a submission", db.submit(durability, turn, told))?;
+                failing("a submission", db.submit(durability, turn(ops), told))?;
             }
             _ => {
                 let last = failing("a write", db.write(ops, durability))?.0;
@@ -307,22 +307,10 @@ impl HistoryThread {
         if batch.is_empty() {
             return Ok(());
         }
-        let mut writer = failing("an ingest", self.shared.db.ingest_writer())?;
-        player::add_to_ingest(&mut writer, &batch)?;
+        let writer = failing("an ingest", player::begin_ingest(&self.shared.db, &batch))?;
         let last = failing("the commit of an ingest", writer.commit())?.0;
         self.notes.lock().written.push(WrittenBatch { batch, last, is_ingest: true });
         Ok(())
-    }
-
-    fn checkpoint(&mut self) -> Result<(), Broken> {
-        self.batch += 1;
-        let SharedStore { db, vfs, shape, .. } = &*self.shared;
-        let dir = PathBuf::from(format!("/beach/copy{}", self.batch));
-        let before = db.stats().last_seqno.0;
-        failing("a checkpoint", db.checkpoint(&dir))?;
-        let options = shape.on(vfs.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(6000));
-        let copy = failing("opening a checkpoint", options.open_read_only(&dir))?;
-        self.read_copy("a checkpoint", before, &copy)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::oracle::{Broken, Pairs, failing, first_difference};
+use super::oracle::{Broken, Pairs, ensure, failing, first_difference};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff, side};
@@ -46,18 +46,11 @@ pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> 
         let found = "a read returns nothing, by `find`";
         return Err(Broken::new(format!("a value for {}", key.escape_ascii()), found));
     }
-    if returned.len() != content.len() {
-        let found = format!("{}, by `find`", returned.len());
-        return Err(Broken::new(format!("{} keys", content.len()), found));
-    }
-    let sums = usage(vfs, dir, now_ms)?;
-    match sums[0] + sums[1] == content.len() as u64 {
-        true => Ok(()),
-        false => {
-            let found = format!("{}, by `du`", sums[0] + sums[1]);
-            Err(Broken::new(format!("{} live values", content.len()), found))
-        }
-    }
+    let (count, found) = (content.len(), returned.len());
+    ensure(found == count, format_args!("{count} keys"), format_args!("{found}, by `find`"))?;
+    let [in_tables, in_logs, ..] = usage(vfs, dir, now_ms)?;
+    let found = format_args!("{}, by `du`", in_tables + in_logs);
+    ensure(in_tables + in_logs == count as u64, format_args!("{count} live values"), found)
 }
 
 /// Every pair outside the store's own keyspace, as `diff` reads it when the other side has none.
@@ -77,10 +70,9 @@ pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Br
         Ok::<(), Error>(())
     });
     failing("`diff`", done)?;
-    match totals.damaged {
-        0 => Ok(pairs),
-        damaged => Err(Broken::new("no damage", format!("{damaged} findings, by `diff`"))),
-    }
+    let damaged = totals.damaged;
+    ensure(damaged == 0, "no damage", format_args!("{damaged} findings, by `diff`"))?;
+    Ok(pairs)
 }
 
 /// Checks that `check` finds no damage.
@@ -88,17 +80,21 @@ pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Br
 /// # Errors
 /// The first finding.
 pub(super) fn sound(vfs: &dyn Vfs, dir: &Path) -> Result<(), Broken> {
+    let damage = failing("a check", damage_in(vfs, dir))?;
+    damage.map_or(Ok(()), |found| Err(Broken::new("a sound store", found)))
+}
+
+/// The first damage that `check` finds, or else the first file that it cannot read.
+pub(super) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<String>> {
     let mut first = None;
-    let checked = check(vfs, dir, &CheckOptions::default(), &mut |finding| {
+    let report = check(vfs, dir, &CheckOptions::default(), &mut |finding| {
         if finding.is_damage() {
             first.get_or_insert_with(|| finding.to_string());
         }
         Ok::<(), Error>(())
-    });
-    match failing("a check", checked)?.is_sound() {
-        true => Ok(()),
-        false => Err(Broken::new("a sound store", first.unwrap_or_default())),
-    }
+    })?;
+    let first = first.or_else(|| report.failed.first().map(ToString::to_string));
+    Ok(first.or_else(|| (!report.is_sound()).then(String::new)))
 }
 
 /// How many entries `du` counts: live ones in tables and in logs, then obsolete ones and tombstones in tables.

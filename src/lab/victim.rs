@@ -8,27 +8,12 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::protocol::{self, AckedOp, Said, WorkOrder};
+use super::protocol::{self, Heard, WorkOrder};
 use crate::runtime::processes::ChildProcess;
 use crate::runtime::{Priority, Runtime, Step, Worker};
 
 /// The longest sleep between checks whether to stop, in microseconds.
 const NAP_US: u64 = 20_000;
-
-/// The worker's output so far.
-#[derive(Debug, Default)]
-pub(super) struct Heard {
-    /// The store is open; how many bytes of log were replayed.
-    pub(super) open: Option<u64>,
-    /// In the order of the output.
-    pub(super) acked: Vec<AckedOp>,
-    /// Snapshots checked and found right.
-    pub(super) looked: u64,
-    /// What was wrong.
-    pub(super) broken: Option<String>,
-    /// The output has ended.
-    pub(super) ended: bool,
-}
 
 /// A running worker, and the thread that reads its output. Dropping it kills the worker and waits for it.
 pub(super) struct Victim<'r> {
@@ -93,9 +78,7 @@ impl<'r> Victim<'r> {
         let (heard, changed) = &*self.heard;
         let mut heard = heard.lock();
         // The pipe ends with the process, and so does the listener.
-        while !heard.ended {
-            changed.wait(&mut heard);
-        }
+        changed.wait_while(&mut heard, |heard| !heard.ended);
         Ok((status, std::mem::take(&mut heard)))
     }
 }
@@ -113,30 +96,14 @@ fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &(Mutex<Heard>, Co
     let mut text = String::new();
     let read = lines.as_mut().map_or(Ok(0), |lines| lines.read_line(&mut text));
     let mut heard = shared.0.lock();
-    let is_news = match protocol::parse(&text) {
-        _ if !matches!(read, Ok(1..)) => {
-            heard.ended = true;
-            shared.1.notify_all();
-            return Step::Idle;
-        }
-        Some(Said::Open { replayed_bytes }) => heard.open.replace(replayed_bytes).is_none(),
-        Some(Said::Ack(acked)) => {
-            heard.acked.push(acked);
-            heard.acked.len() == 1
-        }
-        Some(Said::Looked) => {
-            heard.looked += 1;
-            false
-        }
-        Some(Said::Failed { detail }) => {
-            heard.broken.replace(format!("the store says: {detail}")).is_none()
-        }
-        Some(Said::Broken { detail }) => heard.broken.replace(detail).is_none(),
-        // Truncated by the kill.
-        None => false,
-    };
-    if is_news {
+    let before = (heard.acked.is_empty(), heard.complaint());
+    heard.ended |= !matches!(read, Ok(1..));
+    // A line that the kill has truncated says nothing.
+    if let Some(said) = protocol::parse(&text) {
+        heard.hear(said);
+    }
+    if heard.ended || before != (heard.acked.is_empty(), heard.complaint()) {
         shared.1.notify_all();
     }
-    Step::Worked
+    if heard.ended { Step::Idle } else { Step::Worked }
 }

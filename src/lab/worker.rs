@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::bank;
-use super::oracle::{Broken, Pairs};
+use super::oracle::{Batch, Broken, OpEffect, Pairs, ensure, owned};
+use super::player::{begin_ingest, durability};
 use super::protocol::{self, AckedOp, Said, WorkOrder};
 use super::site::{SLOTS, Site, tiny_options};
 use super::snapshots;
@@ -23,7 +24,7 @@ use super::workload::{
 use crate::runtime::{Priority, Runtime, Step, Worker};
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Durability, Error, Result, SeqNo, StoredKey, WriteBatch};
+use crate::{Db, Durability, Error, Result, SeqNo, WriteBatch};
 
 /// The settings of a worker process.
 #[derive(Clone, Debug)]
@@ -122,23 +123,15 @@ impl WriterThreads {
         readers: u64,
     ) -> Result<WriterThreads> {
         let place = Arc::new(place);
-        let pairs =
-            place.db.everything().map(|pair| pair.map(|(key, value)| (key, value.to_vec())));
-        let pairs = pairs.collect::<Result<Pairs>>()?;
+        let pairs = place.db.everything().map(owned).collect::<Result<Pairs>>()?;
         let (mut workers, unfinished) = (Vec::new(), Arc::<AtomicU64>::default());
         for stream in streams {
             unfinished.fetch_add(1, Ordering::Relaxed);
             let written = snapshots::of_writer(stream, &pairs);
             let n = done.get(stream as usize).copied().unwrap_or(0);
-            let mut hand = Hand {
-                place: Arc::clone(&place),
-                stream,
-                n,
-                last,
-                unfinished: Arc::clone(&unfinished),
-                written,
-                checkpoints: 0,
-            };
+            let (own, unfinished) = (Arc::clone(&place), Arc::clone(&unfinished));
+            let mut hand =
+                Hand { place: own, stream, n, last, unfinished, written, checkpoints: 0 };
             let step = Box::new(move || hand.step());
             let name = format!("stream-{stream}");
             workers.push(place.runtime.spawn(&name, Priority::Normal, step));
@@ -169,22 +162,13 @@ impl WriterThreads {
 }
 
 /// Why an operation failed.
+#[derive(Debug, thiserror::Error)]
 enum Trouble {
-    Engine(Error),
+    #[error(transparent)]
+    Engine(#[from] Error),
     /// The store returned something wrong.
-    Wrong(Broken),
-}
-
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Trouble {
-        Trouble::Engine(error)
-    }
-}
-
-impl From<Broken> for Trouble {
-    fn from(broken: Broken) -> Trouble {
-        Trouble::Wrong(broken)
-    }
+    #[error(transparent)]
+    Wrong(#[from] Broken),
 }
 
 impl WorkPlace {
@@ -196,17 +180,14 @@ impl WorkPlace {
         match &done {
             Ok(()) => {}
             Err(Trouble::Engine(error)) => (self.say)(Said::Failed { detail: error.to_string() }),
-            Err(Trouble::Wrong(Broken { expected, found })) => {
-                let detail = format!("expected {expected}, found {found}");
-                (self.say)(Said::Broken { detail });
-            }
+            Err(Trouble::Wrong(broken)) => (self.say)(Said::Broken { detail: broken.to_string() }),
         }
         done
     }
 
     /// Checks a snapshot, as a writer that has written these pairs, or as a mere reader.
     fn look(&self, writer: Option<(u64, &Pairs)>) -> Result<(), Trouble> {
-        match self.streams.kind() {
+        match self.streams.kind {
             StreamKind::Bank => bank::look(&self.db)?,
             StreamKind::Workload | StreamKind::Crowd => snapshots::look(&self.db, writer)?,
         }
@@ -260,13 +241,13 @@ impl Hand {
     fn perform(&mut self, op: &StreamOp) -> Result<(), Trouble> {
         let place = Arc::clone(&self.place);
         let db = &place.db;
-        let mut checkpoint = None;
+        let (durability, mut checkpoint) = (durability(op.via == WriteVia::Synced), None);
         let seqno = match &op.task {
             Task::Write { .. } if op.via == WriteVia::Ingest => ingest(db, op)?,
-            Task::Write { .. } => db.write(op.batch(&self.written), durability(op))?,
+            Task::Write { .. } => db.write(op.batch(&self.written), durability)?,
             Task::Transfer { from, to, .. } => {
                 let (op, from, to) = (op.clone(), *from, *to);
-                db.transact_with(durability(&op), move |tx| bank::perform(tx, &op, from, to))?
+                db.transact_with(durability, move |tx| bank::perform(tx, &op, from, to))?
             }
             Task::Keep(upkeep) => {
                 let (seqno, slot) = self.keep(upkeep)?;
@@ -280,11 +261,9 @@ impl Hand {
             return Ok(());
         }
         let read = db.get(counter_key(stream))?.and_then(|value| counted(&value));
-        if read != Some(n) {
-            let expected =
-                format!("operation {n} of writer {stream} right after it was acknowledged");
-            return Err(Broken::new(expected, format!("{read:?}")).into());
-        }
+        let expected =
+            format_args!("operation {n} of writer {stream} right after it was acknowledged");
+        ensure(read == Some(n), expected, format_args!("{read:?}"))?;
         if let Task::Write { look, .. } = op.task {
             op.apply(&mut self.written);
             if look {
@@ -315,22 +294,12 @@ impl Hand {
     }
 }
 
-fn durability(op: &StreamOp) -> Durability {
-    if op.via == WriteVia::Synced { Durability::Sync } else { Durability::Buffered }
-}
-
 fn ingest(db: &Db, op: &StreamOp) -> Result<SeqNo> {
-    let mut writer = db.ingest_writer()?;
     let mut effects = op.effects(&Pairs::new());
     effects.sort();
-    for (key, value) in effects {
-        let key = StoredKey::from_stored(key);
-        match value {
-            Some(value) => writer.put(key, value)?,
-            None => writer.delete(key)?,
-        }
-    }
-    writer.commit()
+    let effect = |value: Option<_>| value.map_or(OpEffect::Deleted, OpEffect::Value);
+    let batch: Batch = effects.into_iter().map(|(key, value)| (key, effect(value))).collect();
+    begin_ingest(db, &batch)?.commit()
 }
 
 #[cfg(test)]

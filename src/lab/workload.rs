@@ -72,6 +72,9 @@ pub(super) enum Task {
     Keep(Upkeep),
 }
 
+/// A key and its new value; none if it is deleted.
+pub(super) type NewValue = (Vec<u8>, Option<Vec<u8>>);
+
 /// One operation of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StreamOp {
@@ -126,10 +129,9 @@ pub(super) fn owner(key: &[u8]) -> Option<u64> {
 }
 
 impl StreamOp {
-    /// What this operation changes in a store with these pairs: keys with their new value, or none.
-    /// The last one is the counter.
+    /// What this operation changes in a store with these pairs. The last change is that of the counter.
     #[must_use]
-    pub(super) fn effects(&self, before: &Pairs) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    pub(super) fn effects(&self, before: &Pairs) -> Vec<NewValue> {
         let mut effects = match &self.task {
             Task::Write { changes, .. } => (0..)
                 .zip(changes)
@@ -213,7 +215,7 @@ impl StreamKind {
 /// All streams for one store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Streams {
-    kind: StreamKind,
+    pub(super) kind: StreamKind,
     seed: u64,
     /// The percentage of synced writes: after some kills much is not promised to be durable, after
     /// others little.
@@ -225,22 +227,12 @@ impl Streams {
     #[must_use]
     pub(super) fn new(kind: StreamKind, seed: u64, epoch: u64) -> Streams {
         let mut dice = SeededDice::new(seed, epoch.wrapping_add(1 << 40));
-        match kind {
-            StreamKind::Workload => {
-                let synced = dice.one_of(&[0, 1, 22]);
-                Streams { kind, synced, seed: dice.0.next_u64() }
-            }
-            StreamKind::Bank => {
-                Streams { kind, synced: 10, seed: SeededDice::new(seed, epoch).below(u64::MAX) }
-            }
-            StreamKind::Crowd => Streams { kind, synced: 80, seed: dice.0.next_u64() },
-        }
-    }
-
-    /// The kind of workload.
-    #[must_use]
-    pub(super) fn kind(self) -> StreamKind {
-        self.kind
+        let (synced, seed) = match kind {
+            StreamKind::Workload => (dice.one_of(&[0, 1, 22]), dice.0.next_u64()),
+            StreamKind::Bank => (10, SeededDice::new(seed, epoch).below(u64::MAX)),
+            StreamKind::Crowd => (80, dice.0.next_u64()),
+        };
+        Streams { kind, seed, synced }
     }
 
     /// The operation with this number, from 1.

@@ -45,8 +45,7 @@ impl ChildProcess {
     /// # Errors
     /// The system's, here and below.
     pub fn start(command: &mut Command) -> io::Result<ChildProcess> {
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        Ok(ChildProcess { output: child.stdout.take().map(BufReader::new), child })
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map(ChildProcess::from)
     }
 
     /// Writes to its input.
@@ -84,6 +83,13 @@ impl ChildProcess {
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
         self.child.kill()?;
         self.wait()
+    }
+}
+
+/// For a process whose input and output go elsewhere.
+impl From<Child> for ChildProcess {
+    fn from(mut child: Child) -> ChildProcess {
+        ChildProcess { output: child.stdout.take().map(BufReader::new), child }
     }
 }
 

@@ -1,6 +1,7 @@
 //! `beach-crash replay`, `minimize` and `list`: recorded failures.
 #![allow(clippy::disallowed_methods, reason = "artifacts are a person's files, no part of a store")]
 
+use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -26,22 +27,8 @@ pub(crate) struct ArtifactArgs {
     pub artifact: PathBuf,
 }
 
-/// Writes the artifact of a failure and says how to replay it; returns the status of the campaign.
-pub(super) fn conclude(dir: &Path, found: Option<Artifact>, out: &mut Output) -> Outcome {
-    let Some(artifact) = found else { return Ok(Status::Done) };
-    let path = write(dir, &artifact)?;
-    out.finish()?;
-    out.error(format!(
-        "{}: expected {}, found {}; run: beach-crash replay {}",
-        artifact.cause,
-        artifact.broken.expected,
-        artifact.broken.found,
-        path.display()
-    ));
-    Ok(Status::Violated)
-}
-
-fn write(dir: &Path, artifact: &Artifact) -> Outcome<PathBuf> {
+/// Writes an artifact to a new file in a directory, and returns its path.
+pub(super) fn write(dir: &Path, artifact: &Artifact) -> Outcome<PathBuf> {
     let json = artifact.to_json();
     let text = format!("{json:#}\n");
     // The name is derived from the content: the same failure gives the same file.
@@ -56,14 +43,15 @@ fn write(dir: &Path, artifact: &Artifact) -> Outcome<PathBuf> {
 
 fn read(path: &Path) -> Outcome<Value> {
     let text = fs::read_to_string(path).map_err(CommandError::file("read", path))?;
-    serde_json::from_str(&text).map_err(|error| {
-        CommandError::Usage(format!("{} is not an artifact: {error}", path.display()))
-    })
+    serde_json::from_str(&text).map_err(|error| no_artifact(path, error))
+}
+
+fn no_artifact(path: &Path, why: impl Display) -> CommandError {
+    CommandError::Usage(format!("{} is not an artifact: {why}", path.display()))
 }
 
 fn parse(path: &Path) -> Outcome<Artifact> {
-    let why = |why| CommandError::Usage(format!("{} is not an artifact: {why}", path.display()));
-    Artifact::from_json(&read(path)?).map_err(why)
+    Artifact::from_json(&read(path)?).map_err(|why| no_artifact(path, why))
 }
 
 /// Reproduces a failure; 7 if it still fails.
@@ -105,10 +93,8 @@ fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> Outcome {
     let broken = violation(kept, "check the store")?.map(|(_, broken)| broken);
     let kind = json["kind"].as_str().unwrap_or_default();
     let cause = format!("seed {}, cycle {}", json["seed"], json["cycle"]);
-    let verdict = match &broken {
-        Some(broken) => format!("expected {}, found {}", broken.expected, broken.found),
-        None => "the store holds what it should".to_owned(),
-    };
+    let verdict =
+        broken.as_ref().map_or("the store holds what it should".into(), Broken::to_string);
     out.line(format_args!("{kind}, {cause}: {verdict}"))?;
     report(kind, &cause, 0, broken, out)
 }
@@ -147,26 +133,19 @@ pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
         return Ok(Status::Negative);
     };
     let path = write(home(&wanted.artifact), &small.artifact)?;
-    let (before, after) = (artifact.setup.steps.len(), small.artifact.setup.steps.len());
+    let (steps_before, steps) = (artifact.setup.steps.len(), small.artifact.setup.steps.len());
     let (tried, test) = (small.tried, small.artifact.regression_test());
     out.line(format_args!(
-        "// {before} steps reduced to {after}, after {tried} histories; in {}",
+        "// {steps_before} steps reduced to {steps}, after {tried} histories; in {}",
         path.display()
     ))?;
     for step in &small.artifact.setup.steps {
         out.line(format_args!("//   {}", json!(step)))?;
     }
     out.line(&test)?;
-    out.report(fields!(
-        "minimized",
-        path: ByteString::of(&path),
-        steps_before: before,
-        steps: after,
-        tried,
-        cause: small.artifact.cause.to_string(),
-        test,
-    ))?;
-    out.end(Status::Done, fields!(steps: after))
+    let (path, cause) = (ByteString::of(&path), small.artifact.cause.to_string());
+    out.report(fields!("minimized", path, steps_before, steps, tried, cause, test))?;
+    out.end(Status::Done, fields!(steps))
 }
 
 /// Explains artifacts.
@@ -175,24 +154,16 @@ pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> Outcome {
     let mut artifacts = 0;
     for path in files(paths)? {
         let value = read(&path)?;
-        let text = |name: &str| value[name].as_str().unwrap_or_default().to_owned();
         let steps = value["setup"]["steps"].as_array().map_or(0, Vec::len);
         let what = match Artifact::from_json(&value) {
             Ok(artifact) => artifact.cause.to_string(),
             Err(_) => format!("seed {}, cycle {}", value["seed"], value["cycle"]),
         };
-        let [kind, expected, found] = ["kind", "expected", "found"].map(text);
-        out.report(fields!(
-            "artifact",
-            path: ByteString::of(&path),
-            kind: &kind,
-            steps,
-            what: &what,
-            expected: &expected,
-            found: &found,
-        ))?;
-        let path = path.display();
-        table.row(format_args!("{path}\t{kind}\t{steps}\t{what}\t{expected}\t{found}"));
+        let [kind, expected, found] =
+            ["kind", "expected", "found"].map(|name| value[name].as_str().unwrap_or_default());
+        table.row(format_args!("{}\t{kind}\t{steps}\t{what}\t{expected}\t{found}", path.display()));
+        let path = ByteString::of(&path);
+        out.report(fields!("artifact", path, kind, steps, what, expected, found))?;
         artifacts += 1;
     }
     if artifacts > 0 {

@@ -1,5 +1,6 @@
-//! What the campaigns on the simulated disk share: arguments, running tasks on all processors, the final report.
+//! What the campaigns share: arguments, running tasks on all processors, the final report.
 
+use std::fmt::Display;
 use std::ops::AddAssign;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -11,18 +12,23 @@ use serde::Serialize;
 
 use super::artifacts;
 use super::run::Profile;
-use crate::cli::{CommandError, Orderly, Outcome, Output, fields, waiting};
+use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::artifact::{Artifact, Trial};
 use crate::lab::history::Setup;
 use crate::lab::oracle::Broken;
+use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
+use crate::runtime::threads::ThreadRuntime;
 
 /// With this many histories, a campaign must have met everything it is about.
 const MANY: u64 = 100;
 
-/// Options of the campaigns on the simulated disk.
+/// How often the watching thread checks the time, signals and progress.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// How much a campaign on the simulated disk does.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct CampaignArgs {
+pub(crate) struct ExtentArgs {
     /// How much to do
     #[arg(long, default_value = "ci")]
     pub profile: Profile,
@@ -35,86 +41,29 @@ pub(crate) struct CampaignArgs {
     /// Start no new history after SECS seconds
     #[arg(long, value_name = "SECS")]
     pub duration: Option<u64>,
+}
+
+/// Options of the campaigns that play histories.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CampaignArgs {
+    #[command(flatten)]
+    pub extent: ExtentArgs,
     /// The directory that a failure is written to
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub artifacts: PathBuf,
 }
 
-impl CampaignArgs {
+impl ExtentArgs {
     /// How many histories to run: as `--cycles` says, or by the profile.
     pub(super) fn cycles(&self, ci: u64, full: u64) -> u64 {
         self.cycles.unwrap_or(self.profile.pick(ci, full))
     }
 }
 
-/// Runs the tasks of a campaign on all processors.
-pub(super) fn run<T: Default + Copy + AddAssign + Send>(
-    wanted: &CampaignArgs,
-    out: &Output,
-    label: &'static str,
-    count: u64,
-    task: impl Fn(u64) -> Result<T, Box<Artifact>> + Sync,
-) -> Outcome<Ended<T, Box<Artifact>>> {
-    let threads = processors();
-    watch(wanted.duration, out, (label, count), threads, task)
+/// The seed that was asked for, or a random one.
+pub(super) fn seed_or_random(seed: Option<u64>) -> u64 {
+    seed.unwrap_or_else(|| ThreadRuntime::default().random_u64() >> 16)
 }
-
-/// Runs tasks with a progress bar, until the time is up or a signal arrives.
-pub(super) fn watch<T: Default + Copy + AddAssign + Send, F: Send>(
-    duration: Option<u64>,
-    out: &Output,
-    (label, count): (&'static str, u64),
-    threads: usize,
-    task: impl Fn(u64) -> Result<T, F> + Sync,
-) -> Outcome<Ended<T, F>> {
-    let orderly = Orderly::begin();
-    let began = waiting::now();
-    let until = duration.map(Duration::from_secs);
-    let mut progress = out.count_bar(label, Some(count));
-    let ended = parallel(count, threads, task, |done| {
-        progress.set(done);
-        orderly.check().is_err() || until.is_some_and(|until| began.elapsed() >= until)
-    });
-    drop(progress);
-    orderly.check()?;
-    Ok(ended)
-}
-
-/// Plays one history. For a panic, the cause in the artifact is `unknown`.
-pub(super) fn attempt<T>(
-    setup: &Setup,
-    unknown: Trial,
-    task: impl FnOnce(&Setup) -> Result<T, Box<Artifact>>,
-) -> Result<T, Box<Artifact>> {
-    guarded(|| task(setup), |broken| unknown.failed(setup, broken))
-}
-
-/// Ends a campaign: prints the summary, and writes the artifact of a failure. A campaign of many
-/// histories that did not meet everything it is about proves nothing, and fails.
-pub(super) fn conclude<T>(
-    wanted: &CampaignArgs,
-    cycles: u64,
-    ended: Ended<T, Box<Artifact>>,
-    sums: impl Serialize,
-    met: &[(&str, u64)],
-    out: &mut Output,
-) -> Outcome {
-    let (seed, violations) = (wanted.seed, ended.violations());
-    out.summary(fields!(seed, cycles, ..sums, violations))?;
-    let missing: Vec<&str> =
-        met.iter().filter(|(_, count)| *count == 0).map(|(name, _)| *name).collect();
-    if ended.is_complete && cycles >= MANY && !missing.is_empty() {
-        out.finish()?;
-        return Err(CommandError::Vacuous(format!(
-            "the campaign proves nothing: it met no {}",
-            missing.join(", no ")
-        )));
-    }
-    artifacts::conclude(&wanted.artifacts, ended.failure.map(|(_, found)| *found), out)
-}
-
-/// How often the watching thread checks the time, signals and progress.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// The result of the tasks.
 pub(super) struct Ended<T, F> {
@@ -126,23 +75,38 @@ pub(super) struct Ended<T, F> {
     pub(super) is_complete: bool,
 }
 
-impl<T, F> Ended<T, F> {
-    /// The number of broken promises, at most 1: the first ends the campaign.
-    pub(super) fn violations(&self) -> u64 {
-        self.failure.is_some().into()
-    }
+/// `0 violations` or `1 violation`: the first ends a campaign.
+pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
+    plural(failure.is_some().into(), "violation")
 }
 
-/// Runs `count` tasks, until one fails or `look` returns true; `look` is passed how many are done.
-fn parallel<T: Default + Copy + AddAssign + Send, F: Send>(
-    count: u64,
+/// Plays `count` histories on all processors; `setup` and `task` get the number of each. For a panic, the cause in the artifact is `unknown`.
+pub(super) fn play<T: Default + AddAssign + Send>(
+    wanted: &CampaignArgs,
+    out: &Output,
+    tasks: (&'static str, u64),
+    unknown: &Trial,
+    setup: impl Fn(u64) -> Setup + Sync,
+    task: impl Fn(&Setup, u64) -> Result<T, Box<Artifact>> + Sync,
+) -> Outcome<Ended<T, Box<Artifact>>> {
+    run(&wanted.extent, out, tasks, processors(), |number| {
+        let setup = setup(number);
+        guarded(|| task(&setup, number), |broken| unknown.clone().failed(&setup, broken))
+    })
+}
+
+/// Runs `count` tasks with a progress bar, until one fails, the time is up or a signal arrives.
+pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
+    wanted: &ExtentArgs,
+    out: &Output,
+    (label, count): (&'static str, u64),
     threads: usize,
     task: impl Fn(u64) -> Result<T, F> + Sync,
-    mut look: impl FnMut(u64) -> bool,
-) -> Ended<T, F> {
+) -> Outcome<Ended<T, F>> {
+    let (orderly, began) = (Orderly::begin(), waiting::now());
+    let mut progress = out.count_bar(label, Some(count));
     let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
-    let sum = Mutex::new(T::default());
-    let failure: Mutex<Option<(u64, F)>> = Mutex::new(None);
+    let (sum, failures) = (Mutex::new(T::default()), Mutex::new(Vec::new()));
     let work = || {
         while !stop.load(Ordering::SeqCst) {
             let number = next.fetch_add(1, Ordering::SeqCst);
@@ -155,10 +119,7 @@ fn parallel<T: Default + Copy + AddAssign + Send, F: Send>(
                     done.fetch_add(1, Ordering::SeqCst);
                 }
                 Err(found) => {
-                    let mut failure = failure.lock();
-                    if failure.as_ref().is_none_or(|(other, _)| number < *other) {
-                        *failure = Some((number, found));
-                    }
+                    failures.lock().push((number, found));
                     stop.store(true, Ordering::SeqCst);
                 }
             }
@@ -168,13 +129,15 @@ fn parallel<T: Default + Copy + AddAssign + Send, F: Send>(
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         while workers.iter().any(|worker| !worker.is_finished()) {
             waiting::pause(LOOK);
-            if look(done.load(Ordering::SeqCst)) {
-                stop.store(true, Ordering::SeqCst);
-            }
+            progress.set(done.load(Ordering::SeqCst));
+            let is_late = wanted.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
+            stop.fetch_or(is_late || orderly.check().is_err(), Ordering::SeqCst);
         }
     });
-    let is_complete = done.load(Ordering::SeqCst) == count;
-    Ended { sum: sum.into_inner(), failure: failure.into_inner(), is_complete }
+    drop(progress);
+    orderly.check()?;
+    let failure = failures.into_inner().into_iter().min_by_key(|(number, _)| *number);
+    Ok(Ended { sum: sum.into_inner(), failure, is_complete: done.into_inner() == count })
 }
 
 /// Runs a task; a panic in the engine counts as a broken promise.
@@ -187,4 +150,41 @@ pub(super) fn guarded<T, F>(
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
         Err(failure(Broken::new("no panic", text)))
     })
+}
+
+/// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A campaign of many
+/// histories that did not meet everything it is about proves nothing, and fails.
+pub(super) fn conclude<T>(
+    wanted: &CampaignArgs,
+    cycles: u64,
+    ended: &Ended<T, Box<Artifact>>,
+    sums: impl Serialize,
+    met: &[(&str, u64)],
+    out: &mut Output,
+) -> Outcome {
+    let violations = u64::from(ended.failure.is_some());
+    out.summary(fields!(seed: wanted.extent.seed, cycles, ..sums, violations))?;
+    let missing = never_met(met);
+    if ended.is_complete && cycles >= MANY && !missing.is_empty() {
+        out.finish()?;
+        let what = format!("the campaign proves nothing: it met no {}", missing.join(", no "));
+        return Err(CommandError::Vacuous(what));
+    }
+    let Some((_, artifact)) = &ended.failure else { return Ok(Status::Done) };
+    let path = artifacts::write(&wanted.artifacts, artifact)?;
+    let Artifact { cause, broken, .. } = &**artifact;
+    verdict(Some(format!("{cause}: {broken}; run: beach-crash replay {}", path.display())), out)
+}
+
+/// The names of what was counted 0 times.
+pub(super) fn never_met(met: &[(&str, u64)]) -> Vec<String> {
+    met.iter().filter(|(_, count)| *count == 0).map(|(name, _)| (*name).to_owned()).collect()
+}
+
+/// The end of every campaign, after its summary: says what was violated, if anything, and returns the status.
+pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> Outcome {
+    let Some(violation) = violation else { return Ok(Status::Done) };
+    out.finish()?;
+    out.error(violation);
+    Ok(Status::Violated)
 }

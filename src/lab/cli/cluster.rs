@@ -14,15 +14,14 @@ mod servers;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::campaign;
 use crate::cli::crew::ServerCrew;
 use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, is_linear};
-use crate::runtime::Runtime;
 use crate::runtime::processes::ProcessOrder;
-use crate::runtime::threads::ThreadRuntime;
 use clients::{Game, KeyOfRound};
 use network::ServerNetworks;
 use servers::{DiskTrouble, begin_cluster, compare, trouble_disk};
@@ -57,8 +56,11 @@ const HEALED_MAX: Duration = Duration::from_secs(10);
 /// The last rounds, whose keys clients may still use. Earlier ones are checked and dropped.
 const OPEN_ROUNDS: u64 = 40;
 
+/// What went wrong: a broken promise, or a server that failed.
+type Complaint = Box<dyn std::error::Error>;
+
 /// What was done to servers.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, serde::Serialize)]
 struct HarmCounts {
     kills: u64,
     pauses: u64,
@@ -69,7 +71,7 @@ struct HarmCounts {
     /// Servers that lost their disk, and were replaced by new ones.
     replaced: u64,
     /// The longest time until one led again, once all servers were back.
-    healed: Duration,
+    healed_ms: u64,
 }
 
 /// Runs clients while bad things happen to the servers.
@@ -78,65 +80,56 @@ pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
         return look_again(history, out);
     }
     let dir = wanted.dir.as_deref().unwrap_or(Path::new("."));
-    let seed = wanted.seed.unwrap_or_else(|| ThreadRuntime::default().random_u64() >> 16);
+    let seed = campaign::seed_or_random(wanted.seed);
     let orderly = Orderly::begin();
     let failed = CommandError::trying("run the servers");
     let networks = wanted.networks.then(|| ServerNetworks::make(wanted.servers)).transpose();
     let mut networks = networks.map_err(CommandError::trying("make networks for the servers"))?;
     let crew = begin_cluster(dir, wanted.servers, networks.as_ref()).map_err(&failed)?;
     let game = Game::new(crew.addresses());
-    let mut wrong = game.open_accounts(HEALED_MAX).err();
     let mut harm = HarmCounts::default();
+    let opened = game.open_accounts();
     let began = waiting::now();
     let mut progress = out.count_bar("seconds", Some(wanted.duration));
-    std::thread::scope(|scope| {
+    let mut harm_and_check = || -> Result<(), Complaint> {
+        let mut dice = SeededDice::new(seed, 0);
+        while began.elapsed().as_secs() < wanted.duration {
+            progress.set(began.elapsed().as_secs());
+            do_harm((&crew, networks.as_mut()), &mut dice, &mut harm, &game)?;
+            game.complaint().map_or(Ok(()), Err)?;
+            orderly.check().map_err(|_| "the campaign was interrupted")?;
+            check(dir, game.round().saturating_sub(OPEN_ROUNDS), &game)?;
+        }
+        Ok(())
+    };
+    let played = std::thread::scope(|scope| {
         for client in 0..clients::CLIENTS {
             let game = &game;
             scope.spawn(move || game.play(client, SeededDice::new(seed, client + 1)));
         }
-        let mut dice = SeededDice::new(seed, 0);
-        while wrong.is_none() && began.elapsed().as_secs() < wanted.duration {
-            progress.set(began.elapsed().as_secs());
-            let harmed = do_harm((&crew, networks.as_mut()), &mut dice, &mut harm, &game);
-            let round = game.round().saturating_sub(OPEN_ROUNDS);
-            wrong = harmed.err().or_else(|| game.complaint()).or_else(|| {
-                orderly.check().err().map(|_| "the campaign was interrupted".to_owned())
-            });
-            if wrong.is_none() {
-                wrong = check(dir, game.take_before(round), &game).err();
-            }
-        }
+        let played = opened.and_then(|()| harm_and_check());
         game.end();
+        played
     });
     drop(progress);
-    wrong = wrong.or_else(|| check(dir, game.take_before(u64::MAX), &game).err());
-    wrong = wrong.or_else(|| compare(&crew).err());
+    let wrong =
+        played.and_then(|()| check(dir, u64::MAX, &game)).and_then(|()| compare(&crew)).err();
     let (actions, unknown) = game.counts();
-    let violations = u64::from(wrong.is_some());
-    let HarmCounts { kills, pauses, ends, cuts, slow_disks, full_disks, replaced, healed } = harm;
-    let healed_ms = healed.as_millis() as u64;
     out.line(format_args!(
-        "{actions} answers, {unknown} unknown, {}, {}, {}, {}, {}, {}, {}, a leader after {healed_ms} ms at most, {}, seed {seed}",
-        plural(kills, "kill"),
-        plural(pauses, "pause"),
-        plural(ends, "shutdown"),
-        plural(cuts, "cut"),
-        plural(slow_disks, "slow disk"),
-        plural(full_disks, "full disk"),
-        plural(replaced, "replacement"),
-        plural(violations, "violation"),
+        "{actions} answers, {unknown} unknown, {}, {}, {}, {}, {}, {}, {}, a leader after {} ms at most, {}, seed {seed}",
+        plural(harm.kills, "kill"),
+        plural(harm.pauses, "pause"),
+        plural(harm.ends, "shutdown"),
+        plural(harm.cuts, "cut"),
+        plural(harm.slow_disks, "slow disk"),
+        plural(harm.full_disks, "full disk"),
+        plural(harm.replaced, "replacement"),
+        harm.healed_ms,
+        campaign::violations(&wrong),
     ))?;
-    let status = if wrong.is_some() { Status::Violated } else { Status::Done };
-    if let Some(what) = wrong {
-        out.error(format_args!("{what}; the stores are kept in {}", dir.display()));
-    }
-    out.end(
-        status,
-        fields!(
-            seed, actions, unknown, kills, pauses, ends, cuts, slow_disks, full_disks, replaced,
-            healed_ms, violations
-        ),
-    )
+    out.summary(fields!(seed, actions, unknown, ..harm, violations: u64::from(wrong.is_some())))?;
+    let dir = dir.display();
+    campaign::verdict(wrong.map(|what| format!("{what}; the stores are kept in {dir}")), out)
 }
 
 /// Harms some servers, heals them, and leaves them alone for a while.
@@ -145,8 +138,7 @@ fn do_harm(
     dice: &mut SeededDice,
     harm: &mut HarmCounts,
     game: &Game,
-) -> Result<(), String> {
-    let said = |error: std::io::Error| error.to_string();
+) -> Result<(), Complaint> {
     let count = crew.count();
     let victim = dice.below(count);
     match dice.below(if networks.is_some() { 11 } else { 8 }) {
@@ -157,55 +149,55 @@ fn do_harm(
             victims.iter().for_each(|victim| crew.kill(*victim));
             harm.kills += victims.len() as u64;
             for victim in victims {
-                waiting::pause(Duration::from_millis(dice.below(1000)));
-                crew.restart(victim).map_err(said)?;
+                pause_below(1000, dice);
+                crew.restart(victim)?;
             }
         }
         2 => {
             crew.tell(victim, ProcessOrder::Pause);
-            waiting::pause(Duration::from_millis(dice.below(3000)));
+            pause_below(3000, dice);
             crew.tell(victim, ProcessOrder::Continue);
             harm.pauses += 1;
         }
         3 => {
-            crew.end(victim).map_err(said)?;
+            crew.end(victim)?;
             harm.ends += 1;
-            waiting::pause(Duration::from_millis(dice.below(500)));
-            crew.restart(victim).map_err(said)?;
+            pause_below(500, dice);
+            crew.restart(victim)?;
         }
         4 => {
             harm.cuts += 1;
             game.tell(victim, &["RAFT", "ISOLATE", "ON"]);
-            waiting::pause(Duration::from_millis(dice.below(4000)));
+            pause_below(4000, dice);
             game.tell(victim, &["RAFT", "ISOLATE", "OFF"]);
         }
         5 => {
             harm.slow_disks += 1;
-            trouble_disk(crew.dir(victim), Some(DiskTrouble::Slow)).map_err(said)?;
-            waiting::pause(Duration::from_millis(dice.below(5000)));
-            trouble_disk(crew.dir(victim), None).map_err(said)?;
+            trouble_disk(crew.dir(victim), Some(DiskTrouble::Slow))?;
+            pause_below(5000, dice);
+            trouble_disk(crew.dir(victim), None)?;
         }
         6 => {
             harm.full_disks += 1;
-            trouble_disk(crew.dir(victim), Some(DiskTrouble::Full)).map_err(said)?;
-            waiting::pause(Duration::from_millis(dice.below(5000)));
-            trouble_disk(crew.dir(victim), None).map_err(said)?;
+            trouble_disk(crew.dir(victim), Some(DiskTrouble::Full))?;
+            pause_below(5000, dice);
+            trouble_disk(crew.dir(victim), None)?;
             // It may have shut down by itself; either way, it is restarted.
             let _ = crew.end(victim);
-            crew.restart(victim).map_err(said)?;
+            crew.restart(victim)?;
         }
         7 => {
             harm.replaced += 1;
-            crew.settle(HEALED_MAX, false).map_err(said)?;
+            crew.settle(HEALED_MAX, false)?;
             let lost = crew.node(victim).to_string();
             crew.kill(victim);
-            game.insist_on(&["RAFT", "REMOVE", &lost], HEALED_MAX)?;
-            crew.replace(victim, count + harm.replaced).map_err(said)?;
+            game.insist_on(&["RAFT", "REMOVE", &lost])?;
+            crew.replace(victim, count + harm.replaced)?;
             if dice.below(2) == 0 {
                 // While it is receiving the store.
-                waiting::pause(Duration::from_millis(dice.below(200)));
+                pause_below(200, dice);
                 crew.kill(victim);
-                crew.restart(victim).map_err(said)?;
+                crew.restart(victim)?;
             }
         }
         _ => {
@@ -215,40 +207,43 @@ fn do_harm(
             // From each of the others, with a probability of two thirds.
             for other in (0..count).filter(|it| *it != victim) {
                 if dice.below(3) > 0 {
-                    networks.cut(victim, other).map_err(said)?;
+                    networks.cut(victim, other)?;
                     if !is_one_way {
-                        networks.cut(other, victim).map_err(said)?;
+                        networks.cut(other, victim)?;
                     }
                 }
             }
-            waiting::pause(Duration::from_millis(dice.below(5000)));
-            networks.heal().map_err(said)?;
+            pause_below(5000, dice);
+            networks.heal()?;
         }
     }
     let began = waiting::now();
-    game.wait_for_leader(HEALED_MAX)?;
-    harm.healed = harm.healed.max(began.elapsed());
-    waiting::pause(Duration::from_millis(dice.below(1500)));
+    game.wait_for_leader()?;
+    harm.healed_ms = harm.healed_ms.max(began.elapsed().as_millis() as u64);
+    pause_below(1500, dice);
     Ok(())
+}
+
+fn pause_below(ms: u64, dice: &mut SeededDice) {
+    waiting::pause(Duration::from_millis(dice.below(ms)));
 }
 
 type Histories = BTreeMap<KeyOfRound, Vec<ClientAction>>;
 
-/// Reads what these keys hold in the end, and checks that all that was seen of them is linearizable.
-fn check(dir: &Path, histories: Histories, game: &Game) -> Result<(), String> {
+/// Reads what the keys of the rounds before this one hold in the end, and checks that all that was seen of them is linearizable.
+fn check(dir: &Path, round: u64, game: &Game) -> Result<(), Complaint> {
+    let histories = game.take_before(round);
     let keys: Vec<KeyOfRound> = histories.keys().copied().collect();
-    let last = game.read_all(&keys, HEALED_MAX)?;
+    let last = game.read_all(&keys)?;
     for ((key, mut history), last) in histories.into_iter().zip(last) {
         history.push(last);
         if !is_linear(&history) {
             let file = dir.join("history.json");
-            let written = serde_json::to_vec_pretty(&history).map_err(std::io::Error::from);
-            let written = written.and_then(|json| std::fs::write(&file, json));
-            let kept = match written {
+            let kept = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
                 Ok(()) => format!("beach-crash cluster --history {}", file.display()),
                 Err(error) => format!("it could not be saved: {error}"),
             };
-            return Err(format!("what clients saw of {key} is not linearizable ({kept})"));
+            return Err(format!("what clients saw of {key} is not linearizable ({kept})").into());
         }
     }
     Ok(())
@@ -267,8 +262,4 @@ fn look_again(file: &Path, out: &mut Output) -> Outcome {
     out.line(verdict)?;
     let status = if is_sound { Status::Done } else { Status::Violated };
     out.end(status, fields!(actions: history.len(), is_sound))
-}
-
-fn since(began: Instant) -> u64 {
-    u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }

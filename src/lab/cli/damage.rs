@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use super::campaign::{self, CampaignArgs};
-use super::run::Profile;
-use crate::cli::{Outcome, Output, Status, TextTable, fields, plural};
+use super::campaign::{self, CampaignArgs, Ended, ExtentArgs, violations};
+use crate::cli::{Outcome, Output, TextTable, fields, plural};
 use crate::lab::artifact::Trial;
 use crate::lab::crowd::{self, CrowdCounts};
 use crate::lab::damage::{self, DamageAnswers, DamageCounts};
@@ -13,33 +12,14 @@ use crate::lab::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
-/// `crowd`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct CrowdArgs {
-    /// How much to do
-    #[arg(long, default_value = "ci")]
-    pub profile: Profile,
-    /// How many crowds of writers to run [default: 100 for ci, 5000 for full]
-    #[arg(long, value_name = "N")]
-    pub cycles: Option<u64>,
-    /// The seed of what they write
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub seed: u64,
-    /// Start no new crowd after SECS seconds
-    #[arg(long, value_name = "SECS")]
-    pub duration: Option<u64>,
-}
-
 /// Damages the files of many histories.
 pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -> Outcome {
     let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
-    let cycles = wanted.cycles(ci, full);
-    let ended = campaign::run(wanted, out, "histories", cycles, |number| {
-        let setup = damage::setup(wanted.seed + number);
-        campaign::attempt(&setup, Trial::Damage { case: 0 }, |setup| {
-            damage::sweep(setup, every_bit)
-        })
-    })?;
+    let cycles = wanted.extent.cycles(ci, full);
+    let setup = |number| damage::setup(wanted.extent.seed + number);
+    let sweep = |setup: &Setup, _| damage::sweep(setup, every_bit);
+    let unknown = &Trial::Damage { case: 0 };
+    let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, sweep)?;
     rows(&ended.sum, out)?;
     let sum = ended.sum.sum();
     let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
@@ -47,7 +27,7 @@ pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -
         "{damages} damaged files in {}: {refused} refused, {on_read} reported on reading, {as_tail} \
          dropped as a torn tail, {harmless} without effect, {}",
         plural(cycles, "history"),
-        plural(ended.violations(), "violation"),
+        violations(&ended.failure),
     ))?;
     let promised = |(file, harm, answers): (&str, &str, &DamageAnswers)| {
         if (file, harm) == ("log", "older") { answers.must_refuse } else { 0 }
@@ -58,7 +38,7 @@ pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -
         ("dropped tail", as_tail),
         ("older log that is promised more", ended.sum.rows().map(promised).sum()),
     ];
-    campaign::conclude(wanted, cycles, ended, sum, &met, out)
+    campaign::conclude(wanted, cycles, &ended, sum, &met, out)
 }
 
 /// Prints the counts for each kind of damage to each kind of file.
@@ -80,52 +60,43 @@ fn rows(tally: &DamageCounts, out: &mut Output) -> Outcome<()> {
 
 /// Damages and repairs the stores that many histories leave.
 pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
-    let cycles = wanted.cycles(100, 2_000);
-    let ended = campaign::run(wanted, out, "histories", cycles, |number| {
-        let setup = Setup::churning(wanted.seed + number);
-        campaign::attempt(&setup, Trial::Repair { case: 0 }, repair::sweep)
-    })?;
+    let cycles = wanted.extent.cycles(100, 2_000);
+    let setup = |number| Setup::churning(wanted.extent.seed + number);
+    let (unknown, sweep) = (&Trial::Repair { case: 0 }, |setup: &Setup, _| repair::sweep(setup));
+    let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, sweep)?;
     let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum;
     out.line(format_args!(
         "{rounds} damaged stores in {}: {whole} repaired without a loss, {reported} with losses \
          reported, {unnoticed} without a finding; {rebuilt} rebuilt without a manifest, {exact} \
          of them exactly; {}",
         plural(cycles, "history"),
-        plural(ended.violations(), "violation"),
+        violations(&ended.failure),
     ))?;
     let met = [
         ("repair without a loss", whole),
         ("repair with losses", reported),
         ("store rebuilt exactly without a manifest", exact),
     ];
-    let sums = ended.sum;
-    campaign::conclude(wanted, cycles, ended, sums, &met, out)
+    campaign::conclude(wanted, cycles, &ended, ended.sum, &met, out)
 }
 
 /// Runs crowds of writing threads.
-pub(super) fn crowd(wanted: &CrowdArgs, out: &mut Output) -> Outcome {
-    let cycles = wanted.cycles.unwrap_or(wanted.profile.pick(100, 5_000));
+pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> Outcome {
+    let (cycles, seed) = (wanted.cycles(100, 5_000), wanted.seed);
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     // One after the other: each has threads of its own.
-    let ended = campaign::watch(wanted.duration, out, ("crowds", cycles), 1, |number| {
-        campaign::guarded(|| crowd::run(wanted.seed, number, &runtime), |broken| broken)
+    let Ended { sum, failure, .. } = campaign::run(wanted, out, ("crowds", cycles), 1, |number| {
+        campaign::guarded(|| crowd::run(seed, number, &runtime), |broken| broken)
     })?;
-    let (all, violations) = (ended.sum, ended.violations());
-    let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = all;
+    let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;
     out.line(format_args!(
         "{}: {acknowledged} writes acknowledged, {failed} failed, {shared} shared a sync, {snapshots} \
          snapshots read twice, {}",
         plural(runs, "crowd"),
-        plural(violations, "violation"),
+        violations(&failure),
     ))?;
-    out.summary(fields!(seed: wanted.seed, ..all, violations))?;
-    let Some((number, broken)) = ended.failure else { return Ok(Status::Done) };
-    out.finish()?;
-    let seed = wanted.seed;
-    out.error(format_args!(
-        "crowd {number} of seed {seed}: expected {}, found {}; to try again: beach-crash crowd \
-         --seed {seed}",
-        broken.expected, broken.found
-    ));
-    Ok(Status::Violated)
+    out.summary(fields!(seed, ..sum, violations: u64::from(failure.is_some())))?;
+    let again = format!("to try again: beach-crash crowd --seed {seed}");
+    let told = |(number, broken)| format!("crowd {number} of seed {seed}: {broken}; {again}");
+    campaign::verdict(failure.map(told), out)
 }

@@ -20,8 +20,7 @@ use clap::{Parser, Subcommand};
 
 use crate::cli::{Common, args, run_parsed};
 use artifacts::ArtifactArgs;
-use campaign::CampaignArgs;
-use damage::CrowdArgs;
+use campaign::{CampaignArgs, ExtentArgs};
 use mutants::MutantsArgs;
 use run::{KillArgs, RunArgs};
 
@@ -66,7 +65,12 @@ pub(crate) enum CrashVerb {
     /// Damage small stores and repair them; exit 7 if a loss is hidden or deleted data comes back
     Repair(CampaignArgs),
     /// Write from many threads to a disk that is slow and fails; exit 7 if a promise is broken
-    Crowd(CrowdArgs),
+    #[command(
+        mut_arg("cycles", |it| it.help("How many crowds of writers to run [default: 100 for ci, 5000 for full]")),
+        mut_arg("seed", |it| it.help("The seed of what they write")),
+        mut_arg("duration", |it| it.help("Start no new crowd after SECS seconds"))
+    )]
+    Crowd(ExtentArgs),
     /// Run the campaigns against deliberate bugs in the engine; exit 7 if one goes unnoticed
     Mutants(MutantsArgs),
     /// Reproduce a recorded failure; exit 7 if it still fails

@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::campaign;
 use super::run::Profile;
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{
     CommandError, Orderly, Outcome, Output, Status, TextTable, fields, plural, waiting,
 };
 use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, infect};
+use crate::runtime::processes::ChildProcess;
 
 /// How long the campaigns may take to notice a mutant.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -64,7 +66,7 @@ pub(crate) struct MutantsArgs {
 }
 
 /// The result for a mutant.
-struct MutantFate {
+struct MutantResult {
     mutant: &'static Mutant,
     /// The campaigns that noticed it, and what they said.
     caught: Vec<(&'static Campaign, Notice)>,
@@ -72,7 +74,7 @@ struct MutantFate {
     took: Duration,
 }
 
-impl MutantFate {
+impl MutantResult {
     /// The names of the campaigns that noticed it, or `nobody`.
     fn by(&self) -> String {
         let names: Vec<_> = self.caught.iter().map(|(campaign, _)| campaign.name).collect();
@@ -113,10 +115,10 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
     };
     out.hint("building this program with the mutants in it");
     let is_quick = wanted.profile == Profile::Ci && wanted.only.is_empty();
-    let has_long = |it: &&&Campaign| !(is_quick && it.is_long);
-    let wanted_campaigns = |it: &&Campaign| chosen.iter().any(|mutant| it.concerns(mutant));
-    let campaigns: Vec<&'static Campaign> =
-        CAMPAIGNS.iter().filter(wanted_campaigns).filter(|it| has_long(&it)).collect();
+    let is_wanted = |it: &&Campaign| {
+        !(is_quick && it.is_long) && chosen.iter().any(|mutant| it.concerns(mutant))
+    };
+    let campaigns: Vec<&'static Campaign> = CAMPAIGNS.iter().filter(is_wanted).collect();
     let (program, tests) = build(Path::new(sources), &campaigns)?;
     let lab =
         Lab { program, tests, scratch: ScratchDir::create("mutants")?, orderly: Orderly::begin() };
@@ -131,18 +133,18 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
             return Ok(Status::Violated);
         }
     }
-    let mut fates = Vec::new();
+    let mut results = Vec::new();
     for mutant in chosen {
-        let fate = lab.fate(mutant, wanted.all)?;
+        let result = lab.hunt(mutant, wanted.all)?;
         if out.is_json() {
-            report_fate(&fate, out)?;
+            report_one(&result, out)?;
             out.finish()?;
         }
-        fates.push(fate);
-        progress.set(fates.len() as u64);
+        results.push(result);
+        progress.set(results.len() as u64);
     }
     drop(progress);
-    report(&fates, wanted.markdown, out)
+    report(&results, wanted.markdown, out)
 }
 
 fn chosen(wanted: &MutantsArgs) -> Outcome<Vec<&'static Mutant>> {
@@ -167,63 +169,59 @@ fn list(chosen: &[&Mutant], out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(mutants: chosen.len()))
 }
 
-fn report_fate(fate: &MutantFate, out: &mut Output) -> Outcome<()> {
-    let Mutant { name, rule, what, source, .. } = fate.mutant;
-    let notice = fate.caught.first().map(|(_, notice)| notice);
+fn report_one(result: &MutantResult, out: &mut Output) -> Outcome<()> {
+    let Mutant { name, rule, what, source, .. } = result.mutant;
+    let notice = result.caught.first().map(|(_, notice)| notice);
     out.report(fields!(
         "mutant",
         name,
         rule,
         what,
         source,
-        ms: fate.took.as_millis() as u64,
-        caught_by: notice.map(|_| fate.by()),
+        ms: result.took.as_millis() as u64,
+        caught_by: notice.map(|_| result.by()),
         how: notice.map(Notice::kind),
         status: notice.map(|notice| notice.status),
         said: notice.map(|notice| &notice.said),
     ))
 }
 
-fn report(fates: &[MutantFate], markdown: bool, out: &mut Output) -> Outcome {
-    let survivors: Vec<&str> =
-        fates.iter().filter(|fate| fate.caught.is_empty()).map(|fate| fate.mutant.name).collect();
+fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> Outcome {
+    let survivors = results.iter().filter(|result| result.caught.is_empty());
+    let survivors: Vec<&str> = survivors.map(|result| result.mutant.name).collect();
     if markdown {
         out.line("| rule | mutant | what it does | caught by |")?;
         out.line("|---|---|---|---|")?;
-        for fate in fates {
-            let Mutant { name, rule, what, source, .. } = fate.mutant;
+        for result in results {
+            let Mutant { name, rule, what, source, .. } = result.mutant;
             let source = if source.is_empty() { String::new() } else { format!(" ({source})") };
-            let by = fate.by();
+            let by = result.by();
             out.line(format_args!("| {rule} | `{name}` | {what}{source} | {by} |"))?;
         }
     } else if !out.is_json() {
         let mut table = TextTable::new("mutant\trule\tcaught by\thow\tseconds");
-        for fate in fates {
-            let how = fate.caught.first().map_or("-", |(_, notice)| notice.kind());
-            let (Mutant { name, rule, .. }, by) = (fate.mutant, fate.by());
-            let seconds = fate.took.as_secs_f64();
+        for result in results {
+            let how = result.caught.first().map_or("-", |(_, notice)| notice.kind());
+            let (Mutant { name, rule, .. }, by) = (result.mutant, result.by());
+            let seconds = result.took.as_secs_f64();
             table.row(format_args!("{name}\t{rule}\t{by}\t{how}\t{seconds:.1}"));
         }
         out.table(&table)?;
         out.line(format_args!(
             "{}, {} caught",
-            plural(fates.len() as u64, "mutant"),
-            fates.len() - survivors.len()
+            plural(results.len() as u64, "mutant"),
+            results.len() - survivors.len()
         ))?;
     }
-    let slowest = fates.iter().map(|fate| fate.took.as_millis() as u64).max();
+    let slowest = results.iter().map(|result| result.took.as_millis() as u64).max();
     out.summary(fields!(
-        mutants: fates.len(),
-        caught: fates.len() - survivors.len(),
+        mutants: results.len(),
+        caught: results.len() - survivors.len(),
         survivors: survivors.len(),
         slowest_ms: slowest.unwrap_or(0),
     ))?;
-    if survivors.is_empty() {
-        return Ok(Status::Done);
-    }
-    out.finish()?;
-    out.error(format_args!("no campaign notices {}", survivors.join(", ")));
-    Ok(Status::Violated)
+    let unnoticed = || format!("no campaign notices {}", survivors.join(", "));
+    campaign::verdict((!survivors.is_empty()).then(unnoticed), out)
 }
 
 /// Builds this program with every mutant in it, with the same profile, and the crate's tests if a campaign needs them;
@@ -233,12 +231,11 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
     let target = target.map_or_else(|| root.join("target"), |dir| root.join(dir));
     let copy = target.join("mutants");
     copy_sources(root, &copy).map_err(CommandError::trying("copy the sources"))?;
-    let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
     let cargo = |words: &[&str]| {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.args(words).args(["--quiet", "--locked", "--message-format=json", "--manifest-path"]);
         cargo.arg(copy.join("Cargo.toml")).arg("--target-dir").arg(&target);
-        cargo.args((profile == "release").then_some("--release"));
+        cargo.args((!cfg!(debug_assertions)).then_some("--release"));
         // Its warnings about mutants are of no interest.
         let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -310,7 +307,7 @@ struct Lab {
 impl Lab {
     /// Runs the campaigns in turn until one notices the mutant; with `all`, continues with the short
     /// ones. Until it is noticed, all campaigns together have [`LIMIT`].
-    fn fate(&self, mutant: &'static Mutant, all: bool) -> Outcome<MutantFate> {
+    fn hunt(&self, mutant: &'static Mutant, all: bool) -> Outcome<MutantResult> {
         let began = waiting::now();
         let (mut caught, mut took) = (Vec::new(), None);
         for campaign in CAMPAIGNS.iter().filter(|campaign| campaign.concerns(mutant)) {
@@ -324,7 +321,7 @@ impl Lab {
                 took.get_or_insert(began.elapsed());
             }
         }
-        Ok(MutantFate { mutant, caught, took: took.unwrap_or_else(|| began.elapsed()) })
+        Ok(MutantResult { mutant, caught, took: took.unwrap_or_else(|| began.elapsed()) })
     }
 
     /// Runs one campaign; none if it succeeded, or did not end in time.
@@ -342,20 +339,16 @@ impl Lab {
             command.env("SEEDS", "1000");
         }
         let began = waiting::now();
-        let mut child = command.spawn().map_err(CommandError::trying("run this program"))?;
-        let status = loop {
-            if let Some(status) = child.try_wait().map_err(CommandError::trying("wait"))? {
-                break status;
-            }
-            let is_late = limit.is_some_and(|limit| began.elapsed() >= limit);
-            if is_late || self.orderly.check().is_err() {
-                let _ = child.kill();
-                let _ = child.wait();
-                self.orderly.check()?;
+        let child = command.spawn().map_err(CommandError::trying("run this program"))?;
+        let mut child = ChildProcess::from(child);
+        while child.is_running() {
+            self.orderly.check()?;
+            if limit.is_some_and(|limit| began.elapsed() >= limit) {
                 return Ok(None);
             }
             waiting::pause(LOOK);
-        };
+        }
+        let status = child.wait().map_err(CommandError::trying("wait"))?;
         Ok((!status.success()).then(|| Notice { status: number(status), said: last_line(&said) }))
     }
 

@@ -3,7 +3,7 @@
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-use super::campaign::{self, CampaignArgs};
+use super::campaign::{self, CampaignArgs, violations};
 use crate::cli::{Outcome, Output, TextTable, fields, plural, waiting};
 use crate::lab::artifact::Trial;
 use crate::lab::faults::{self, FaultCounts};
@@ -12,55 +12,39 @@ use crate::lab::metamorphic;
 use crate::lab::mixed::{self, MixedCounts};
 use crate::lab::power::{self, CheckedImages, PowerCounts};
 
-/// The short histories, synced and not, then the seeded ones.
-struct Tasks {
-    length: u32,
-    /// How many short ones there are.
-    short: u64,
-    cycles: u64,
-    seed: u64,
+/// The cause of a panic, whose place is unknown.
+const NO_CRASH: Trial = Trial::Power { crashes: Vec::new() };
+
+/// How many histories have up to `length` steps, synced and not.
+fn short_count(length: u32) -> u64 {
+    2 * (0..=length).map(Setup::exhaustive_count).sum::<u64>()
 }
 
-impl Tasks {
-    fn new(campaign: &CampaignArgs, wanted: Option<u32>) -> Tasks {
-        let (length, cycles) = campaign.profile.pick((2, 30), (4, 400));
-        let length = wanted.unwrap_or(length);
-        let short = 2 * (0..=length).map(Setup::exhaustive_count).sum::<u64>();
-        let cycles = campaign.cycles.unwrap_or(cycles);
-        Tasks { length, short, cycles, seed: campaign.seed }
+/// The history with this number, if they are sorted by length.
+fn short_history(number: u64) -> Setup {
+    let (mut index, mut length) = (number / 2, 0);
+    while index >= Setup::exhaustive_count(length) {
+        index -= Setup::exhaustive_count(length);
+        length += 1;
     }
-
-    fn count(&self) -> u64 {
-        self.short + self.cycles
-    }
-
-    /// The history with this number, and the step from which it is crashed: earlier steps were covered
-    /// by a shorter history.
-    fn get(&self, number: u64) -> (Setup, usize) {
-        if number >= self.short {
-            return (Setup::seeded(self.seed + number - self.short), 0);
-        }
-        let (mut index, sync) = (number / 2, number % 2 == 1);
-        let mut length = 0;
-        while length < self.length && index >= Setup::exhaustive_count(length) {
-            index -= Setup::exhaustive_count(length);
-            length += 1;
-        }
-        (Setup::exhaustive(length, index, sync), length as usize)
-    }
+    Setup::exhaustive(length, index, number % 2 == 1)
 }
 
 /// Cuts the power at every operation of many histories.
 pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output) -> Outcome {
-    let tasks = Tasks::new(wanted, length);
-    let checked = Arc::new(CheckedImages::default());
-    let began = waiting::now();
-    let ended = campaign::run(wanted, out, "histories", tasks.count(), |number| {
-        let (setup, from) = tasks.get(number);
-        campaign::attempt(&setup, Trial::Power { crashes: Vec::new() }, |setup| {
-            power::crash_everywhere(setup, from, &checked)
-        })
-    })?;
+    let length = length.unwrap_or(wanted.extent.profile.pick(2, 4));
+    let (short, checked) = (short_count(length), Arc::new(CheckedImages::default()));
+    let setup = |number: u64| match number.checked_sub(short) {
+        None => short_history(number),
+        Some(seeded) => Setup::seeded(wanted.extent.seed + seeded),
+    };
+    let crash = |setup: &Setup, number| {
+        // All but the last step of a short history were covered by a shorter one.
+        let from = if number < short { setup.steps.len() } else { 0 };
+        power::crash_everywhere(setup, from, &checked)
+    };
+    let (tasks, began) = (("histories", short + wanted.extent.cycles(30, 400)), waiting::now());
+    let ended = campaign::play(wanted, out, tasks, &NO_CRASH, setup, crash)?;
     let PowerCounts { histories, states, distinct, kills, recoveries_crashed, unclean, .. } =
         ended.sum;
     let PowerCounts { torn_tails, lost_batches, unknown_kept, refused, happened, .. } = ended.sum;
@@ -83,10 +67,10 @@ pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output
         happened.compactions,
         happened.rollovers,
         happened.checkpoints,
-        plural(ended.violations(), "violation"),
+        violations(&ended.failure),
     ))?;
     let sums = fields!(
-        exhaustive_length: if ended.is_complete { tasks.length } else { 0 },
+        exhaustive_length: if ended.is_complete { length } else { 0 },
         states,
         distinct,
         states_per_minute,
@@ -109,7 +93,7 @@ pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output
         ("lost buffered batch", lost_batches),
         ("crash while opening", recoveries_crashed),
     ];
-    campaign::conclude(wanted, histories, ended, sums, &met, out)
+    campaign::conclude(wanted, histories, &ended, sums, &met, out)
 }
 
 /// The counts for each of [`faults::PLACES`].
@@ -124,20 +108,18 @@ impl AddAssign for ByPlace {
 
 /// Fails every call of many histories.
 pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
-    let cycles = wanted.cycles(4, 100);
+    let cycles = wanted.extent.cycles(4, 100);
     // A task for each place, so that the threads share the work of one history.
     let places = faults::PLACES.len() as u64;
-    let ended = campaign::run(wanted, out, "places", cycles * places, |number| {
-        let setup = Setup::seeded(wanted.seed + number / places);
-        let place = (number % places) as usize;
-        campaign::attempt(&setup, Trial::Power { crashes: Vec::new() }, |setup| {
-            let mut all = ByPlace::default();
-            for way in faults::WAYS {
-                all.0[place] += faults::sweep(setup, faults::PLACES[place], way)?;
-            }
-            Ok(all)
-        })
-    })?;
+    let setup = |number| Setup::seeded(wanted.extent.seed + number / places);
+    let sweep = |setup: &Setup, number| {
+        let (mut all, place) = (ByPlace::default(), (number % places) as usize);
+        for way in faults::WAYS {
+            all.0[place] += faults::sweep(setup, faults::PLACES[place], way)?;
+        }
+        Ok(all)
+    };
+    let ended = campaign::play(wanted, out, ("places", cycles * places), &NO_CRASH, setup, sweep)?;
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);
     fault_rows(&ended.sum, out)?;
@@ -146,7 +128,7 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         "{runs} runs with {injected} failed calls in {}: {told} errors reported, {poisoned} handles \
          poisoned, {unknown} batches of unknown outcome, {silent} runs without an error, {}",
         plural(cycles, "history"),
-        plural(ended.violations(), "violation"),
+        violations(&ended.failure),
     ))?;
     // After each run, what a kill and what a power failure leave behind.
     let sums = fields!(states: 2 * runs, kills: runs, ..sum);
@@ -156,7 +138,7 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         ("batch of unknown outcome", unknown),
         ("call of some kind", ended.sum.0.iter().all(|tally| tally.runs > 0).into()),
     ];
-    campaign::conclude(wanted, cycles, ended, sums, &met, out)
+    campaign::conclude(wanted, cycles, &ended, sums, &met, out)
 }
 
 /// Prints the counts for each place.
@@ -175,33 +157,32 @@ fn fault_rows(places: &ByPlace, out: &mut Output) -> Outcome<()> {
 
 /// Plays histories under many sets of options.
 pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
-    let cycles = wanted.cycles(20, 2_000);
-    let ended = campaign::run(wanted, out, "histories", cycles, |number| {
-        // Alternates between everything a store can do and what merges may drop.
-        let setup = match number % 2 {
-            0 => Setup::seeded(wanted.seed + number),
-            _ => Setup::layered(wanted.seed + number),
-        };
-        campaign::attempt(&setup, Trial::Metamorphic { variant: 0 }, metamorphic::compare)
-    })?;
+    let (cycles, seed) = (wanted.extent.cycles(20, 2_000), wanted.extent.seed);
+    // Alternates between everything a store can do and what merges may drop.
+    let setup = |number| match number % 2 {
+        0 => Setup::seeded(seed + number),
+        _ => Setup::layered(seed + number),
+    };
+    let compare = |setup: &Setup, _| metamorphic::compare(setup);
+    let unknown = &Trial::Metamorphic { variant: 0 };
+    let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, compare)?;
     let (answers, variants) = (ended.sum, metamorphic::VARIANTS);
     out.line(format_args!(
         "{answers} answers compared in {}, each under {variants} sets of options, {}",
         plural(cycles, "history"),
-        plural(ended.violations(), "violation"),
+        violations(&ended.failure),
     ))?;
-    campaign::conclude(wanted, cycles, ended, fields!(variants, answers), &[], out)
+    campaign::conclude(wanted, cycles, &ended, fields!(variants, answers), &[], out)
 }
 
 /// Plays histories with everything in them.
 pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     // With a duration, only that ends it.
-    let cycles = if wanted.duration.is_some() { [u64::MAX; 2] } else { [200, 20_000] };
-    let cycles = wanted.cycles(cycles[0], cycles[1]);
-    let ended = campaign::run(wanted, out, "histories", cycles, |number| {
-        let setup = Setup::mixed(wanted.seed + number);
-        campaign::attempt(&setup, Trial::Mixed {}, mixed::run)
-    })?;
+    let (ci, full) = wanted.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
+    let (tasks, seed) = (("histories", wanted.extent.cycles(ci, full)), wanted.extent.seed);
+    let setup = |number| Setup::mixed(seed + number);
+    let ended =
+        campaign::play(wanted, out, tasks, &Trial::Mixed {}, setup, |it, _| mixed::run(it))?;
     let MixedCounts { histories, steps, happened } = ended.sum;
     out.line(format_args!(
         "{} with {steps} steps: {} flushes, {} compactions, {} checkpoints, {}",
@@ -209,10 +190,10 @@ pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         happened.flushes,
         happened.compactions,
         happened.checkpoints,
-        plural(ended.violations(), "violation"),
+        violations(&ended.failure),
     ))?;
     if let Some((number, _)) = ended.failure {
-        let seed = wanted.seed + number;
+        let seed = seed + number;
         out.line(format_args!("to try again: beach-crash mixed --seed {seed} --cycles 1"))?;
     }
     let met = [
@@ -221,5 +202,5 @@ pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         ("checkpoint", happened.checkpoints),
         ("iterator older than a compaction", happened.late_iterators),
     ];
-    campaign::conclude(wanted, histories, ended, fields!(steps, ..happened), &met, out)
+    campaign::conclude(wanted, histories, &ended, fields!(steps, ..happened), &met, out)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 
-use super::artifacts;
+use super::{artifacts, campaign};
 use crate::cli::{ByteString, CommandError, Orderly, Outcome, Output, Status, fields, plural};
 use crate::lab::{self, Config, Duty, FAILPOINTS, Report, StreamKind};
 use crate::runtime::Runtime;
@@ -102,7 +102,7 @@ fn kill_and_verify(
     out: &mut Output,
 ) -> Outcome {
     let runtime = ThreadRuntime::default();
-    let seed = wanted.seed.unwrap_or_else(|| runtime.random_u64() >> 16);
+    let seed = campaign::seed_or_random(wanted.seed);
     let kills = wanted.profile.pick(100, 2000);
     // About one in fourteen finishes before it is killed.
     let by_profile = kills + kills / 8;
@@ -150,21 +150,15 @@ fn kill_and_verify(
         missing.extend(is_short.then(|| format!("{kills} kills")));
     }
     print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
-    out.finish()?;
-    if let Some((cycle, what)) = violation {
-        let artifact = artifact.display();
-        out.error(format!(
-            "seed {seed}, cycle {cycle}: expected {}, found {}; the store is left as the kill left \
-             it; to check it again: beach-crash replay {artifact}",
-            what.expected, what.found
-        ));
-        return Ok(Status::Violated);
-    }
     if !missing.is_empty() {
+        out.finish()?;
         out.error(format!("no violation, but these never occurred: {}", missing.join(", ")));
         return Ok(Status::Undecided);
     }
-    Ok(Status::Done)
+    let left = "the store is left as the kill left it; to check it again: beach-crash replay";
+    let artifact = artifact.display();
+    let told = |(cycle, broken)| format!("seed {seed}, cycle {cycle}: {broken}; {left} {artifact}");
+    campaign::verdict(violation.map(told), out)
 }
 
 /// The command line that runs this program as the worker.
@@ -192,8 +186,7 @@ fn never_met(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String>
         ("a checkpoint cut short", report.checkpoints_again),
         ("a second store", report.stores - 1),
     ]);
-    let never = counts.into_iter().filter(|(_, count)| *count == 0);
-    let mut missing: Vec<String> = never.map(|(name, _)| name.to_owned()).collect();
+    let mut missing = campaign::never_met(&counts);
     if failpoints {
         missing.extend(never_fired(report).map(|name| format!("failpoint {name}")));
     }

@@ -11,12 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use super::campaign;
 use crate::cli::scratch::is_taken;
 use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::{SeededDice, tiny_options};
-use crate::runtime::Runtime;
 use crate::runtime::processes::ChildProcess;
-use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Answer, Caller, Server, ServerOptions};
 
 /// `server`.
@@ -230,26 +229,21 @@ pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome
             format!("{} is not empty; remove it, or name another directory", wanted.dir.display());
         return Err(CommandError::Usage(what));
     }
-    let runtime = ThreadRuntime::default();
-    let seed = wanted.seed.unwrap_or_else(|| runtime.random_u64() >> 16);
+    let seed = campaign::seed_or_random(wanted.seed);
     let mut books = vec![ClientBooks::default(); CLIENTS as usize];
     let (orderly, began) = (Orderly::begin(), waiting::now());
     let mut progress = out.count_bar("servers", Some(wanted.cycles));
-    let (mut kills, mut wrong) = (0, None);
-    let failed = CommandError::trying("run the server");
-    while kills < wanted.cycles && wrong.is_none() {
-        orderly.check()?;
-        if wanted.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds) {
-            break;
+    let mut kills = 0;
+    let wrong = loop {
+        let is_late = wanted.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
+        let failed = CommandError::trying("run the server");
+        let (victim, address) = start(&wanted.dir).map_err(failed)?;
+        let wrong = check(address, &mut books).err();
+        if wrong.is_some() || kills == wanted.cycles || is_late {
+            break wrong;
         }
-        let mut dice = SeededDice::new(seed, kills);
-        let (victim, address) = start(&wanted.dir).map_err(&failed)?;
-        wrong = check(address, &mut books).err();
-        if wrong.is_some() {
-            break;
-        }
-        let delay = Duration::from_micros(dice.below(60_000));
-        let broken: Vec<BrokenPromise> = std::thread::scope(|scope| {
+        let delay = Duration::from_micros(SeededDice::new(seed, kills).below(60_000));
+        let broken = std::thread::scope(|scope| {
             let mut clients = Vec::new();
             for (client, books) in (0..).zip(&mut books) {
                 let mut dice = SeededDice::new(seed, (kills + 1) * 1000 + client);
@@ -257,27 +251,20 @@ pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome
             }
             waiting::pause(delay);
             drop(victim);
-            clients.into_iter().filter_map(|client| client.join().ok().flatten()).collect()
+            clients.into_iter().find_map(|client| client.join().ok().flatten())
         });
-        wrong = broken.into_iter().next();
         kills += 1;
         progress.set(kills);
-    }
-    if wrong.is_none() {
-        let (_victim, address) = start(&wanted.dir).map_err(&failed)?;
-        wrong = check(address, &mut books).err();
-    }
+        if broken.is_some() {
+            break broken;
+        }
+        orderly.check()?;
+    };
     drop(progress);
     let answered: u64 = books.iter().map(|books| books.answered).sum();
-    let violations = u64::from(wrong.is_some());
-    out.line(format_args!(
-        "{}, {answered} answers, {}, seed {seed}",
-        plural(kills, "kill"),
-        plural(violations, "violation")
-    ))?;
-    if let Some(what) = wrong {
-        out.error(format_args!("{what}; the store is kept in {}", wanted.dir.display()));
-        return out.end(Status::Violated, fields!(seed, kills, answered, violations));
-    }
-    out.end(Status::Done, fields!(seed, kills, answered, violations))
+    let (killed, violated) = (plural(kills, "kill"), campaign::violations(&wrong));
+    out.line(format_args!("{killed}, {answered} answers, {violated}, seed {seed}"))?;
+    out.summary(fields!(seed, kills, answered, violations: u64::from(wrong.is_some())))?;
+    let dir = wanted.dir.display();
+    campaign::verdict(wrong.map(|what| format!("{what}; the store is kept in {dir}")), out)
 }

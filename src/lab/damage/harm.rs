@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::used;
+use crate::format::header::HEADER_SIZE;
 use crate::lab::dice::SeededDice;
 use crate::lab::oracle::{Broken, failing};
 use crate::lab::player::StoreFiles;
@@ -12,9 +13,6 @@ use crate::vfs::sim::SimVfs;
 
 /// The unit in which a disk writes.
 const SECTOR_SIZE: usize = 512;
-
-/// The offset of the first frame in a log or manifest.
-const HEADER_SIZE: usize = 64;
 
 /// One way to damage a file.
 #[derive(Clone, Debug, PartialEq, Eq)]

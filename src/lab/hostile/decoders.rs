@@ -24,9 +24,7 @@ const SEARCHES_MAX: usize = 64;
 
 pub(super) fn frame(bytes: &[u8]) {
     let at = HEADER_SIZE as u64;
-    let mut sealed = bytes.to_vec();
-    seal::frames(&mut sealed, ID, 0, at);
-    for bytes in [bytes, &sealed] {
+    for bytes in &seal::both(bytes, |it| seal::frames(it, ID, 0, at)) {
         let head = frame::head(bytes, ID, at);
         if let Decoded::Frame { payload, size, .. } = frame::decode(bytes, ID, at) {
             assert!(size <= bytes.len() && payload.len() < size);
@@ -36,9 +34,7 @@ pub(super) fn frame(bytes: &[u8]) {
 }
 
 pub(super) fn header(bytes: &[u8]) {
-    let mut sealed = bytes.to_vec();
-    seal::header(&mut sealed);
-    for bytes in [bytes, &sealed] {
+    for bytes in &seal::both(bytes, seal::header) {
         for kind in [FileKind::Wal, FileKind::Manifest] {
             if let Ok(header) = Header::decode(bytes, kind) {
                 assert_eq!(header.encode()[..], bytes[..HEADER_SIZE]);
@@ -90,10 +86,8 @@ pub(super) fn edit(bytes: &[u8]) {
 }
 
 pub(super) fn sealed_block(bytes: &[u8]) {
-    let mut sealed = bytes.to_vec();
-    seal::block(&mut sealed, ID, 0);
     let mut content = Vec::new();
-    for bytes in [bytes, &sealed] {
+    for bytes in &seal::both(bytes, |it| seal::block(it, ID, 0)) {
         for kind in 1..=4 {
             let Some(kind) = block::BlockKind::from_repr(kind) else { continue };
             let whole = block::unseal(kind, bytes.to_vec(), ID, 0);
@@ -154,9 +148,7 @@ pub(super) fn root(bytes: &[u8]) {
 }
 
 pub(super) fn footer(bytes: &[u8]) {
-    let mut sealed = bytes.to_vec();
-    seal::footer(&mut sealed, 0);
-    for bytes in [bytes, &sealed] {
+    for bytes in &seal::both(bytes, |it| seal::footer(it, 0)) {
         let _ = Footer::is_intact_but_for_magic(bytes, 0);
         let Ok(footer) = Footer::decode(bytes, 0) else { continue };
         for size in [0, FOOTER_SIZE as u64, u64::MAX] {
@@ -164,7 +156,7 @@ pub(super) fn footer(bytes: &[u8]) {
         }
         let mut again = Vec::new();
         footer.encode(&mut again, 0);
-        assert!(footer.version > 1 || again == bytes, "another footer than it was");
+        assert!(footer.version > 1 || again == *bytes, "another footer than it was");
     }
     let _ = Handle::decode(bytes).map(Handle::check_size);
 }

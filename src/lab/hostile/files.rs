@@ -71,16 +71,14 @@ pub(super) fn table(bytes: &[u8]) {
 
 /// Runs on the bytes as they are and with correct checksums, and checks that the file stays unchanged.
 fn both_ways(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
-    let mut sealed = bytes.to_vec();
-    seal::file(&mut sealed);
-    for bytes in [bytes, &sealed] {
+    for bytes in &seal::both(bytes, seal::file) {
         let vfs = SimVfs::new();
         let opened =
             vfs.install(PATH, bytes).and_then(|()| vfs.open(Path::new(PATH), Access::Read));
         let Ok(file) = opened else { continue };
         let _ = identify(&*file);
         run(&vfs, &file);
-        assert_eq!(vfs.read_file(PATH).as_deref().ok(), Some(bytes), "the file was written");
+        assert_eq!(vfs.read_file(PATH).as_ref().ok(), Some(bytes), "the file was written");
     }
 }
 

@@ -17,11 +17,18 @@ const FOOTER_CHECKED_SIZE: usize = 52;
 /// The most data blocks to correct in a table, since a hostile index may list one block many times.
 const BLOCKS_MAX: usize = 64;
 
+/// The bytes as they are, and with checksums corrected by `seal`.
+pub(super) fn both(bytes: &[u8], seal: impl FnOnce(&mut [u8])) -> [Vec<u8>; 2] {
+    let mut sealed = bytes.to_vec();
+    seal(&mut sealed);
+    [bytes.to_vec(), sealed]
+}
+
 /// Corrects all checksums of a file of any kind.
 pub(super) fn file(bytes: &mut [u8]) {
     if FileKind::sniff(bytes).is_some() {
         header(bytes);
-        let id = FileId(number(bytes, ID_OFFSET));
+        let id = FileId(u64::from_le_bytes(field(bytes, ID_OFFSET)));
         frames(bytes, id, HEADER_SIZE, HEADER_SIZE as u64);
     } else if Footer::has_magic(bytes) {
         table(bytes);
@@ -41,7 +48,7 @@ pub(super) fn frames(bytes: &mut [u8], id: FileId, mut start: usize, mut at: u64
     while let Some(frame) = bytes.get_mut(start..).filter(|rest| rest.len() >= FRAME_HEADER_SIZE) {
         let mut size = FRAME_ALIGN;
         if frame.starts_with(&MAGIC) {
-            let payload_size = u32_at(frame, 4) as usize;
+            let payload_size = u32::from_le_bytes(field(frame, 4)) as usize;
             size = frame_size(payload_size);
             if let Some(payload) = frame.get(FRAME_HEADER_SIZE..FRAME_HEADER_SIZE + payload_size) {
                 let crc = crc32(&[payload]) ^ mix(id, at);
@@ -67,7 +74,7 @@ pub(super) fn block(bytes: &mut [u8], id: FileId, offset: u64) {
 /// Corrects the checksum of a footer at `offset` in its file.
 pub(super) fn footer(bytes: &mut [u8], offset: u64) {
     if bytes.len() == FOOTER_SIZE {
-        let id = FileId(number(bytes, 0));
+        let id = FileId(u64::from_le_bytes(field(bytes, 0)));
         set_crc(bytes, FOOTER_CHECKED_SIZE, mix(id, offset));
     }
 }
@@ -120,12 +127,7 @@ fn set_crc(bytes: &mut [u8], at: usize, mix: u32) {
     bytes[at..at + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
-fn number(bytes: &[u8], at: usize) -> u64 {
-    let array = bytes.get(at..).and_then(|rest| rest.first_chunk());
-    array.map_or(0, |bytes| u64::from_le_bytes(*bytes))
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    let array = bytes.get(at..).and_then(|rest| rest.first_chunk());
-    array.map_or(0, |bytes| u32::from_le_bytes(*bytes))
+/// The bytes of a number at this offset; zeros if they are not all there.
+fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+    bytes.get(at..).and_then(|rest| rest.first_chunk()).map_or([0; N], |field| *field)
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{Histories, since};
-use crate::cli::crew::RequestOutcome;
+use super::{Complaint, HEALED_MAX, Histories};
+use crate::cli::crew::RequestOutcome::{self, Refused, Told, Unknown};
 use crate::cli::waiting;
 use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, KeyAction};
@@ -74,6 +74,11 @@ impl Game {
         }
     }
 
+    /// Nanoseconds since the game began.
+    fn now(&self) -> u64 {
+        self.began.elapsed().as_nanos() as u64
+    }
+
     pub(super) fn end(&self) {
         self.is_over.store(true, Ordering::Release);
     }
@@ -135,32 +140,25 @@ impl Game {
             8 => (vec!["SET", &name, &text, "NX"], KeyAction::WriteNew(value, None)),
             _ => (vec!["INCR", &name], KeyAction::Increment(None)),
         };
-        let began = since(self.began);
-        let fate = RequestOutcome::of(caller.ask(&words));
-        let ended = since(self.began);
-        let (ended, action) = match (&fate, action) {
-            (RequestOutcome::Refused, _) => return true,
+        let began = self.now();
+        let outcome = RequestOutcome::of(caller.ask(&words));
+        let ended = self.now();
+        let action = match (&outcome, action) {
+            (Refused, _) => return true,
             // A read without an answer proves nothing.
-            (RequestOutcome::Unknown, KeyAction::Read(_)) => return false,
-            (RequestOutcome::Unknown, action) => {
-                self.unknown.fetch_add(1, Ordering::AcqRel);
-                (None, action)
+            (Unknown, KeyAction::Read(_)) => return false,
+            (Told(answer), KeyAction::Read(_)) => KeyAction::Read(number(answer)),
+            (Told(answer), KeyAction::Increment(_)) => KeyAction::Increment(number(answer)),
+            (Told(answer), KeyAction::WriteNew(value, _)) => {
+                KeyAction::WriteNew(value, Some(*answer == Answer::Word("OK".to_owned())))
             }
-            (RequestOutcome::Told(answer), KeyAction::Read(_)) => {
-                (Some(ended), KeyAction::Read(number(answer)))
-            }
-            (RequestOutcome::Told(answer), KeyAction::WriteNew(value, _)) => {
-                let is_done = *answer == Answer::Word("OK".to_owned());
-                (Some(ended), KeyAction::WriteNew(value, Some(is_done)))
-            }
-            (RequestOutcome::Told(answer), KeyAction::Increment(_)) => {
-                (Some(ended), KeyAction::Increment(number(answer)))
-            }
-            (RequestOutcome::Told(_), action) => (Some(ended), action),
+            (_, action) => action,
         };
-        if let RequestOutcome::Told(Answer::Refusal(why)) = &fate {
+        if let Told(Answer::Refusal(why)) = &outcome {
             *self.complaint.lock() = Some(format!("{words:?} was refused: {why}"));
         }
+        let ended = matches!(outcome, Told(_)).then_some(ended);
+        self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
         let action = ClientAction { client, began, ended, action };
         self.histories.lock().entry(key).or_default().push(action);
         ended.is_some()
@@ -197,15 +195,15 @@ impl Game {
     }
 
     /// Sends a request to random servers, until one of them answers it.
-    fn insist<W: AsRef<[u8]>>(&self, words: &[W], within: Duration) -> Result<Answer, String> {
+    fn insist<W: AsRef<[u8]>>(&self, words: &[W]) -> Result<Answer, Complaint> {
         let (mut dice, began) = (SeededDice::new(0, 0), waiting::now());
         loop {
             let asked =
                 self.connect(&mut dice).map(|mut caller| RequestOutcome::of(caller.ask(words)));
             match asked {
-                Some(RequestOutcome::Told(answer)) => return Ok(answer),
-                _ if began.elapsed() > within => {
-                    return Err(format!("no server leads after {} s", within.as_secs()));
+                Some(Told(answer)) => return Ok(answer),
+                _ if began.elapsed() > HEALED_MAX => {
+                    return Err(format!("no server leads after {} s", HEALED_MAX.as_secs()).into());
                 }
                 _ => waiting::pause(Duration::from_millis(10)),
             }
@@ -213,13 +211,13 @@ impl Game {
     }
 
     /// Repeats a request until it succeeds.
-    pub(super) fn insist_on(&self, words: &[&str], within: Duration) -> Result<(), String> {
+    pub(super) fn insist_on(&self, words: &[&str]) -> Result<(), Complaint> {
         let began = waiting::now();
         loop {
-            match self.insist(words, within)? {
+            match self.insist(words)? {
                 Answer::Word(_) => return Ok(()),
-                other if began.elapsed() > within => {
-                    return Err(format!("{words:?} was answered {other:?}"));
+                other if began.elapsed() > HEALED_MAX => {
+                    return Err(format!("{words:?} was answered {other:?}").into());
                 }
                 _ => waiting::pause(Duration::from_millis(50)),
             }
@@ -232,33 +230,29 @@ impl Game {
         let _ = Caller::connect_with_patience(address, PATIENCE).map(|mut it| it.ask(words));
     }
 
-    pub(super) fn wait_for_leader(&self, within: Duration) -> Result<(), String> {
-        self.insist(&["SET", "healed", "yes"], within).map(drop)
+    pub(super) fn wait_for_leader(&self) -> Result<(), Complaint> {
+        self.insist(&["SET", "healed", "yes"]).map(drop)
     }
 
-    pub(super) fn open_accounts(&self, within: Duration) -> Result<(), String> {
+    pub(super) fn open_accounts(&self) -> Result<(), Complaint> {
         for account in 0..ACCOUNTS {
             let money = (MONEY / ACCOUNTS as i64).to_string();
-            self.insist(&["SET", &format!("account{account}"), &money], within)?;
+            self.insist(&["SET", &format!("account{account}"), &money])?;
         }
         Ok(())
     }
 
     /// Reads what these keys hold now.
-    pub(super) fn read_all(
-        &self,
-        keys: &[KeyOfRound],
-        within: Duration,
-    ) -> Result<Vec<ClientAction>, String> {
+    pub(super) fn read_all(&self, keys: &[KeyOfRound]) -> Result<Vec<ClientAction>, Complaint> {
         let mut found = Vec::new();
         for keys in keys.chunks(100) {
             let names = keys.iter().map(KeyOfRound::to_string);
             let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(names).collect();
-            let began = since(self.began);
-            let Answer::List(Some(held)) = self.insist(&words, within)? else {
-                return Err("MGET got an unexpected answer".to_owned());
+            let began = self.now();
+            let Answer::List(Some(held)) = self.insist(&words)? else {
+                return Err("MGET got an unexpected answer".into());
             };
-            let ended = Some(since(self.began));
+            let ended = Some(self.now());
             found.extend(held.iter().map(|held| {
                 let action = KeyAction::Read(number(held));
                 ClientAction { client: CLIENTS, began, ended, action }

@@ -7,11 +7,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Complaint;
 use super::network::ServerNetworks;
 use crate::cli::commands::serve::{end_with_input, obey_signals};
 use crate::cli::crew::{ServerCrew, free_addresses};
 use crate::cli::{CommandError, Orderly, Outcome, Status, waiting};
 use crate::cluster::{NodeOptions, NodeStart};
+use crate::lab::oracle::owned;
 use crate::lab::tiny_options;
 use crate::server::{Server, ServerOptions};
 use crate::vfs::Vfs;
@@ -127,32 +129,25 @@ pub(super) fn begin_cluster(
 }
 
 /// Waits until all servers have caught up, kills them, and checks that they hold the same data.
-pub(super) fn compare(crew: &ServerCrew) -> Result<(), String> {
-    crew.settle(ALIKE_MAX, true).map_err(|error| error.to_string())?;
+pub(super) fn compare(crew: &ServerCrew) -> Result<(), Complaint> {
+    crew.settle(ALIKE_MAX, true)?;
     (0..crew.count()).for_each(|number| crew.kill(number));
-    let mut first: Option<Vec<(Vec<u8>, Vec<u8>)>> = None;
-    for dir in crew.dirs() {
-        let db = Db::open_read_only(dir).map_err(|error| error.to_string())?;
-        let mut found = Vec::new();
-        for pair in db.everything() {
-            let (key, value) = pair.map_err(|error| error.to_string())?;
-            found.push((key, value.to_vec()));
-        }
+    let read = |number| -> crate::Result<Vec<_>> {
+        let db = Db::open_read_only(crew.dir(number))?;
+        let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
         // How far each has come in the log may differ.
         let own = Keyspace::SYSTEM.key("raft ");
-        found.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
-        match &first {
-            None => first = Some(found),
-            Some(first) if *first == found => {}
-            Some(first) => {
-                let differs = first.iter().zip(&found).find(|(a, b)| a != b);
-                return Err(format!(
-                    "{} has {} pairs and the first {}; they differ at {differs:?}",
-                    dir.display(),
-                    found.len(),
-                    first.len()
-                ));
-            }
+        pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
+        Ok(pairs)
+    };
+    let first = read(0)?;
+    for number in 1..crew.count() {
+        let found = read(number)?;
+        if found != first {
+            let differs = first.iter().zip(&found).find(|(a, b)| a != b);
+            let sizes = format!("{} pairs and the first {}", found.len(), first.len());
+            let dir = crew.dir(number).display();
+            return Err(format!("{dir} has {sizes}; they differ at {differs:?}").into());
         }
     }
     Ok(())
