@@ -9,9 +9,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::content::FileContent;
+use super::content::{FileContent, mix};
 use super::disk::{DataOp, Dir, DirEntry, Disk, FileState, Inode, NameChange, NameOp, Names};
 
 /// What happens to the writes since each file's last sync.
@@ -113,10 +112,7 @@ pub(super) fn image(disk: &Disk, plan: &CrashPlan) -> Disk {
             continue;
         }
         let names = names.image(dir);
-        inodes.extend(names.values().filter_map(|entry| match entry {
-            DirEntry::File(inode) => Some(*inode),
-            DirEntry::Dir => None,
-        }));
+        inodes.extend(names.values().filter_map(DirEntry::inode));
         image.dirs.insert(path.clone(), Arc::new(Dir::durable(names)));
     }
     let data = ContentPlan::new(disk, &inodes, plan.data, Dice::new(plan.seed, 2));
@@ -182,7 +178,7 @@ impl NamePlan {
 
 /// What happens to one write.
 #[derive(Clone, Copy, Debug)]
-enum WriteFate {
+enum WriteOutcome {
     Kept,
     Lost,
     /// Only this many bytes of it are kept.
@@ -195,7 +191,7 @@ enum WriteFate {
 /// What happens to every pending write to the files of an image.
 struct ContentPlan {
     /// By the write's sequence number; those not in it are kept.
-    fates: BTreeMap<u64, WriteFate>,
+    outcomes: BTreeMap<u64, WriteOutcome>,
     /// For the subset plans: the size of a sector or page.
     unit: Option<u64>,
     dice: Dice,
@@ -217,66 +213,75 @@ impl ContentPlan {
             DataPlan::Subset4096 => Some(4096),
             _ => None,
         };
-        ContentPlan { fates: fates(&ops, plan, &mut dice), unit, dice }
+        ContentPlan { outcomes: outcomes(&ops, plan, &mut dice), unit, dice }
     }
 
     fn image(&self, inode: Inode, file: &FileState) -> Arc<FileContent> {
         if let Some(unit) = self.unit {
             return Arc::new(mixture(file, unit, self.dice.for_inode(inode)));
         }
-        if self.fates.is_empty() && !file.lost {
+        if self.outcomes.is_empty() && !file.lost {
             return Arc::clone(&file.live);
         }
         let mut content = Arc::clone(&file.durable);
         for change in &file.pending {
-            let fate = self.fates.get(&change.seq).copied().unwrap_or(WriteFate::Kept);
-            suffer(fate, &change.op, &mut content);
+            let outcome = self.outcomes.get(&change.seq).copied().unwrap_or(WriteOutcome::Kept);
+            suffer(outcome, &change.op, &mut content);
         }
         content
     }
 }
 
-/// The fates that are not [`WriteFate::Kept`], by sequence number.
-fn fates(ops: &[PendingWrite<'_>], plan: DataPlan, dice: &mut Dice) -> BTreeMap<u64, WriteFate> {
-    let lost_from = |index: usize| ops[index..].iter().map(|(seq, ..)| (*seq, WriteFate::Lost));
+/// The outcomes that are not [`WriteOutcome::Kept`], by sequence number.
+fn outcomes(
+    ops: &[PendingWrite<'_>],
+    plan: DataPlan,
+    dice: &mut Dice,
+) -> BTreeMap<u64, WriteOutcome> {
     match plan {
-        DataPlan::LoseAll => lost_from(0).collect(),
+        DataPlan::LoseAll => lost_from(ops, 0),
         DataPlan::KeepAll | DataPlan::Subset512 | DataPlan::Subset4096 => BTreeMap::new(),
-        DataPlan::Prefix => lost_from(dice.index(ops.len() + 1)).collect(),
+        DataPlan::Prefix => lost_from(ops, dice.index(ops.len() + 1)),
         DataPlan::DropOne if ops.is_empty() => BTreeMap::new(),
-        DataPlan::DropOne => BTreeMap::from([(ops[dice.index(ops.len())].0, WriteFate::Lost)]),
+        DataPlan::DropOne => BTreeMap::from([(ops[dice.index(ops.len())].0, WriteOutcome::Lost)]),
         DataPlan::TearLast => torn(ops, 1, dice),
         DataPlan::TearSector => torn(ops, 512, dice),
-        DataPlan::ZeroTail => last_writes(ops).map(|(seq, _)| (seq, WriteFate::SizeOnly)).collect(),
+        DataPlan::ZeroTail => {
+            last_writes(ops).map(|(seq, _)| (seq, WriteOutcome::SizeOnly)).collect()
+        }
         DataPlan::GarbageTail => last_writes(ops)
             .map(|(seq, size)| {
                 let from = if dice.coin() { 0 } else { dice.index(size.max(1)) };
-                (seq, WriteFate::Garbage(from, dice.next_u64()))
+                (seq, WriteOutcome::Garbage(from, dice.next_u64()))
             })
             .collect(),
         DataPlan::LastOnly => {
             let last: BTreeSet<u64> = last_writes(ops).map(|(seq, _)| seq).collect();
-            lost_from(0).filter(|(seq, _)| !last.contains(seq)).collect()
+            lost_from(ops, 0).into_iter().filter(|(seq, _)| !last.contains(seq)).collect()
         }
     }
 }
 
+/// The write with this index lost, and all after it.
+fn lost_from(ops: &[PendingWrite<'_>], index: usize) -> BTreeMap<u64, WriteOutcome> {
+    ops[index..].iter().map(|(seq, ..)| (*seq, WriteOutcome::Lost)).collect()
+}
+
 /// One write cut at a multiple of `unit` in the file, those after it lost.
-fn torn(ops: &[PendingWrite<'_>], unit: u64, dice: &mut Dice) -> BTreeMap<u64, WriteFate> {
+fn torn(ops: &[PendingWrite<'_>], unit: u64, dice: &mut Dice) -> BTreeMap<u64, WriteOutcome> {
     let writes: Vec<usize> =
         (0..ops.len()).filter(|&index| matches!(ops[index].2, DataOp::Write { .. })).collect();
     let Some(&last) = writes.last() else { return BTreeMap::new() };
     let index = if dice.coin() { last } else { writes[dice.index(writes.len())] };
-    let mut fates: BTreeMap<u64, WriteFate> =
-        ops[index..].iter().map(|(seq, ..)| (*seq, WriteFate::Lost)).collect();
+    let mut outcomes = lost_from(ops, index);
     if let (seq, _, DataOp::Write { offset, bytes }) = ops[index] {
         // Picks any place in the write, then goes back to the previous boundary; if that is before
         // the write, none of it is kept.
         let end = offset + dice.index(bytes.len() + 1) as u64;
         let cut = (end / unit * unit).saturating_sub(*offset);
-        fates.insert(seq, WriteFate::Cut(cut as usize));
+        outcomes.insert(seq, WriteOutcome::Cut(cut as usize));
     }
-    fates
+    outcomes
 }
 
 /// The last write of each file: sequence number and size in bytes.
@@ -291,17 +296,17 @@ fn last_writes<'a>(ops: &[PendingWrite<'a>]) -> impl Iterator<Item = (u64, usize
 }
 
 /// Applies what is left of a write.
-fn suffer(fate: WriteFate, op: &DataOp, content: &mut Arc<FileContent>) {
-    match (fate, op) {
-        (WriteFate::Lost, _) => {}
-        (WriteFate::Cut(size), DataOp::Write { offset, bytes }) => {
+fn suffer(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
+    match (outcome, op) {
+        (WriteOutcome::Lost, _) => {}
+        (WriteOutcome::Cut(size), DataOp::Write { offset, bytes }) => {
             Arc::make_mut(content).write_at(&bytes[..size.min(bytes.len())], *offset);
         }
-        (WriteFate::SizeOnly, DataOp::Write { offset, bytes }) => {
+        (WriteOutcome::SizeOnly, DataOp::Write { offset, bytes }) => {
             let size = content.size().max(offset + bytes.len() as u64);
             Arc::make_mut(content).set_size(size);
         }
-        (WriteFate::Garbage(from, seed), DataOp::Write { offset, bytes }) => {
+        (WriteOutcome::Garbage(from, seed), DataOp::Write { offset, bytes }) => {
             // Whole sectors are garbage: go back to the previous boundary.
             let from = ((offset + from as u64) / 512 * 512).saturating_sub(*offset) as usize;
             let mut bytes = bytes.to_vec();
@@ -370,7 +375,7 @@ struct Dice {
 impl Dice {
     /// Independent choices for each `purpose`, so that one plan does not shift another's.
     fn new(seed: u64, purpose: u64) -> Dice {
-        Dice { seed: xxh3_64_with_seed(&purpose.to_le_bytes(), seed), count: 0 }
+        Dice { seed: mix(seed, purpose), count: 0 }
     }
 
     fn for_inode(self, inode: Inode) -> Dice {
@@ -379,7 +384,7 @@ impl Dice {
 
     fn next_u64(&mut self) -> u64 {
         self.count += 1;
-        xxh3_64_with_seed(&self.count.to_le_bytes(), self.seed)
+        mix(self.seed, self.count)
     }
 
     fn coin(&mut self) -> bool {

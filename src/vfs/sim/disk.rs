@@ -13,6 +13,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::io::Errno;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::content::{FileContent, mix};
 
@@ -35,6 +36,12 @@ pub(super) struct Disk {
 pub(super) enum DirEntry {
     File(Inode),
     Dir,
+}
+
+impl DirEntry {
+    pub(super) fn inode(&self) -> Option<Inode> {
+        if let DirEntry::File(inode) = self { Some(*inode) } else { None }
+    }
 }
 
 pub(super) type Names = BTreeMap<String, DirEntry>;
@@ -101,11 +108,6 @@ impl FileState {
         FileState { live: Arc::clone(&content), durable: content, ..FileState::default() }
     }
 
-    fn apply(&mut self, seq: u64, op: DataOp) {
-        op.apply(Arc::make_mut(&mut self.live));
-        self.pending.push(DataChange { seq, op });
-    }
-
     fn sync(&mut self) {
         if self.lost {
             let durable = Arc::make_mut(&mut self.durable);
@@ -132,20 +134,17 @@ impl Dir {
     pub(super) fn durable(names: Names) -> Dir {
         Dir { live: names.clone(), durable: names, pending: Vec::new() }
     }
+}
 
-    fn apply(&mut self, change: NameChange) {
-        change.apply(&mut self.live);
-        self.pending.push(change);
+impl Default for Disk {
+    /// An empty disk: a root directory.
+    fn default() -> Disk {
+        let dirs = BTreeMap::from([(String::new(), Arc::default())]);
+        Disk { dirs, files: BTreeMap::new(), next_inode: 1, next_seq: 1 }
     }
 }
 
 impl Disk {
-    /// An empty disk: a root directory.
-    pub(super) fn new() -> Disk {
-        let dirs = BTreeMap::from([(String::new(), Arc::default())]);
-        Disk { dirs, files: BTreeMap::new(), next_inode: 1, next_seq: 1 }
-    }
-
     /// A disk with the same counters but no contents, not even a root.
     pub(super) fn blank(&self) -> Disk {
         Disk { dirs: BTreeMap::new(), files: BTreeMap::new(), ..*self }
@@ -153,21 +152,20 @@ impl Disk {
 
     pub(super) fn find(&self, path: &Path) -> io::Result<DirEntry> {
         match split(path) {
-            Some((dir, name)) => self.dir(&dir)?.live.get(&name).copied().ok_or(NOT_FOUND.into()),
+            Some((dir, name)) => {
+                self.dir(&dir)?.live.get(&name).copied().ok_or(Errno::NOENT.into())
+            }
             None => Ok(DirEntry::Dir),
         }
     }
 
     pub(super) fn find_file(&self, path: &Path) -> io::Result<Inode> {
-        match self.find(path)? {
-            DirEntry::File(inode) => Ok(inode),
-            DirEntry::Dir => Err(Errno::ISDIR.into()),
-        }
+        self.find(path)?.inode().ok_or(Errno::ISDIR.into())
     }
 
     /// A file that a handle or a directory refers to.
     pub(super) fn file(&self, inode: Inode) -> io::Result<&FileState> {
-        self.files.get(&inode).map(Arc::as_ref).ok_or(NOT_FOUND.into())
+        self.files.get(&inode).map(Arc::as_ref).ok_or(Errno::NOENT.into())
     }
 
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -178,23 +176,29 @@ impl Disk {
     }
 
     pub(super) fn create(&mut self, path: &Path) -> io::Result<Inode> {
+        let inode = Inode(self.next_inode);
+        self.add(path, DirEntry::File(inode))?;
+        self.next_inode += 1;
+        self.files.insert(inode, Arc::default());
+        Ok(inode)
+    }
+
+    /// Adds a name that is not there yet.
+    fn add(&mut self, path: &Path, entry: DirEntry) -> io::Result<()> {
         let (dir, name) = split(path).ok_or(Errno::EXIST)?;
         if self.dir(&dir)?.live.contains_key(&name) {
             return Err(Errno::EXIST.into());
         }
-        let inode = Inode(self.next_inode);
-        self.next_inode += 1;
-        self.files.insert(inode, Arc::default());
         let seq = self.seq();
-        self.change(&dir, seq, NameOp::Create, name, DirEntry::File(inode), true)?;
-        Ok(inode)
+        self.change(&dir, NameChange { seq, cause: NameOp::Create, name, entry, link: true })
     }
 
     /// Makes one directory in an existing one.
     pub(super) fn create_dir(&mut self, path: &Path) -> io::Result<()> {
         let (dir, name) = split(path).ok_or(Errno::EXIST)?;
         let seq = self.seq();
-        self.change(&dir, seq, NameOp::Create, name, DirEntry::Dir, true)?;
+        let (cause, entry) = (NameOp::Create, DirEntry::Dir);
+        self.change(&dir, NameChange { seq, cause, name, entry, link: true })?;
         self.dirs.insert(normal(path), Arc::default());
         Ok(())
     }
@@ -209,46 +213,41 @@ impl Disk {
             Some(target) if *target == entry => return Ok(()),
             _ => {}
         }
-        let seq = self.seq();
-        self.change(&to_dir, seq, NameOp::Rename, to_name, entry, true)?;
-        self.change(&from_dir, seq, NameOp::Rename, from_name, entry, false)
+        let (seq, cause) = (self.seq(), NameOp::Rename);
+        self.change(&to_dir, NameChange { seq, cause, name: to_name, entry, link: true })?;
+        self.change(&from_dir, NameChange { seq, cause, name: from_name, entry, link: false })
     }
 
     /// Creates a hard link. A power loss treats it like any other new name.
     pub(super) fn link(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let entry = DirEntry::File(self.find_file(from)?);
-        let (dir, name) = split(to).ok_or(Errno::EXIST)?;
-        if self.dir(&dir)?.live.contains_key(&name) {
-            return Err(Errno::EXIST.into());
-        }
-        let seq = self.seq();
-        self.change(&dir, seq, NameOp::Create, name, entry, true)
+        self.add(to, DirEntry::File(self.find_file(from)?))
     }
 
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
         let entry = DirEntry::File(self.find_file(path)?);
         let (dir, name) = split(path).ok_or(Errno::ISDIR)?;
         let seq = self.seq();
-        self.change(&dir, seq, NameOp::Remove, name, entry, false)
+        self.change(&dir, NameChange { seq, cause: NameOp::Remove, name, entry, link: false })
     }
 
     pub(super) fn write(&mut self, inode: Inode, bytes: &[u8], offset: u64) -> io::Result<()> {
         offset.checked_add(bytes.len() as u64).ok_or(Errno::FBIG)?;
-        let op = DataOp::Write { offset, bytes: bytes.into() };
-        let seq = self.seq();
-        self.file_mut(inode)?.apply(seq, op);
-        Ok(())
+        self.change_file(inode, DataOp::Write { offset, bytes: bytes.into() })
     }
 
     pub(super) fn set_size(&mut self, inode: Inode, size: u64) -> io::Result<()> {
-        let seq = self.seq();
-        self.file_mut(inode)?.apply(seq, DataOp::SetSize(size));
+        self.change_file(inode, DataOp::SetSize(size))
+    }
+
+    fn change_file(&mut self, inode: Inode, op: DataOp) -> io::Result<()> {
+        let (seq, file) = (self.seq(), self.file_mut(inode)?);
+        op.apply(Arc::make_mut(&mut file.live));
+        file.pending.push(DataChange { seq, op });
         Ok(())
     }
 
     pub(super) fn sync(&mut self, inode: Inode) -> io::Result<()> {
-        self.file_mut(inode)?.sync();
-        Ok(())
+        self.file_mut(inode).map(FileState::sync)
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
@@ -271,7 +270,9 @@ impl Disk {
         let first_seq = self.next_seq;
         let inode = match self.find_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.create_parents(path)?;
+                for dir in missing_dirs(self, path.parent().unwrap_or(Path::new("")))? {
+                    self.create_dir(&dir)?;
+                }
                 self.create(path)?
             }
             found => found?,
@@ -290,23 +291,13 @@ impl Disk {
         Ok(())
     }
 
-    fn create_parents(&mut self, path: &Path) -> io::Result<()> {
-        for dir in missing_dirs(self, path.parent().unwrap_or(Path::new("")))? {
-            self.create_dir(&dir)?;
-        }
-        Ok(())
-    }
-
     /// Drops the files that nothing refers to.
     pub(super) fn sweep(&mut self, is_open: impl Fn(Inode) -> bool) {
         let mut used = BTreeSet::new();
         for dir in self.dirs.values() {
             let pending = dir.pending.iter().map(|change| &change.entry);
-            for entry in dir.live.values().chain(dir.durable.values()).chain(pending) {
-                if let DirEntry::File(inode) = entry {
-                    used.insert(*inode);
-                }
-            }
+            let entries = dir.live.values().chain(dir.durable.values()).chain(pending);
+            used.extend(entries.filter_map(DirEntry::inode));
         }
         self.files.retain(|inode, _| used.contains(inode) || is_open(*inode));
     }
@@ -314,11 +305,9 @@ impl Disk {
     /// All live files, by path.
     pub(super) fn live_files(&self) -> impl Iterator<Item = (PathBuf, &FileState)> {
         self.dirs.iter().flat_map(move |(dir, state)| {
-            state.live.iter().filter_map(move |(name, entry)| match entry {
-                DirEntry::File(inode) => {
-                    Some((Path::new("/").join(dir).join(name), self.files.get(inode)?.as_ref()))
-                }
-                DirEntry::Dir => None,
+            state.live.iter().filter_map(move |(name, entry)| {
+                let file = self.files.get(&entry.inode()?)?;
+                Some((Path::new("/").join(dir).join(name), file.as_ref()))
             })
         })
     }
@@ -333,18 +322,10 @@ impl Disk {
     pub(super) fn hash(&self, but: &str) -> u64 {
         let mut hash = 0;
         for (dir, state) in &self.dirs {
-            hash = mix(hash, xxhash_rust::xxh3::xxh3_64(dir.as_bytes()));
+            hash = mix(hash, xxh3_64(dir.as_bytes()));
             for (name, entry) in state.live.iter().filter(|(name, _)| name.as_str() != but) {
-                hash = mix(hash, xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
-                hash = mix(
-                    hash,
-                    match entry {
-                        DirEntry::File(inode) => {
-                            self.files.get(inode).map_or(0, |file| file.live.hash())
-                        }
-                        DirEntry::Dir => 1,
-                    },
-                );
+                let of_file = |inode| self.files.get(&inode).map_or(0, |file| file.live.hash());
+                hash = mix(mix(hash, xxh3_64(name.as_bytes())), entry.inode().map_or(1, of_file));
             }
         }
         hash
@@ -356,32 +337,24 @@ impl Disk {
     }
 
     fn dir(&self, key: &str) -> io::Result<&Dir> {
-        self.dirs.get(key).map(Arc::as_ref).ok_or(NOT_FOUND.into())
+        self.dirs.get(key).map(Arc::as_ref).ok_or(Errno::NOENT.into())
     }
 
     fn dir_mut(&mut self, key: &str) -> io::Result<&mut Dir> {
-        self.dirs.get_mut(key).map(Arc::make_mut).ok_or(NOT_FOUND.into())
+        self.dirs.get_mut(key).map(Arc::make_mut).ok_or(Errno::NOENT.into())
     }
 
     fn file_mut(&mut self, inode: Inode) -> io::Result<&mut FileState> {
-        self.files.get_mut(&inode).map(Arc::make_mut).ok_or(NOT_FOUND.into())
+        self.files.get_mut(&inode).map(Arc::make_mut).ok_or(Errno::NOENT.into())
     }
 
-    fn change(
-        &mut self,
-        dir: &str,
-        seq: u64,
-        cause: NameOp,
-        name: String,
-        entry: DirEntry,
-        link: bool,
-    ) -> io::Result<()> {
-        self.dir_mut(dir)?.apply(NameChange { seq, cause, name, entry, link });
+    fn change(&mut self, dir: &str, change: NameChange) -> io::Result<()> {
+        let dir = self.dir_mut(dir)?;
+        change.apply(&mut dir.live);
+        dir.pending.push(change);
         Ok(())
     }
 }
-
-const NOT_FOUND: Errno = Errno::NOENT;
 
 /// The missing directories on `path`, outermost first, including `path` itself.
 pub(super) fn missing_dirs(disk: &Disk, path: &Path) -> io::Result<Vec<PathBuf>> {

@@ -49,6 +49,7 @@ struct SharedDisk {
     observer: ReentrantMutex<RefCell<Option<Observer>>>,
 }
 
+#[derive(Default)]
 struct DiskState {
     disk: Disk,
     /// Number of open handles of each file.
@@ -58,18 +59,7 @@ struct DiskState {
     sync_count: u64,
 }
 
-impl Default for DiskState {
-    fn default() -> DiskState {
-        DiskState::new(Disk::new())
-    }
-}
-
 impl DiskState {
-    fn new(disk: Disk) -> DiskState {
-        let (handles, locked) = (BTreeMap::new(), BTreeSet::new());
-        DiskState { disk, handles, locked, op_count: 0, sync_count: 0 }
-    }
-
     /// Locks the file, writes `content` to it, and returns its inode; fails with "would block" if it is already locked.
     fn lock(&mut self, path: &Path, content: &[u8]) -> io::Result<Inode> {
         let inode = match self.disk.find_file(path) {
@@ -110,7 +100,7 @@ impl SimVfs {
     }
 
     fn with_disk(disk: Disk) -> SimVfs {
-        let state = Mutex::new(DiskState::new(disk));
+        let state = Mutex::new(DiskState { disk, ..DiskState::default() });
         SimVfs { shared: Arc::new(SharedDisk { state, ..SharedDisk::default() }) }
     }
 
@@ -344,6 +334,7 @@ impl Vfs for SimVfs {
     }
 }
 
+#[derive(Debug)]
 struct SimFile {
     path: PathBuf,
     inode: Inode,
@@ -413,12 +404,7 @@ impl Drop for SimFile {
     }
 }
 
-impl fmt::Debug for SimFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimFile").field("path", &self.path).finish_non_exhaustive()
-    }
-}
-
+#[derive(Debug)]
 struct SimLock {
     inode: Inode,
     disk: SimVfs,
@@ -429,12 +415,6 @@ impl Lock for SimLock {}
 impl Drop for SimLock {
     fn drop(&mut self) {
         self.disk.shared.state.lock().locked.remove(&self.inode);
-    }
-}
-
-impl fmt::Debug for SimLock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SimLock")
     }
 }
 
