@@ -19,7 +19,7 @@ const TICK_US: u64 = 100_000;
 const SECOND_US: u64 = 1_000_000;
 
 /// What happened in about one second of a workload.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Second {
     /// Seconds from the start of the workload to the end of this one.
     pub at: f64,
@@ -27,16 +27,8 @@ pub(crate) struct Second {
     pub length: f64,
     /// Number of operations.
     pub ops: u64,
-    /// Size of the memtable and of those waiting to be flushed.
-    pub memtable_bytes: u64,
-    /// Memtables waiting to be flushed.
-    pub immutable_memtables: u64,
-    /// Tables in L0.
-    pub l0_tables: u64,
-    /// Total size of all tables.
-    pub table_bytes: u64,
-    /// Bytes that compactions have yet to read.
-    pub debt_bytes: u64,
+    /// The store's statistics at its end.
+    pub stats: Stats,
     /// How long writers were stalled, in microseconds.
     pub stall_us: u64,
     /// Memory of the process, if the system reports it.
@@ -127,15 +119,6 @@ pub(super) fn conduct(
         // A single whole second has no worst one.
         worst_second: seconds.worst.filter(|_| seconds.whole >= 2),
     })
-}
-
-/// Adds up the threads' results.
-pub(super) fn sum(tallies: &[ThreadCounts]) -> ThreadCounts {
-    let mut sum = ThreadCounts::new();
-    for tally in tallies {
-        sum.add(tally);
-    }
-    sum
 }
 
 /// Running threads. Dropping it waits for them, so no thread outlives its workload.
@@ -233,8 +216,16 @@ impl Seconds {
         if !is_whole && !is_last {
             return;
         }
-        let length = length_us.max(1) as f64 / SECOND_US as f64;
-        let second = self.measure(&db.stats(), now_us, length, done - self.last_done);
+        let stats = db.stats();
+        let before_us = std::mem::replace(&mut self.last_stall_us, stalls(&stats).1);
+        let second = Second {
+            at: now_us as f64 / SECOND_US as f64,
+            length: length_us.max(1) as f64 / SECOND_US as f64,
+            ops: done - self.last_done,
+            stats,
+            stall_us: self.last_stall_us.saturating_sub(before_us),
+            rss_bytes: usage::rss_bytes(),
+        };
         if is_whole {
             self.whole += 1;
             self.worst = Some(self.worst.map_or(second.rate(), |worst| worst.min(second.rate())));
@@ -243,22 +234,5 @@ impl Seconds {
         (self.last_us, self.last_done) = (now_us, done);
         self.next_us = (now_us / SECOND_US + 1) * SECOND_US;
         watch.second(&second);
-    }
-
-    fn measure(&mut self, stats: &Stats, now_us: u64, length: f64, ops: u64) -> Second {
-        let (_, stall_us) = stalls(stats);
-        let before_us = std::mem::replace(&mut self.last_stall_us, stall_us);
-        Second {
-            at: now_us as f64 / SECOND_US as f64,
-            length,
-            ops,
-            memtable_bytes: stats.memtable_bytes,
-            immutable_memtables: stats.immutable_memtables,
-            l0_tables: stats.levels[0].tables,
-            table_bytes: stats.levels.iter().map(|level| level.bytes).sum(),
-            debt_bytes: stats.debt_bytes,
-            stall_us: stall_us.saturating_sub(before_us),
-            rss_bytes: usage::rss_bytes(),
-        }
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct Percentiles {
     pub p99_us: f64,
     /// The 99.9th percentile.
     pub p999_us: f64,
+    /// The 99.99th percentile.
+    pub p9999_us: f64,
     /// The longest.
     pub max_us: f64,
 }
@@ -90,12 +92,6 @@ impl Latency {
         self.0.add(&other.0).expect("all have the same bounds");
     }
 
-    /// The percentile for this share, in microseconds.
-    #[cfg(feature = "server")]
-    pub(super) fn quantile_us(&self, share: f64) -> f64 {
-        self.0.value_at_quantile(share) as f64 / 1000.0
-    }
-
     /// None if nothing was recorded.
     pub(super) fn percentiles(&self) -> Option<Percentiles> {
         let at = |quantile| self.0.value_at_quantile(quantile) as f64 / 1000.0;
@@ -104,6 +100,7 @@ impl Latency {
             p50_us: at(0.5),
             p99_us: at(0.99),
             p999_us: at(0.999),
+            p9999_us: at(0.9999),
             max_us: at(1.0),
         })
     }

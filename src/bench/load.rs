@@ -161,8 +161,6 @@ pub(crate) struct LoadReport {
     /// Requests given up because all clients were waiting for replies.
     pub unsent: u64,
     pub latency: Option<Percentiles>,
-    /// The 99.99th percentile.
-    pub p9999_us: f64,
 }
 
 /// A connection.
@@ -226,14 +224,8 @@ pub(crate) fn load(
         let mut stream = TcpStream::from_std(stream);
         let both = Interest::READABLE | Interest::WRITABLE;
         poll.registry().register(&mut stream, Token(index), both)?;
-        let (output, input) = (Vec::new(), Vec::new());
-        clients.push(LoadClient {
-            stream,
-            output,
-            input,
-            due_ns: VecDeque::new(),
-            is_writable: true,
-        });
+        let (output, input, due_ns) = Default::default();
+        clients.push(LoadClient { stream, output, input, due_ns, is_writable: true });
     }
     let drawer = KeyDrawer::new(settings.draw, keys.max(1), seed);
     let mut sender =
@@ -304,7 +296,6 @@ pub(crate) fn load(
         }
     }
     report.seconds = (answered_ns - began_ns) as f64 / 1e9;
-    report.p9999_us = latency.quantile_us(0.9999);
     report.latency = latency.percentiles();
     Ok(report)
 }

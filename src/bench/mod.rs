@@ -27,8 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use conduct::{Second, WorkloadWatch};
-pub(crate) use figures::Percentiles;
-pub(crate) use figures::{StatsChange, stalls};
+pub(crate) use figures::{Percentiles, StatsChange, stalls};
 #[cfg(feature = "server")]
 pub(crate) use load::{LoadSettings, load};
 pub(crate) use settings::Settings;
@@ -41,8 +40,7 @@ use crate::runtime::Runtime;
 use crate::runtime::usage::{self, Usage};
 use crate::{Db, Durability, Error, Result};
 use settings::LANES_PER_WORKLOAD;
-use stream::Values;
-use stream::{Stream, ThreadShare};
+use stream::{Stream, ThreadShare, Values};
 use work::{ThreadCounts, ThreadJob};
 
 /// The result of a workload.
@@ -149,7 +147,7 @@ impl Bench {
             }
             WorkloadKind::Upkeep => self.upkeep(&db, workload, watch)?,
         };
-        let tally = conduct::sum(&ran.tallies);
+        let tally = ThreadCounts::sum(&ran.tallies);
         let asks = workload.asks();
         Ok(WorkloadReport {
             workload,
@@ -188,11 +186,8 @@ impl Bench {
 
     /// Closes the store.
     pub(crate) fn close(&mut self) -> Result<()> {
-        match self.db.take().map(Arc::try_unwrap) {
-            Some(Ok(db)) => db.close(),
-            // Another reference still exists, and closes the store when it is dropped.
-            Some(Err(_)) | None => Ok(()),
-        }
+        // If another reference still exists, that closes the store when it is dropped.
+        self.db.take().and_then(Arc::into_inner).map_or(Ok(()), Db::close)
     }
 
     /// An empty store: the current one, or a new one that replaces what this run has created.

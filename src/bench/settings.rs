@@ -3,9 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use strum::{EnumMessage, VariantArray};
-
 use super::stream::KEY_SIZE_MIN;
 use super::workload::Workload;
 use crate::text::parse_duration;
@@ -20,11 +17,7 @@ pub(crate) struct Settings {
     /// The workloads to run, in this order, on one store; separated by spaces or commas
     #[cfg_attr(feature = "server", arg(required_unless_present = "server"))]
     #[cfg_attr(not(feature = "server"), arg(required = true))]
-    #[arg(
-        value_name = "WORKLOAD",
-        value_delimiter = ',',
-        value_parser = workloads()
-    )]
+    #[arg(value_name = "WORKLOAD", value_delimiter = ',')]
     pub workloads: Vec<Workload>,
     /// Number of keys, and of operations per workload
     #[arg(long, value_name = "N", default_value = "1000000")]
@@ -174,14 +167,6 @@ impl Settings {
                 CompressionName::None => Compression::None,
             })
     }
-}
-
-/// Workload names with their descriptions, for help and completions.
-fn workloads() -> impl TypedValueParser<Value = Workload> {
-    let shown = Workload::VARIANTS.iter().map(|one| {
-        PossibleValue::new(one.name()).help(one.get_documentation().unwrap_or_default())
-    });
-    PossibleValuesParser::new(shown).try_map(|name| name.parse::<Workload>())
 }
 
 /// Parses a size with an optional unit: `4096`, `64k`, `64KiB`, `1g`.

@@ -288,7 +288,7 @@ mod tests {
     /// Runs each workload that has a stream twice with one seed, and once with another.
     #[test]
     fn a_seed_gives_one_stream_of_operations() {
-        for &workload in <Workload as strum::VariantArray>::VARIANTS {
+        for &workload in <Workload as clap::ValueEnum>::value_variants() {
             let one = stream(workload, 7, 0, 1, 1000);
             assert_eq!(one, stream(workload, 7, 0, 1, 1000));
             let is_fixed_order = workload == Workload::FillSeq || one.is_empty();

@@ -18,7 +18,7 @@ impl WorkloadWatch for Silent {
     }
 
     fn second(&mut self, second: &Second) {
-        self.seconds.push(*second);
+        self.seconds.push(second.clone());
     }
 }
 
@@ -191,8 +191,8 @@ fn impossible_settings_are_refused() {
 /// Names can be parsed, and the error for a wrong one lists them all.
 #[test]
 fn workloads_are_known_by_name() {
-    for workload in <Workload as strum::VariantArray>::VARIANTS {
-        assert_eq!(workload.name().parse(), Ok(*workload));
+    for workload in <Workload as clap::ValueEnum>::value_variants() {
+        assert_eq!(clap::ValueEnum::from_str(workload.name(), false), Ok(*workload));
     }
     let line = clap::Command::new("bench").arg(clap::Arg::new("server").long("server"));
     let line = <Settings as clap::Args>::augment_args(line);

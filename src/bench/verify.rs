@@ -45,26 +45,23 @@ pub(super) fn expected(space: u64, written: &[Written]) -> Vec<bool> {
 /// Scans the store and compares it.
 pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Result<Verification> {
     let keys = KeySpelling::new(key_size);
+    let wrong = |what| Ok(Verification::Wrong(what));
     let mut count = 0;
     let mut last = Vec::new();
     for pair in db.iter() {
         let (key, value) = pair?;
-        let shown = || key.escape_ascii();
+        let shown = key.escape_ascii();
         if key <= last {
-            return Ok(Verification::Wrong(format!(
-                "the scan does not rise at key \"{}\"",
-                shown()
-            )));
+            return wrong(format!("the scan does not rise at key \"{shown}\""));
         }
         let belongs = |all: &[bool]| {
             keys.number(&key).and_then(|number| all.get(number as usize)) == Some(&true)
         };
         if expected.is_some_and(|all| !belongs(all)) {
-            return Ok(Verification::Wrong(format!("nobody has written the key \"{}\"", shown())));
+            return wrong(format!("nobody has written the key \"{shown}\""));
         }
         if count % SAMPLE_EVERY == 0 && db.get(&key)?.as_ref() != Some(&value) {
-            let text = format!("a get of the key \"{}\" does not find what a scan does", shown());
-            return Ok(Verification::Wrong(text));
+            return wrong(format!("a get of the key \"{shown}\" does not find what a scan does"));
         }
         count += 1;
         last = key;
@@ -72,9 +69,6 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
     match expected.map(|all| all.iter().filter(|is_there| **is_there).count() as u64) {
         None => Ok(Verification::Readable { keys: count }),
         Some(wanted) if wanted == count => Ok(Verification::Sound { keys: count }),
-        Some(wanted) => {
-            let text = format!("{wanted} keys were written, {count} are there");
-            Ok(Verification::Wrong(text))
-        }
+        Some(wanted) => wrong(format!("{wanted} keys were written, {count} are there")),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use super::figures::Latency;
 use super::stream::{KeyOp, KeySpelling, Stream, Values};
-use super::workload::Scan;
+use super::workload::Workload;
 use crate::runtime::Runtime;
 use crate::{Db, Durability, Error, Result, WriteBatch};
 
@@ -62,16 +62,19 @@ impl ThreadCounts {
         self.ended_ns.saturating_sub(self.began_ns) as f64 / 1e9
     }
 
-    /// Adds another thread's results.
-    pub(super) fn add(&mut self, other: &ThreadCounts) {
-        self.ops += other.ops;
-        self.taken += other.taken;
-        self.gets += other.gets;
-        self.found += other.found;
-        self.bytes += other.bytes;
-        self.latency.add(&other.latency);
-        self.began_ns = self.began_ns.min(other.began_ns);
-        self.ended_ns = self.ended_ns.max(other.ended_ns);
+    /// Adds up the results of several threads.
+    pub(super) fn sum(all: &[ThreadCounts]) -> ThreadCounts {
+        let mut sum = ThreadCounts::new();
+        for one in all {
+            sum.ops += one.ops;
+            sum.gets += one.gets;
+            sum.found += one.found;
+            sum.bytes += one.bytes;
+            sum.latency.add(&one.latency);
+            sum.began_ns = sum.began_ns.min(one.began_ns);
+            sum.ended_ns = sum.ended_ns.max(one.ended_ns);
+        }
+        sum
     }
 }
 
@@ -109,9 +112,10 @@ struct ThreadAtWork<'a> {
 impl ThreadAtWork<'_> {
     fn run(mut self) -> ThreadCounts {
         self.tally.began_ns = self.job.clock.monotonic_ns();
-        let worked = match self.job.stream.workload.scan() {
-            Some(scan) => self.scan(scan),
-            None => self.operations(),
+        let worked = match self.job.stream.workload {
+            Workload::ReadSeq => self.scan(true),
+            Workload::ReadReverse => self.scan(false),
+            _ => self.operations(),
         };
         self.tally.ended_ns = self.job.clock.monotonic_ns();
         self.tally.error = worked.err();
@@ -139,20 +143,14 @@ impl ThreadAtWork<'_> {
         Ok(())
     }
 
-    fn scan(&mut self, scan: Scan) -> Result<()> {
+    fn scan(&mut self, is_forward: bool) -> Result<()> {
         let mut cursor = self.job.db.cursor();
-        self.timed(|_| match scan {
-            Scan::Forward => cursor.first(),
-            Scan::Backward => cursor.last(),
-        })?;
+        self.timed(|_| if is_forward { cursor.first() } else { cursor.last() })?;
         while cursor.valid() && !self.controls.stop.load(Relaxed) {
             self.tally.bytes += (cursor.key().len() + cursor.value().len()) as u64;
             self.tally.ops += 1;
             self.controls.done.store(self.tally.ops, Relaxed);
-            self.timed(|_| match scan {
-                Scan::Forward => cursor.next(),
-                Scan::Backward => cursor.prev(),
-            })?;
+            self.timed(|_| if is_forward { cursor.next() } else { cursor.prev() })?;
         }
         Ok(())
     }

@@ -1,31 +1,23 @@
 //! The workloads by name: what each one does, and what it requires.
 
-use strum::{Display, EnumMessage, EnumString, IntoStaticStr, VariantArray};
-
 /// A workload. The line that describes it here is also its help.
 #[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    Hash,
-    Display,
-    EnumMessage,
-    EnumString,
-    IntoStaticStr,
-    VariantArray,
+    Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, strum::Display, strum::IntoStaticStr,
 )]
 #[strum(serialize_all = "lowercase")]
+#[value(rename_all = "lower")]
 pub(crate) enum Workload {
     /// write-heavy: 95 % puts, in sequence with a fifth overwrites, 5 % gets; on an empty store
     #[strum(serialize = "A")]
+    #[value(name = "A")]
     A,
     /// read-heavy: 95 % gets, 5 % puts, uniform over all keys
     #[strum(serialize = "B")]
+    #[value(name = "B")]
     B,
     /// miss-heavy: gets, 99 % of them for absent keys, uniform over all keys
     #[strum(serialize = "C")]
+    #[value(name = "C")]
     C,
     /// write all keys in order; on an empty store
     FillSeq,
@@ -72,13 +64,6 @@ pub(crate) enum WorkloadKind {
     Upkeep,
 }
 
-/// The direction of a scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scan {
-    Forward,
-    Backward,
-}
-
 use Workload::*;
 
 impl Workload {
@@ -93,14 +78,6 @@ impl Workload {
             ReadSeq | ReadReverse => WorkloadKind::Scan,
             Flush | Compact | WaitCompact | Stats => WorkloadKind::Upkeep,
             _ => WorkloadKind::Ops,
-        }
-    }
-
-    pub(super) fn scan(self) -> Option<Scan> {
-        match self {
-            ReadSeq => Some(Scan::Forward),
-            ReadReverse => Some(Scan::Backward),
-            _ => None,
         }
     }
 

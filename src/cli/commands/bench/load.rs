@@ -46,7 +46,7 @@ pub(super) fn run(
         ("p50", latency.p50_us),
         ("p99", latency.p99_us),
         ("p99.9", latency.p999_us),
-        ("p99.99", report.p9999_us),
+        ("p99.99", latency.p9999_us),
         ("max", latency.max_us),
     ] {
         out.line(format_args!("{name:>7} {us:>9.0} us"))?;
@@ -71,7 +71,7 @@ pub(super) fn run(
             p50_us: latency.p50_us,
             p99_us: latency.p99_us,
             p999_us: latency.p999_us,
-            p9999_us: report.p9999_us,
+            p9999_us: latency.p9999_us,
             max_us: latency.max_us,
         ),
     )

@@ -58,18 +58,15 @@ impl WorkloadWatch for WorkloadWatcher<'_> {
 
 /// A line of the trace; unknown figures are empty.
 fn row(name: &str, second: &Second) -> String {
-    let known = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
+    let Second { at, ops, stats, stall_us, .. } = second;
     format!(
-        "{name},{:.3},{},{:.0},{},{},{},{},{},{},{}\n",
-        second.at,
-        second.ops,
+        "{name},{at:.3},{ops},{:.0},{},{},{},{},{},{stall_us},{}\n",
         second.rate(),
-        second.memtable_bytes,
-        second.immutable_memtables,
-        second.l0_tables,
-        second.table_bytes,
-        second.debt_bytes,
-        second.stall_us,
-        known(second.rss_bytes),
+        stats.memtable_bytes,
+        stats.immutable_memtables,
+        stats.levels[0].tables,
+        stats.levels.iter().map(|level| level.bytes).sum::<u64>(),
+        stats.debt_bytes,
+        second.rss_bytes.map_or(String::new(), |bytes| bytes.to_string()),
     )
 }
