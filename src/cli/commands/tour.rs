@@ -2,6 +2,10 @@
 //!
 //! Nothing is staged: the store, the killed process, the flipped bits and the errors are real. Every
 //! tour prints the same text, except for ids, times and the directory.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the closed store is copied, and the copy is made to be broken"
+)]
 
 mod writer;
 
@@ -158,17 +162,11 @@ impl Guide<'_> {
         self.title("Compaction: merging drops what no reader can see any more")?;
         db.compact::<&[u8], _>(..)?;
         self.say("compact: the table moves to the last level, without overwritten values")?;
-        let letters = self.write(db, "LATIN ", |batch, key, name| {
-            batch.put(key, name);
-        })?;
+        let letters = self.write(db, "LATIN ", |name| Some(name.to_owned()))?;
         db.flush()?;
         self.say(&format!("put {letters} Latin letters again, with just their names; flush"))?;
-        self.write(db, "LATIN ", |batch, key, name| {
-            batch.put(key, name.to_lowercase());
-        })?;
-        let signs = self.write(db, "BRAILLE ", |batch, key, _| {
-            batch.delete(key);
-        })?;
+        self.write(db, "LATIN ", |name| Some(name.to_lowercase()))?;
+        let signs = self.write(db, "BRAILLE ", |_| None)?;
         db.flush()?;
         self.say(&format!("put them in lower case, del {signs} Braille patterns; flush"))?;
         self.show_get(db, LETTER)?;
@@ -192,20 +190,22 @@ impl Guide<'_> {
         self.show_get(db, SIGN)
     }
 
-    /// Writes a batch with an operation for each character whose name has this prefix; returns how many.
+    /// Puts a value made from its name, or deletes, each character whose name has this prefix; returns how many.
     fn write(
         &mut self,
         db: &Db,
         prefix: &str,
-        operation: impl Fn(&mut WriteBatch, &str, &str),
+        value: impl Fn(&str) -> Option<String>,
     ) -> Outcome<usize> {
         let mut batch = WriteBatch::new();
         let names = pairs().map(|(key, value)| (key, value.split(';').next().unwrap_or_default()));
-        let mut count = 0;
         for (key, name) in names.filter(|(_, name)| name.starts_with(prefix)) {
-            operation(&mut batch, key, name);
-            count += 1;
+            match value(name) {
+                Some(value) => batch.put(key, value),
+                None => batch.delete(key),
+            };
         }
+        let count = batch.len();
         db.write(batch, Durability::Sync)?;
         self.orderly.check()?;
         Ok(count)
@@ -234,9 +234,7 @@ impl Guide<'_> {
         let table = tables
             .first()
             .ok_or_else(|| CommandError::Damaged(format!("{} has no table", copy.display())))?;
-        let bytes = read(table)?;
-        let middle = bytes.len() / 2;
-        flip(table, bytes, middle)?;
+        flip(table, |bytes| Some(bytes.len() / 2))?;
         let mut right = 0;
         let scanned = compare(&Db::open(&place.store)?, &Db::open(&copy)?, &mut right);
         let table = self.refused(&copy, scanned)?;
@@ -275,7 +273,6 @@ fn compare(whole: &Db, copy: &Db, right: &mut u64) -> Result<(), Error> {
 }
 
 /// The files in a directory with this extension, sorted by name.
-#[allow(clippy::disallowed_methods, reason = "a copy that is made to be broken")]
 fn files(dir: &Path, extension: &str) -> Outcome<Vec<PathBuf>> {
     let entries = fs::read_dir(dir).map_err(CommandError::file("read", dir))?;
     let paths = entries.flatten().map(|entry| entry.path());
@@ -288,23 +285,19 @@ fn files(dir: &Path, extension: &str) -> Outcome<Vec<PathBuf>> {
 /// Flips a bit of the first occurrence of the key in a log.
 fn flip_in_log(dir: &Path, key: &str) -> Outcome<()> {
     for path in files(dir, "wal")? {
-        let bytes = read(&path)?;
-        if let Some(at) = bytes.windows(key.len()).position(|window| window == key.as_bytes()) {
-            return flip(&path, bytes, at);
+        if flip(&path, |bytes| bytes.windows(key.len()).position(|it| it == key.as_bytes()))? {
+            return Ok(());
         }
     }
     Err(CommandError::Damaged(format!("no log of {} holds {key}", dir.display())))
 }
 
-#[allow(clippy::disallowed_methods, reason = "a copy that is made to be broken")]
-fn flip(path: &Path, mut bytes: Vec<u8>, at: usize) -> Outcome<()> {
+/// Flips a bit in a file, if `place` finds a byte for that.
+fn flip(path: &Path, place: impl FnOnce(&[u8]) -> Option<usize>) -> Outcome<bool> {
+    let mut bytes = fs::read(path).map_err(CommandError::file("read", path))?;
+    let Some(at) = place(&bytes) else { return Ok(false) };
     bytes[at] ^= 1;
-    fs::write(path, bytes).map_err(CommandError::file("write", path))
-}
-
-#[allow(clippy::disallowed_methods, reason = "a copy that is made to be broken")]
-fn read(path: &Path) -> Outcome<Vec<u8>> {
-    fs::read(path).map_err(CommandError::file("read", path))
+    fs::write(path, bytes).map(|()| true).map_err(CommandError::file("write", path))
 }
 
 /// The number of lines shown of a tool's output.
@@ -355,15 +348,11 @@ fn shown(place: &TourDir) -> String {
 
 /// The tool's output for the store; `None` if the program is missing or fails.
 fn dump(tool: &str, store: &Path) -> Option<Vec<String>> {
-    let output = Command::new(beside(tool)?).arg(store).output().ok()?;
+    let program = std::env::current_exe().ok()?.with_file_name(tool);
+    let output = Command::new(program).arg(store).output().ok()?;
     let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     (!lines.is_empty()).then_some(lines)
-}
-
-fn beside(tool: &str) -> Option<PathBuf> {
-    let path = std::env::current_exe().ok()?.with_file_name(tool);
-    path.is_file().then_some(path)
 }
 
 /// The store and a temporary directory for copies; the store is temporary too unless `--dir` was given.
@@ -386,7 +375,6 @@ impl TourDir {
     }
 
     /// Copies the store, to damage the copy.
-    #[allow(clippy::disallowed_methods, reason = "the store is closed; its files are only copied")]
     fn copy(&self, name: &str) -> Outcome<PathBuf> {
         let copy = self.scratch.0.join(name);
         let failed = || CommandError::file("make", &copy);

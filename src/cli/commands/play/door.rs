@@ -109,11 +109,8 @@ impl Practice {
     /// Forwards a write and records its outcome in the ledger.
     async fn write(&self, request: Request<Incoming>) -> io::Result<Response<Body>> {
         let (head, body) = request.into_parts();
-        let body = Limited::new(body, VALUE_SIZE_MAX)
-            .collect()
-            .await
-            .map_err(io::Error::other)?
-            .to_bytes();
+        let body = Limited::new(body, VALUE_SIZE_MAX).collect().await;
+        let body = body.map_err(io::Error::other)?.to_bytes();
         let key = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
         let written = (key, (head.method == Method::PUT).then(|| body.clone()));
         let answer = self.pass_on(Request::from_parts(head, Full::new(body))).await;
@@ -134,8 +131,7 @@ impl Practice {
         let mut found = BTreeMap::new();
         let keys = self.ledger.lock().keys();
         for key in keys {
-            let request = Request::get(&key).header(HOST, "localhost").body(Full::default());
-            let answer = ask(running.process.port, request.map_err(io::Error::other)?).await?;
+            let answer = get(running.process.port, &key).await?;
             let is_there = answer.status() == StatusCode::OK;
             let value = answer.into_body().collect().await.map_err(io::Error::other)?.to_bytes();
             found.insert(key, is_there.then_some(value));
@@ -181,10 +177,8 @@ impl Practice {
             (running.process.port, running.verdict, running.process.opened_us)
         };
         let verdict = verdict.filter(|_| last.is_some_and(|last| last != port));
-        let request = Request::get("/v1/events").header(HOST, "localhost").body(Full::default());
-        let Ok(request) = request else { return Err(Gone) };
         // The process may have been killed again; then the next one is up soon.
-        let Ok(answer) = ask(port, request).await else { return Ok(()) };
+        let Ok(answer) = get(port, "/v1/events").await else { return Ok(()) };
         *last = Some(port);
         if let Some(Verdict { acked, .. }) = verdict {
             send(out, event(&fields!("killed", acked))).await?;
@@ -216,6 +210,11 @@ fn place(home: &ScratchDir, store: u64) -> PathBuf {
 async fn started(dir: PathBuf, beginning: Beginning) -> io::Result<StoreProcess> {
     let started = tokio::task::spawn_blocking(move || StoreProcess::start(&dir, beginning)).await;
     started.map_err(io::Error::other)?.map_err(|error| io::Error::other(error.to_string()))
+}
+
+async fn get(port: u16, path: &str) -> io::Result<Response<Incoming>> {
+    let request = Request::get(path).header(HOST, "localhost").body(Full::default());
+    ask(port, request.map_err(io::Error::other)?).await
 }
 
 /// Sends a request to a process on this machine.

@@ -94,9 +94,9 @@ impl Load {
     /// writes and this one.
     fn count(&self, caller: &mut Caller) -> Option<u64> {
         let answered = self.seen.lock().answered;
-        let fate = RequestOutcome::of(caller.ask(&["INCR", KEY]));
+        let outcome = RequestOutcome::of(caller.ask(&["INCR", KEY]));
         let mut seen = self.seen.lock();
-        let count = match fate {
+        let count = match outcome {
             RequestOutcome::Told(Answer::Number(count)) => u64::try_from(count).unwrap_or(0),
             RequestOutcome::Refused => return None,
             _ => {
