@@ -8,9 +8,10 @@
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
+mod harness;
+
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
-use std::time::Instant;
+use std::sync::Arc;
 
 use beachdb::Result;
 use beachdb::engine::compaction::run::{MergePlan, Merged, Older, run};
@@ -21,8 +22,7 @@ use beachdb::table::{Compression, Table, TableMeta, TableOrigin, TableWriter, Wr
 use beachdb::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use beachdb::vfs::Vfs;
 use beachdb::vfs::os::OsVfs;
-
-type Key = [u8; 16];
+use harness::{Key, binary, cpu_ns, decimal, median, scatter};
 
 /// The input table for the `n`th key.
 type Spread = fn(n: u64, tables: u64) -> u64;
@@ -98,43 +98,6 @@ impl Dir<'_> {
     }
 }
 
-/// CPU time of this thread, which depends less on what else runs on the machine. Wall-clock time if
-/// the system does not report it.
-fn cpu_ns() -> u64 {
-    // Updates the figure, which otherwise happens only at each tick.
-    std::thread::yield_now();
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    std::fs::read_to_string("/proc/thread-self/schedstat")
-        .ok()
-        .and_then(|text| text.split(' ').next()?.parse().ok())
-        .unwrap_or_else(|| START.elapsed().as_nanos() as u64)
-}
-
-fn scatter(n: u64) -> u64 {
-    let n = (n ^ n >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    (n ^ n >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9)
-}
-
-/// Keys that begin with eight random-looking bytes.
-fn binary(count: u64) -> Vec<Key> {
-    let mut keys: Vec<Key> = (0..count)
-        .map(|n| {
-            let mut key = [0; 16];
-            key[..8].copy_from_slice(&scatter(n).to_be_bytes());
-            key[8..].copy_from_slice(&n.to_be_bytes());
-            key
-        })
-        .collect();
-    keys.sort_unstable();
-    keys
-}
-
-/// Decimal digits, all with the same beginning.
-fn decimal(count: u64) -> Vec<Key> {
-    let key = |n: u64| format!("{n:016}").into_bytes().try_into();
-    (0..count).filter_map(|n| key(n * 10).ok()).collect()
-}
-
 fn shuffled(n: u64, tables: u64) -> u64 {
     scatter(scatter(n)) % tables
 }
@@ -143,21 +106,14 @@ fn stretches(n: u64, tables: u64) -> u64 {
     n / 1000 % tables
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
-}
-
 fn main() -> Result<()> {
-    // `cargo test` runs this too, without `--bench`: then only to check that it works.
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let measuring = arguments.iter().any(|argument| argument == "--bench");
-    let asked = arguments.iter().find_map(|argument| argument.parse().ok());
-    let (count, rounds) = if measuring { (400_000, asked.unwrap_or(5)) } else { (2_000, 1) };
+    let (count, rounds) = harness::extent(400_000, 5);
 
     let temporary = tempfile::tempdir().expect("a directory for the tables");
     let mut dir = Dir { vfs: OsVfs, path: temporary.path(), next: 0 };
-    let keys = [("binary", binary(count)), ("decimal", decimal(count))];
+    let mut scattered: Vec<Key> = (0..count).map(binary).collect();
+    scattered.sort_unstable();
+    let keys = [("binary", scattered), ("decimal", (0..count).map(|n| decimal(n * 10)).collect())];
     let spreads: [(&str, Spread); 2] = [("shuffled", shuffled), ("stretches", stretches)];
     let raw = (count * 116) as f64;
     println!("keys     inputs     form  ways   MB/s  ns a pair  blocks copied");

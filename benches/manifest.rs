@@ -6,16 +6,16 @@
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
-use std::time::{Duration, Instant};
+mod harness;
+
+use std::time::Instant;
 
 use beachdb::{Db, Options};
+use harness::{cpu_ns, median};
 
 fn main() {
-    // `cargo test` runs this too, without `--bench`: then only to check that it works.
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let measuring = arguments.iter().any(|argument| argument == "--bench");
-    let asked: Vec<u64> = arguments.iter().filter_map(|argument| argument.parse().ok()).collect();
-    let counts = match (measuring, asked.is_empty()) {
+    let asked: Vec<u64> = harness::numbers().collect();
+    let counts = match (harness::is_measuring(), asked.is_empty()) {
         (false, _) => vec![100],
         (true, true) => vec![10_000, 30_000, 100_000],
         (true, false) => asked,
@@ -37,9 +37,9 @@ fn measure(count: u64) -> beachdb::Result<()> {
     let mut db = None;
     for _ in 0..5 {
         drop(db.take());
-        let started = on_processor();
+        let started = cpu_ns();
         db = Some(options.clone().open(dir.path().join("store"))?);
-        times.push(on_processor() - started);
+        times.push((cpu_ns() - started) as f64 / 1e6);
     }
     let open = median(times);
     let Some(db) = db else { return Ok(()) };
@@ -50,10 +50,10 @@ fn measure(count: u64) -> beachdb::Result<()> {
         db.put("key", "value")?;
         let started = Instant::now();
         db.flush()?;
-        flushes.push(started.elapsed());
+        flushes.push(started.elapsed().as_secs_f64() * 1e3);
         let started = Instant::now();
         ingest(&db, [10 * n + 5])?;
-        ingests.push(started.elapsed());
+        ingests.push(started.elapsed().as_secs_f64() * 1e3);
     }
     println!("{count:>8} {open:>10.2} {:>10.2} {:>10.2}", median(flushes), median(ingests));
     Ok(())
@@ -65,19 +65,4 @@ fn ingest(db: &Db, keys: impl IntoIterator<Item = u64>) -> beachdb::Result<()> {
         writer.put(key.to_be_bytes(), "value")?;
     }
     writer.commit().map(drop)
-}
-
-/// CPU time of this thread, which depends less on what else runs on the machine.
-fn on_processor() -> Duration {
-    // Updates the figure, which otherwise happens only at each tick.
-    std::thread::yield_now();
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat");
-    let ns = text.ok().and_then(|text| text.split(' ').next()?.parse().ok());
-    Duration::from_nanos(ns.unwrap_or(0))
-}
-
-/// In milliseconds.
-fn median(mut times: Vec<Duration>) -> f64 {
-    times.sort_unstable();
-    times[times.len() / 2].as_secs_f64() * 1000.0
 }

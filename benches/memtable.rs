@@ -6,18 +6,19 @@
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
+mod harness;
+
 use std::hint::black_box;
-use std::sync::{Arc, LazyLock};
-use std::time::Instant;
+use std::sync::Arc;
 
 use beachdb::engine::memtable::Memtable;
 use beachdb::format::key::Trailer;
 use beachdb::types::{SeqNo, ValueKind};
 use crossbeam_skiplist::SkipMap;
+use harness::{Key, binary, cpu_ns, decimal, median, scatter};
 
 const VALUE: [u8; 100] = [b'v'; 100];
 
-type Key = [u8; 16];
 type Spelling = fn(u64) -> Key;
 
 /// Keys that exist, keys that do not, and the orders for writing and reading.
@@ -124,41 +125,6 @@ fn measure(mut table: impl Table, workload: &Workload) -> [f64; PHASES.len()] {
     [insert, hit, miss, scan, table.bytes() as f64 / count]
 }
 
-/// CPU time of this thread, which depends less on what else runs on the machine. Wall-clock time if
-/// the system does not report it.
-fn cpu_ns() -> u64 {
-    // Updates the figure, which otherwise happens only at each tick.
-    std::thread::yield_now();
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    std::fs::read_to_string("/proc/thread-self/schedstat")
-        .ok()
-        .and_then(|text| text.split(' ').next()?.parse().ok())
-        .unwrap_or_else(|| START.elapsed().as_nanos() as u64)
-}
-
-fn scatter(n: u64) -> u64 {
-    let n = (n ^ n >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    (n ^ n >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9)
-}
-
-/// Eight bytes that look random, then the number.
-fn binary(n: u64) -> Key {
-    let mut key = [0; 16];
-    key[..8].copy_from_slice(&scatter(n).to_be_bytes());
-    key[8..].copy_from_slice(&n.to_be_bytes());
-    key
-}
-
-fn decimal(n: u64) -> Key {
-    let mut key = [b'0'; 16];
-    let mut rest = n;
-    for digit in key.iter_mut().rev() {
-        *digit += (rest % 10) as u8;
-        rest /= 10;
-    }
-    key
-}
-
 fn workloads(count: u64) -> Vec<Workload> {
     let shuffled = |salt: u64| {
         let mut order: Vec<u64> = (0..count).collect();
@@ -178,17 +144,8 @@ fn workloads(count: u64) -> Vec<Workload> {
     ]
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
-}
-
 fn main() {
-    // `cargo test` runs this too, without `--bench`: then only to check that it works.
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let measuring = arguments.iter().any(|argument| argument == "--bench");
-    let asked = arguments.iter().find_map(|argument| argument.parse().ok());
-    let (count, rounds) = if measuring { (400_000, asked.unwrap_or(7)) } else { (2_000, 1) };
+    let (count, rounds) = harness::extent(400_000, 7);
 
     println!("{:<20} {:<10} {}", "", "", PHASES.map(|phase| format!("{phase:>9}")).concat());
     for workload in workloads(count) {

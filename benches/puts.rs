@@ -7,24 +7,25 @@
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
+mod harness;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use beachdb::{Db, Durability, Options, WriteBatch};
+use harness::{Key, binary, cpu_ns, decimal};
 
 const VALUE_SIZE: usize = 100;
 
 fn main() {
-    // `cargo test` runs this too, without `--bench`: then only to check that it works.
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let measuring = arguments.iter().any(|argument| argument == "--bench");
     let mut words = arguments.iter().filter(|argument| !argument.starts_with("--"));
     let workload = words.next().map_or("all", String::as_str);
     let asked = words.next().and_then(|count| count.parse().ok());
-    let count = |usual: u64| if measuring { asked.unwrap_or(usual) } else { 1000 };
+    let count = |usual: u64| if harness::is_measuring() { asked.unwrap_or(usual) } else { 1000 };
     let wanted = |name: &str| workload == "all" || workload == name;
 
-    for (name, key) in [("seq", sequential as fn(u64) -> [u8; 16]), ("random", scattered)] {
+    for (name, key) in [("seq", decimal as fn(u64) -> Key), ("random", binary)] {
         for (place, memtable_size) in [("memory", 1 << 30), ("64 MiB", 64 << 20)] {
             if wanted(name) {
                 fill(&format!("{name}, {place}"), memtable_size, count(2_000_000), 1, 1, key);
@@ -32,7 +33,7 @@ fn main() {
         }
     }
     if wanted("batch") {
-        fill("random, batches of 100", 1 << 30, count(2_000_000), 1, 100, scattered);
+        fill("random, batches of 100", 1 << 30, count(2_000_000), 1, 100, binary);
     }
     if wanted("threads") {
         for threads in [2, 8, 16, 64] {
@@ -42,7 +43,7 @@ fn main() {
                 count(1_000_000),
                 threads,
                 1,
-                scattered,
+                binary,
             );
         }
     }
@@ -66,14 +67,7 @@ fn store(memtable_size: u64) -> (tempfile::TempDir, Db) {
     (dir, db.expect("a new store"))
 }
 
-fn fill(
-    name: &str,
-    memtable_size: u64,
-    count: u64,
-    threads: u64,
-    batch: u64,
-    key: fn(u64) -> [u8; 16],
-) {
+fn fill(name: &str, memtable_size: u64, count: u64, threads: u64, batch: u64, key: fn(u64) -> Key) {
     let (_dir, db) = store(memtable_size);
     let each = count / threads;
     let work = |thread: u64| {
@@ -102,7 +96,7 @@ fn durable_while_merging(count: u64) {
     let (_dir, db) = store(4 << 20);
     let mut batch = WriteBatch::new();
     for n in 0..count {
-        batch.put(scattered(n), [b'v'; VALUE_SIZE]);
+        batch.put(binary(n), [b'v'; VALUE_SIZE]);
         if batch.len() == 1000 || n + 1 == count {
             db.write(std::mem::take(&mut batch), Durability::Buffered).expect("a put");
         }
@@ -124,7 +118,7 @@ fn durable_while_merging(count: u64) {
         }
         loop {
             let start = Instant::now();
-            db.put(scattered(times.len() as u64), [b'v'; VALUE_SIZE]).expect("a put");
+            db.put(binary(times.len() as u64), [b'v'; VALUE_SIZE]).expect("a put");
             times.push(start.elapsed().as_nanos() as u64);
             if is_merged.load(Ordering::Relaxed) {
                 break;
@@ -143,7 +137,7 @@ fn durable(name: &str, count: u64, threads: u64) {
         let mut own = Vec::with_capacity(each as usize);
         for n in thread * each..(thread + 1) * each {
             let start = Instant::now();
-            db.put(scattered(n), [b'v'; VALUE_SIZE]).expect("a put");
+            db.put(binary(n), [b'v'; VALUE_SIZE]).expect("a put");
             own.push(start.elapsed().as_nanos() as u64);
         }
         times.lock().expect("no panic").extend(own);
@@ -171,32 +165,4 @@ fn elapsed(threads: u64, work: &(impl Fn(u64) + Sync)) -> u64 {
         });
     }
     start.elapsed().as_nanos() as u64
-}
-
-/// CPU time of this thread, which depends less on what else runs on the machine.
-fn cpu_ns() -> u64 {
-    // Updates the figure, which otherwise happens only at each tick.
-    std::thread::yield_now();
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat");
-    text.ok().and_then(|text| text.split(' ').next()?.parse().ok()).unwrap_or(0)
-}
-
-fn sequential(n: u64) -> [u8; 16] {
-    let mut key = [b'0'; 16];
-    let mut rest = n;
-    for digit in key.iter_mut().rev() {
-        *digit += (rest % 10) as u8;
-        rest /= 10;
-    }
-    key
-}
-
-/// Eight bytes that look random, then the number.
-fn scattered(n: u64) -> [u8; 16] {
-    let mixed = (n ^ n >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let mixed = (mixed ^ mixed >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mut key = [0; 16];
-    key[..8].copy_from_slice(&mixed.to_be_bytes());
-    key[8..].copy_from_slice(&n.to_be_bytes());
-    key
 }

@@ -9,16 +9,16 @@
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
+mod harness;
+
 use std::hint::black_box;
-use std::sync::LazyLock;
-use std::time::Instant;
 
 use beachdb::{Db, Durability, Options, Strategy, WriteBatch};
+use harness::{Key, binary, cpu_ns, median, scatter};
 
 const VALUE_SIZE: usize = 100;
 const NEXTS: usize = 50;
 
-type Key = [u8; 16];
 type Phase = (&'static str, fn(&Db, &Workload) -> u64);
 
 /// The measurements; each returns its number of operations.
@@ -49,8 +49,8 @@ impl Workload {
         let draw = |salt: u64| (0..asked).map(move |n| scatter(n ^ salt << 40) % pairs);
         Workload {
             pairs,
-            present: draw(1).map(|n| key(2 * n)).collect(),
-            absent: draw(2).map(|n| key(2 * n + 1)).collect(),
+            present: draw(1).map(|n| binary(2 * n)).collect(),
+            absent: draw(2).map(|n| binary(2 * n + 1)).collect(),
         }
     }
 }
@@ -161,7 +161,7 @@ fn build(dir: &std::path::Path, workload: &Workload, tables: u64) -> Db {
         for few in chunk.chunks(100) {
             let mut batch = WriteBatch::new();
             for &n in few {
-                batch.put(key(2 * n), value(n ^ part as u64));
+                batch.put(binary(2 * n), value(n ^ part as u64));
             }
             db.write(batch, Durability::Buffered).expect("writes succeed");
         }
@@ -177,31 +177,6 @@ fn value(n: u64) -> [u8; VALUE_SIZE] {
         eight.copy_from_slice(&scatter(n ^ (at as u64) << 50).to_be_bytes());
     }
     value
-}
-
-/// Eight bytes that look random, then the number.
-fn key(n: u64) -> Key {
-    let mut key = [0; 16];
-    key[..8].copy_from_slice(&scatter(n).to_be_bytes());
-    key[8..].copy_from_slice(&n.to_be_bytes());
-    key
-}
-
-fn scatter(n: u64) -> u64 {
-    let n = (n ^ n >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    (n ^ n >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9)
-}
-
-/// CPU time of this thread, which depends less on what else runs on the machine. Wall-clock time if
-/// the system does not report it.
-fn cpu_ns() -> u64 {
-    // Updates the figure, which otherwise happens only at each tick.
-    std::thread::yield_now();
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    std::fs::read_to_string("/proc/thread-self/schedstat")
-        .ok()
-        .and_then(|text| text.split(' ').next()?.parse().ok())
-        .unwrap_or_else(|| START.elapsed().as_nanos() as u64)
 }
 
 /// Nanoseconds per key for skipping a hundred thousand deleted keys between two that exist.
@@ -244,7 +219,7 @@ fn memory(pairs: u64) {
             let mut batch = WriteBatch::new();
             for n in few * 100..few * 100 + 100 {
                 let size = scatter(n ^ from << 50) % (2 * VALUE_SIZE as u64);
-                batch.put(key(n), &[value(n), value(!n)].concat()[..size as usize]);
+                batch.put(binary(n), &[value(n), value(!n)].concat()[..size as usize]);
             }
             db.write(batch, Durability::Buffered).expect("writes succeed");
         }
@@ -255,7 +230,7 @@ fn memory(pairs: u64) {
             let db = &db;
             scope.spawn(move || {
                 for n in 0..pairs / 2 {
-                    let key = key(scatter(n ^ thread << 60) % pairs);
+                    let key = binary(scatter(n ^ thread << 60) % pairs);
                     black_box(db.get_with(key, <[u8]>::len).expect("reads succeed"));
                 }
             });
@@ -282,11 +257,6 @@ fn resident() -> u64 {
     digits.unwrap_or(0u64) * 1024
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
-}
-
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
@@ -296,11 +266,7 @@ fn chosen(variable: &str, name: &str) -> bool {
 }
 
 fn main() {
-    // `cargo test` runs this too, without `--bench`: then only to check that it works.
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let measuring = arguments.iter().any(|argument| argument == "--bench");
-    let asked = arguments.iter().find_map(|argument| argument.parse().ok());
-    let (pairs, rounds) = if measuring { (2_000_000, asked.unwrap_or(5)) } else { (2_000, 1) };
+    let (pairs, rounds) = harness::extent(2_000_000, 5);
     let workload = Workload::new(number("PAIRS").unwrap_or(pairs));
 
     // First, in a process that has not freed any memory yet.

@@ -1,0 +1,68 @@
+//! What the benchmarks share: their arguments, a clock, and keys.
+
+#![allow(dead_code, reason = "each benchmark uses a part")]
+
+use std::sync::LazyLock;
+use std::time::Instant;
+
+pub(crate) type Key = [u8; 16];
+
+/// `cargo test` runs the benchmarks too, without `--bench`: then only to check that they work.
+pub(crate) fn is_measuring() -> bool {
+    std::env::args().skip(1).any(|argument| argument == "--bench")
+}
+
+/// The numbers among the arguments.
+pub(crate) fn numbers() -> impl Iterator<Item = u64> {
+    std::env::args().skip(1).filter_map(|argument| argument.parse().ok())
+}
+
+/// The number of entries, and of rounds unless an argument says otherwise; few when not measuring.
+pub(crate) fn extent(entries: u64, rounds: u64) -> (u64, u64) {
+    if is_measuring() { (entries, numbers().next().unwrap_or(rounds)) } else { (2_000, 1) }
+}
+
+/// CPU time of this thread, which depends less on what else runs on the machine. Wall-clock time if
+/// the system does not report it.
+pub(crate) fn cpu_ns() -> u64 {
+    // Updates the figure, which otherwise happens only at each tick.
+    std::thread::yield_now();
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    std::fs::read_to_string("/proc/thread-self/schedstat")
+        .ok()
+        .and_then(|text| text.split(' ').next()?.parse().ok())
+        .unwrap_or_else(|| START.elapsed().as_nanos() as u64)
+}
+
+pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
+    figures.sort_by(f64::total_cmp);
+    figures[figures.len() / 2]
+}
+
+/// A number that looks random.
+#[inline]
+pub(crate) fn scatter(n: u64) -> u64 {
+    let n = (n ^ n >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (n ^ n >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9)
+}
+
+/// Eight bytes that look random, then the number.
+#[inline]
+pub(crate) fn binary(n: u64) -> Key {
+    let mut key = [0; 16];
+    key[..8].copy_from_slice(&scatter(n).to_be_bytes());
+    key[8..].copy_from_slice(&n.to_be_bytes());
+    key
+}
+
+/// Decimal digits, so that all keys begin alike.
+#[inline]
+pub(crate) fn decimal(n: u64) -> Key {
+    let mut key = [b'0'; 16];
+    let mut rest = n;
+    for digit in key.iter_mut().rev() {
+        *digit += (rest % 10) as u8;
+        rest /= 10;
+    }
+    key
+}
