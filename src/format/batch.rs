@@ -409,7 +409,7 @@ impl<'a> Iterator for Decoder<'a> {
                 return None;
             }
             self.cursor = ByteReader::new(&[]);
-            return Some(Err("batch has bytes behind its last operation".to_owned()));
+            return Some(Err("batch has bytes after its last operation".to_owned()));
         }
         let op = self.op();
         match op {

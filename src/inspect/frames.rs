@@ -382,7 +382,7 @@ impl<'f> FrameWalk<'f> {
             why.push("a crash flips no bits".to_owned());
         }
         if self.finished {
-            why.push("it lies behind the end of a finished log".to_owned());
+            why.push("it lies after the end of a finished log".to_owned());
         }
         if self.settled {
             why.push(format!("recovery found the log whole up to {:#x}", self.end));

@@ -195,7 +195,7 @@ impl TableIter {
             self.block = None;
         } else if next > from {
             self.enter(next, |_| 0)?;
-            // Older versions of a key may be behind those that have expired: they stay hidden only if those are seen.
+            // Older versions of a key may be after those that have expired: they stay hidden only if those are seen.
             if leaf.follows(next, &self.user) {
                 next -= 1;
                 self.enter(next, |_| 0)?;

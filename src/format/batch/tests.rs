@@ -49,7 +49,7 @@ fn every_cut_of_a_batch_is_refused() {
         assert!(validate(&bytes[..cut]).is_err(), "cut at {cut}");
     }
     let longer = [bytes, &[0]].concat();
-    assert!(validate(&longer).unwrap_err().contains("behind its last operation"));
+    assert!(validate(&longer).unwrap_err().contains("after its last operation"));
 }
 
 /// Each wrong batch is refused for its own reason, so no check hides behind another; after the

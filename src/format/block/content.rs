@@ -61,7 +61,7 @@ impl Block {
             block.check_ends("value", value_ends, values, CONTENT_SIZE_MAX as usize)?;
         match block.content.len() - values - values_size {
             0 => Ok(block),
-            extra => Err(format!("{extra} bytes behind the last value")),
+            extra => Err(format!("{extra} bytes after the last value")),
         }
     }
 
@@ -108,7 +108,7 @@ impl Block {
             previous = end;
         }
         if previous > self.content.len() - data {
-            return Err(format!("the last {what} ends {previous} bytes behind {data}, outside"));
+            return Err(format!("the last {what} ends {previous} bytes after {data}, outside"));
         }
         Ok(previous)
     }

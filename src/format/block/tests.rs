@@ -104,9 +104,9 @@ fn every_structural_error_has_a_reason() {
         (|bytes| bytes[5] = 1, "unknown flags"),
         (|bytes| bytes[6..8].fill(0xff), "do not fit"),
         (|bytes| bytes[44] = 0, "key 1 ends at 0, before it begins"),
-        (|bytes| bytes[48] = 200, "the last key ends 200 bytes behind"),
-        (|bytes| bytes[56..58].fill(0xff), "the last value ends 65535 bytes behind"),
-        (|bytes| bytes.push(0), "1 bytes behind the last value"),
+        (|bytes| bytes[48] = 200, "the last key ends 200 bytes after"),
+        (|bytes| bytes[56..58].fill(0xff), "the last value ends 65535 bytes after"),
+        (|bytes| bytes.push(0), "1 bytes after the last value"),
         (|bytes| bytes.truncate(bytes.len() - 1), "the last value ends"),
     ];
     for (change, reason) in cases {

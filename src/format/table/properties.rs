@@ -168,7 +168,7 @@ pub(super) fn check_bounds(
     seqnos: (SeqNo, SeqNo),
 ) -> Result<(), String> {
     if key::compare(keys.0.as_pair(), keys.1.as_pair()) == Ordering::Greater {
-        return Err(format!("smallest key {} is behind the largest {}", keys.0, keys.1));
+        return Err(format!("smallest key {} is after the largest {}", keys.0, keys.1));
     }
     if seqnos.0 > seqnos.1 || seqnos.1 > SeqNo::MAX {
         return Err(format!("sequence numbers from {} to {}", seqnos.0, seqnos.1));

@@ -92,7 +92,7 @@ fn recover(
     }
     if let Some((footer, found)) = followed(file, size)? {
         (report.offset, report.end) = (found, found + FOOTER_SIZE as u64);
-        let what = format!("there are {} bytes behind the footer", size - report.end);
+        let what = format!("there are {} bytes after the footer", size - report.end);
         report.damage = damage(Code::TableCut, report.end, what, String::new());
         return Ok(report.with(footer));
     }
@@ -161,7 +161,7 @@ fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
 }
 
 /// A footer that is intact but in the wrong place, and where it was written. Its checksum is mixed with that offset, which
-/// is not far behind the index.
+/// is not far after the index.
 fn misplaced(bytes: &[u8]) -> Option<(Footer, u64)> {
     let mut cursor = ByteReader::new(bytes);
     let id = FileId(cursor.u64()?);

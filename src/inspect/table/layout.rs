@@ -77,7 +77,7 @@ fn footer<E: From<Error>>(
         }
         _ => regions.footer(&bytes),
     }?;
-    let mut regions = RegionWriter::begin("behind the footer", report.end, visit);
+    let mut regions = RegionWriter::begin("after the footer", report.end, visit);
     regions.damaged(appended, "these bytes are not of the table")
 }
 

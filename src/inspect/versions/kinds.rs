@@ -59,13 +59,13 @@ pub enum Dead {
     #[strum(to_string = "the manifest does not name the log")]
     DroppedLog,
     /// It follows a torn tail, so recovery drops it.
-    #[strum(to_string = "behind a torn tail")]
+    #[strum(to_string = "after a torn tail")]
     BehindTail,
     /// It follows a damaged place in the log.
-    #[strum(to_string = "behind damage")]
+    #[strum(to_string = "after damage")]
     BehindDamage,
     /// It follows the end that recovery found.
-    #[strum(to_string = "behind the recovered end")]
+    #[strum(to_string = "after the recovered end")]
     BehindEnd,
     /// This part of its log was flushed, so it is in a table.
     #[strum(to_string = "a table has it")]
