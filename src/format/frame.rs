@@ -1,5 +1,6 @@
 #![doc = include_str!("../../docs/formats/wal.md")]
 
+mod content;
 mod payload;
 #[cfg(test)]
 mod tests;
@@ -10,6 +11,7 @@ use strum::FromRepr;
 use super::coding::{ByteReader, FlippedBit, crc32, find_flipped_bit, mix};
 use crate::types::FileId;
 
+pub use content::LogRecord;
 pub use payload::{BatchPayload, ClosePayload, EndPayload, GapPayload, MarkPayload};
 
 /// Size of a frame's header, in bytes.

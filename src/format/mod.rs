@@ -12,6 +12,7 @@ pub mod frame;
 pub mod header;
 pub mod key;
 pub mod keyspace;
+pub(crate) mod named;
 pub mod names;
 pub mod ranges;
 pub mod state;

@@ -130,6 +130,12 @@ impl FileName {
     }
 }
 
+/// The first file number above all in these names.
+pub(crate) fn number_above(names: &[String]) -> FileNumber {
+    let seen = names.iter().filter_map(|name| parse(name).number());
+    FileNumber(seen.map(|number| number.0.saturating_add(1)).max().unwrap_or(1))
+}
+
 /// A number exactly as [`FileNumber`] displays it: six digits, or more without a leading zero.
 fn parse_number(digits: &str) -> Option<FileNumber> {
     let plain = digits.len() >= 6 && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -25,13 +25,13 @@ use super::directory;
 use super::finding::{Code, Finding, Severity};
 use super::frames::Expect;
 use super::manifest::summed_up;
-use super::store::{self, manifest_numbers, open_if_there};
+use super::store::{self, manifest_numbers};
 use super::view::View;
 use crate::error::{Corruption, Error, Result};
 use crate::format::names;
 use crate::format::state::State;
 use crate::types::FileNumber;
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, open_if_there};
 
 /// How to check.
 #[derive(Clone, Copy, Default)]

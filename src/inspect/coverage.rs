@@ -21,7 +21,7 @@ use super::view::View;
 use crate::error::{Error, Result};
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
-use crate::vfs::{self, File, Vfs};
+use crate::vfs::{self, File, Vfs, open_if_there};
 
 /// Bytes of one file, or of all, by their [`Purpose`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -80,7 +80,7 @@ pub fn coverage<E: From<Error>>(
             Some((file, expect)) => (Arc::clone(file), *expect, true),
             None if name == FileName::Other && store::is_dir(vfs, &path) => continue,
             None => {
-                let Some(file) = store::open_if_there(vfs, &path)? else { continue };
+                let Some(file) = open_if_there(vfs, &path)? else { continue };
                 let is_named = match name {
                     FileName::Manifest(number) => current.is_some_and(|current| number < current),
                     FileName::Current | FileName::Lock => true,

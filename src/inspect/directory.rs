@@ -15,21 +15,22 @@ use std::path::PathBuf;
 
 use super::finding::{Code, Finding};
 use super::frames::of_kind;
-use super::store::{self, number_of, open_if_there};
+use super::store::{self, number_of};
 use super::view::View;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::header::{FileKind, HEADER_SIZE};
+use crate::format::named;
 use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, FileName};
 use crate::format::state::State;
-use crate::record::{self, Item, Scanner};
+use crate::record::{self, Item, Scanner, readable};
 use crate::table;
 use crate::types::{FileId, FileNumber, StoreId};
-use crate::vfs::{File, Vfs};
+use crate::vfs::{File, Vfs, open_if_there};
 
 /// Checks the manifest against the directory: `check_named`, then `check_unnamed`.
 ///
 /// # Errors
-/// [`Error::Io`]; damage is a finding.
+/// [`crate::Error::Io`]; damage is a finding.
 pub fn check_directory(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
     let mut findings = check_named(view)?;
     findings.extend(check_unnamed(vfs, view)?);
@@ -48,8 +49,7 @@ pub(super) fn check_named(view: &View) -> Result<Vec<Finding>> {
         findings.extend(check_header(&*log.file, FileKind::Wal, log.expect.id, store)?);
         findings.extend(given_out(state, &*log.file));
         let size = log.file.size()?;
-        if size < log.expect.size {
-            let what = format!("it has {size} bytes, expected at least {}", log.expect.size);
+        if let Some(what) = named::too_short(size, log.expect.size) {
             findings.push(Finding::new(Code::LogCut, log.file.path(), what).at(size, 0));
         }
     }
@@ -78,24 +78,8 @@ fn check_header(
 ) -> Result<Option<Finding>> {
     let Some(header) = readable(record::read_header(file, kind))? else { return Ok(None) };
     let stranger = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
-    let odd = if let Some(store) = store.filter(|store| *store != header.store) {
-        format!("it is of store {}, the manifest is of {store}", header.store)
-    } else if let Some(id) = id.filter(|id| *id != header.id) {
-        format!("a foreign or older file: its id is {}, the manifest says {id}", header.id)
-    } else if header.number != number_of(file.path()) {
-        format!("it was made as number {}", header.number)
-    } else {
-        return Ok(None);
-    };
-    Ok(Some(Finding::new(stranger, file.path(), odd).at(0, HEADER_SIZE as u64)))
-}
-
-/// None for what is damaged, or of another kind.
-fn readable<T>(read: Result<T>) -> Result<Option<T>> {
-    match read {
-        Err(error @ Error::Io { .. }) => Err(error),
-        read => Ok(read.ok()),
-    }
+    let what = named::other_file(&header, store, id, Some(number_of(file.path())));
+    Ok(what.map(|what| Finding::new(stranger, file.path(), what).at(0, HEADER_SIZE as u64)))
 }
 
 /// Checks files that the manifest does not name: those of interrupted jobs, history, and foreign files.

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
 use crate::format::names::FileName;
 use crate::types::ValueKind;
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, open_if_there};
 
 /// The space used by keys with one prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -165,7 +165,7 @@ impl DuCounter {
                 FileName::Other if store::is_dir(vfs, &path) => continue,
                 FileName::Other => ByteUse::Unknown,
             };
-            if let Some(file) = store::open_if_there(vfs, &path)? {
+            if let Some(file) = open_if_there(vfs, &path)? {
                 self.du.sums.add(what, file.size()?, 1);
                 self.du.files += 1;
             }

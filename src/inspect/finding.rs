@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-use crate::format::names::{CLUSTER_LOG, CURRENT};
+use crate::format::names::{self, CLUSTER_LOG, CURRENT, FileName};
 use crate::format::table::Handle;
 use crate::types::Level;
 use crate::vfs::Vfs as _;
@@ -123,8 +123,8 @@ impl Finding {
     /// The store's directory: the path itself unless it has the name of a store file.
     fn store_dir(&self) -> &Path {
         let name = self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        match crate::format::names::parse(name) {
-            crate::format::names::FileName::Other => &self.path,
+        match names::parse(name) {
+            FileName::Other => &self.path,
             _ => match self.path.parent() {
                 Some(dir) if !dir.as_os_str().is_empty() => dir,
                 _ => Path::new("."),

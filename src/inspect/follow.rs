@@ -7,12 +7,13 @@
 use std::path::{Path, PathBuf};
 
 use super::frames::{self, Expect, Piece};
+use super::store;
 use super::wal::{LogItem, LogReader, LogTotals};
 use crate::error::{Error, Result};
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::names::{self, FileName};
-use crate::record::{self, Item, Scanner};
+use crate::record;
 use crate::types::FileId;
 use crate::vfs::{Access, File, Vfs};
 
@@ -125,13 +126,7 @@ impl<'f> Follower<'f> {
 pub fn has_frame(file: &dyn File) -> Result<bool> {
     let header = frames::read_header(file, FileKind::Wal, &Expect::default());
     let Some(id) = header.ok().and_then(|header| header.id) else { return Ok(false) };
-    let mut scanner = Scanner::new(file, id, HEADER_SIZE as u64, None)?;
-    while let Some(item) = scanner.next()? {
-        if matches!(item, Item::Frame { .. }) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    record::has_frame(file, id)
 }
 
 /// The store's next log after this one, by name.
@@ -139,8 +134,7 @@ pub fn has_frame(file: &dyn File) -> Result<bool> {
 /// # Errors
 /// Those of listing the directory.
 pub fn next_log(vfs: &dyn Vfs, dir: &Path, log: &Path) -> Result<Option<PathBuf>> {
-    let name = log.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let FileName::Log(number) = names::parse(name) else { return Ok(None) };
+    let FileName::Log(number) = store::name_of(log) else { return Ok(None) };
     let numbers = vfs.list(dir)?.into_iter().filter_map(|name| match names::parse(&name) {
         FileName::Log(other) if other > number => Some(other),
         _ => None,

@@ -4,7 +4,6 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use super::finding::{Code, Finding};
 use super::frames::Expect;
@@ -14,12 +13,12 @@ use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::names::{self, FileName};
 use crate::format::state::{LogState, State};
 use crate::format::table::TableMeta;
-use crate::record::{self, Item, Scanner};
+use crate::record;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::table;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
-use crate::vfs::{Access, File, Vfs};
+use crate::vfs::{Access, Vfs, open_if_there};
 
 /// How many times to look until two results agree.
 const LOOKS_MAX: u32 = 100;
@@ -63,7 +62,7 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
     for name in names {
         let has_data = match names::parse(&name) {
             FileName::Current | FileName::Table(_) | FileName::TableAside(_) => true,
-            FileName::Log(_) => !is_blank(&*vfs.open(&dir.join(name), Access::Read)?)?,
+            FileName::Log(_) => !record::is_blank(&*vfs.open(&dir.join(name), Access::Read)?)?,
             _ => false,
         };
         if has_data {
@@ -87,33 +86,14 @@ pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     Err(Error::NoStore { path: dir.to_owned(), detail })
 }
 
-/// Whether a log has no frame or, without a header to verify one, only zeros.
-fn is_blank(log: &dyn File) -> Result<bool> {
-    let id = record::read_header(log, FileKind::Wal).ok().map(|header| header.id);
-    let mut scanner = Scanner::new(log, id.unwrap_or_default(), HEADER_BYTES, None)?;
-    while let Some(item) = scanner.next()? {
-        match item {
-            Item::Zeros { .. } => {}
-            Item::Bad { .. } if id.is_some() => {}
-            Item::Bad { .. } | Item::Frame { .. } => return Ok(false),
-        }
-    }
-    Ok(true)
-}
-
-/// Opens a file for reading; none if it does not exist, say because a writer has just removed it.
-pub(super) fn open_if_there(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn File>>> {
-    match vfs.open(path, Access::Read) {
-        Ok(file) => Ok(Some(file)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
-    }
+/// What a file is by its name.
+pub(super) fn name_of(path: &Path) -> FileName {
+    names::parse(path.file_name().and_then(|name| name.to_str()).unwrap_or_default())
 }
 
 /// The number in a file's name, or 0, which no file has.
 pub(super) fn number_of(path: &Path) -> FileNumber {
-    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    names::parse(name).number().unwrap_or_default()
+    name_of(path).number().unwrap_or_default()
 }
 
 /// The numbers of the manifests among these names, ascending.
@@ -208,7 +188,7 @@ pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
 
 impl Live {
     /// Whether this log, table or manifest is among them.
-    pub(super) fn names(&self, path: &Path) -> bool {
+    pub(crate) fn names(&self, path: &Path) -> bool {
         self.logs.iter().any(|(log, _)| log == path)
             || self.tables.iter().any(|(table, _)| table == path)
             || self.manifest.as_deref() == Some(path)

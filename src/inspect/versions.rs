@@ -22,7 +22,6 @@ use run::{SortedRun, VersionSearch};
 use super::bytes::ByteSums;
 use super::finding::Finding;
 use super::frames::Expect;
-use super::store::open_if_there;
 use super::table::TableWalk;
 use super::view::{StoreLog, StoreTable, View};
 use crate::error::Result;
@@ -31,7 +30,7 @@ use crate::format::key;
 use crate::format::names::FileName;
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
-use crate::vfs::{File, Vfs};
+use crate::vfs::{File, Vfs, open_if_there};
 
 pub use kinds::{Dead, KeyRange, KeyVersion, Progress, VersionPlace};
 

@@ -11,17 +11,15 @@ use std::sync::Arc;
 use super::finding::{Code, Finding};
 use super::follow::has_frame;
 use super::frames::{self, Expect};
-use super::store::{self, Live, number_of, open_if_there};
-use crate::error::{Error, Result};
+use super::store::{self, Live, number_of};
+use crate::error::Result;
 use crate::format::header::FileKind;
+use crate::format::named;
 use crate::format::names::{self, FileName};
 use crate::format::state::State;
 use crate::format::table::{Footer, TableMeta};
 use crate::types::{FileNumber, Level};
-use crate::vfs::{File, Vfs};
-
-/// How many times to retry when files change.
-const TRIES: u32 = 100;
+use crate::vfs::{File, Vfs, open_if_there};
 
 /// The open files of a store that count, and the manifest's state.
 #[derive(Debug)]
@@ -113,18 +111,14 @@ impl StoreTable {
 
     /// Checks its size against the manifest.
     pub(super) fn wrong_size(&self) -> Result<Option<Finding>> {
-        let (size, said) = (self.file.size()?, self.meta.as_ref().map(|meta| meta.size));
-        Ok(said.filter(|said| *said != size).map(|said| {
-            let what = format!("it has {size} bytes, the manifest says {said}");
-            self.finding(Code::TableCut, what)
-        }))
+        let size = self.file.size()?;
+        let what = self.meta.as_ref().and_then(|meta| named::other_size(size, meta));
+        Ok(what.map(|what| self.finding(Code::TableCut, what)))
     }
 
     /// Checks its identity against the manifest.
     pub(super) fn wrong_id(&self, footer: &Footer) -> Option<Finding> {
-        let (id, said) = (footer.id, self.meta.as_ref()?.id);
-        let what = format!("its id is {id}, the manifest says {said}");
-        (id != said).then(|| self.finding(Code::TableForeign, what))
+        Some(self.finding(Code::TableForeign, named::other_table(footer, self.meta.as_ref()?)?))
     }
 }
 
@@ -132,28 +126,21 @@ impl View {
     /// Takes a view of the store in `dir`.
     ///
     /// # Errors
-    /// [`Error::NoStore`] when the directory has no store files, or only the beginnings of a store; [`Error::Moved`]
-    /// when a writer kept changing files during many attempts; [`Error::Unsupported`] for a later format version;
-    /// [`Error::Io`].
+    /// [`crate::Error::NoStore`] when the directory has no store files, or only the beginnings of a store; [`crate::Error::Moved`]
+    /// when a writer kept changing files during many attempts; [`crate::Error::Unsupported`] for a later format version;
+    /// [`crate::Error::Io`].
     pub fn take(vfs: &dyn Vfs, dir: &Path) -> Result<View> {
-        for _ in 0..TRIES {
+        let look = || {
             let names = store::list(vfs, dir)?;
             let live = store::live(vfs, dir)?;
             if live.state.is_none() {
                 store::expect_created(vfs, dir)?;
             }
-            let (mut view, missing) = View::open(vfs, dir, names, live)?;
-            if missing.is_empty() {
-                return Ok(view);
-            }
-            let again = store::live(vfs, dir)?;
-            let is_named = |found: &Finding| again.state.is_some() && again.names(&found.path);
-            if missing.iter().all(is_named) {
-                view.findings.extend(missing);
-                return Ok(view);
-            }
-        }
-        Err(Error::Moved { path: dir.to_owned() })
+            View::open(vfs, dir, names, live)
+        };
+        let (mut view, missing) = store::confirmed(dir, look, |(_, missing)| missing)?;
+        view.findings.extend(missing);
+        Ok(view)
     }
 
     /// Opens the files that count, and reports missing ones.

@@ -10,15 +10,14 @@ use serde::Serialize;
 use super::finding::{Code, Finding};
 use super::frames::{self, Expect, FilePart, FrameReport, Piece, RawFrame};
 use crate::error::{Error, Result};
-use crate::format::batch::{self, Op};
-use crate::format::frame::{
-    BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload, frame_size,
-};
+use crate::format::frame::{BatchPayload, FrameKind, GapPayload};
 use crate::format::header::{FileKind, HEADER_SIZE};
-use crate::record::LogEnding;
-use crate::record::{Item, Scanner};
+
+use crate::record::{Item, LogEnding, Scanner};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::File;
+
+pub use crate::format::frame::LogRecord;
 
 /// A part of a log.
 pub type LogItem<'a> = FilePart<'a, LogFrame<'a>>;
@@ -63,35 +62,6 @@ impl LogFrame<'_> {
     #[must_use]
     pub fn ops_missing(&self) -> Option<u64> {
         frames::between(self.sides)
-    }
-}
-
-/// The content of a log frame.
-#[derive(Clone, Copy, Debug)]
-pub enum LogRecord<'a> {
-    /// Operations.
-    Batch(BatchPayload<'a>, u64),
-    /// How much was synced.
-    Mark(MarkPayload),
-    /// The store was closed.
-    Close(ClosePayload),
-    /// The log was rotated.
-    End(EndPayload),
-    /// A salvage left something out.
-    Gap(GapPayload),
-    /// Content that does not belong in a log, or cannot be decoded.
-    Nonsense,
-}
-
-impl<'a> LogRecord<'a> {
-    /// The operations of a batch with their sequence numbers, up to the first damaged one.
-    pub fn ops(&self) -> impl Iterator<Item = (SeqNo, Op<'a>)> + use<'a> {
-        let (first, encoded): (SeqNo, &'a [u8]) = match self {
-            LogRecord::Batch(payload, _) => (payload.first, payload.batch),
-            _ => (SeqNo::ZERO, &[]),
-        };
-        let ops = batch::Decoder::new(encoded).into_iter().flatten().map_while(|op| op.ok());
-        (first.0..).map(SeqNo).zip(ops)
     }
 }
 
@@ -218,7 +188,7 @@ impl<'f> LogReader<'f> {
                 LogItem::Header(header)
             }
             Piece::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
-                let (content, damage) = match decode(kind, offset, payload) {
+                let (content, damage) = match LogRecord::decode(kind, offset, payload) {
                     Ok(content) => {
                         (content, self.follow(&content).map(|why| (Code::RecordOutOfOrder, why)))
                     }
@@ -352,40 +322,5 @@ impl BatchSearch<'_> {
         }
         (self.scanner, self.found) = (Some(scanner), Some(found));
         Ok(found.1)
-    }
-}
-
-pub(super) fn decode(
-    kind: FrameKind,
-    offset: u64,
-    payload: &[u8],
-) -> Result<LogRecord<'_>, String> {
-    match kind {
-        FrameKind::Batch => {
-            let decoded = BatchPayload::decode(payload)?;
-            let count = u64::from(batch::validate(decoded.batch)?);
-            if decoded.first.0 + count > SeqNo::MAX.0 {
-                return Err("its sequence numbers pass the largest there is".to_owned());
-            }
-            Ok(LogRecord::Batch(decoded, count))
-        }
-        FrameKind::Mark => MarkPayload::decode(payload).map(LogRecord::Mark),
-        FrameKind::Close => {
-            let close = ClosePayload::decode(payload)?;
-            let second = close.log_end.checked_add(frame_size(payload.len()) as u64);
-            if close.log_end != offset && second != Some(offset) {
-                return Err(format!("it says that the log ended at {:#x}", close.log_end));
-            }
-            Ok(LogRecord::Close(close))
-        }
-        FrameKind::End => {
-            let end = EndPayload::decode(payload)?;
-            if end.log_end != offset {
-                return Err(format!("it says that the log ended at {:#x}", end.log_end));
-            }
-            Ok(LogRecord::End(end))
-        }
-        FrameKind::Gap => GapPayload::decode(payload).map(LogRecord::Gap),
-        FrameKind::Edit => Err("an edit does not belong in a log".to_owned()),
     }
 }

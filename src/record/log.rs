@@ -4,10 +4,11 @@
 mod tests;
 
 use super::reader::{Item, Scanner};
+use super::window::FileWindow;
 use crate::error::{Error, Result};
-use crate::format::frame::{ClosePayload, EndPayload, FrameKind, MarkPayload, frame_size};
+use crate::format::frame::{ClosePayload, FrameKind, LogRecord};
 use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
-use crate::types::FileNumber;
+use crate::types::{FileId, FileNumber};
 use crate::vfs::File;
 
 /// The contents of a log or manifest, without a judgement.
@@ -86,15 +87,19 @@ pub fn scan_log(
         ended: false,
         first_bad: None,
     };
-    let mut last = Last::Other;
+    // The frame before, if it is the first of a pair of close frames.
+    let mut half_closed = None;
     let mut scanner = Scanner::new(file, header.id, start, limit)?;
     while let Some(item) = scanner.next()? {
         match item {
             Item::Frame { offset, kind, synced_upto, payload, size } => {
-                let known = Known::decode(kind, offset, payload)
-                    .map_err(|detail| Error::corruption(file.path(), offset, detail))?;
+                // Batches and edits are left to `on_frame`.
+                let is_own = matches!(kind, FrameKind::Mark | FrameKind::Close | FrameKind::End);
+                let record = is_own.then(|| LogRecord::decode(kind, offset, payload)).transpose();
+                let record = record.map_err(|why| Error::corruption(file.path(), offset, why))?;
+                let marked = record.and_then(|record| record.manifest_promise());
                 scan.promised = scan.promised.max(synced_upto);
-                scan.manifest_promise = scan.manifest_promise.max(known.manifest_promise());
+                scan.manifest_promise = scan.manifest_promise.max(marked);
                 if let Some(bad) = &mut scan.first_bad {
                     bad.frames_after += 1;
                     bad.bytes = offset + size - bad.offset;
@@ -103,7 +108,13 @@ pub fn scan_log(
                 on_frame(offset, kind, payload)?;
                 scan.records += 1;
                 scan.valid_end = offset + size;
-                last = last.then(known);
+                scan.ended = kind == FrameKind::End;
+                (half_closed, scan.closed) = match record {
+                    Some(LogRecord::Close(close)) if close.log_end == offset => (Some(close), None),
+                    // If they are equal, both name the same place, and the second is right after the first.
+                    Some(LogRecord::Close(close)) => (None, half_closed.filter(|it| *it == close)),
+                    _ => (None, None),
+                };
             }
             Item::Bad { offset, data_end, detail, flipped, .. } => {
                 let bytes = data_end - offset;
@@ -118,11 +129,7 @@ pub fn scan_log(
             Item::Zeros { .. } => {}
         }
     }
-    scan.ended = matches!(last, Last::End);
-    scan.closed = match last {
-        Last::Closed(close) if scan.first_bad.is_none() => Some(close),
-        _ => None,
-    };
+    scan.closed = scan.closed.filter(|_| scan.first_bad.is_none());
     Ok(scan)
 }
 
@@ -156,79 +163,31 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
     })
 }
 
-/// What a frame says about the log and the manifest.
-enum Known {
-    Mark(MarkPayload),
-    /// The first copy is where the log ended, the second right after it.
-    Close {
-        close: ClosePayload,
-        first: bool,
-    },
-    End,
-    Other,
+/// None for what is damaged, or of another kind; only an I/O error stays one.
+pub(crate) fn readable<T>(read: Result<T>) -> Result<Option<T>> {
+    match read {
+        Err(error @ Error::Io { .. }) => Err(error),
+        read => Ok(read.ok()),
+    }
 }
 
-impl Known {
-    fn decode(kind: FrameKind, offset: u64, payload: &[u8]) -> Result<Known, String> {
-        let known = match kind {
-            FrameKind::Mark => Known::Mark(MarkPayload::decode(payload)?),
-            FrameKind::Close => {
-                let close = ClosePayload::decode(payload)?;
-                let first = close.log_end == offset;
-                let copy_size = frame_size(payload.len()) as u64;
-                if !first && close.log_end.checked_add(copy_size) != Some(offset) {
-                    return Err(misplaced("close", close.log_end));
-                }
-                Known::Close { close, first }
-            }
-            FrameKind::End => {
-                let end = EndPayload::decode(payload)?;
-                if end.log_end != offset {
-                    return Err(misplaced("end", end.log_end));
-                }
-                Known::End
-            }
-            FrameKind::Batch | FrameKind::Edit | FrameKind::Gap => Known::Other,
-        };
-        Ok(known)
-    }
-
-    fn manifest_promise(&self) -> Option<(FileNumber, u64)> {
-        match self {
-            Known::Mark(mark) => Some((mark.manifest, mark.manifest_synced)),
-            Known::Close { close, .. } => Some((close.manifest, close.manifest_synced)),
-            Known::End | Known::Other => None,
+/// Whether any frame of the file with this id verifies, even after a bad one.
+pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
+    let mut scanner = Scanner::new(file, id, HEADER_SIZE as u64, None)?;
+    while let Some(item) = scanner.next()? {
+        if matches!(item, Item::Frame { .. }) {
+            return Ok(true);
         }
     }
+    Ok(false)
 }
 
-fn misplaced(what: &str, log_end: u64) -> String {
-    format!("the {what} frame here says that the log ended at {log_end:#x}")
-}
-
-/// How the gapless prefix ends so far.
-#[derive(Clone, Copy)]
-enum Last {
-    /// With the first copy of a pair of close frames.
-    HalfClosed(ClosePayload),
-    /// With both.
-    Closed(ClosePayload),
-    /// With an end frame.
-    End,
-    Other,
-}
-
-impl Last {
-    fn then(self, known: Known) -> Last {
-        match known {
-            Known::Close { close, first: true } => Last::HalfClosed(close),
-            Known::Close { close, first: false } => match self {
-                // They are equal, so both name the same place, and the second is right after the first.
-                Last::HalfClosed(before) if before == close => Last::Closed(close),
-                _ => Last::Other,
-            },
-            Known::End => Last::End,
-            Known::Mark(_) | Known::Other => Last::Other,
-        }
+/// Whether a log has no frames: only a header, or not even that.
+pub(crate) fn is_blank(log: &dyn File) -> Result<bool> {
+    if let Some(header) = readable(read_header(log, FileKind::Wal))? {
+        return Ok(!has_frame(log, header.id)?);
     }
+    // Without a header no frame can be verified; zeros are blank, anything else is not.
+    let size = log.size()?;
+    Ok(FileWindow::new(log, size).first_nonzero(HEADER_SIZE as u64, size)?.is_none())
 }

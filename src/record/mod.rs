@@ -23,6 +23,7 @@ mod writer;
 
 pub use identify::{FileType, identify, no_dir, read_current};
 pub use log::{Bad, LogScan, OnFrame, read_header, scan_log};
+pub(crate) use log::{has_frame, is_blank, readable};
 pub use reader::{Item, Scanner};
 pub(crate) use standing::{LogEnding, LogStanding, standing};
 pub use writer::{Writer, WrittenFrame};

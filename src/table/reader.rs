@@ -19,6 +19,7 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::block::{Block, BlockKind};
 use crate::format::key::Trailer;
+use crate::format::named;
 use crate::format::table::{FOOTER_SIZE, Handle, Properties, Root, TableMeta};
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::{Access, File, Vfs};
@@ -101,9 +102,7 @@ impl Table {
     /// As [`Table::open`].
     pub fn check_file(file: &dyn File, meta: &TableMeta) -> Result<()> {
         let path = file.path();
-        let size = file.size()?;
-        if size != meta.size {
-            let detail = format!("it has {size} bytes, the manifest says {}", meta.size);
+        if let Some(detail) = named::other_size(file.size()?, meta) {
             return Err(Error::corruption(path, None, detail));
         }
         let (footer, offset) = match read_footer(file) {
@@ -113,12 +112,12 @@ impl Table {
             }
             footer => footer?,
         };
-        let found = (footer.id, footer.filter, footer.properties, footer.index);
-        if found.0 != meta.id {
-            let detail = format!("footer: file id is {}, the manifest says {}", found.0, meta.id);
-            return Err(Error::corruption(path, offset, detail));
+        if let Some(detail) = named::other_table(&footer, meta) {
+            return Err(Error::corruption(path, offset, format!("footer: {detail}")));
         }
-        if found != (meta.id, meta.filter, meta.properties, meta.index) {
+        if [footer.filter, footer.properties, footer.index]
+            != [meta.filter, meta.properties, meta.index]
+        {
             let detail = "footer: blocks are not where the manifest says";
             return Err(Error::corruption(path, offset, detail));
         }

@@ -197,6 +197,15 @@ pub fn cannot_link(error: &Error) -> bool {
     })
 }
 
+/// Opens a file for reading; none if it does not exist, say because a writer has just removed it.
+pub(crate) fn open_if_there(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn File>>> {
+    match vfs.open(path, Access::Read) {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 /// Reads a whole file, at most `size_max` bytes of it.
 ///
 /// # Errors

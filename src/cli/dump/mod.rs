@@ -271,11 +271,7 @@ fn open(vfs: &dyn Vfs, path: &Path, dir: Option<&Path>) -> Result<Arc<dyn File>>
         (Err(error), Some(dir)) if error.is_not_found() => dir,
         (opened, _) => return opened,
     };
-    let live = store::live(vfs, dir)?;
-    let is_named = live.logs.iter().any(|(log, _)| log == path)
-        || live.tables.iter().any(|(table, _)| table == path)
-        || live.manifest.as_deref() == Some(path);
-    Err(if is_named {
+    Err(if store::live(vfs, dir)?.names(path) {
         Error::corruption(path, None, "it is missing, but the manifest names it")
     } else {
         Error::Moved { path: path.to_owned() }

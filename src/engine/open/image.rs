@@ -18,10 +18,10 @@ use crate::format::keyspace::{Keyspace, STORE_ORDER};
 use crate::format::names::{self, FileName};
 use crate::format::state::State;
 use crate::format::table::COMPARATOR;
-use crate::format::{FORMAT_VERSION, batch};
+use crate::format::{FORMAT_VERSION, batch, named};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
-use crate::vfs::{Access, File, Vfs};
+use crate::vfs::{Access, File, Vfs, open_if_there};
 
 pub(super) use catch_up::CaughtUp;
 
@@ -94,8 +94,7 @@ impl Image {
 
     /// The first file number above all that were seen.
     pub(super) fn next_number(&self) -> FileNumber {
-        let seen = self.names.iter().filter_map(|name| names::parse(name).number());
-        let above = seen.map(|number| number.0.saturating_add(1)).max().unwrap_or(1);
+        let above = names::number_above(&self.names).0;
         // Rule 10: new numbers are above every one seen on disk.
         FileNumber(self.state.next_file.0.max(above))
     }
@@ -130,7 +129,7 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
             // Rule 9: next to these files, a missing CURRENT is damage. A store whose creation was
             // interrupted can be created again.
             FileName::Table(_) | FileName::TableAside(_) => return Err(missing(&name)),
-            FileName::Log(_) if !log_is_blank(vfs, &dir.join(&name))? => {
+            FileName::Log(_) if !record::is_blank(&*vfs.open(&dir.join(&name), Access::Read)?)? => {
                 return Err(missing(&name));
             }
             FileName::Other => taken = Some(name),
@@ -146,45 +145,15 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
     Ok(taken.map_or(vacant, Vacancy::Taken))
 }
 
-/// Whether a log has no frames: only a header, or not even that.
-fn log_is_blank(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
-    let file = vfs.open(path, Access::Read)?;
-    match record::read_header(&*file, FileKind::Wal) {
-        Ok(header) => {
-            let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))?;
-            Ok(!scan.has_frames())
-        }
-        Err(error @ Error::Io { .. }) => Err(error),
-        // Without a header no frame can be verified; zeros are blank, anything else is not.
-        Err(_) => is_zero_from(&*file, FIRST_FRAME),
-    }
-}
-
-/// Whether all bytes from `offset` on are zero. Reads piece by piece, since a foreign file may be huge.
-fn is_zero_from(file: &dyn File, mut offset: u64) -> Result<bool> {
-    let mut buffer = vec![0; 64 << 10];
-    loop {
-        let read = file.read_at(&mut buffer, offset)?;
-        if buffer[..read].iter().any(|&byte| byte != 0) {
-            return Ok(false);
-        }
-        if read < buffer.len() {
-            return Ok(true);
-        }
-        offset += read as u64;
-    }
-}
-
 /// Whether an unnamed log belongs to this store and can be removed: it was dropped, or created and
 /// never used. Logs of other stores, or with unreadable headers, are left alone.
 pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Result<bool> {
     let file = vfs.open(path, Access::Read)?;
-    match record::read_header(&*file, FileKind::Wal) {
-        Ok(header) if header.store == store => Ok(true),
-        Err(error @ Error::Io { .. }) => Err(error),
+    match record::readable(record::read_header(&*file, FileKind::Wal))? {
+        Some(header) if header.store == store => Ok(true),
         // Perhaps from an interrupted creation of this store, which used another id.
-        Ok(_) => log_is_blank(vfs, path),
-        Err(_) => Ok(begins_as_ours(&*file)? && log_is_blank(vfs, path)?),
+        Some(_) => record::is_blank(&*file),
+        None => Ok(begins_as_ours(&*file)? && record::is_blank(&*file)?),
     }
 }
 
@@ -379,18 +348,13 @@ fn open_log(
     let file = open_named(vfs, &path, access, "the manifest")?;
     let size = file.size()?;
     // Rule 3: a log is at least as large as the manifest says.
-    if size < meta.size {
-        let detail = format!("it has {size} bytes, the manifest says {}", meta.size);
+    if let Some(detail) = named::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
     let header = record::read_header(&*file, FileKind::Wal).map_err(ours_by_name)?;
     // Rule 3: the log is the one that the manifest names.
-    let is_meant = (header.id, header.store, header.number) == (meta.id, store, meta.number);
-    if !is_meant {
-        let detail = format!(
-            "a foreign or older file: log {} with id {} of store {}, not log {} with id {} of {}",
-            header.number, header.id, header.store, meta.number, meta.id, store
-        );
+    let other = named::other_file(&header, Some(store), Some(meta.id), Some(meta.number));
+    if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));
     }
     let scan = scan(&*file, &header, log.end)?;
@@ -413,19 +377,12 @@ fn check_unnamed_logs(
             continue;
         }
         let path = dir.join(name);
-        let file = match vfs.open(&path, Access::Read) {
-            Ok(file) => file,
-            // With an active writer: created and dropped since the manifest was read.
-            Err(error) if error.is_not_found() => continue,
-            Err(error) => return Err(error),
-        };
-        let header = match record::read_header(&*file, FileKind::Wal) {
-            Ok(header) => header,
-            Err(error @ Error::Io { .. }) => return Err(error),
-            Err(_) => continue,
-        };
-        let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(()))?;
-        if header.store == store && scan.has_frames() {
+        // With an active writer, it may have been created and dropped since the manifest was read.
+        let Some(file) = open_if_there(vfs, &path)? else { continue };
+        if let Some(header) = record::readable(record::read_header(&*file, FileKind::Wal))?
+            && header.store == store
+            && record::has_frame(&*file, header.id)?
+        {
             let detail = "it holds records of this store, but the manifest does not name it";
             return Err(Error::corruption(path, FIRST_FRAME, detail));
         }

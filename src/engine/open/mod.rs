@@ -44,7 +44,7 @@ use crate::format::table::TableMeta;
 use crate::format::{FORMAT_VERSION, names};
 use crate::record;
 use crate::runtime::{Priority, Step};
-use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::types::{SeqNo, StoreId};
 use crate::vfs::{Access, Fill, Lock, Vfs};
 use image::{Image, Vacancy};
 use orphans::remove_left_over;
@@ -132,19 +132,14 @@ fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     }
 }
 
-/// The first number above those of a partly created store.
-fn first_number(names: &[String]) -> FileNumber {
-    let seen = names.iter().filter_map(|name| names::parse(name).number());
-    FileNumber(seen.map(|number| number.0.saturating_add(1)).max().unwrap_or(1))
-}
-
 /// The file system that holds a store's directory, and the directory.
 pub(super) type StoreDir<'a> = (&'a Arc<dyn Vfs>, &'a Path);
 
 fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<StoreWriter> {
     let store = StoreId(options.runtime.random_u64());
     let names = held.0.list(held.1)?;
-    let files = Arc::new(Files::new(&options, held, store, first_number(&names)));
+    // Its numbers are above those of a partly created store.
+    let files = Arc::new(Files::new(&options, held, store, names::number_above(&names)));
     let counters = Arc::new(HandleCounters::default());
     // It will either be synced often or stay small, so filling it with zeros pays off.
     let log = files.create_log(Fill::Zeros, 0, 0)?;

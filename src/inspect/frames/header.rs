@@ -5,6 +5,7 @@ use crate::error::{Error, Result};
 use crate::format::coding::mix;
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
+use crate::format::named;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
 use crate::record::{Item, Scanner};
@@ -62,17 +63,13 @@ fn unexpected(
     size: u64,
     expect: &Expect,
 ) -> Option<Finding> {
-    let found = header.map(|header| header.id);
-    if let (Some(found), Some(id)) = (found, expect.id)
-        && found != id
+    if let Some(what) = header.and_then(|header| named::other_file(&header, None, expect.id, None))
     {
         let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
-        let what = format!("a foreign or older file: its id is {found}, the manifest says {id}");
         return Some(Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64));
     }
     let code = of_kind(kind, Code::LogCut, Code::ManifestCut);
-    let what = || format!("it has {size} bytes, expected at least {}", expect.size);
-    (size < expect.size).then(|| Finding::new(code, file.path(), what()).at(size, 0))
+    Some(Finding::new(code, file.path(), named::too_short(size, expect.size)?).at(size, 0))
 }
 
 /// Whether a file shorter than a header can be the start of one, or of zeros.

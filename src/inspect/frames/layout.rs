@@ -9,7 +9,7 @@ use crate::format::batch::Op;
 use crate::format::frame::FRAME_HEADER_SIZE;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::inspect::region::{Purpose, Region, RegionVisitor, RegionWriter, region_holding, shown};
-use crate::inspect::wal::{self, LogRecord};
+use crate::inspect::wal::LogRecord;
 use crate::inspect::{manifest, utc};
 use crate::record::{Item, Scanner};
 use crate::vfs::File;
@@ -156,7 +156,9 @@ fn frame_regions<E>(
     regions.field(4, "payload checksum", "right")?;
     regions.field(4, "header checksum", "right")?;
     let is_read = match file {
-        FileKind::Wal => wal::decode(kind, offset, payload).map(|it| record(&mut regions, &it)),
+        FileKind::Wal => {
+            LogRecord::decode(kind, offset, payload).map(|it| record(&mut regions, &it))
+        }
         FileKind::Manifest => manifest::decode(kind, payload)
             .map(|_| regions.tagged(payload, |tag, _| (format!("field {tag}"), String::new()))),
     };

@@ -23,10 +23,10 @@ use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{Expect, read_header};
-use crate::inspect::store::{self, number_of, open_if_there};
+use crate::inspect::store::{self, number_of};
 use crate::record::{self, Item, Scanner};
 use crate::types::{FileNumber, Level, StoreId};
-use crate::vfs::{Access, File, Vfs};
+use crate::vfs::{Access, File, Vfs, open_if_there};
 
 /// The manifests of a store, oldest first.
 #[derive(Debug)]

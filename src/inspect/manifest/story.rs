@@ -7,8 +7,9 @@ use serde::Serialize;
 
 use super::history::{AppliedEdit, Moment};
 use crate::format::edit::{Edit, LogMeta, Reason};
-use crate::format::names::{self, FileName};
+use crate::format::names::FileName;
 use crate::format::table::TableMeta;
+use crate::inspect::store::name_of;
 use crate::types::{FileNumber, Level};
 
 /// The life of the file with one number. Pass it the events of a history in order.
@@ -132,15 +133,12 @@ impl Story {
         if let Moment::Edit(applied) = moment {
             self.tree(applied);
             self.logs(applied);
-            if applied.edit.store.is_some() && self.is_manifest(applied) {
+            if applied.edit.store.is_some()
+                && name_of(applied.path) == FileName::Manifest(self.number)
+            {
                 self.event(applied, Happening::Manifest);
             }
         }
-    }
-
-    fn is_manifest(&self, applied: &AppliedEdit<'_>) -> bool {
-        let name = applied.path.file_name().and_then(|name| name.to_str());
-        name.is_some_and(|name| names::parse(name) == FileName::Manifest(self.number))
     }
 
     fn event(&mut self, applied: &AppliedEdit<'_>, what: Happening) {

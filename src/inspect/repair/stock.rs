@@ -109,8 +109,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<Stock> {
         }
     }
     let state = view.state.as_ref();
-    let numbers = view.names.iter().filter_map(|name| names::parse(name).number());
-    let above = numbers.map(|number| number.0.saturating_add(1)).max().unwrap_or(1);
+    let above = names::number_above(&view.names).0;
     let mut stock = Stock {
         store: state.and_then(|state| state.store.as_ref()).map(|it| it.id).or(history.store),
         logs: Vec::new(),

@@ -1,8 +1,8 @@
 use super::*;
-use crate::format::frame::{self, FRAME_ALIGN, FRAME_HEADER_SIZE};
+use crate::format::frame::{self, EndPayload, FRAME_ALIGN, FRAME_HEADER_SIZE, MarkPayload};
 use crate::record::Writer;
 use crate::record::testing::MemoryFile;
-use crate::types::{FileId, StoreId};
+use crate::types::StoreId;
 use std::sync::Arc;
 
 const ID: FileId = FileId(0x0123_4567_89ab_cdef);

@@ -3,7 +3,7 @@
 //! Output is flushed before each new look at the log: a signal ends the process at once, but cuts
 //! nothing off.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use super::{WalArgs, add, print};
@@ -14,7 +14,7 @@ use crate::inspect::follow::{Follower, has_frame, next_log};
 use crate::inspect::frames::Expect;
 use crate::inspect::store;
 use crate::inspect::wal::LogTotals;
-use crate::vfs::{Access, Vfs};
+use crate::vfs::{Access, Vfs, open_if_there};
 
 /// The pause between two looks at the log.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -54,7 +54,7 @@ impl Following<'_, '_> {
         };
         loop {
             let last = self.log(&path, expect, Some(dir))?;
-            let Some(next) = self.successor(dir, &path)? else {
+            let Some(next) = next_log(&self.dump.vfs, dir, &path)? else {
                 return Err(Error::Moved { path }.into());
             };
             path = next;
@@ -98,18 +98,11 @@ impl Following<'_, '_> {
     /// Whether this log will not grow any more: its last frame says so, or its successor has frames.
     fn is_over(&self, log: &Follower<'_>, path: &Path, dir: Option<&Path>) -> Outcome<bool> {
         let Some(dir) = dir else { return Ok(log.is_ended()) };
-        let Some(next) = self.successor(dir, path)? else { return Ok(false) };
+        let Some(next) = next_log(&self.dump.vfs, dir, path)? else { return Ok(false) };
         if log.is_ended() {
             return Ok(true);
         }
-        match self.dump.vfs.open(&next, Access::Read) {
-            Ok(file) => Ok(has_frame(&*file)?),
-            Err(error) if error.is_not_found() => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    fn successor(&self, dir: &Path, path: &Path) -> Outcome<Option<PathBuf>> {
-        Ok(next_log(&self.dump.vfs, dir, path)?)
+        let file = open_if_there(&self.dump.vfs, &next)?;
+        Ok(file.map_or(Ok(false), |file| has_frame(&*file))?)
     }
 }

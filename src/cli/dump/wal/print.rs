@@ -122,18 +122,15 @@ fn frame_line(frame: &LogFrame<'_>) -> String {
 }
 
 fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> Outcome<()> {
-    let (mut seqno, mut ops, mut log_end, mut manifest, mut gap) = (None, None, None, None, None);
+    let (mut seqno, mut ops, mut log_end, mut gap) = (None, None, None, None);
     match &frame.content {
         LogRecord::Batch(payload, count) => (seqno, ops) = (Some(payload.first), Some(count)),
-        LogRecord::Mark(mark) => manifest = Some((mark.manifest, mark.manifest_synced)),
-        LogRecord::Close(close) => {
-            log_end = Some(close.log_end);
-            manifest = Some((close.manifest, close.manifest_synced));
-        }
+        LogRecord::Close(close) => log_end = Some(close.log_end),
         LogRecord::End(end) => log_end = Some(end.log_end),
         LogRecord::Gap(missing) => gap = Some(missing),
-        LogRecord::Nonsense => {}
+        LogRecord::Mark(_) | LogRecord::Nonsense => {}
     }
+    let manifest = frame.content.manifest_promise();
     dump.out.report(fields!(
         "frame",
         offset: frame.offset,

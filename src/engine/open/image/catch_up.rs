@@ -10,7 +10,7 @@ use super::{Image, apply_edit, check_tables_exist, check_unnamed_logs, open_log,
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::{Error, Result};
 use crate::format::coding::crc32;
-use crate::format::frame::{self, ClosePayload, Decoded, FrameKind, MarkPayload};
+use crate::format::frame::{self, Decoded, FrameKind, LogRecord};
 use crate::record;
 use crate::types::{FileId, SeqNo};
 use crate::vfs::{Access, File, Vfs};
@@ -58,7 +58,7 @@ impl Image {
         }
         let (file, state) = (Arc::clone(&self.manifest_file), &mut self.state);
         let mut is_whole =
-            read_frames(&*file, manifest.id, &mut self.manifest_end, |kind, payload| {
+            read_frames(&*file, manifest.id, &mut self.manifest_end, |_, kind, payload| {
                 apply_edit(state, kind, payload)
             })?;
         self.names = vfs.list(dir)?;
@@ -98,29 +98,25 @@ impl Image {
             let (writer, last_seqno) = (&mut self.memtable_writer, &mut self.last_seqno);
             let scan = &mut log.facts.scan;
             let (mut marked, mut has_ended) = (None, false);
-            let is_whole =
-                read_frames(&*log.file, scan.header.id, &mut scan.valid_end, |kind, payload| {
-                    match kind {
-                        FrameKind::Batch => {
-                            replay_batch(writer, last_seqno, payload)?;
-                            // The memtable is being read, and nobody knows at which sequence numbers.
-                            writer.publish_ranges(|| None);
-                        }
-                        FrameKind::Mark => {
-                            let mark = MarkPayload::decode(payload)?;
-                            marked = marked.max(Some((mark.manifest, mark.manifest_synced)));
-                        }
-                        FrameKind::Close => {
-                            let close = ClosePayload::decode(payload)?;
-                            marked = marked.max(Some((close.manifest, close.manifest_synced)));
-                        }
-                        FrameKind::End => has_ended = true,
-                        FrameKind::Edit | FrameKind::Gap => {
-                            return Err(format!("a frame of kind {kind} in a live log"));
-                        }
+            let on_frame = |at, kind, payload: &[u8]| {
+                match kind {
+                    FrameKind::Batch => {
+                        replay_batch(writer, last_seqno, payload)?;
+                        // The memtable is being read, and nobody knows at which sequence numbers.
+                        writer.publish_ranges(|| None);
                     }
-                    Ok(())
-                })?;
+                    FrameKind::Mark | FrameKind::Close => {
+                        let record = LogRecord::decode(kind, at, payload)?;
+                        marked = marked.max(record.manifest_promise());
+                    }
+                    FrameKind::End => has_ended = true,
+                    FrameKind::Edit | FrameKind::Gap => {
+                        return Err(format!("a frame of kind {kind} in a live log"));
+                    }
+                }
+                Ok(())
+            };
+            let is_whole = read_frames(&*log.file, scan.header.id, &mut scan.valid_end, on_frame)?;
             scan.ended = has_ended;
             // Rule 2: the records after a mark come after the edits that it promises.
             if !is_whole || marked > Some(manifest) {
@@ -158,7 +154,7 @@ fn read_frames(
     file: &dyn File,
     id: FileId,
     end: &mut u64,
-    mut on_frame: impl FnMut(FrameKind, &[u8]) -> Result<(), String>,
+    mut on_frame: impl FnMut(u64, FrameKind, &[u8]) -> Result<(), String>,
 ) -> Result<bool> {
     let (mut buffer, mut wanted) = (Vec::new(), READ_SIZES.0);
     loop {
@@ -173,7 +169,7 @@ fn read_frames(
         let next = loop {
             match frame::decode(bytes, id, *end) {
                 Decoded::Frame { kind, payload, size, .. } => {
-                    on_frame(kind, payload)
+                    on_frame(*end, kind, payload)
                         .map_err(|reason| Error::corruption(file.path(), *end, reason))?;
                     *end += size as u64;
                     bytes = &bytes[size..];

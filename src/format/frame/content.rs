@@ -1,0 +1,81 @@
+//! The content of a log frame, whatever its kind.
+
+use super::{
+    BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload, frame_size,
+};
+use crate::format::batch::{self, Op};
+use crate::types::{FileNumber, SeqNo};
+
+/// The content of a log frame.
+#[derive(Clone, Copy, Debug)]
+pub enum LogRecord<'a> {
+    /// Operations.
+    Batch(BatchPayload<'a>, u64),
+    /// How much was synced.
+    Mark(MarkPayload),
+    /// The store was closed.
+    Close(ClosePayload),
+    /// The log was rotated.
+    End(EndPayload),
+    /// A salvage left something out.
+    Gap(GapPayload),
+    /// Content that does not belong in a log, or cannot be decoded.
+    Nonsense,
+}
+
+impl<'a> LogRecord<'a> {
+    /// Decodes the payload of the intact frame at `offset`.
+    pub(crate) fn decode(
+        kind: FrameKind,
+        offset: u64,
+        payload: &'a [u8],
+    ) -> Result<LogRecord<'a>, String> {
+        match kind {
+            FrameKind::Batch => {
+                let decoded = BatchPayload::decode(payload)?;
+                let count = u64::from(batch::validate(decoded.batch)?);
+                if decoded.first.0 + count > SeqNo::MAX.0 {
+                    return Err("its sequence numbers pass the largest there is".to_owned());
+                }
+                Ok(LogRecord::Batch(decoded, count))
+            }
+            FrameKind::Mark => MarkPayload::decode(payload).map(LogRecord::Mark),
+            FrameKind::Close => {
+                let close = ClosePayload::decode(payload)?;
+                let second = close.log_end.checked_add(frame_size(payload.len()) as u64);
+                if close.log_end != offset && second != Some(offset) {
+                    return Err(format!("it says that the log ended at {:#x}", close.log_end));
+                }
+                Ok(LogRecord::Close(close))
+            }
+            FrameKind::End => {
+                let end = EndPayload::decode(payload)?;
+                if end.log_end != offset {
+                    return Err(format!("it says that the log ended at {:#x}", end.log_end));
+                }
+                Ok(LogRecord::End(end))
+            }
+            FrameKind::Gap => GapPayload::decode(payload).map(LogRecord::Gap),
+            FrameKind::Edit => Err("an edit does not belong in a log".to_owned()),
+        }
+    }
+
+    /// The manifest that a mark or close names, and how far it was synced.
+    pub(crate) fn manifest_promise(&self) -> Option<(FileNumber, u64)> {
+        match self {
+            LogRecord::Mark(mark) => Some((mark.manifest, mark.manifest_synced)),
+            LogRecord::Close(close) => Some((close.manifest, close.manifest_synced)),
+            _ => None,
+        }
+    }
+
+    /// The operations of a batch with their sequence numbers, up to the first damaged one.
+    pub fn ops(&self) -> impl Iterator<Item = (SeqNo, Op<'a>)> + use<'a> {
+        let (first, encoded): (SeqNo, &'a [u8]) = match self {
+            LogRecord::Batch(payload, _) => (payload.first, payload.batch),
+            _ => (SeqNo::ZERO, &[]),
+        };
+        let ops = batch::Decoder::new(encoded).into_iter().flatten().map_while(|op| op.ok());
+        (first.0..).map(SeqNo).zip(ops)
+    }
+}
