@@ -26,6 +26,24 @@ pub fn put_field(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     put_sized(out, bytes);
 }
 
+/// Appends a tagged field whose bytes `fill` writes.
+pub(crate) fn put_filled(out: &mut Vec<u8>, tag: u8, fill: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = Vec::new();
+    fill(&mut bytes);
+    put_field(out, tag, &bytes);
+}
+
+/// Appends a tagged field of varints.
+pub(crate) fn put_numbers(out: &mut Vec<u8>, tag: u8, numbers: &[u64]) {
+    put_filled(out, tag, |bytes| numbers.iter().for_each(|&number| put_varint(bytes, number)));
+}
+
+/// The varints in a field; `None` if there is anything else.
+pub(crate) fn numbers(bytes: &[u8]) -> Option<Vec<u64>> {
+    let mut cursor = ByteReader::new(bytes);
+    std::iter::from_fn(|| (!cursor.is_empty()).then(|| cursor.varint())).collect()
+}
+
 /// Reads from the start of a slice; every method returns `None` rather than read past the end.
 #[derive(Clone, Debug)]
 pub struct ByteReader<'a> {
@@ -158,6 +176,16 @@ pub enum FlippedBit {
         /// Number of the bit, 0 the lowest.
         bit: u8,
     },
+}
+
+impl FlippedBit {
+    /// Its byte and bit, if the checksum follows the `size` bytes that it covers.
+    pub(crate) fn place(self, size: usize) -> (usize, u8) {
+        match self {
+            FlippedBit::Data { byte, bit } => (byte, bit),
+            FlippedBit::Checksum { bit } => (size + usize::from(bit / 8), bit % 8),
+        }
+    }
 }
 
 /// Finds the single flipped bit that explains why the checksum of `size` bytes is `computed`

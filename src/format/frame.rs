@@ -314,10 +314,7 @@ fn mend_header(
     stored: u32,
     computed: u32,
 ) -> Option<(usize, u8)> {
-    let (byte, bit) = match find_flipped_bit(stored, computed, CHECKED_SIZE)? {
-        FlippedBit::Data { byte, bit } => (byte, bit),
-        FlippedBit::Checksum { bit } => (CHECKED_SIZE + usize::from(bit) / 8, bit % 8),
-    };
+    let (byte, bit) = find_flipped_bit(stored, computed, CHECKED_SIZE)?.place(CHECKED_SIZE);
     let mut header: [u8; FRAME_HEADER_SIZE] = ByteReader::new(bytes).array()?;
     header[byte] ^= 1 << bit;
     let head = head(&header, id, offset)?;

@@ -119,14 +119,30 @@ impl Header {
     /// The reason. A header that is one flipped bit away from a valid one is
     /// [`HeaderError::Damaged`], so that damage is not mistaken for a foreign file.
     pub fn decode(bytes: &[u8], kind: FileKind) -> Result<Header, HeaderError> {
-        let bytes = bytes.get(..HEADER_SIZE).ok_or(HeaderError::TooShort)?;
-        check_sum(bytes, kind)?;
-        parse(bytes, kind).ok_or(HeaderError::TooShort)?
+        let bytes: &[u8; HEADER_SIZE] = bytes.first_chunk().ok_or(HeaderError::TooShort)?;
+        let words = bytes.as_chunks::<8>().0;
+        let (magic, version) = (words[0], u16::from_le_bytes([bytes[8], bytes[9]]));
+        check_sum(bytes, magic, kind)?;
+        if magic != kind.magic() {
+            return Err(HeaderError::NotOurs(magic));
+        }
+        if version > FORMAT_VERSION {
+            return Err(HeaderError::Newer(version));
+        }
+        if version == 0 {
+            return Err(HeaderError::Damaged("format version is 0".to_owned()));
+        }
+        if bytes[10..16].iter().chain(&bytes[48..CHECKED_SIZE]).any(|&byte| byte != 0) {
+            return Err(HeaderError::Damaged("reserved bytes are not zero".to_owned()));
+        }
+        let [id, store, number, created_ms] = [2, 3, 4, 5].map(|at| u64::from_le_bytes(words[at]));
+        let (id, store, number) = (FileId(id), StoreId(store), FileNumber(number));
+        Ok(Header { kind, version, id, store, number, created_ms })
     }
 }
 
 /// Verifies the checksum, and if it fails, determines whether this was most likely a BeachDB file.
-fn check_sum(bytes: &[u8], kind: FileKind) -> Result<(), HeaderError> {
+fn check_sum(bytes: &[u8], magic: [u8; 8], kind: FileKind) -> Result<(), HeaderError> {
     let (checked, stored) = bytes.split_at(CHECKED_SIZE);
     let stored = ByteReader::new(stored).u32().ok_or(HeaderError::TooShort)?;
     let computed = crc32(&[checked]);
@@ -136,7 +152,7 @@ fn check_sum(bytes: &[u8], kind: FileKind) -> Result<(), HeaderError> {
     if bytes.iter().all(|&byte| byte == 0) {
         return Err(HeaderError::Damaged("the header is all zeros".to_owned()));
     }
-    let magic = magic_of(bytes);
+
     let near = (u64::from_le_bytes(magic) ^ u64::from_le_bytes(kind.magic())).count_ones() <= 1;
     if near {
         let mend = find_flipped_bit(stored, computed, CHECKED_SIZE);
@@ -146,41 +162,6 @@ fn check_sum(bytes: &[u8], kind: FileKind) -> Result<(), HeaderError> {
         )));
     }
     Err(HeaderError::NotOurs(magic))
-}
-
-/// Decodes the fields of a header with a valid checksum; `None` if there are too few bytes.
-fn parse(bytes: &[u8], kind: FileKind) -> Option<Result<Header, HeaderError>> {
-    let magic = magic_of(bytes);
-    if magic != kind.magic() {
-        return Some(Err(HeaderError::NotOurs(magic)));
-    }
-    let mut cursor = ByteReader::new(bytes);
-    cursor.take(magic.len())?;
-    let version = cursor.u16()?;
-    if version > FORMAT_VERSION {
-        return Some(Err(HeaderError::Newer(version)));
-    }
-    let mut reserved = cursor.take(6)?.to_vec();
-    let header = Header {
-        kind,
-        version,
-        id: FileId(cursor.u64()?),
-        store: StoreId(cursor.u64()?),
-        number: FileNumber(cursor.u64()?),
-        created_ms: cursor.u64()?,
-    };
-    reserved.extend_from_slice(cursor.take(12)?);
-    Some(if version == 0 {
-        Err(HeaderError::Damaged("format version is 0".to_owned()))
-    } else if reserved.iter().any(|&byte| byte != 0) {
-        Err(HeaderError::Damaged("reserved bytes are not zero".to_owned()))
-    } else {
-        Ok(header)
-    })
-}
-
-fn magic_of(bytes: &[u8]) -> [u8; 8] {
-    ByteReader::new(bytes).array().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -57,6 +57,16 @@ impl Trailer {
     }
 }
 
+/// Formats as `#14,DEL`.
+impl fmt::Display for Trailer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind() {
+            Some(kind) => write!(f, "#{},{kind}", self.seqno()),
+            None => write!(f, "#{},kind {}", self.seqno(), self.0 as u8),
+        }
+    }
+}
+
 /// Serializes the sequence number and the kind as separate fields.
 impl Serialize for Trailer {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -113,10 +123,6 @@ impl InternalKey {
 /// Formats as `"bar"#14,DEL`, with non-printing bytes as `\xNN`.
 impl fmt::Display for InternalKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"#{}", self.user.escape_ascii(), self.trailer.seqno())?;
-        match self.trailer.kind() {
-            Some(kind) => write!(f, ",{kind}"),
-            None => write!(f, ",kind {}", self.trailer.0 as u8),
-        }
+        write!(f, "\"{}\"{}", self.user.escape_ascii(), self.trailer)
     }
 }

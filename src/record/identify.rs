@@ -1,6 +1,5 @@
 //! Detects the type of a file, and the program that a directory belongs to.
 
-use std::fmt;
 use std::path::Path;
 
 use serde::Serialize;
@@ -14,19 +13,24 @@ use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
 
 /// The type of a file, by its content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FileType {
     /// A write-ahead log.
+    #[strum(to_string = "a WAL")]
     Log,
     /// A manifest.
+    #[strum(to_string = "a manifest")]
     Manifest,
     /// A sorted table.
+    #[strum(to_string = "a table")]
     Table,
     /// `CURRENT`.
+    #[strum(to_string = "a CURRENT file")]
     Current,
     /// Not a BeachDB file.
     #[serde(rename = "other")]
+    #[strum(to_string = "not a file of BeachDB's")]
     Unknown,
 }
 
@@ -40,18 +44,6 @@ impl FileType {
             FileType::Table => Some("beach-sstDump"),
             FileType::Current | FileType::Unknown => None,
         }
-    }
-}
-
-impl fmt::Display for FileType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            FileType::Log => "a WAL",
-            FileType::Manifest => "a manifest",
-            FileType::Table => "a table",
-            FileType::Current => "a CURRENT file",
-            FileType::Unknown => "not a file of BeachDB's",
-        })
     }
 }
 

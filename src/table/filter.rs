@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use super::cache::{Cached, TableBlocks};
 use super::memory::{TablePart, may_read};
-use super::parts::{read_block, read_piece};
+use super::parts::{damaged, read_block, read_piece};
 use super::reader::{READS_SHARE, Table};
 use super::stats::{Count, HeldPart};
 use super::watch::Watch;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::block::BlockKind;
 use crate::format::filter::{Filter, line_index};
 use crate::format::table::{FilterPieces, PIECE_LINES};
@@ -112,8 +112,6 @@ impl Table {
     pub(super) fn read_filter(&self) -> Result<Filter> {
         let (file, meta) = (self.file(), self.meta());
         let content = read_block(file, meta.id, BlockKind::Filter, meta.filter)?;
-        Filter::decode(&content).map_err(|reason| {
-            Error::corruption(file.path(), meta.filter.offset, format!("filter block: {reason}"))
-        })
+        Filter::decode(&content).map_err(damaged(file, BlockKind::Filter, meta.filter))
     }
 }

@@ -269,9 +269,7 @@ impl TableIter {
     }
 
     fn stand_at(&mut self, block: Arc<CachedBlock>, position: usize, entry: usize) {
-        self.user.clear();
-        self.user.extend_from_slice(block.prefix());
-        self.user.extend_from_slice(block.suffix(entry));
+        block.user_key_into(entry, &mut self.user);
         (self.block, self.position, self.entry) = (Some(block), position, entry);
     }
 }

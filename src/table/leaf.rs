@@ -209,10 +209,7 @@ impl TableRoot {
     ) -> Result<Leaf, String> {
         let (blocks, first) = (self.leaf(number).blocks, self.starts[number].1);
         let is_last = number + 1 == self.count();
-        let key = |number: usize| InternalKey {
-            user: self.keys.block.user_key(number),
-            trailer: self.keys.block.trailer(number),
-        };
+        let key = |number: usize| self.keys.block.key(number);
         let (start, end) = ((number == 0).then_some(0), is_last.then_some(data_end));
         let index = Index::of_blocks(Block::new(content)?, start, end)?;
         index.check_last(&key(number))?;

@@ -51,15 +51,29 @@ pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
 pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
     let may_hold = |size: u32| if kind == BlockKind::Data { may_hold(size.into()) } else { Ok(()) };
     may_hold(handle.size)?;
+    let bytes = read_bytes(file, kind, handle)?;
+    may_hold(block::stated_size(&bytes))?;
+    let content = block::unseal(kind, bytes, id, handle.offset);
+    content.map_err(|reason| Error::corruption(file.path(), handle.offset, reason))
+}
+
+fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
     let mut bytes = vec![0; handle.size as usize];
     let read = file.read_at(&mut bytes, handle.offset)?;
-    let damaged = |reason| Error::corruption(file.path(), handle.offset, reason);
     if read < bytes.len() {
-        let size = handle.size;
-        return Err(damaged(format!("{kind} block: the file ends after {read} of {size} bytes")));
+        let reason = format!("the file ends after {read} of {} bytes", handle.size);
+        return Err(damaged(file, kind, handle)(reason));
     }
-    may_hold(block::stated_size(&bytes))?;
-    block::unseal(kind, bytes, id, handle.offset).map_err(damaged)
+    Ok(bytes)
+}
+
+/// Turns a reason into the error for this block.
+pub(super) fn damaged(
+    file: &dyn File,
+    kind: BlockKind,
+    handle: Handle,
+) -> impl Fn(String) -> Error {
+    move |reason| Error::corruption(file.path(), handle.offset, format!("{kind} block: {reason}"))
 }
 
 /// Reads a part of a block whose checksum the root block has.
@@ -72,21 +86,13 @@ pub(super) fn read_piece(
     (kind, handle): (BlockKind, Handle),
     checksum: u32,
 ) -> Result<Vec<u8>> {
-    let mut bytes = vec![0; handle.size as usize];
-    let read = file.read_at(&mut bytes, handle.offset)?;
-    if read < bytes.len() {
-        let detail = format!("{kind} block: the file ends after {read} of {} bytes", bytes.len());
-        return Err(Error::corruption(file.path(), handle.offset, detail));
-    }
+    let bytes = read_bytes(file, kind, handle)?;
     let found = coding::crc32(&[&bytes]) ^ coding::mix(id, handle.offset);
     if found == checksum {
         return Ok(bytes);
     }
-    let size = handle.size;
-    let detail = format!(
-        "{kind} block: checksum mismatch in {size} bytes (stored {checksum:08x}, computed {found:08x})"
-    );
-    Err(Error::corruption(file.path(), handle.offset, detail))
+    let (size, sums) = (handle.size, format!("stored {checksum:08x}, computed {found:08x}"));
+    Err(damaged(file, kind, handle)(format!("checksum mismatch in {size} bytes ({sums})")))
 }
 
 /// Reads the properties of the table `id`.
@@ -95,11 +101,8 @@ pub(super) fn read_piece(
 /// As [`read_block`]; [`Error::Unsupported`] for another order of keys.
 pub(super) fn read_properties(file: &dyn File, id: FileId, handle: Handle) -> Result<Properties> {
     let content = read_block(file, id, BlockKind::Properties, handle)?;
-    let damaged = |reason: String| {
-        let detail = format!("properties block: {reason}");
-        Error::corruption(file.path(), handle.offset, detail)
-    };
-    let properties = Properties::decode(&content).map_err(damaged)?;
+    let damaged = damaged(file, BlockKind::Properties, handle);
+    let properties = Properties::decode(&content).map_err(&damaged)?;
     if properties.id != id {
         return Err(damaged(format!("file id is {}, the footer says {id}", properties.id)));
     }

@@ -12,7 +12,7 @@ use super::filter::TableFilter;
 use super::index::Index;
 use super::leaf::{Leaf, LeafSpan, TableRoot};
 use super::memory::{TablePart, may_read};
-use super::parts::{read_block, read_footer, read_piece, read_properties};
+use super::parts::{damaged, read_block, read_footer, read_piece, read_properties};
 use super::stats::{Count, HeldPart, Holding, TableStats};
 use super::watch::{Unwatched, Watch};
 use crate::error::{Error, Result};
@@ -152,10 +152,8 @@ impl Table {
         let holding = Holding::new(cache.clone());
         if let Some(place) = meta.root() {
             let content = read_block(&*file, meta.id, BlockKind::Root, place)?;
-            let damaged = |reason| {
-                Error::corruption(file.path(), place.offset, format!("root block: {reason}"))
-            };
-            let decoded = Root::decode(&content).map_err(damaged)?;
+            let damaged = damaged(&*file, BlockKind::Root, place);
+            let decoded = Root::decode(&content).map_err(&damaged)?;
             if let Some(cache) = &cache {
                 let cached = TableBlocks::new(Arc::clone(cache), decoded.filter.checksums.len());
                 filter = TableFilter::in_pieces(decoded.filter, cached);
@@ -289,9 +287,8 @@ impl Table {
         let content = read_piece(&*self.file, id, (BlockKind::Index, place), checksum)?;
         watch.read(u64::from(place.size));
         let cache = self.cache.as_ref().filter(|_| keep);
-        let leaf = root.open_leaf(number, content, data_end, cache).map_err(|reason| {
-            Error::corruption(self.path(), place.offset, format!("index block: {reason}"))
-        })?;
+        let leaf = root.open_leaf(number, content, data_end, cache);
+        let leaf = leaf.map_err(damaged(self.file(), BlockKind::Index, place))?;
         let leaf = Arc::new(Cached::new(leaf));
         cached.filter(|_| keep).inspect(|cached| cached.insert(number, &leaf));
         Ok(LeafRef::Own(leaf))
@@ -566,9 +563,7 @@ fn read_index(file: &dyn File, meta: &TableMeta) -> Result<Index> {
     let content = read_block(file, meta.id, BlockKind::Index, meta.index)?;
     Index::new(content, meta.filter.offset)
         .and_then(|index| index.check_last(&meta.largest).map(|()| index))
-        .map_err(|reason| {
-            Error::corruption(file.path(), meta.index.offset, format!("index block: {reason}"))
-        })
+        .map_err(damaged(file, BlockKind::Index, meta.index))
 }
 
 /// The whole index as a single leaf.

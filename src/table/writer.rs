@@ -15,6 +15,7 @@ use crate::format::table::{
     BlockPlace, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin, Properties, Root,
     TableExpiry, TableMeta, TableRanges, expiry,
 };
+use crate::runtime::Runtime;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::File;
 
@@ -84,6 +85,20 @@ pub struct TableOrigin {
     pub created_ms: u64,
 }
 
+impl TableOrigin {
+    /// That of a table which is begun now, with a new id, by no job and from no other tables.
+    pub(crate) fn new(
+        store: StoreId,
+        number: FileNumber,
+        level: Level,
+        origin: Origin,
+        runtime: &dyn Runtime,
+    ) -> TableOrigin {
+        let (id, created_ms) = (FileId(runtime.random_u64()), runtime.now_ms());
+        TableOrigin { store, number, id, level, origin, job: 0, inputs: Vec::new(), created_ms }
+    }
+}
+
 /// Writes ascending entries to a new table file.
 ///
 /// After an error, or if it is dropped unfinished, the file is useless: remove it.
@@ -91,12 +106,12 @@ pub struct TableOrigin {
 pub struct TableWriter {
     file: Arc<dyn File>,
     options: WriterOptions,
-    origin: TableOrigin,
+    /// Its origin, and the counts so far.
+    pub(super) properties: Properties,
     sealer: Sealer,
     /// The data block being filled, and the index of those before it.
     block: Builder,
     index: IndexBuilder,
-    data_blocks: u64,
     /// Hashes of the user keys, for the filter.
     hashes: Vec<u64>,
     /// Bytes written to the file, and those still buffered.
@@ -106,7 +121,6 @@ pub struct TableWriter {
     synced: u64,
     /// Content of the block being sealed; kept to reuse its memory.
     content: Vec<u8>,
-    counts: Counts,
     smallest: Option<InternalKey>,
     /// The last key added.
     user: Vec<u8>,
@@ -120,50 +134,42 @@ pub struct TableWriter {
     pub applied_upto: SeqNo,
     /// The first error; nothing is written after it.
     failed: Option<Error>,
-    /// The program's name in the properties.
-    pub(super) program: String,
-}
-
-#[derive(Debug)]
-struct Counts {
-    entries: u64,
-    tombstones: u64,
-    distinct_keys: u64,
-    key_bytes: u64,
-    value_bytes: u64,
-    min_seqno: SeqNo,
-    max_seqno: SeqNo,
 }
 
 impl TableWriter {
     /// Starts a table in a file that was just created.
     #[must_use]
     pub fn new(file: Arc<dyn File>, options: WriterOptions, origin: TableOrigin) -> TableWriter {
+        let TableOrigin { store, number, id, level, origin, job, inputs, created_ms } = origin;
         TableWriter {
-            sealer: Sealer::new(origin.id, options.compression),
+            sealer: Sealer::new(id, options.compression),
             options: WriterOptions {
                 block_size: options.block_size.min(BLOCK_SIZE_MAX),
                 ..options
             },
             file,
-            origin,
+            properties: Properties {
+                store,
+                id,
+                number,
+                format_version: FORMAT_VERSION,
+                writer: concat!("beachdb ", env!("CARGO_PKG_VERSION")).to_owned(),
+                origin,
+                job,
+                level,
+                inputs,
+                created_ms,
+                min_seqno: SeqNo::MAX,
+                comparator: COMPARATOR.to_owned(),
+                ..Properties::default()
+            },
             block: Builder::new(),
             index: IndexBuilder::default(),
-            data_blocks: 0,
             hashes: Vec::new(),
             written: 0,
             synced: 0,
             buffer: Vec::new(),
             content: Vec::new(),
-            counts: Counts {
-                entries: 0,
-                tombstones: 0,
-                distinct_keys: 0,
-                key_bytes: 0,
-                value_bytes: 0,
-                min_seqno: SeqNo::MAX,
-                max_seqno: SeqNo::ZERO,
-            },
             smallest: None,
             user: Vec::new(),
             trailer: Trailer::FIRST,
@@ -172,7 +178,6 @@ impl TableWriter {
             block_expires_ms: Some(0),
             applied_upto: SeqNo::ZERO,
             failed: None,
-            program: concat!("beachdb ", env!("CARGO_PKG_VERSION")).to_owned(),
         }
     }
 
@@ -230,7 +235,13 @@ impl TableWriter {
     }
 
     fn count(&mut self, key_size: usize, trailer: Trailer, value: &[u8]) {
-        self.counts.add(key_size, trailer, value.len());
+        let counts = &mut self.properties;
+        counts.entries += 1;
+        counts.tombstones += u64::from(trailer.is_tombstone());
+        counts.raw_key_bytes += key_size as u64;
+        counts.raw_value_bytes += value.len() as u64;
+        counts.min_seqno = counts.min_seqno.min(trailer.seqno());
+        counts.max_seqno = counts.max_seqno.max(trailer.seqno());
         let expires_ms = expiry(trailer, value);
         self.deadlines.extend(expires_ms);
         self.block_expires_ms = self.block_expires_ms.zip(expires_ms).map(|(a, b)| a.max(b));
@@ -247,7 +258,7 @@ impl TableWriter {
 
     /// Called when the entry that was just counted has a new user key.
     fn begin_key(&mut self) {
-        self.counts.distinct_keys += 1;
+        self.properties.distinct_keys += 1;
         if self.options.filter_bits_per_key > 0 {
             self.hashes.push(filter::hash(&self.user));
         }
@@ -272,7 +283,7 @@ impl TableWriter {
     /// Number of entries so far.
     #[must_use]
     pub fn entries(&self) -> u64 {
-        self.counts.entries
+        self.properties.entries
     }
 
     /// Writes the rest of the table and syncs the file.
@@ -285,20 +296,28 @@ impl TableWriter {
             return Err(Error::InvalidArgument("a table needs at least one entry".to_owned()));
         };
         self.finish_block()?;
-        let data_bytes = self.offset();
+        let tombstones = std::mem::take(&mut self.ranges).into();
+        let properties = Properties {
+            smallest,
+            largest: InternalKey { user: self.user.clone(), trailer: self.trailer },
+            data_bytes: self.offset(),
+            ranges: TableRanges { tombstones, applied_upto: self.applied_upto },
+            expiry: TableExpiry::of(std::mem::take(&mut self.deadlines), self.entries()),
+            ..self.properties.clone()
+        };
         let filter_content = filter::build(&self.hashes, self.options.filter_bits_per_key);
         let filter = self.put_block(BlockKind::Filter, &filter_content)?;
-        let (properties, mut content) = (self.describe(smallest, data_bytes), Vec::new());
+        let mut content = Vec::new();
         properties.encode(&mut content);
         let properties_handle = self.put_block(BlockKind::Properties, &content)?;
         content.clear();
         self.index.finish(&mut content);
         let index = self.put_block(BlockKind::Index, &content)?;
         let parts = ((filter.offset, &*filter_content), (index.offset, &*content));
-        let root = Root::build(self.origin.id, parts.0, parts.1);
+        let root = Root::build(properties.id, parts.0, parts.1);
         self.put_block(BlockKind::Root, &root.expect("the index was just made"))?;
         let footer = Footer {
-            id: self.origin.id,
+            id: properties.id,
             filter,
             properties: properties_handle,
             index,
@@ -310,39 +329,6 @@ impl TableWriter {
         // Rule 8: a table is durable before an edit names it.
         self.sync()?;
         Ok(TableMeta::of(&properties, &footer, offset + FOOTER_SIZE as u64))
-    }
-
-    fn describe(&self, smallest: InternalKey, data_bytes: u64) -> Properties {
-        let (origin, counts) = (&self.origin, &self.counts);
-        Properties {
-            store: origin.store,
-            id: origin.id,
-            number: origin.number,
-            format_version: FORMAT_VERSION,
-            writer: self.program.clone(),
-            origin: origin.origin,
-            job: origin.job,
-            level: origin.level,
-            inputs: origin.inputs.clone(),
-            created_ms: origin.created_ms,
-            entries: counts.entries,
-            tombstones: counts.tombstones,
-            distinct_keys: counts.distinct_keys,
-            raw_key_bytes: counts.key_bytes,
-            raw_value_bytes: counts.value_bytes,
-            smallest,
-            largest: InternalKey { user: self.user.clone(), trailer: self.trailer },
-            min_seqno: counts.min_seqno,
-            max_seqno: counts.max_seqno,
-            data_blocks: self.data_blocks,
-            data_bytes,
-            comparator: COMPARATOR.to_owned(),
-            ranges: TableRanges {
-                tombstones: self.ranges.clone().into(),
-                applied_upto: self.applied_upto,
-            },
-            expiry: TableExpiry::of(self.deadlines.clone(), counts.entries),
-        }
     }
 
     /// Seals the current data block, if there is one, and adds it to the index.
@@ -367,7 +353,7 @@ impl TableWriter {
         let last = InternalKey { user: self.user.clone(), trailer: self.trailer };
         let expires_ms = self.block_expires_ms.replace(0);
         self.index.add(first, last, BlockPlace { handle, expires_ms });
-        self.data_blocks += 1;
+        self.properties.data_blocks += 1;
         self.write_if_full()
     }
 
@@ -419,16 +405,5 @@ impl TableWriter {
 
     fn check(&self) -> Result<()> {
         self.failed.clone().map_or(Ok(()), Err)
-    }
-}
-
-impl Counts {
-    fn add(&mut self, key_size: usize, trailer: Trailer, value_size: usize) {
-        self.entries += 1;
-        self.tombstones += u64::from(trailer.is_tombstone());
-        self.key_bytes += key_size as u64;
-        self.value_bytes += value_size as u64;
-        self.min_seqno = self.min_seqno.min(trailer.seqno());
-        self.max_seqno = self.max_seqno.max(trailer.seqno());
     }
 }

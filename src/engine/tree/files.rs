@@ -126,16 +126,8 @@ impl Files {
         options: WriterOptions,
     ) -> Result<(FileNumber, TableWriter)> {
         let number = self.new_number();
-        let origin = TableOrigin {
-            store: self.store,
-            number,
-            id: self.new_id(),
-            level,
-            origin,
-            job,
-            inputs: inputs.to_vec(),
-            created_ms: self.runtime.now_ms(),
-        };
+        let origin = TableOrigin::new(self.store, number, level, origin, &*self.runtime);
+        let origin = TableOrigin { job, inputs: inputs.to_vec(), ..origin };
         let file = self.vfs.create(&self.path(names::table_temp(number)))?;
         Ok((number, TableWriter::new(file, options, origin)))
     }

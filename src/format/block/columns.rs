@@ -11,17 +11,17 @@ use super::{FLAG_WIDE, HEADER_SIZE};
 const ROW: usize = 8;
 
 /// Where the columns of a block are.
-struct Columns {
+pub(super) struct Columns {
     count: usize,
     trailers: Range<usize>,
     /// The ends of keys, then those of values.
-    ends: Range<usize>,
-    wide: bool,
+    pub(super) ends: Range<usize>,
+    pub(super) wide: bool,
 }
 
 impl Columns {
     /// None if the bytes are too few for what their header says.
-    fn of(content: &[u8]) -> Option<Columns> {
+    pub(super) fn of(content: &[u8]) -> Option<Columns> {
         let &[c0, c1, c2, c3, flags, _, p0, p1] = content.first_chunk::<HEADER_SIZE>()?;
         let count = u32::from_le_bytes([c0, c1, c2, c3]) as usize;
         let wide = flags & FLAG_WIDE != 0;

@@ -3,9 +3,10 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use super::columns::Columns;
 use super::{Builder, CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE, HUGE_SIZE};
 use crate::format::coding::ByteReader;
-use crate::format::key::{KEY_SIZE_MAX, Trailer};
+use crate::format::key::{InternalKey, KEY_SIZE_MAX, Trailer};
 
 /// The entries of a data or index block, addressed by position and searched without decoding.
 #[derive(Debug)]
@@ -69,21 +70,16 @@ impl Block {
     /// if the bytes are too few.
     #[must_use]
     pub fn size_of_first(contents: &[u8]) -> Option<usize> {
-        let mut header = ByteReader::new(contents);
-        let (count, flags) = (header.u32()? as usize, header.u8()?);
-        header.u8()?;
-        let end_size = if flags & FLAG_WIDE != 0 { 4 } else { 2 };
-        let key_ends =
-            count.checked_mul(8)?.checked_add(HEADER_SIZE + usize::from(header.u16()?))?;
-        let value_ends = count.checked_mul(end_size)?.checked_add(key_ends)?;
-        let keys = count.checked_mul(end_size)?.checked_add(value_ends)?;
+        let Columns { ends, wide, .. } = Columns::of(contents)?;
+        let end_size = if wide { 4 } else { 2 };
+        let (value_ends, keys) = (ends.start + ends.len() / 2, ends.end);
         let last = |end: usize| {
             let mut number = [0; 4];
             number[..end_size].copy_from_slice(contents.get(end.checked_sub(end_size)?..end)?);
             Some(u32::from_le_bytes(number) as usize)
         };
         let size = last(value_ends)?.checked_add(last(keys)?)?.checked_add(keys)?;
-        (count > 0 && size <= contents.len()).then_some(size)
+        (size <= contents.len()).then_some(size)
     }
 
     /// Checks that the ends in the region at `ends` ascend, that the sizes between them are
@@ -193,6 +189,19 @@ impl Block {
     #[must_use]
     pub fn user_key(&self, index: usize) -> Vec<u8> {
         [self.prefix(), self.suffix(index)].concat()
+    }
+
+    /// Replaces the content of `user` by the user key at `index`.
+    #[inline]
+    pub(crate) fn user_key_into(&self, index: usize, user: &mut Vec<u8>) {
+        user.clear();
+        user.extend_from_slice(self.prefix());
+        user.extend_from_slice(self.suffix(index));
+    }
+
+    /// The internal key at `index`.
+    pub(crate) fn key(&self, index: usize) -> InternalKey {
+        InternalKey { user: self.user_key(index), trailer: self.trailer(index) }
     }
 
     /// Whether the user key at `index` is `user`.

@@ -17,11 +17,11 @@ mod seal;
 pub use build::Builder;
 pub use columns::origin;
 pub use content::{Block, PrefixPlace};
-pub(crate) use seal::stated_size;
 pub use seal::{
     BlockKind, Compression, Sealed, Sealer, TRAILER_SIZE, check, compression_of, unseal,
     unseal_into,
 };
+pub(crate) use seal::{mix_of, stated_size};
 
 /// Largest content of a block, in bytes: 1 GiB. A larger size in a file is damage.
 pub const CONTENT_SIZE_MAX: u32 = 1 << 30;

@@ -234,6 +234,12 @@ pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String
     Ok(Sealed { kind, compression, is_arranged, content_size, stored })
 }
 
+/// The value that was mixed into the checksum at the end of these bytes, if they are intact.
+pub(crate) fn mix_of(bytes: &[u8]) -> Option<u32> {
+    let (checked, stored) = bytes.split_last_chunk()?;
+    Some(coding::crc32(&[checked]) ^ u32::from_le_bytes(*stored))
+}
+
 /// The size of a stored block's content, if its trailer is to be believed.
 pub(crate) fn stated_size(bytes: &[u8]) -> u32 {
     bytes.last_chunk::<8>().and_then(|end| ByteReader::new(end).u32()).unwrap_or(0)

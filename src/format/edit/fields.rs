@@ -1,7 +1,7 @@
 //! The fields of an edit, each with its tag. The numbers are on disk and are not used again.
 
 use super::{Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
-use crate::format::coding::{ByteReader, put_field, put_varint};
+use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::format::table::TableMeta;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
@@ -30,87 +30,70 @@ pub(super) fn may_repeat(tag: u8) -> bool {
     matches!(tag, LOG_ADDED | LOG_GROWN | LOG_ENDED | LOG_DROPPED | TABLE_ADDED | TABLE_REMOVED)
 }
 
-/// Writes fields, one buffer for all their contents.
-struct EditFields {
-    out: Vec<u8>,
-    content: Vec<u8>,
-}
-
-impl EditFields {
-    fn put(&mut self, tag: u8, fill: impl FnOnce(&mut Vec<u8>)) {
-        self.content.clear();
-        fill(&mut self.content);
-        put_field(&mut self.out, tag, &self.content);
-    }
-
-    fn numbers(&mut self, tag: u8, numbers: &[u64]) {
-        self.put(tag, |out| numbers.iter().for_each(|&number| put_varint(out, number)));
-    }
-}
-
 /// Fields in the order of their tags, those of one tag in the order of the list.
 pub(super) fn encode(edit: &Edit) -> Vec<u8> {
-    let mut fields = EditFields { out: Vec::new(), content: Vec::new() };
-    fields.numbers(TIME, &[edit.time_ms]);
-    fields.put(REASON, |out| out.push(edit.reason as u8));
-    fields.numbers(JOB, &[edit.job]);
+    let mut fields = Vec::new();
+    let out = &mut fields;
+    put_numbers(out, TIME, &[edit.time_ms]);
+    put_filled(out, REASON, |out| out.push(edit.reason as u8));
+    put_numbers(out, JOB, &[edit.job]);
     if let Some(store) = &edit.store {
-        fields.put(STORE, |out| {
+        put_filled(out, STORE, |out| {
             out.extend_from_slice(&store.id.0.to_le_bytes());
             out.extend_from_slice(&store.format_version.to_le_bytes());
             out.extend_from_slice(store.comparator.as_bytes());
         });
     }
     if let Some(number) = edit.next_file {
-        fields.numbers(NEXT_FILE, &[number.0]);
+        put_numbers(out, NEXT_FILE, &[number.0]);
     }
     if let Some(seqno) = edit.last_seqno {
-        fields.numbers(LAST_SEQNO, &[seqno.0]);
+        put_numbers(out, LAST_SEQNO, &[seqno.0]);
     }
-    encode_logs(&mut fields, edit);
+    encode_logs(out, edit);
     for (level, table) in &edit.tables_added {
-        fields.put(TABLE_ADDED, |out| {
+        put_filled(out, TABLE_ADDED, |out| {
             out.push(level.0);
             table.encode(out);
         });
     }
     for (level, number) in &edit.tables_removed {
-        fields.put(TABLE_REMOVED, |out| {
+        put_filled(out, TABLE_REMOVED, |out| {
             out.push(level.0);
             put_varint(out, number.0);
         });
     }
     if let Some(Lineage { previous, edits, rollovers }) = edit.lineage {
-        fields.numbers(LINEAGE, &[previous.0, edits, rollovers]);
+        put_numbers(out, LINEAGE, &[previous.0, edits, rollovers]);
     }
     if let Some(counters) = &edit.counters {
-        fields.numbers(COUNTERS, &counters_as_array(counters));
+        put_numbers(out, COUNTERS, &counters_as_array(counters));
     }
-    fields.out
+    fields
 }
 
-fn encode_logs(fields: &mut EditFields, edit: &Edit) {
+fn encode_logs(out: &mut Vec<u8>, edit: &Edit) {
     for log in &edit.logs_added {
-        fields.put(LOG_ADDED, |out| {
+        put_filled(out, LOG_ADDED, |out| {
             put_varint(out, log.number.0);
             out.extend_from_slice(&log.id.0.to_le_bytes());
             put_varint(out, log.size);
         });
     }
     for (number, size) in &edit.logs_grown {
-        fields.numbers(LOG_GROWN, &[number.0, *size]);
+        put_numbers(out, LOG_GROWN, &[number.0, *size]);
     }
     for (number, end) in &edit.logs_ended {
-        fields.numbers(LOG_ENDED, &[number.0, *end]);
+        put_numbers(out, LOG_ENDED, &[number.0, *end]);
     }
     for number in &edit.logs_dropped {
-        fields.numbers(LOG_DROPPED, &[number.0]);
+        put_numbers(out, LOG_DROPPED, &[number.0]);
     }
     if let Some(number) = edit.logs_dropped_upto {
-        fields.numbers(LOGS_DROPPED_UPTO, &[number.0]);
+        put_numbers(out, LOGS_DROPPED_UPTO, &[number.0]);
     }
     if let Some((number, upto)) = edit.log_synced {
-        fields.numbers(LOG_SYNCED, &[number.0, upto]);
+        put_numbers(out, LOG_SYNCED, &[number.0, upto]);
     }
 }
 
@@ -121,11 +104,7 @@ pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), Strin
         STORE => return decode_store(edit, bytes),
         TABLE_ADDED => return decode_table(edit, bytes),
         REASON => return decode_reason(edit, bytes),
-        TIME | JOB | NEXT_FILE | LAST_SEQNO | LINEAGE | COUNTERS => {
-            decode_scalar(edit, tag, &mut cursor)
-        }
-        LOG_ADDED..=LOG_SYNCED => decode_log(edit, tag, &mut cursor),
-        TABLE_REMOVED => decode_removed(edit, &mut cursor),
+        TIME..=COUNTERS => decode_numbers(edit, tag, &mut cursor),
         _ => return Err(format!("unknown field {tag}")),
     };
     match known {
@@ -134,16 +113,22 @@ pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), Strin
     }
 }
 
-fn decode_scalar(edit: &mut Edit, tag: u8, cursor: &mut ByteReader<'_>) -> Option<()> {
+fn decode_numbers(edit: &mut Edit, tag: u8, cursor: &mut ByteReader<'_>) -> Option<()> {
     match tag {
         TIME => edit.time_ms = cursor.varint()?,
         JOB => edit.job = cursor.varint()?,
         NEXT_FILE => edit.next_file = Some(number(cursor)?),
-        LAST_SEQNO => {
-            let seqno = SeqNo(cursor.varint()?);
-            edit.last_seqno = Some(seqno).filter(|&seqno| seqno <= SeqNo::MAX);
-            edit.last_seqno?;
+        LAST_SEQNO => edit.last_seqno = Some(seqno(cursor)?),
+        LOG_ADDED => {
+            let (number, id, size) = (number(cursor)?, FileId(cursor.u64()?), cursor.varint()?);
+            edit.logs_added.push(LogMeta { number, id, size });
         }
+        LOG_GROWN => edit.logs_grown.push((number(cursor)?, cursor.varint()?)),
+        LOG_ENDED => edit.logs_ended.push((number(cursor)?, cursor.varint()?)),
+        LOG_DROPPED => edit.logs_dropped.push(number(cursor)?),
+        LOGS_DROPPED_UPTO => edit.logs_dropped_upto = Some(number(cursor)?),
+        LOG_SYNCED => edit.log_synced = Some((number(cursor)?, cursor.varint()?)),
+        TABLE_REMOVED => edit.tables_removed.push((level(cursor)?, number(cursor)?)),
         LINEAGE => {
             edit.lineage = Some(Lineage {
                 previous: number(cursor)?,
@@ -153,28 +138,6 @@ fn decode_scalar(edit: &mut Edit, tag: u8, cursor: &mut ByteReader<'_>) -> Optio
         }
         _ => edit.counters = Some(read_counters(cursor)?),
     }
-    Some(())
-}
-
-fn decode_log(edit: &mut Edit, tag: u8, cursor: &mut ByteReader<'_>) -> Option<()> {
-    let number = number(cursor)?;
-    match tag {
-        LOG_ADDED => {
-            let (id, size) = (FileId(cursor.u64()?), cursor.varint()?);
-            edit.logs_added.push(LogMeta { number, id, size });
-        }
-        LOG_GROWN => edit.logs_grown.push((number, cursor.varint()?)),
-        LOG_ENDED => edit.logs_ended.push((number, cursor.varint()?)),
-        LOG_DROPPED => edit.logs_dropped.push(number),
-        LOGS_DROPPED_UPTO => edit.logs_dropped_upto = Some(number),
-        _ => edit.log_synced = Some((number, cursor.varint()?)),
-    }
-    Some(())
-}
-
-fn decode_removed(edit: &mut Edit, cursor: &mut ByteReader<'_>) -> Option<()> {
-    let level = level(cursor)?;
-    edit.tables_removed.push((level, number(cursor)?));
     Some(())
 }
 
@@ -204,6 +167,10 @@ fn decode_reason(edit: &mut Edit, bytes: &[u8]) -> Result<(), String> {
 
 fn number(cursor: &mut ByteReader<'_>) -> Option<FileNumber> {
     cursor.varint().map(FileNumber)
+}
+
+fn seqno(cursor: &mut ByteReader<'_>) -> Option<SeqNo> {
+    cursor.varint().map(SeqNo).filter(|&seqno| seqno <= SeqNo::MAX)
 }
 
 fn level(cursor: &mut ByteReader<'_>) -> Option<Level> {

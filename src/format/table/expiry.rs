@@ -1,7 +1,7 @@
 //! A summary of the deadlines in a table, so that a store knows when to merge it without reading it.
 
 use super::fields::TaggedFields;
-use crate::format::coding::{ByteReader, put_field, put_varint};
+use crate::format::coding::{numbers, put_numbers};
 
 /// When the values of a table expire, in milliseconds since 1970; by default never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,19 +32,15 @@ impl TableExpiry {
     /// Appends it as a field, unless nothing expires.
     pub(super) fn encode(&self, out: &mut Vec<u8>, tag: u8) {
         if *self != TableExpiry::default() {
-            let mut bytes = Vec::new();
-            put_varint(&mut bytes, self.first_ms);
-            put_varint(&mut bytes, self.half_ms);
-            put_field(out, tag, &bytes);
+            put_numbers(out, tag, &[self.first_ms, self.half_ms]);
         }
     }
 
     pub(super) fn decode(fields: &TaggedFields<'_>, tag: u8) -> Result<TableExpiry, String> {
         let Some(bytes) = fields.maybe(tag) else { return Ok(TableExpiry::default()) };
-        let mut cursor = ByteReader::new(bytes);
-        let read = cursor.varint().zip(cursor.varint()).filter(|_| cursor.is_empty());
-        let (first_ms, half_ms) =
-            read.ok_or_else(|| format!("malformed deadlines (field {tag})"))?;
-        Ok(TableExpiry { first_ms, half_ms })
+        match numbers(bytes).as_deref() {
+            Some(&[first_ms, half_ms]) => Ok(TableExpiry { first_ms, half_ms }),
+            _ => Err(format!("malformed deadlines (field {tag})")),
+        }
     }
 }

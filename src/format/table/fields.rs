@@ -1,14 +1,12 @@
 //! Typed values in tagged fields, as properties and [`TableMeta`](super::TableMeta) use them.
 
-use crate::format::coding::{self, ByteReader};
+use crate::format::coding::{self, ByteReader, numbers};
 use crate::format::key::{InternalKey, KEY_SIZE_MAX, Trailer};
 use crate::format::table::Handle;
 
 /// Appends a number as a varint.
 pub(super) fn put_number(out: &mut Vec<u8>, tag: u8, value: u64) {
-    let mut bytes = Vec::new();
-    coding::put_varint(&mut bytes, value);
-    coding::put_field(out, tag, &bytes);
+    coding::put_numbers(out, tag, &[value]);
 }
 
 /// Appends an id: eight bytes, little-endian, because random numbers make long varints.
@@ -18,16 +16,12 @@ pub(super) fn put_id(out: &mut Vec<u8>, tag: u8, value: u64) {
 
 /// Appends an internal key: the user key, then the trailer in eight bytes.
 pub(super) fn put_key(out: &mut Vec<u8>, tag: u8, key: &InternalKey) {
-    let mut bytes = key.user.clone();
-    bytes.extend_from_slice(&key.trailer.0.to_le_bytes());
-    coding::put_field(out, tag, &bytes);
+    coding::put_field(out, tag, &[&key.user[..], &key.trailer.0.to_le_bytes()].concat());
 }
 
 /// Appends a block handle.
 pub(super) fn put_handle(out: &mut Vec<u8>, tag: u8, handle: Handle) {
-    let mut bytes = Vec::with_capacity(Handle::SIZE);
-    handle.encode(&mut bytes);
-    coding::put_field(out, tag, &bytes);
+    coding::put_filled(out, tag, |bytes| handle.encode(bytes));
 }
 
 /// Fields by tag. Unknown tags are ignored.
@@ -99,14 +93,4 @@ impl<'a> TaggedFields<'a> {
             })
         })
     }
-}
-
-/// Decodes a sequence of varints.
-fn numbers(bytes: &[u8]) -> Option<Vec<u64>> {
-    let mut cursor = ByteReader::new(bytes);
-    let mut numbers = Vec::new();
-    while !cursor.is_empty() {
-        numbers.push(cursor.varint()?);
-    }
-    Some(numbers)
 }

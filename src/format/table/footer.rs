@@ -109,7 +109,7 @@ impl Footer {
         let Ok(bytes) = <&[u8; FOOTER_SIZE]>::try_from(bytes) else {
             return Err(format!("footer: {} bytes instead of {FOOTER_SIZE}", bytes.len()));
         };
-        let Some((footer, reserved, crc)) = read(bytes) else {
+        let Some((footer, reserved, crc)) = Footer::read(bytes) else {
             return Err("footer: too short".to_owned());
         };
         let computed = coding::crc32(&[&bytes[..CHECKED_SIZE]]) ^ coding::mix(footer.id, offset);
@@ -129,6 +129,16 @@ impl Footer {
             return Err("footer: reserved bytes are not zero".to_owned());
         }
         Ok(footer)
+    }
+
+    /// The fields without any check, with the reserved bytes and the stored checksum.
+    pub(crate) fn read(bytes: &[u8]) -> Option<(Footer, [u8; 6], u32)> {
+        let mut cursor = ByteReader::new(bytes);
+        let id = FileId(cursor.u64()?);
+        let mut handle = || Handle::decode(cursor.take(Handle::SIZE)?);
+        let (filter, properties, index) = (handle()?, handle()?, handle()?);
+        let version = cursor.u16()?;
+        Some((Footer { id, filter, properties, index, version }, cursor.array()?, cursor.u32()?))
     }
 
     /// Whether everything except the magic is valid: then the magic itself is damaged.
@@ -194,13 +204,4 @@ pub(super) fn check_places(
         }
     }
     Ok(())
-}
-
-fn read(bytes: &[u8; FOOTER_SIZE]) -> Option<(Footer, [u8; 6], u32)> {
-    let mut cursor = ByteReader::new(bytes);
-    let id = FileId(cursor.u64()?);
-    let mut handle = || Handle::decode(cursor.take(Handle::SIZE)?);
-    let (filter, properties, index) = (handle()?, handle()?, handle()?);
-    let version = cursor.u16()?;
-    Some((Footer { id, filter, properties, index, version }, cursor.array()?, cursor.u32()?))
 }

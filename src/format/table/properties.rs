@@ -15,12 +15,15 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 pub const COMPARATOR: &str = "bytewise";
 
 /// How a table was created. The numbers are stored on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display, strum::FromRepr, Serialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, strum::Display, strum::FromRepr, Serialize,
+)]
 #[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
 pub enum Origin {
     /// A memtable was flushed.
+    #[default]
     Flush = 1,
     /// Other tables were merged.
     Compaction = 2,
@@ -31,7 +34,7 @@ pub enum Origin {
 }
 
 /// The content of the properties block.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Properties {
     /// The store it was written for.
     pub store: StoreId,
@@ -91,10 +94,7 @@ pub struct Properties {
 impl Properties {
     /// Appends the content of the properties block.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let mut inputs = Vec::new();
-        for input in &self.inputs {
-            coding::put_varint(&mut inputs, input.0);
-        }
+        let inputs: Vec<u64> = self.inputs.iter().map(|input| input.0).collect();
         put_id(out, 1, self.store.0);
         put_id(out, 2, self.id.0);
         put_number(out, 3, self.number.0);
@@ -103,7 +103,7 @@ impl Properties {
         put_number(out, 6, self.origin as u64);
         put_number(out, 7, self.job);
         put_number(out, 8, u64::from(self.level.0));
-        coding::put_field(out, 9, &inputs);
+        coding::put_numbers(out, 9, &inputs);
         put_number(out, 10, self.created_ms);
         put_number(out, 11, self.entries);
         put_number(out, 12, self.tombstones);

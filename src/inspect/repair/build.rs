@@ -248,16 +248,8 @@ impl Build<'_> {
 
     fn create_table(&mut self, level: Level, inputs: &[FileNumber]) -> Result<TableWriter> {
         let number = self.new_number();
-        let origin = TableOrigin {
-            store: self.store,
-            number,
-            id: self.new_id(),
-            level,
-            origin: Origin::Repair,
-            job: 0,
-            inputs: inputs.to_vec(),
-            created_ms: self.runtime.now_ms(),
-        };
+        let origin = TableOrigin::new(self.store, number, level, Origin::Repair, self.runtime);
+        let origin = TableOrigin { inputs: inputs.to_vec(), ..origin };
         let file = self.vfs.create(&self.out.join(names::table(number)))?;
         Ok(TableWriter::new(file, WriterOptions::default(), origin))
     }

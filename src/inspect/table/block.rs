@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::error::Result;
 use crate::format::block::{self, Block, BlockKind, Compression, TRAILER_SIZE};
-use crate::format::coding::{self, FlippedBit, crc32, mix};
+use crate::format::coding::{self, mix};
 use crate::format::filter::Filter;
 use crate::format::table::{Handle, Properties, Root, leaves};
 use crate::inspect::finding::{Code, Finding};
@@ -111,13 +111,8 @@ fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
     if sealed.len() <= TRAILER_SIZE || block::check(sealed, id, offset).is_ok() {
         return None;
     }
-    let (checked, stored) = sealed.split_last_chunk()?;
-    let computed = crc32(&[checked]) ^ mix(id, offset);
-    let found = coding::find_flipped_bit(u32::from_le_bytes(*stored), computed, checked.len())?;
-    let (byte, bit) = match found {
-        FlippedBit::Data { byte, bit } => (byte, bit),
-        FlippedBit::Checksum { bit } => (checked.len() + usize::from(bit / 8), bit % 8),
-    };
+    let (found, size) = (block::mix_of(sealed)?, sealed.len() - size_of::<u32>());
+    let (byte, bit) = coding::find_flipped_bit(found, mix(id, offset), size)?.place(size);
     Some((offset + byte as u64, bit))
 }
 

@@ -5,10 +5,9 @@ use crate::error::Error;
 use crate::format::block::{Block, BlockKind, Compression, TRAILER_SIZE, compression_of};
 use crate::format::coding::ByteReader;
 use crate::format::key::{InternalKey, Trailer};
-use crate::format::table::{BlockPlace, FOOTER_SIZE, LeafPlace, PIECE_LINES, Root, leaves};
+use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, Root, leaves};
 use crate::inspect::region::{Purpose, RegionWriter, shown};
 use crate::inspect::utc;
-use crate::types::FileId;
 
 /// Names of the properties' fields, by tag.
 const PROPERTIES: [&str; 22] = [
@@ -118,7 +117,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.field(block.prefix().len(), "prefix", shown(block.prefix()))?;
         for entry in 0..count {
             let name = format!("trailer of entry {}", first + entry);
-            self.field(8, name, trailer(block.trailer(entry)))?;
+            self.field(8, name, block.trailer(entry))?;
         }
         let mut end = 0;
         for entry in 0..count {
@@ -132,11 +131,8 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         }
         for entry in 0..count {
             let (size, user) = (block.suffix(entry).len(), block.user_key(entry));
-            self.field(
-                size,
-                format!("suffix of entry {}", first + entry),
-                format!("of key {}", shown(&user)),
-            )?;
+            let name = format!("suffix of entry {}", first + entry);
+            self.field(size, name, format!("of key {}", shown(&user)))?;
         }
         for entry in 0..count {
             let (number, value) = (first + entry, block.value(entry));
@@ -210,23 +206,19 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     }
 
     pub(super) fn footer(&mut self, bytes: &[u8]) -> Result<(), E> {
-        if bytes.len() != FOOTER_SIZE {
+        let read = Footer::read(bytes).filter(|_| bytes.len() == FOOTER_SIZE);
+        let Some((Footer { id, filter, properties, index, version }, _, checksum)) = read else {
             return self.damaged(bytes.len() as u64, "the beginning of a footer");
+        };
+        self.field(8, "file id", id)?;
+        for (name, handle) in [("filter", filter), ("properties", properties), ("index", index)] {
+            self.field(8, format!("offset of the {name} block"), format!("{:#x}", handle.offset))?;
+            self.field(4, format!("size of the {name} block"), handle.size)?;
         }
-        let mut cursor = ByteReader::new(bytes);
-        let id = cursor.u64().unwrap_or_default();
-        self.field(8, "file id", FileId(id))?;
-        for name in ["filter", "properties", "index"] {
-            let (offset, size) =
-                (cursor.u64().unwrap_or_default(), cursor.u32().unwrap_or_default());
-            self.field(8, format!("offset of the {name} block"), format!("{offset:#x}"))?;
-            self.field(4, format!("size of the {name} block"), size)?;
-        }
-        self.field(2, "format version", cursor.u16().unwrap_or_default())?;
+        self.field(2, "format version", version)?;
         self.reserved(6)?;
-        cursor.take(6);
-        self.field(4, "checksum", format!("{:08x}", cursor.u32().unwrap_or_default()))?;
-        self.field(8, "magic", shown(cursor.take(8).unwrap_or_default()))
+        self.field(4, "checksum", format!("{checksum:08x}"))?;
+        self.field(8, "magic", shown(&bytes[FOOTER_SIZE - 8..]))
     }
 }
 
@@ -252,12 +244,5 @@ fn property(tag: u8, bytes: &[u8]) -> String {
             }
             if cursor.is_empty() { numbers.join(" ") } else { shown(bytes) }
         }
-    }
-}
-
-fn trailer(trailer: Trailer) -> String {
-    match trailer.kind() {
-        Some(kind) => format!("#{},{kind}", trailer.seqno()),
-        None => format!("#{},kind {}", trailer.seqno(), trailer.0 as u8),
     }
 }

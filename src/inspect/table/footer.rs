@@ -6,13 +6,13 @@
 
 use std::path::PathBuf;
 
-use super::block::explain;
-use super::search::first_block;
+use super::block::{explain, read_part};
+use super::search::{BlockTrailer, first_block, trailer};
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
-use crate::format::block::{self, BlockKind, CONTENT_SIZE_MAX, TRAILER_SIZE};
-use crate::format::coding::{ByteReader, crc32, mix};
-use crate::format::table::{FOOTER_SIZE, Footer, Handle, Properties};
+use crate::format::block::{self, BlockKind, TRAILER_SIZE};
+use crate::format::coding::mix;
+use crate::format::table::{FOOTER_SIZE, Footer, Handle, MAGIC, Properties};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
 use crate::types::FileId;
@@ -148,9 +148,7 @@ fn mended(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
 /// A footer that is not at the end, and its offset: something was appended to the table.
 fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
     let start = size.saturating_sub(APPENDED_MAX);
-    let mut bytes = vec![0; (size - start) as usize];
-    let read = file.read_at(&mut bytes, start)?;
-    bytes.truncate(read);
+    let bytes = read_part(file, Handle { offset: start, size: (size - start) as u32 })?;
     Ok(bytes.windows(FOOTER_SIZE).enumerate().rev().find_map(|(at, window)| {
         let offset = start + at as u64;
         let is_footer = Footer::has_magic(window);
@@ -163,13 +161,8 @@ fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
 /// A footer that is intact but in the wrong place, and where it was written. Its checksum is mixed with that offset, which
 /// is not far after the index.
 fn misplaced(bytes: &[u8]) -> Option<(Footer, u64)> {
-    let mut cursor = ByteReader::new(bytes);
-    let id = FileId(cursor.u64()?);
-    let filter = Handle::decode(cursor.take(Handle::SIZE)?)?;
-    cursor.take(Handle::SIZE)?;
-    let index = Handle::decode(cursor.take(Handle::SIZE)?)?;
-    cursor.take(8)?;
-    let folded = crc32(&[&bytes[..cursor.position()]]) ^ cursor.u32()? ^ mix(id, 0);
+    let (Footer { id, filter, index, .. }, ..) = Footer::read(bytes)?;
+    let folded = block::mix_of(bytes.get(..FOOTER_SIZE - MAGIC.len())?)? ^ mix(id, 0);
     // An offset beyond 4 GiB is folded; then the index tells where to look.
     let written = [u64::from(folded), index.end()?]
         .into_iter()
@@ -218,21 +211,11 @@ fn rebuilt_before(file: &dyn File, end: u64) -> Result<Option<Footer>> {
 
 /// The uncompressed block that ends at `end`, found by its trailer, and the value mixed into its checksum.
 fn sealed_before(file: &dyn File, kind: BlockKind, end: u64) -> Result<Option<(Handle, u32)>> {
-    let mut trailer = [0; TRAILER_SIZE];
     let Some(offset) = end.checked_sub(TRAILER_SIZE as u64) else { return Ok(None) };
-    if file.read_at(&mut trailer, offset)? < TRAILER_SIZE {
-        return Ok(None);
-    }
-    let [found, 0, 0, 0, s0, s1, s2, s3, c0, c1, c2, c3] = trailer else { return Ok(None) };
-    let size = u32::from_le_bytes([s0, s1, s2, s3]);
-    let start = offset.checked_sub(u64::from(size));
-    let (Some(start), 1..=CONTENT_SIZE_MAX) = (start, size) else { return Ok(None) };
-    if block::BlockKind::from_repr(found) != Some(kind) {
-        return Ok(None);
-    }
-    let mut bytes = vec![0; size as usize];
-    file.read_at(&mut bytes, start)?;
-    let crc = crc32(&[&bytes, &trailer[..8]]);
-    let handle = Handle { offset: start, size: size + TRAILER_SIZE as u32 };
-    Ok(Some((handle, crc ^ u32::from_le_bytes([c0, c1, c2, c3]))))
+    let bytes = read_part(file, Handle { offset, size: TRAILER_SIZE as u32 })?;
+    let Some(BlockTrailer(found, false, size)) = trailer(&bytes) else { return Ok(None) };
+    let start = offset.checked_sub(u64::from(size)).filter(|_| found == kind);
+    let Some(offset) = start else { return Ok(None) };
+    let handle = Handle { offset, size: size + TRAILER_SIZE as u32 };
+    Ok(block::mix_of(&read_part(file, handle)?).map(|mixed| (handle, mixed)))
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::block::{StoredBlock, read_part, turn_back};
-use super::parts::{PartName, Parts, key_at};
+use super::parts::{PartName, Parts};
 use super::search::Stretch;
 use super::{FooterReport, lz4};
 use crate::error::{Error, Result};
@@ -241,5 +241,5 @@ fn name_of(parts: &Parts<'_>, offset: u64) -> Result<Option<PartName>> {
 fn entry_of(field: &Region, block: &Block) -> Option<(u64, InternalKey)> {
     let (_, entry) = field.name.rsplit_once("of entry ")?;
     let entry = entry.parse().ok().filter(|entry| *entry < block.count())?;
-    Some((entry as u64, key_at(block, entry)))
+    Some((entry as u64, block.key(entry)))
 }

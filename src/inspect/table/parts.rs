@@ -286,7 +286,7 @@ pub(super) fn doubts(
     place: Option<(&Index, usize)>,
     before: Option<&InternalKey>,
 ) -> Vec<(Code, String)> {
-    let (first, last) = (key_at(block, 0), key_at(block, block.count() - 1));
+    let (first, last) = (block.key(0), block.key(block.count() - 1));
     let mut doubts = Vec::new();
     if let Err(reason) = block.verify_order() {
         doubts.push((Code::KeysDescend, reason));
@@ -318,8 +318,4 @@ pub(super) fn doubts(
         doubts.push((Code::BlockMalformed, format!("an entry of kind {}", trailer.0 as u8)));
     }
     doubts.into_iter().map(|(code, what)| (code, format!("data block: {what}"))).collect()
-}
-
-pub(super) fn key_at(block: &Block, index: usize) -> InternalKey {
-    InternalKey { user: block.user_key(index), trailer: block.trailer(index) }
 }

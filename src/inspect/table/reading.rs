@@ -1,7 +1,7 @@
 //! Reads a table from end to end, as [`read_table`](super::read_table) promises.
 
 use super::data::{DataBlock, DataReader};
-use super::parts::{self, Parts, key_at};
+use super::parts::{self, Parts};
 use super::search::Stretch;
 use super::{BlockReport, EntryReport, TableItem, TableTotals, TableVisitor};
 use crate::error::{Error, Result};
@@ -126,7 +126,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         self.totals.damaged += findings.len() as u64;
         let findings = findings.into_iter().map(|found| self.parts.with_keys(found, position));
         let mut findings = findings.collect::<Vec<_>>().into_iter();
-        let bounds = block.as_ref().map(|it| (key_at(it, 0), key_at(it, it.count() - 1)));
+        let bounds = block.as_ref().map(|it| (it.key(0), it.key(it.count() - 1)));
         (self.visit)(TableItem::Block(BlockReport {
             position: position as u64,
             handle,

@@ -6,10 +6,9 @@
 
 use super::block::PieceReader;
 use super::data::{DataBlock, DataReader};
-use super::parts::key_at;
 use crate::error::Result;
-use crate::format::block::{Block, BlockKind, CONTENT_SIZE_MAX, TRAILER_SIZE, check, unseal};
-use crate::format::coding::{crc32, mix};
+use crate::format::block::{Block, BlockKind, CONTENT_SIZE_MAX, TRAILER_SIZE, mix_of, unseal};
+use crate::format::coding::mix;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, IndexBuilder, IndexForm};
 use crate::table::Index;
@@ -45,11 +44,8 @@ pub(super) fn first_block(file: &dyn File) -> Result<Option<FileId>> {
     });
     Ok(ends.find_map(|end| {
         let sealed = &bytes[..end + TRAILER_SIZE];
-        let (checked, stored) = sealed.split_last_chunk()?;
         // At offset 0, the mix is just the folded id.
-        let folded = crc32(&[checked]) ^ u32::from_le_bytes(*stored);
-        let id = FileId(u64::from(folded));
-        check(sealed, id, 0).ok()?;
+        let id = FileId(u64::from(mix_of(sealed)?));
         let block = Block::new(unseal(BlockKind::Data, sealed.to_vec(), id, 0).ok()?).ok()?;
         let kinds = (0..block.count()).all(|entry| block.trailer(entry).kind().is_some());
         (kinds && block.verify_order().is_ok()).then_some(id)
@@ -83,7 +79,7 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
         };
         let DataBlock { block, findings, .. } = data.read(handle, None, last.as_ref())?;
         let Some(block) = block.filter(|_| findings.is_empty()) else { continue };
-        let first = key_at(&block, 0);
+        let first = block.key(0);
         if end < handle.offset {
             // The last key that can be in between.
             let trailer = Trailer(first.trailer.0.saturating_add(1));
@@ -91,7 +87,7 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
             let place = BlockPlace { handle: between, expires_ms: None };
             index.add(&first.user, InternalKey { trailer, ..first.clone() }, place);
         }
-        let largest = key_at(&block, block.count() - 1);
+        let largest = block.key(block.count() - 1);
         index.add(&first.user, largest.clone(), BlockPlace { handle, expires_ms: None });
         end = handle.end().unwrap_or(limit);
         last = Some(largest);
@@ -201,7 +197,7 @@ impl<'f> BlockSearch<'f> {
 }
 
 /// A trailer's content: kind, whether compressed, content size.
-struct BlockTrailer(BlockKind, bool, u32);
+pub(super) struct BlockTrailer(pub(super) BlockKind, pub(super) bool, pub(super) u32);
 
 impl BlockTrailer {
     /// Whether this many stored bytes can precede it.
@@ -211,7 +207,7 @@ impl BlockTrailer {
     }
 }
 
-fn trailer(bytes: &[u8]) -> Option<BlockTrailer> {
+pub(super) fn trailer(bytes: &[u8]) -> Option<BlockTrailer> {
     let [kind, compression @ 0..=2, 0, 0, s0, s1, s2, s3, ..] = *bytes else { return None };
     let size = u32::from_le_bytes([s0, s1, s2, s3]);
     let kind = BlockKind::from_repr(kind)?;

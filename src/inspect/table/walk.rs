@@ -18,7 +18,7 @@ use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::table::data::{DataBlock, DataReader};
 use crate::inspect::table::footer;
-use crate::inspect::table::parts::{self, key_at};
+use crate::inspect::table::parts;
 use crate::inspect::table::search::{self, FoundBlocks};
 use crate::inspect::view::StoreTable;
 use crate::table::Index;
@@ -96,12 +96,8 @@ impl StoreTable {
     /// Its properties, if they are readable.
     pub fn properties(&self, findings: &mut Vec<Finding>) -> Result<Option<Properties>> {
         let Some(footer) = self.footer(&mut Vec::new())? else { return Ok(None) };
-        self.part(
-            footer.id,
-            (BlockKind::Properties, footer.properties),
-            Properties::decode,
-            findings,
-        )
+        let place = (BlockKind::Properties, footer.properties);
+        self.part(footer.id, place, Properties::decode, findings)
     }
 
     /// Its filter, if it is readable.
@@ -224,9 +220,7 @@ impl TableWalk {
             self.enter(findings)?;
         }
         if let Some(block) = &self.block {
-            self.user.clear();
-            self.user.extend_from_slice(block.prefix());
-            self.user.extend_from_slice(block.suffix(self.entry));
+            block.user_key_into(self.entry, &mut self.user);
             self.share.step(block, self.entry);
         }
         Ok(true)
@@ -243,7 +237,7 @@ impl TableWalk {
             self.data.read(handle, place, self.last.as_ref())?;
         let meta = self.table.meta.as_ref();
         if let (Some(TableMeta { smallest, .. }), Some(block), Some((_, 0))) = (meta, &block, place)
-            && key_at(block, 0) != *smallest
+            && block.key(0) != *smallest
         {
             let what = format!("data block: its first key is not {smallest}, as the manifest says");
             wrong.push(self.table.finding(Code::TableDisagrees, what).at_block(handle));
@@ -254,7 +248,7 @@ impl TableWalk {
                 self.overhead.add(ByteUse::Trailers, u64::from(handle.size) - stored, 0);
                 self.share = BlockShare::of(&block, stored);
                 self.entry = 0;
-                self.last = Some(key_at(&block, block.count() - 1));
+                self.last = Some(block.key(block.count() - 1));
                 self.block = Some(block);
             }
             (found, _) => {

@@ -45,7 +45,7 @@ fn the_golden_table_is_written() {
     let options = options(110, Compression::Lz4);
     let origin = origin(0x0123_4567_89ab_cdef);
     let mut writer = TableWriter::new(Arc::clone(&file) as Arc<dyn File>, options, origin);
-    writer.program = "beachdb 0.1.0".to_owned();
+    writer.properties.writer = "beachdb 0.1.0".to_owned();
     for ((user, Reverse(trailer)), value) in golden_model(2) {
         writer.add(&user, trailer, &value).unwrap();
     }

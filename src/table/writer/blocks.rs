@@ -36,7 +36,7 @@ impl TableWriter {
     fn add_entries(&mut self, block: &Block) -> Result<()> {
         let mut user = Vec::new();
         for entry in 0..block.count() {
-            put_key(&mut user, block, entry);
+            block.user_key_into(entry, &mut user);
             self.add(&user, block.trailer(entry), block.value(entry))?;
         }
         Ok(())
@@ -55,7 +55,7 @@ impl TableWriter {
     fn join_block(&mut self, block: &Block) -> Result<()> {
         let mut user = Vec::new();
         for entry in 0..block.count() {
-            put_key(&mut user, block, entry);
+            block.user_key_into(entry, &mut user);
             self.block.add(&user, block.trailer(entry), block.value(entry));
         }
         self.count_block(block);
@@ -66,16 +66,10 @@ impl TableWriter {
     fn count_block(&mut self, block: &Block) {
         assert!(block.compare(0, &self.user, Trailer::LAST).is_gt(), "keys must ascend");
         for entry in 0..block.count() {
-            put_key(&mut self.user, block, entry);
+            block.user_key_into(entry, &mut self.user);
             self.trailer = block.trailer(entry);
             self.count(self.user.len(), self.trailer, block.value(entry));
             self.begin_key();
         }
     }
-}
-
-fn put_key(user: &mut Vec<u8>, block: &Block, entry: usize) {
-    user.clear();
-    user.extend_from_slice(block.prefix());
-    user.extend_from_slice(block.suffix(entry));
 }

@@ -11,7 +11,7 @@ use crate::format::key::{Trailer, VALUE_SIZE_MAX};
 use crate::format::keyspace::{Key, Keyspace};
 use crate::format::table::{Origin, TableMeta};
 use crate::table::{TableOrigin, TableWriter, WriterOptions};
-use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
+use crate::types::{FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::Vfs;
 
 /// Keys in error messages are truncated to this many bytes.
@@ -142,16 +142,8 @@ impl Options {
     pub fn build_table(&self, path: impl AsRef<Path>) -> Result<TableBuilder> {
         let path = path.as_ref().to_owned();
         let file = self.vfs.create(&path)?;
-        let origin = TableOrigin {
-            store: StoreId::default(),
-            number: FileNumber::default(),
-            id: FileId(self.runtime.random_u64()),
-            level: Level(0),
-            origin: Origin::Ingest,
-            job: 0,
-            inputs: Vec::new(),
-            created_ms: self.runtime.now_ms(),
-        };
+        let (store, number) = (StoreId::default(), FileNumber::default());
+        let origin = TableOrigin::new(store, number, Level(0), Origin::Ingest, &*self.runtime);
         let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
         Ok(TableBuilder {
             vfs: Arc::clone(&self.vfs),

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{DamageCause, Diagnosis};
 use crate::error::Result;
 use crate::format::block::{self, Block, BlockKind};
-use crate::format::coding::{crc32, mix};
+use crate::format::coding::mix;
 use crate::format::filter::hash;
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
@@ -60,14 +60,9 @@ fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<Damage
         let after = read_part(file, Handle { offset: end, size: EXTENT_MAX as u32 })?;
         end += after.iter().take_while(|&&other| other == byte).count() as u64;
     }
-    let (first, size, sector) = filled(start, end).unwrap_or((start, end - start, 1));
-    let covers = first < base + bytes.len() as u64 && first + size > base;
-    Ok(covers.then_some(DamageCause::Overwritten {
-        offset: first,
-        size,
-        byte,
-        sector_size: sector,
-    }))
+    let (offset, size, sector_size) = filled(start, end).unwrap_or((start, end - start, 1));
+    let covers = offset < base + bytes.len() as u64 && offset + size > base;
+    Ok(covers.then_some(DamageCause::Overwritten { offset, size, byte, sector_size }))
 }
 
 /// The longest run of zeros or ones, if it is too long to be a coincidence.
@@ -108,18 +103,13 @@ fn displaced(
     name: PartName,
     parts: &Parts<'_>,
 ) -> Option<DamageCause> {
-    let (checked, stored) = bytes.split_last_chunk()?;
-    let difference = crc32(&[checked]) ^ u32::from_le_bytes(*stored) ^ mix(id, offset);
+    let difference = block::mix_of(bytes)? ^ mix(id, offset);
     let from = (offset as u32 ^ (offset >> 32) as u32 ^ difference) as u64;
     let position = parts.position_of(from);
     let begins = position.and_then(|position| parts.handle(position));
     if begins.is_some_and(|block| block.offset == from && from != offset) {
-        return Some(DamageCause::Elsewhere {
-            offset,
-            size: bytes.len() as u64,
-            from_offset: from,
-            from_path: None,
-        });
+        let size = bytes.len() as u64;
+        return Some(DamageCause::Elsewhere { offset, size, from_offset: from, from_path: None });
     }
     // Some id always makes the checksum match, whatever the bytes. So the content must be valid, and no key in it
     // may belong here: a block that was overwritten in part still has some.

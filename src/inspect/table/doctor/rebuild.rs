@@ -6,7 +6,7 @@ use crate::format::block::{Block, BlockKind, Compression, Sealer, TRAILER_SIZE};
 use crate::format::filter;
 use crate::format::table::{BlockPlace, Footer, Handle, IndexBuilder, IndexForm, Properties, Root};
 use crate::inspect::finding::Code;
-use crate::inspect::table::parts::{PartName, Parts, key_at};
+use crate::inspect::table::parts::{PartName, Parts};
 use crate::inspect::table::search::{BlockSearch, Stretch};
 use crate::types::FileId;
 
@@ -99,7 +99,7 @@ fn root_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<Cure>> {
 fn index(parts: &Parts<'_>, form: IndexForm) -> Result<Option<Vec<u8>>> {
     let (mut builder, mut blocks) = (IndexBuilder::new(form), 0);
     let end = data(parts, &mut |handle, block| {
-        let last = key_at(block, block.count() - 1);
+        let last = block.key(block.count() - 1);
         builder.add(&block.user_key(0), last, BlockPlace::of(handle, block));
         blocks += 1;
     })?;
