@@ -69,13 +69,6 @@ impl CheckReport {
         self.damaged == 0 && self.failed.is_empty()
     }
 
-    fn count(&mut self, finding: &Finding) {
-        match finding.severity() {
-            Severity::Damage => self.damaged += 1,
-            Severity::Notice => self.notices += 1,
-        }
-    }
-
     fn file(&mut self, bytes: u64) {
         self.files += 1;
         self.bytes += bytes;
@@ -147,7 +140,8 @@ struct Check<'c, E> {
 
 impl<E: From<Error>> Check<'_, E> {
     fn found(&mut self, finding: Finding) -> Result<(), E> {
-        self.report.count(&finding);
+        self.report.damaged += u64::from(finding.is_damage());
+        self.report.notices += u64::from(!finding.is_damage());
         self.reported.insert((finding.code, finding.path.clone()));
         (self.visit)(finding)
     }

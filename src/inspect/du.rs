@@ -7,7 +7,7 @@
 use super::bytes::{ByteSums, ByteUse, Sum};
 use super::finding::Finding;
 use super::store;
-use super::versions::{Dead, KeyVersion, Progress, VersionQuery, Versions};
+use super::versions::{Dead, KeyVersion, LastKey, Progress, VersionQuery, Versions};
 use super::view::View;
 use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
@@ -60,28 +60,27 @@ pub fn du<E: From<Error>>(
     visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
 ) -> Result<Du, E> {
     let mut versions = Versions::of_store(vfs, view, wanted)?;
-    let mut count =
-        DuCounter { du: Du::default(), by_prefix, prefix: None, key: None, decided: false };
+    let mut count = DuCounter {
+        du: Du::default(),
+        by_prefix,
+        prefix: None,
+        key: LastKey::default(),
+        decided: false,
+    };
     count.files(vfs, view)?;
-    loop {
-        let more = match versions.next()? {
-            Some(version) => {
-                if let Some(done) = count.version(&version) {
-                    visit(DuItem::Prefix(&done))?;
-                }
-                true
-            }
-            None => false,
-        };
+    let mut more = true;
+    while more {
+        let version = versions.next()?;
+        more = version.is_some();
+        if let Some(done) = version.and_then(|version| count.version(&version)) {
+            visit(DuItem::Prefix(&done))?;
+        }
         for finding in versions.take_findings() {
             count.du.damaged += u64::from(finding.is_damage());
             visit(DuItem::Finding(&finding))?;
         }
         if let Some(progress) = versions.progress() {
             visit(DuItem::Progress(progress))?;
-        }
-        if !more {
-            break;
         }
     }
     if let Some(last) = &count.prefix {
@@ -96,19 +95,14 @@ struct DuCounter {
     by_prefix: Option<usize>,
     prefix: Option<PrefixSum>,
     /// The last version's key, and whether the version that a read returns was already seen.
-    key: Option<Vec<u8>>,
+    key: LastKey,
     decided: bool,
 }
 
 impl DuCounter {
     /// Counts a version; returns the previous prefix if it is complete.
     fn version(&mut self, version: &KeyVersion<'_>) -> Option<PrefixSum> {
-        if self.key.as_deref() != Some(version.key) {
-            let key = self.key.get_or_insert_default();
-            key.clear();
-            key.extend_from_slice(version.key);
-            self.decided = false;
-        }
+        self.decided &= !self.key.move_to(version.key);
         let done = self.turn_to(version.key);
         let in_log = version.place.table.is_none();
         if version.dead.is_some() {

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::finding::{Code, Finding};
-use super::versions::{Dead, KeyRange, KeyVersion, Progress, VersionPlace, VersionQuery, Versions};
+use super::versions::{
+    Dead, KeyRange, KeyVersion, LastKey, Progress, VersionPlace, VersionQuery, Versions,
+};
 use super::view::{StoreTable, View};
 use crate::error::{Error, Result};
 use crate::format::filter;
@@ -155,7 +157,7 @@ struct TableNotes {
 struct Search {
     tables: BTreeMap<PathBuf, TableNotes>,
     totals: FindTotals,
-    key: Option<Vec<u8>>,
+    key: LastKey,
     /// The read rank of the version that a read returns.
     decider: Option<(u8, usize)>,
     /// Findings from before the first version.
@@ -183,9 +185,8 @@ impl Search {
         found: &mut Vec<Finding>,
     ) -> (VersionFate, Option<Maker>) {
         self.totals.versions += 1;
-        if self.key.as_deref() != Some(version.key) {
+        if self.key.move_to(version.key) {
             self.totals.keys += 1;
-            self.key = Some(version.key.to_vec());
             self.decider = None;
         }
         let path = version.place.path;

@@ -81,20 +81,11 @@ fn with_a_bit_flipped<T>(
     })
 }
 
-/// Copies the first `size` bytes of a file, or all of it if it is shorter.
-fn copy(from: &dyn File, to: &dyn File, size: u64) -> Result<()> {
-    let mut buffer = vec![0; 1 << 20];
-    let mut at = 0;
-    while at < size {
-        let wanted = buffer.len().min((size - at) as usize);
-        let read = from.read_at(&mut buffer[..wanted], at)?;
-        if read == 0 {
-            break;
-        }
-        to.write_at(&buffer[..read], at)?;
-        at += read as u64;
-    }
-    Ok(())
+/// The byte that restores a flipped bit of a file.
+fn flipped_back(file: &dyn File, (offset, bit): (u64, u8)) -> Result<Vec<u8>> {
+    let mut byte = [0];
+    file.read_at(&mut byte, offset)?;
+    Ok(vec![byte[0] ^ 1 << bit])
 }
 
 /// The error for a file of the wrong kind: names its kind and the tool for it.

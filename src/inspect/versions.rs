@@ -187,6 +187,21 @@ impl Versions {
     }
 }
 
+/// The key of the version before, to tell where the next key begins.
+#[derive(Debug, Default)]
+pub(super) struct LastKey(Option<Vec<u8>>);
+
+impl LastKey {
+    /// Moves to this key, and returns whether it is another one.
+    pub(super) fn move_to(&mut self, key: &[u8]) -> bool {
+        let is_new = self.0.as_deref() != Some(key);
+        if is_new {
+            key.clone_into(self.0.get_or_insert_default());
+        }
+        is_new
+    }
+}
+
 /// The range tombstones in live tables.
 fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
     let mut all = Vec::new();

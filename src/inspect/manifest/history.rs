@@ -154,8 +154,7 @@ impl ManifestHistory {
 
     /// The history in one manifest.
     pub fn of_file(file: Arc<dyn File>) -> Result<ManifestHistory> {
-        let lineage = first_edit(&*file)?.and_then(|edit| edit.lineage);
-        let link = Link { file, expect: Expect::default(), lineage };
+        let link = Link { lineage: lineage(&*file)?, file, expect: Expect::default() };
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
@@ -202,8 +201,7 @@ impl Link {
             }
             header => drop(header?),
         }
-        let lineage = first_edit(&*file)?.and_then(|edit| edit.lineage);
-        Ok(Some(Link { file, expect, lineage }))
+        Ok(Some(Link { lineage: lineage(&*file)?, file, expect }))
     }
 }
 
@@ -211,11 +209,13 @@ fn owner(file: &dyn File) -> Option<StoreId> {
     record::read_header(file, FileKind::Manifest).ok().map(|header| header.store)
 }
 
-fn first_edit(file: &dyn File) -> Result<Option<Edit>> {
+fn lineage(file: &dyn File) -> Result<Option<Lineage>> {
     let Ok(header) = record::read_header(file, FileKind::Manifest) else { return Ok(None) };
     let mut scanner = Scanner::new(file, header.id, HEADER_SIZE as u64, None)?;
     Ok(match scanner.next()? {
-        Some(Item::Frame { kind: FrameKind::Edit, payload, .. }) => Edit::decode(payload).ok(),
+        Some(Item::Frame { kind: FrameKind::Edit, payload, .. }) => {
+            Edit::decode(payload).ok().and_then(|edit| edit.lineage)
+        }
         _ => None,
     })
 }
@@ -290,10 +290,8 @@ impl<E: From<Error>> HistoryReader<'_, E> {
 
     fn gap(&mut self, last: Option<u64>) -> Result<(), E> {
         self.totals.gaps += 1;
-        (self.visit)(Moment::MissingEdits(MissingEdits {
-            first: self.last.saturating_add(1),
-            last,
-        }))
+        let first = self.last.saturating_add(1);
+        (self.visit)(Moment::MissingEdits(MissingEdits { first, last }))
     }
 }
 

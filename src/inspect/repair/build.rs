@@ -3,6 +3,7 @@
 //! In the same order as a checkpoint: first a marker, then tables, log and manifest, each of them
 //! durable, then CURRENT; finally the marker is removed.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::logs::LogPart;
@@ -20,8 +21,7 @@ use crate::format::names;
 use crate::format::ranges::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
-use crate::inspect;
-use crate::inspect::table::read_table;
+use crate::inspect::table::doctor::copy_checked;
 use crate::inspect::versions::{Dead, KeyRange, KeyVersion, Versions};
 use crate::inspect::view::StoreTable;
 use crate::runtime::Runtime;
@@ -107,13 +107,11 @@ impl Build<'_> {
         for table in &unit.tables {
             let path = self.out.join(names::table(table.meta.number));
             let to = self.vfs.create(&path)?;
-            inspect::copy(&*table.table.file, &*to, u64::MAX)?;
-            to.sync()?;
-            let totals = read_table(&*to, false, &mut |_| Ok::<(), Error>(()))?;
-            if totals.damaged > 0 {
+            if copy_checked(&*table.table.file, &BTreeMap::new(), &*to)? > 0 {
                 let what = "it changed while it was copied; the disk is failing";
                 return Err(Error::corruption(table.table.path(), None, what));
             }
+            to.sync()?;
             self.tables.push((unit.level, table.meta.clone()));
         }
         Ok(())

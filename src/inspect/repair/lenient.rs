@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
+use crate::inspect::flipped_back;
 use crate::inspect::frames::{Expect, FileHeader};
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::{Access, File, Fill, Lock, Vfs};
@@ -80,11 +81,9 @@ fn flips(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
         if let ManifestItem::Header(FileHeader { header: Some(header), .. }) = &item {
             cures.insert(0, header.encode().to_vec());
         } else if let ManifestItem::Hole(hole) = &item
-            && let Some((at, bit)) = hole.flipped
+            && let Some(flipped) = hole.flipped
         {
-            let mut byte = [0];
-            file.read_at(&mut byte, at)?;
-            cures.insert(at, vec![byte[0] ^ 1 << bit]);
+            cures.insert(flipped.0, flipped_back(file, flipped)?);
         }
         Ok::<(), Error>(())
     });

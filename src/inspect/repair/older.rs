@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
 use crate::format::state::State;
 use crate::inspect::store::number_of;
-use crate::inspect::versions::{KeyRange, KeyVersion, Versions};
+use crate::inspect::versions::{KeyRange, KeyVersion, LastKey, Versions};
 use crate::inspect::view::StoreTable;
 use crate::types::{Level, SeqNo};
 
@@ -70,14 +70,11 @@ pub(super) fn find<E: From<Error>>(
     let mut versions = Versions::of_tables(tables, range)?;
     let mut later = lost.iter().peekable();
     let mut around: Vec<&LostKeys> = Vec::new();
-    let mut key: Option<Vec<u8>> = None;
+    let mut key = LastKey::default();
     while let Some(version) = versions.next()? {
-        if key.as_deref() == Some(version.key) {
+        if !key.move_to(version.key) {
             continue;
         }
-        let key = key.get_or_insert_default();
-        key.clear();
-        key.extend_from_slice(version.key);
         while let Some(begun) = later.next_if(|lost| *lost.first <= *version.key) {
             around.push(begun);
         }

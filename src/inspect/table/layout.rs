@@ -132,17 +132,11 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
     let Some(block) = parts.block(name, handle)? else {
         footer(file, report, &mut push)?;
         let bytes = read_part(file, handle)?;
-        let (finding, flipped, content) = (report.damage.clone(), report.flipped, None);
-        return Ok(Some(PartBytes {
-            is_arranged: false,
-            name,
-            handle,
-            bytes,
-            regions,
-            content,
-            finding,
-            flipped,
-        }));
+        let (finding, flipped) = (report.damage.clone(), report.flipped);
+        let (content, is_arranged) = (None, false);
+        let part =
+            PartBytes { name, handle, bytes, regions, content, is_arranged, finding, flipped };
+        return Ok(Some(part));
     };
     RegionWriter::begin(name.to_string(), handle.offset, &mut push).block(&block, true)?;
     let (packed, regions) = regions.into_iter().partition(|region: &Region| region.is_packed);

@@ -22,19 +22,19 @@ mod search;
 mod walk;
 
 use super::finding::Finding;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::block::Compression;
 use crate::format::filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
-use crate::vfs::File;
 
 pub use footer::FooterReport;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};
 pub use histogram::{Histogram, Sizes};
 pub use layout::{BytePlace, PartBytes, at, layout, part};
 pub use parts::PartName;
+pub use reading::read_table;
 pub(super) use walk::TableWalk;
 
 /// A part of a table.
@@ -122,12 +122,3 @@ pub struct TableTotals {
 
 /// What [`read_table`] calls with each part.
 pub type TableVisitor<'v, E> = dyn FnMut(TableItem<'_>) -> Result<(), E> + 'v;
-
-/// Reads a table, calling `visit` with each part; with `with_entries`, also with each entry.
-pub fn read_table<E: From<Error>>(
-    file: &dyn File,
-    with_entries: bool,
-    visit: &mut TableVisitor<'_, E>,
-) -> Result<TableTotals, E> {
-    reading::run(file, with_entries, visit)
-}

@@ -115,15 +115,14 @@ impl<'f> Parts<'f> {
 
     /// What is wrong with the root block if all parts that it is made of are sound, and it is itself.
     pub(super) fn wrong_root(&self) -> Result<Option<Finding>> {
-        let is_damaged = |finding: &Option<Finding>| finding.is_some();
-        if [&self.root.finding, &self.index.finding, &self.filter.finding]
-            .into_iter()
-            .any(is_damaged)
+        if self.root.finding.is_some()
+            || self.index.finding.is_some()
+            || self.filter.finding.is_some()
         {
             return Ok(None);
         }
         let Some(place) = self.place(PartName::Root)? else { return Ok(None) };
-        let stored = self.block(PartName::Root, place)?.and_then(|block| block.content);
+        let stored = self.content(PartName::Root, place)?;
         let what = "root block: it does not fit the filter and the index".to_owned();
         let finding = Finding::new(Code::IndexDisagrees, self.file.path(), what).at_block(place);
         Ok((self.made_root()? != stored).then_some(finding))
@@ -132,8 +131,8 @@ impl<'f> Parts<'f> {
     /// The content of the root block that filter and index have, if both are readable.
     pub(super) fn made_root(&self) -> Result<Option<Vec<u8>>> {
         let Some(footer) = self.report.footer else { return Ok(None) };
-        let filter = self.block(PartName::Filter, footer.filter)?.and_then(|it| it.content);
-        let index = self.block(PartName::Index, footer.index)?.and_then(|it| it.content);
+        let filter = self.content(PartName::Filter, footer.filter)?;
+        let index = self.content(PartName::Index, footer.index)?;
         Ok(filter.zip(index).and_then(|(filter, index)| {
             let filter = (footer.filter.offset, &*filter);
             Root::build(footer.id, filter, (footer.index.offset, &*index)).ok()
@@ -146,10 +145,14 @@ impl<'f> Parts<'f> {
         Ok(Some(StoredBlock::of(read_part(self.file, handle)?, id, kind, handle)))
     }
 
+    /// Its content, if it is readable.
+    pub(super) fn content(&self, name: PartName, handle: Handle) -> Result<Option<Vec<u8>>> {
+        Ok(self.block(name, handle)?.and_then(|block| block.content))
+    }
+
     /// The data block at this place, if it is readable.
     pub(super) fn data_block(&self, handle: Handle) -> Result<Option<Block>> {
-        let content = self.block(PartName::Data(0), handle)?.and_then(|block| block.content);
-        Ok(content.and_then(|content| Block::new(content).ok()))
+        Ok(self.content(PartName::Data(0), handle)?.and_then(|content| Block::new(content).ok()))
     }
 
     pub(super) fn handle(&self, position: usize) -> Option<Handle> {

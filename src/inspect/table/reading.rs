@@ -1,4 +1,4 @@
-//! Reads a table from end to end, as [`read_table`](super::read_table) promises.
+//! Reads a table from end to end.
 
 use super::data::{DataBlock, DataReader};
 use super::parts::{self, Parts};
@@ -12,7 +12,8 @@ use crate::format::table::{Footer, Handle, Properties};
 use crate::inspect::finding::{Code, Finding};
 use crate::vfs::File;
 
-pub(super) fn run<E: From<Error>>(
+/// Reads a table, calling `visit` with each part; with `with_entries`, also with each entry.
+pub fn read_table<E: From<Error>>(
     file: &dyn File,
     with_entries: bool,
     visit: &mut TableVisitor<'_, E>,
@@ -151,15 +152,12 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
     fn hidden(&mut self, block: &Block) -> Option<(u64, String)> {
         let filter = self.parts.filter.value.as_ref()?;
         let mut hidden: Option<(u64, String)> = None;
-        self.user.clear();
-        self.user.extend_from_slice(block.prefix());
         for entry in 0..block.count() {
             let suffix = block.suffix(entry);
             if entry > 0 && suffix == block.suffix(entry - 1) {
                 continue;
             }
-            self.user.truncate(block.prefix().len());
-            self.user.extend_from_slice(suffix);
+            block.user_key_into(entry, &mut self.user);
             if !filter.may_contain(filter::hash(&self.user)) {
                 let user = &self.user;
                 hidden.get_or_insert_with(|| (0, user.escape_ascii().to_string())).0 += 1;
@@ -172,8 +170,6 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
     fn entries(&mut self, block: &Block) -> Result<(), E> {
         let totals = &mut self.totals;
         let (prefix, user) = (block.prefix(), &mut self.user);
-        user.clear();
-        user.extend_from_slice(prefix);
         for entry in 0..block.count() {
             let (suffix, trailer, value) =
                 (block.suffix(entry), block.trailer(entry), block.value(entry));
@@ -190,8 +186,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             let (low, high) = totals.seqnos.unwrap_or((seqno, seqno));
             totals.seqnos = Some((low.min(seqno), high.max(seqno)));
             if self.with_entries {
-                user.truncate(prefix.len());
-                user.extend_from_slice(suffix);
+                block.user_key_into(entry, user);
                 (self.visit)(TableItem::Entry(EntryReport { key: user, trailer, value }))?;
             }
         }

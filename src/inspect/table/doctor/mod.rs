@@ -154,9 +154,7 @@ fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
     };
     let causes = match (finding.code, part) {
         _ if let Some((offset, bit)) = flipped => {
-            let mut byte = [0];
-            parts.file.read_at(&mut byte, offset)?;
-            let bytes = vec![byte[0] ^ 1 << bit];
+            let bytes = inspect::flipped_back(parts.file, (offset, bit))?;
             cure = Some(Cure { offset, bytes, from: "the checksum" });
             vec![DamageCause::FlippedBit { offset, bit }]
         }
@@ -212,13 +210,28 @@ pub fn write_fixed(
     changes: &BTreeMap<u64, Vec<u8>>,
     copy: &Path,
 ) -> Result<u64> {
-    write_new(vfs, copy, |copy| {
-        let ends = changes.iter().filter(|(_, bytes)| bytes.is_empty());
-        let end = ends.map(|(offset, _)| *offset).min();
-        inspect::copy(file, &**copy, end.unwrap_or(u64::MAX))?;
-        for (offset, bytes) in changes.iter().filter(|(_, bytes)| !bytes.is_empty()) {
-            copy.write_at(bytes, *offset)?;
+    write_new(vfs, copy, |copy| copy_checked(file, changes, &**copy))
+}
+
+/// Like [`write_fixed`], into a file that is there and is not synced.
+pub(in crate::inspect) fn copy_checked(
+    file: &dyn File,
+    changes: &BTreeMap<u64, Vec<u8>>,
+    copy: &dyn File,
+) -> Result<u64> {
+    let end = changes.iter().find(|(_, bytes)| bytes.is_empty()).map_or(u64::MAX, |(end, _)| *end);
+    let (mut buffer, mut at) = (vec![0; 1 << 20], 0);
+    while at < end {
+        let wanted = (end - at).min(buffer.len() as u64) as usize;
+        let read = file.read_at(&mut buffer[..wanted], at)?;
+        if read == 0 {
+            break;
         }
-        Ok(read_table(&**copy, false, &mut |_| Ok::<(), Error>(()))?.damaged)
-    })
+        copy.write_at(&buffer[..read], at)?;
+        at += read as u64;
+    }
+    for (offset, bytes) in changes.iter().filter(|(_, bytes)| !bytes.is_empty()) {
+        copy.write_at(bytes, *offset)?;
+    }
+    Ok(read_table(copy, false, &mut |_| Ok::<(), Error>(()))?.damaged)
 }

@@ -158,7 +158,7 @@ fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
     }
     let (Some(filter), Some(properties)) = (filter, properties) else { return Ok(None) };
     let Some(offset) = properties.end() else { return Ok(None) };
-    let content = parts.block(PartName::Properties, properties)?.and_then(|block| block.content);
+    let content = parts.content(PartName::Properties, properties)?;
     let said = content.and_then(|content| Properties::decode(&content).ok());
     let Some(said) = said.filter(|said| said.data_bytes == filter_at) else { return Ok(None) };
     let (id, version) = (said.id, said.format_version);
@@ -168,7 +168,7 @@ fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
     let mut bytes = sealed(id, BlockKind::Index, &content, offset);
     let index = Handle { offset, size: bytes.len() as u32 };
     if version > 1 {
-        let kept = parts.block(PartName::Filter, filter)?.and_then(|block| block.content);
+        let kept = parts.content(PartName::Filter, filter)?;
         let root = kept.map(|kept| Root::build(id, (filter.offset, &kept), (offset, &content)));
         let Some(Ok(root)) = root else { return Ok(None) };
         bytes.extend(sealed(id, BlockKind::Root, &root, offset + bytes.len() as u64));
