@@ -35,6 +35,14 @@ impl LevelStats {
     }
 }
 
+impl<'a> std::iter::Sum<&'a TableMeta> for LevelStats {
+    fn sum<I: Iterator<Item = &'a TableMeta>>(tables: I) -> LevelStats {
+        let mut sums = LevelStats::default();
+        tables.for_each(|table| sums.add(table));
+        sums
+    }
+}
+
 /// Latency percentiles in microseconds, accurate to about 1 %.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]

@@ -73,8 +73,9 @@ fn amplification(stats: &Stats) -> impl Serialize + use<> {
 
 fn figures(db: &Db) -> impl Serialize + use<> {
     let (stats, recovery) = (db.stats(), db.recovery());
-    let levels = lsm::levels_of(&db.tables());
-    let (total, life) = (lsm::total(&levels), stats.lifetime);
+    let tables = db.tables();
+    let levels = lsm::levels_of(&tables);
+    let (total, life) = (lsm::total(&tables), stats.lifetime);
     let top = levels.iter().find(|level| level.level == Level(0));
     fields!(
         last_seq: stats.last_seqno,
@@ -83,7 +84,7 @@ fn figures(db: &Db) -> impl Serialize + use<> {
         logs: recovery.logs,
         log_replayed_bytes: recovery.replayed_bytes,
         levels: levels.len(),
-        l0_tables: top.map_or(0, |level| level.tables),
+        l0_tables: top.map_or(0, |level| level.sums.tables),
         l0_runs: top.map_or(0, |level| level.runs),
         tables: total.tables,
         table_bytes: total.bytes,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde::Serialize;
 
-use super::{Dump, damage_count};
+use super::Dump;
 use crate::FileNumber;
 use crate::cli::{CommandError, Common, Outcome, Output, fields, finding, plural};
 use crate::inspect::frames::Expect;
@@ -305,17 +305,11 @@ fn one(
     if let Some(version) = version {
         tree::version(dump, &version)?;
     }
-    end_of_file(dump, file, shown, totals.damaged)?;
+    dump.end_of_file(file.path(), &plural(shown, "edit"), totals.damaged)?;
     counts.edits += shown;
     counts.torn += totals.torn;
     counts.damaged += totals.damaged;
     Ok(totals.damaged == 0)
-}
-
-fn end_of_file(dump: &mut Dump<'_>, file: &dyn File, edits: u64, damaged: u64) -> Outcome<()> {
-    let (path, edits) = (file.path().display(), plural(edits, "edit"));
-    dump.out.line(format!("{path}: {edits}, {}", damage_count(damaged)))?;
-    dump.complain(file.path(), damaged)
 }
 
 fn print(dump: &mut Dump<'_>, item: &ManifestItem<'_>) -> Outcome<()> {

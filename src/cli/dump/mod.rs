@@ -9,24 +9,24 @@ mod table;
 mod wal;
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::Attributes;
-use crate::Keyspace;
 use crate::cli::{
     ByteString, CommandError, KeyFields, Outcome, Output, Status, args, fields, finding, plural,
     run_parsed, waiting,
 };
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::store::{self, Live};
+use crate::inspect::table::EntryReport;
 use crate::inspect::{Finding, InternalKey, utc};
 use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, File, Vfs};
-use crate::{Error, Result};
+use crate::vfs::{Access, File, Vfs, open_if_there};
+use crate::{Attributes, Error, Keyspace, Level, Result, ValueKind};
 
 pub(crate) use manifest::ManifestArgs;
 pub(crate) use table::TableArgs;
@@ -102,6 +102,15 @@ impl<'o> Dump<'o> {
         Ok(())
     }
 
+    /// Dumps each table of the paths, with its level if a manifest says it.
+    fn tables(
+        &mut self,
+        paths: &[PathBuf],
+        one: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> Outcome<bool>,
+    ) -> Outcome<()> {
+        self.all(paths, |live| live.tables, one)
+    }
+
     /// Opens the files that a path stands for. All are opened before the first is read, so a writer that
     /// removes one meanwhile does no harm.
     fn targets<X: Default>(
@@ -119,7 +128,7 @@ impl<'o> Dump<'o> {
             let (mut shown, mut targets) = (Vec::new(), Vec::new());
             for (file, extra) in pick(live) {
                 shown.push(file.clone());
-                match open(&self.vfs, &file, Some(path)) {
+                match open(&self.vfs, &file, path) {
                     Err(moved @ Error::Moved { .. }) => return Err(moved),
                     file => targets.push((file, extra)),
                 }
@@ -162,6 +171,14 @@ impl<'o> Dump<'o> {
         Ok(self.status)
     }
 
+    /// Prints the last line about a file.
+    fn end_of_file(&mut self, path: &Path, counts: &str, damaged: u64) -> Outcome<()> {
+        let damage =
+            if damaged == 0 { "no damage".to_owned() } else { plural(damaged, "damaged place") };
+        self.out.line(format!("{}: {counts}, {damage}", path.display()))?;
+        self.complain(path, damaged)
+    }
+
     /// Reports on standard error that a dumped file is damaged.
     fn complain(&mut self, path: &Path, damaged: u64) -> Outcome<()> {
         if damaged > 0 {
@@ -177,16 +194,6 @@ impl<'o> Dump<'o> {
         format!("\"{}\"", self.out.user_key(key))
     }
 
-    fn quoted_value(&self, value: &[u8]) -> String {
-        format!("\"{}\"", self.out.value(value))
-    }
-
-    /// Where a deleted range ends.
-    fn range_end(&self, from: &[u8], to: &[u8]) -> String {
-        let end = Keyspace::split_end(from, to);
-        end.map_or("to the end".to_owned(), |end| format!("up to {}", self.quoted(end)))
-    }
-
     /// A stored key in quotes, after the number of its keyspace if it has one: `#2"ada"`.
     fn quoted_key(&self, stored: &[u8]) -> String {
         let KeyFields { keyspace, key } = self.out.key_fields(stored);
@@ -195,11 +202,33 @@ impl<'o> Dump<'o> {
 
     /// `"bar"#14,DEL`.
     fn key(&self, key: &InternalKey) -> String {
-        let kind = match key.trailer.kind() {
-            Some(kind) => kind.to_string(),
-            None => format!("kind {}", key.trailer.0 as u8),
-        };
-        format!("{}#{},{kind}", self.quoted_key(&key.user), key.trailer.seqno())
+        format!("{}{}", self.quoted_key(&key.user), key.trailer)
+    }
+
+    /// Appends an entry or an operation: `"bar"#14,PUT = "value"`. There may be millions, so the usual ones do not allocate.
+    fn entry_into(&self, line: &mut Vec<u8>, entry: &EntryReport<'_>) {
+        let KeyFields { keyspace, key } = self.out.key_fields(entry.key);
+        line.extend_from_slice(keyspace.unwrap_or_default().as_bytes());
+        line.push(b'"');
+        self.out.user_key_into(line, key.0);
+        // Writing to memory cannot fail.
+        let _ = write!(line, "\"{}", entry.trailer);
+        match entry.trailer.kind() {
+            Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
+                let (attributes, value) = Attributes::of(kind, entry.value);
+                line.extend_from_slice(b" = \"");
+                self.out.value_into(line, value);
+                line.push(b'"');
+                line.extend_from_slice(described(attributes).as_bytes());
+            }
+            Some(ValueKind::DeleteRange) => {
+                let _ = match Keyspace::split_end(entry.key, entry.value) {
+                    Some(end) => write!(line, " up to {}", self.quoted(end)),
+                    None => write!(line, " to the end"),
+                };
+            }
+            Some(ValueKind::Delete) | None => {}
+        }
     }
 
     fn header(&mut self, header: &FileHeader) -> Outcome<()> {
@@ -264,13 +293,12 @@ impl<'o> Dump<'o> {
     }
 }
 
-/// Opens a file. If one from a store's directory is gone, it is missing if the manifest still names
+/// Opens a file of a store. If it is gone, it is missing if the manifest still names
 /// it; otherwise a writer has removed it meanwhile.
-fn open(vfs: &dyn Vfs, path: &Path, dir: Option<&Path>) -> Result<Arc<dyn File>> {
-    let dir = match (vfs.open(path, Access::Read), dir) {
-        (Err(error), Some(dir)) if error.is_not_found() => dir,
-        (opened, _) => return opened,
-    };
+fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
+    if let Some(file) = open_if_there(vfs, path)? {
+        return Ok(file);
+    }
     Err(if store::live(vfs, dir)?.names(path) {
         Error::corruption(path, None, "it is missing, but the manifest names it")
     } else {
@@ -289,14 +317,6 @@ fn described(attributes: Attributes) -> String {
     let Attributes { expires_ms, tag } = attributes;
     let expires = expires_ms.map_or(String::new(), |at| format!(" until {}", utc(at)));
     if tag == 0 { expires } else { format!("{expires} tag {tag}") }
-}
-
-/// The end of a file's last line.
-fn damage_count(damaged: u64) -> String {
-    match damaged {
-        0 => "no damage".to_owned(),
-        count => plural(count, "damaged place"),
-    }
 }
 
 /// An offset in decimal or, with `0x`, in hexadecimal.

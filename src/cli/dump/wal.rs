@@ -175,10 +175,8 @@ fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> Outcome {
 
 /// Shows the header of a log that is salvaged, and its problems.
 fn told(dump: &mut Dump<'_>, item: &LogItem<'_>) -> Outcome<()> {
-    match item {
-        LogItem::Header(_) => {}
-        _ if item.finding().is_none() => return Ok(()),
-        _ => {}
+    if !matches!(item, LogItem::Header(_)) && item.finding().is_none() {
+        return Ok(());
     }
     print::item(dump, item, &mut RecordFilter::new(None, None, false))
 }

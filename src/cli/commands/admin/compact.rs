@@ -3,12 +3,12 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use super::lsm::{self, LevelRow};
+use super::lsm;
 use crate::cli::args::RangeArgs;
 use crate::cli::commands::{range, session};
 use crate::cli::{Args, CommandError, Orderly, Outcome, Output, Status, fields, plural, size};
 use crate::inspect::versions::KeyRange;
-use crate::{Db, Error, Stats};
+use crate::{Db, Error, LevelStats, Stats};
 
 /// How often the progress bar is updated and signals are checked.
 const TICK: Duration = Duration::from_millis(20);
@@ -24,19 +24,15 @@ pub(in crate::cli::commands) fn compact(
     let range = range::within(args, session::keyspace_there(args, &db)?, range);
     // From here on, a signal cancels the running merge and closes the store cleanly.
     let orderly = Orderly::begin();
-    let (before, flushed) = (tree(&db), db.stats().memtable_entries);
+    let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
     if !range::is_empty(&range) {
         run(&db, &range, &orderly, out)?;
     }
-    let (after, stats) = (tree(&db), db.stats());
+    let (after, stats) = (lsm::total(&db.tables()), db.stats());
     session::close(db, false)?;
     orderly.check()?;
     print(&before, &after, flushed, &stats, out)?;
     Ok(Status::Done)
-}
-
-fn tree(db: &Db) -> LevelRow {
-    lsm::total(&lsm::levels_of(&db.tables()))
 }
 
 /// Compacts in a separate thread while this one shows progress and checks for signals.
@@ -78,8 +74,8 @@ fn work(db: &Db, range: &KeyRange) -> u64 {
 
 /// Prints the tree before and after, and what was done; `flushed` entries were only in the log.
 fn print(
-    before: &LevelRow,
-    after: &LevelRow,
+    before: &LevelStats,
+    after: &LevelStats,
     flushed: u64,
     stats: &Stats,
     out: &mut Output,
@@ -111,6 +107,6 @@ fn print(
     ))
 }
 
-fn described(tree: &LevelRow) -> String {
+fn described(tree: &LevelStats) -> String {
     format!("{}, {}, {} entries", plural(tree.tables, "table"), size(tree.bytes), tree.entries)
 }

@@ -1,14 +1,12 @@
 //! `lsm`: shows the LSM tree, level by level and table by table.
 
-use serde::Serialize;
-
 use super::amplification;
 use crate::cli::args::RangeArgs;
 use crate::cli::commands::{range, session};
-use crate::cli::{Args, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::cli::{Args, ByteString, Outcome, Output, Status, TextTable, fields, plural, size};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
-use crate::{Db, Level, Result, Stats};
+use crate::{Db, Level, LevelStats, Result, Stats};
 
 /// Width of the longest bar, in terminal cells.
 const BAR_MAX: usize = 24;
@@ -100,16 +98,17 @@ impl TreeReport {
     fn print_levels(&self, out: &mut Output) -> Outcome<()> {
         let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
         let mut rows: Vec<String> =
-            self.levels.iter().map(|it| figures(&it.level.to_string(), it)).collect();
+            self.levels.iter().map(|it| figures(&it.level.to_string(), it.sums, it.runs)).collect();
         if rows.len() > 1 {
-            rows.push(figures("all", &total(&self.levels)));
+            let runs = self.levels.iter().map(|level| level.runs).sum();
+            rows.push(figures("all", total(&self.tables), runs));
         }
         let width = bar_width(header, &rows, out.width());
-        let largest = self.levels.iter().map(|level| level.bytes).max().unwrap_or(0);
+        let largest = self.levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
         let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
         for (index, row) in rows.iter().enumerate() {
             let (bar, keys) = self.levels.get(index).map_or_else(Default::default, |it| {
-                let bar = out.drawn(&bar(it.bytes, largest, width));
+                let bar = out.drawn(&bar(it.sums.bytes, largest, width));
                 (bar, keys(out, &it.smallest, &it.largest))
             });
             table.row(format_args!("{row}\t{bar}\t{keys}"));
@@ -144,11 +143,14 @@ impl TreeReport {
     }
 
     fn report(&self, within: &Within, out: &mut Output) -> Outcome<()> {
-        for level in &self.levels {
-            out.report(fields!("level", ..level))?;
+        for LevelRow { level, sums, runs, smallest, largest } in &self.levels {
+            let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
+            let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
+            let (smallest, largest) = (ByteString(smallest), ByteString(largest));
+            out.report(fields!("level", level, ..sums, smallest, largest))?;
         }
         print_tables(&within.tables, out)?;
-        let all = total(&self.levels);
+        let all = total(&self.tables);
         let of_range = |number| (within.range != KeyRange::default()).then_some(number);
         out.summary(fields!(
             tables: all.tables,
@@ -164,8 +166,8 @@ impl TreeReport {
     }
 }
 
-fn figures(name: &str, level: &LevelRow) -> String {
-    let LevelRow { tables, runs, entries, tombstones, .. } = level;
+fn figures(name: &str, level: LevelStats, runs: u64) -> String {
+    let LevelStats { tables, entries, tombstones, .. } = level;
     let (bytes, density) = (size(level.bytes), density(level.bytes, level.raw_bytes));
     format!("{name}\t{tables}\t{runs}\t{bytes}\t{density}\t{entries}\t{tombstones}")
 }
@@ -217,63 +219,34 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> 
 }
 
 /// The tables of one level.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug)]
 pub(super) struct LevelRow {
     pub(super) level: Level,
-    pub(super) tables: u64,
+    pub(super) sums: LevelStats,
     /// Sorted runs: how many of its tables may hold the same key.
     pub(super) runs: u64,
-    pub(super) bytes: u64,
-    /// Bytes of keys and values before compression.
-    pub(super) raw_bytes: u64,
-    pub(super) entries: u64,
-    pub(super) tombstones: u64,
-    #[serde(serialize_with = "crate::types::bytes")]
-    pub(super) smallest: Vec<u8>,
-    #[serde(serialize_with = "crate::types::bytes")]
-    pub(super) largest: Vec<u8>,
-}
-
-impl LevelRow {
-    fn add(&mut self, table: &TableMeta) {
-        if self.tables == 0 || table.smallest.user < self.smallest {
-            self.smallest.clone_from(&table.smallest.user);
-        }
-        if self.tables == 0 || self.largest < table.largest.user {
-            self.largest.clone_from(&table.largest.user);
-        }
-        self.tables += 1;
-        self.bytes += table.size;
-        self.raw_bytes += table.raw_bytes;
-        self.entries += table.entries;
-        self.tombstones += table.tombstones;
-    }
+    smallest: Vec<u8>,
+    largest: Vec<u8>,
 }
 
 /// The levels that have tables, L0 first.
 pub(super) fn levels_of(tables: &[(Level, TableMeta)]) -> Vec<LevelRow> {
-    let mut levels: Vec<LevelRow> = Vec::new();
-    for group in tables.chunk_by(|(one, _), (other, _)| one == other) {
-        let mut row = LevelRow { level: group[0].0, ..LevelRow::default() };
-        group.iter().for_each(|(_, table)| row.add(table));
-        row.runs = runs(group.iter().map(|(_, table)| table).collect());
-        levels.push(row);
-    }
-    levels
+    let row = |group: &[(Level, TableMeta)]| {
+        let tables = || group.iter().map(|(_, table)| table);
+        LevelRow {
+            level: group[0].0,
+            sums: tables().sum(),
+            runs: runs(tables().collect()),
+            smallest: tables().map(|it| &it.smallest.user).min().cloned().unwrap_or_default(),
+            largest: tables().map(|it| &it.largest.user).max().cloned().unwrap_or_default(),
+        }
+    };
+    tables.chunk_by(|(one, _), (other, _)| one == other).map(row).collect()
 }
 
 /// All levels as one.
-pub(super) fn total(levels: &[LevelRow]) -> LevelRow {
-    let mut total = LevelRow::default();
-    for level in levels {
-        total.tables += level.tables;
-        total.runs += level.runs;
-        total.bytes += level.bytes;
-        total.raw_bytes += level.raw_bytes;
-        total.entries += level.entries;
-        total.tombstones += level.tombstones;
-    }
-    total
+pub(super) fn total(tables: &[(Level, TableMeta)]) -> LevelStats {
+    tables.iter().map(|(_, table)| table).sum()
 }
 
 /// The number of sorted runs: the fewest sets of non-overlapping tables.
@@ -331,14 +304,14 @@ mod tests {
             db.flush()?;
         }
         let levels = levels_of(&db.tables());
-        assert_eq!((levels.len(), levels[0].tables, levels[0].runs), (1, 5, 3));
+        assert_eq!((levels.len(), levels[0].sums.tables, levels[0].runs), (1, 5, 3));
         assert_eq!((&*levels[0].smallest, &*levels[0].largest), (&b"a"[..], &b"i"[..]));
-        assert_eq!(levels[0].entries, 10);
+        assert_eq!(levels[0].sums.entries, 10);
         drop(db);
         let db = crate::Db::open(dir.path())?;
         db.compact::<&[u8], _>(..)?;
         let levels = levels_of(&db.tables());
-        assert_eq!((levels[0].runs, levels[0].tables, levels[0].entries), (1, 1, 9));
+        assert_eq!((levels[0].runs, levels[0].sums.tables, levels[0].sums.entries), (1, 1, 9));
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{HistoryArgs, open};
-use crate::cli::{Dump, Outcome, Status, fields, finding, plural};
+use crate::cli::{Dump, Outcome, fields, finding, plural};
 use crate::inspect::directory::check_directory;
 use crate::inspect::manifest::history::Moment;
 use crate::inspect::view::View;
@@ -52,9 +52,6 @@ fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> Outcome<(u64, u64)> {
     for one in &found {
         dump.status = dump.status.combine(finding::status(one));
         finding::print(dump.out, one)?;
-    }
-    if damaged > 0 {
-        dump.status = dump.status.combine(Status::Damage);
     }
     Ok((damaged, found.len() as u64 - damaged))
 }

@@ -118,9 +118,7 @@ impl Film {
 
     /// The edits as events, each with the tables it added to each level.
     fn events(&self, name: &str, end: &State) -> String {
-        let left = (0..=Level::MAX.0).map(Level);
-        let left: Vec<_> =
-            left.flat_map(|level| end.tree.level(level).map(move |it| (level, it))).collect();
+        let left: Vec<_> = end.tables().collect();
         let all = self.edits.iter().flat_map(|edit| &edit.added).map(|(level, it)| (*level, it));
         // If the tree is empty in the end, its largest table determines the axis.
         let largest = all.max_by_key(|(_, table)| table.size).map(|(_, table)| (Level(0), table));

@@ -28,7 +28,7 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) ->
         return Err(no_such_edit(at));
     };
     let state = &version.state;
-    let (edit, all) = (state.edits, sums(tables_of(state)));
+    let (edit, all) = (state.edits, sums(state));
     if dump.out.is_json() {
         report_version(dump, &version)?;
     }
@@ -36,7 +36,7 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) ->
     dump.out.line(format!("version after edit {edit}, {time}, {made}: {tables}, {bytes}"))?;
     if all.tables > 0 {
         let levels = (0..=Level::MAX.0).map(Level);
-        dump.out.levels("size", levels.map(|it| (it, sums(state.tree.level(it)))))?;
+        dump.out.levels("size", levels.map(|it| (it, state.tree.level(it).sum())))?;
     }
     if !dump.out.is_json() {
         version_rows(dump, state)?;
@@ -66,7 +66,7 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64
         table_change(dump, "added", *level, None, table)?;
     }
     count += log_changes(dump, &before, &after)?;
-    let (was, is) = (sums(tables_of(&before)), sums(tables_of(&after)));
+    let (was, is) = (sums(&before), sums(&after));
     dump.out.line(format!(
         "edit {from} to {to}: {}, tables {} to {}, {} to {}",
         plural(count, "change"),
@@ -156,29 +156,21 @@ fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> Outcome<u6
     Ok(count)
 }
 
-fn tables_of(state: &State) -> impl Iterator<Item = &TableMeta> {
-    state.tables().map(|(_, table)| table)
-}
-
-fn sums<'a>(tables: impl IntoIterator<Item = &'a TableMeta>) -> LevelStats {
-    let mut sums = LevelStats::default();
-    tables.into_iter().for_each(|table| sums.add(table));
-    sums
+fn sums(state: &State) -> LevelStats {
+    state.tables().map(|(_, table)| table).sum()
 }
 
 /// Prints the tables and logs of a version.
 pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> Outcome<()> {
     let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
-    let mut is_empty = true;
     for (level, table) in state.tables() {
-        is_empty = false;
         let TableMeta { number, entries, tombstones, smallest, largest, .. } = table;
         let (bytes, smallest, largest) = (size(table.size), dump.key(smallest), dump.key(largest));
         tree.row(format_args!(
             "{level}\t{number}\t{bytes}\t{entries}\t{tombstones}\t{smallest} .. {largest}"
         ));
     }
-    if is_empty {
+    if state.tree.count() == 0 {
         dump.out.line("no tables")?;
     } else {
         dump.out.table(&tree)?;

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use super::print;
-use crate::cli::dump::{open, verdict};
+use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CommandError, Dump, Outcome, Status, fields, finding};
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::table::{self, BytePlace, PartBytes, PartName};
+use crate::vfs::{Access, Vfs};
 
 /// Bytes per line of a hex dump.
 const LINE_SIZE: usize = 16;
@@ -14,35 +15,31 @@ const LINE_SIZE: usize = 16;
 /// Lists every field of every table.
 pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> Outcome {
     let (mut regions, mut unexplained) = (0, 0);
-    dump.all(
-        paths,
-        |live| live.tables,
-        |dump, file, _level| {
-            let mut part = String::new();
-            let mut is_sound = true;
-            header(dump, file.path(), file.size()?)?;
-            table::layout(file, true, &mut |region| {
-                if !region.is_packed {
-                    regions += 1;
-                    if region.purpose == Purpose::Unexplained {
-                        unexplained += region.size;
-                        is_sound = false;
-                    }
+    dump.tables(paths, |dump, file, _level| {
+        let mut part = String::new();
+        let mut is_sound = true;
+        header(dump, file.path(), file.size()?)?;
+        table::layout(file, true, &mut |region| {
+            if !region.is_packed {
+                regions += 1;
+                if region.purpose == Purpose::Unexplained {
+                    unexplained += region.size;
+                    is_sound = false;
                 }
-                if dump.out.is_json() {
-                    return dump.out.report(fields!("region", packed: region.is_packed, ..region));
-                }
-                if part != region.part {
-                    part.clone_from(&region.part);
-                    dump.out.line(&part)?;
-                }
-                dump.out.line(region_line(&region))
-            })?;
-            let totals = table::read_table(file, false, &mut |item| dump.finding(item.finding()))?;
-            dump.complain(file.path(), totals.damaged)?;
-            Ok(is_sound && totals.damaged == 0)
-        },
-    )?;
+            }
+            if dump.out.is_json() {
+                return dump.out.report(fields!("region", packed: region.is_packed, ..region));
+            }
+            if part != region.part {
+                part.clone_from(&region.part);
+                dump.out.line(&part)?;
+            }
+            dump.out.line(region_line(&region))
+        })?;
+        let totals = table::read_table(file, false, &mut |item| dump.finding(item.finding()))?;
+        dump.complain(file.path(), totals.damaged)?;
+        Ok(is_sound && totals.damaged == 0)
+    })?;
     dump.end(fields!(regions, unexplained_bytes: unexplained))
 }
 
@@ -65,24 +62,20 @@ fn region_line(region: &Region) -> String {
 /// Shows one part of each table.
 pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> Outcome {
     let mut missing = 0;
-    dump.all(
-        paths,
-        |live| live.tables,
-        |dump, file, _level| {
-            let Some(part) = table::part(file, name)? else {
-                missing += 1;
-                dump.out.error(format!("no {name} found in {}", file.path().display()));
-                return Ok(true);
-            };
-            if dump.out.is_json() {
-                report_part(dump, &part)?;
-            } else {
-                dump.out.line(format!("{}: {}", file.path().display(), heading(&part)))?;
-                text_part(dump, &part, hex)?;
-            }
-            Ok(part.finding.is_none())
-        },
-    )?;
+    dump.tables(paths, |dump, file, _level| {
+        let Some(part) = table::part(file, name)? else {
+            missing += 1;
+            dump.out.error(format!("no {name} found in {}", file.path().display()));
+            return Ok(true);
+        };
+        if dump.out.is_json() {
+            report_part(dump, &part)?;
+        } else {
+            dump.out.line(format!("{}: {}", file.path().display(), heading(&part)))?;
+            text_part(dump, &part, hex)?;
+        }
+        Ok(part.finding.is_none())
+    })?;
     if missing > 0 {
         dump.status = dump.status.combine(Status::Negative);
     }
@@ -151,7 +144,7 @@ fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool
 
 /// Explains one byte.
 pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> Outcome {
-    let file = open(&dump.vfs, path, None)?;
+    let file = dump.vfs.open(path, Access::Read)?;
     let Some(place) = table::at(&*file, offset)? else {
         let size = file.size()?;
         let text = format!("{} has only {size} bytes, none at {offset:#x}", path.display());

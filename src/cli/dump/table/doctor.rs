@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::print;
-use crate::cli::dump::{open, verdict};
+use crate::cli::dump::verdict;
 use crate::cli::{CommandError, Dump, Outcome, Status, fields, plural};
 use crate::inspect::store;
 use crate::inspect::table::doctor::{self, Diagnosis};
-use crate::vfs::File;
+use crate::vfs::{Access, File, Vfs};
 
 /// Diagnoses damaged tables, and writes a fixed copy of one.
 pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>) -> Outcome {
@@ -18,33 +18,28 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     let others = all_of(&dump, paths);
     let (mut damaged, mut mended) = (0, 0);
     let mut written = None;
-    dump.all(
-        paths,
-        |live| live.tables,
-        |dump, file, level| {
-            let strangers = others.iter().filter(|other| other.path() != file.path());
-            let strangers: Vec<&dyn File> = strangers.map(|other| &**other).collect();
-            let mut diagnoses = doctor::doctor(file, &strangers)?;
-            for diagnosis in &mut diagnoses {
-                diagnosis.finding = diagnosis.finding.clone().in_level(level);
-                tell(dump, diagnosis)?;
-            }
-            let cured = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();
-            damaged += diagnoses.len() as u64;
-            mended += cured as u64;
-            let (path, problems) =
-                (file.path().display(), plural(diagnoses.len() as u64, "problem"));
-            dump.out.line(match diagnoses.len() {
-                0 => format!("{path}: sound, nothing to do"),
-                _ => format!("{path}: {problems}, of which {cured} can be fixed"),
-            })?;
-            if let Some(copy) = copy {
-                written = write(dump, file, &diagnoses, copy)?;
-                return Ok(diagnoses.is_empty() || written.is_some());
-            }
-            Ok(diagnoses.is_empty())
-        },
-    )?;
+    dump.tables(paths, |dump, file, level| {
+        let strangers = others.iter().filter(|other| other.path() != file.path());
+        let strangers: Vec<&dyn File> = strangers.map(|other| &**other).collect();
+        let mut diagnoses = doctor::doctor(file, &strangers)?;
+        for diagnosis in &mut diagnoses {
+            diagnosis.finding = diagnosis.finding.clone().in_level(level);
+            tell(dump, diagnosis)?;
+        }
+        let cured = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();
+        damaged += diagnoses.len() as u64;
+        mended += cured as u64;
+        let (path, problems) = (file.path().display(), plural(diagnoses.len() as u64, "problem"));
+        dump.out.line(match diagnoses.len() {
+            0 => format!("{path}: sound, nothing to do"),
+            _ => format!("{path}: {problems}, of which {cured} can be fixed"),
+        })?;
+        if let Some(copy) = copy {
+            written = write(dump, file, &diagnoses, copy)?;
+            return Ok(diagnoses.is_empty() || written.is_some());
+        }
+        Ok(diagnoses.is_empty())
+    })?;
     if written.is_some_and(|left| left > 0) {
         dump.status = dump.status.combine(Status::Losses);
     }
@@ -59,7 +54,7 @@ fn all_of(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
             true => store::live(&dump.vfs, path).map_or_else(|_| Vec::new(), |live| live.tables),
             false => vec![(path.clone(), None)],
         };
-        files.extend(tables.iter().filter_map(|(path, _)| open(&dump.vfs, path, None).ok()));
+        files.extend(tables.iter().filter_map(|(path, _)| dump.vfs.open(path, Access::Read).ok()));
     }
     files
 }

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use super::print;
-use crate::cli::dump::{open, verdict};
+use crate::cli::dump::verdict;
 use crate::cli::{Dump, Outcome, Status, fields, plural};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem};
+use crate::vfs::{Access, Vfs};
 
 /// Looks a key up in one table.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
-    let file = open(&dump.vfs, path, None)?;
+    let file = dump.vfs.open(path, Access::Read)?;
     let totals = table::get(&*file, user, &mut |item| print(&mut dump, &item))?;
     if totals.false_positive {
         dump.out.line("the filter let the key pass: a false positive")?;
@@ -61,7 +62,7 @@ fn version(
         return dump.out.report(fields!("version", entry, ..version, offset));
     }
     let mut line = format!("    entry {entry}: ").into_bytes();
-    print::entry_text(dump, &mut line, found);
+    dump.entry_into(&mut line, found);
     if let Some(offset) = offset {
         line.extend_from_slice(format!(", value at {offset:#x}").as_bytes());
     }

@@ -15,23 +15,18 @@ const PREFIXES_SHOWN: usize = 64;
 pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usize) -> Outcome {
     let mut counts = Histogram::default();
     let (mut entries, mut damaged) = (0, 0);
-    dump.all(
-        paths,
-        |live| live.tables,
-        |dump, file, level| {
-            let totals = counts.add(file, prefix_size, &mut |found| {
-                dump.finding(Some(&found.clone().in_level(level)))
-            })?;
-            entries += totals.entries;
-            damaged += totals.damaged;
-            if totals.damaged > 0 {
-                let (path, places) =
-                    (file.path().display(), plural(totals.damaged, "damaged place"));
-                dump.out.error(format!("{path} has {places}; run: beach-sstDump {path}"));
-            }
-            Ok(totals.damaged == 0)
-        },
-    )?;
+    dump.tables(paths, |dump, file, level| {
+        let totals = counts.add(file, prefix_size, &mut |found| {
+            dump.finding(Some(&found.clone().in_level(level)))
+        })?;
+        entries += totals.entries;
+        damaged += totals.damaged;
+        if totals.damaged > 0 {
+            let (path, places) = (file.path().display(), plural(totals.damaged, "damaged place"));
+            dump.out.error(format!("{path} has {places}; run: beach-sstDump {path}"));
+        }
+        Ok(totals.damaged == 0)
+    })?;
     for (name, title, sizes) in [
         ("key_size", "key sizes in bytes", &counts.keys),
         ("value_size", "value sizes in bytes", &counts.values),

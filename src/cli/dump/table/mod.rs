@@ -10,10 +10,9 @@ use crate::cli::dump::parse_offset;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use super::{Dump, damage_count};
+use super::Dump;
 use crate::cli::{CommandError, Common, Outcome, Output, fields, plural};
-use crate::inspect::table::{PartName, TableItem, TableTotals, read_table};
-use crate::vfs::File;
+use crate::inspect::table::{PartName, TableItem, read_table};
 
 use crate::Keyspace;
 use print::Printer;
@@ -121,40 +120,27 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> Outcome {
 /// Dumps the parts of each table.
 fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> Outcome {
     let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
-    dump.all(
-        paths,
-        |live| live.tables,
-        |dump, file, level| {
-            let mut printer = Printer::new(level);
-            let mut progress = dump.out.reading_bar("read", Some(file.size()?));
-            let totals = read_table(file, with_entries, &mut |item| {
-                if let TableItem::Block(report) = &item {
-                    progress.set(report.handle.offset);
-                }
-                printer.item(dump, &item)
-            })?;
-            drop(progress);
-            end_of_file(dump, file, &totals)?;
-            blocks += totals.blocks;
-            entries += totals.entries;
-            tombstones += totals.tombstones;
-            damaged += totals.damaged;
-            Ok(totals.damaged == 0)
-        },
-    )?;
+    dump.tables(paths, |dump, file, level| {
+        let mut printer = Printer::new(level);
+        let mut progress = dump.out.reading_bar("read", Some(file.size()?));
+        let totals = read_table(file, with_entries, &mut |item| {
+            if let TableItem::Block(report) = &item {
+                progress.set(report.handle.offset);
+            }
+            printer.item(dump, &item)
+        })?;
+        drop(progress);
+        let counts =
+            [(totals.blocks, "block"), (totals.entries, "entry"), (totals.tombstones, "tombstone")];
+        let counts = counts.map(|(count, word)| plural(count, word)).join(", ");
+        dump.end_of_file(file.path(), &counts, totals.damaged)?;
+        blocks += totals.blocks;
+        entries += totals.entries;
+        tombstones += totals.tombstones;
+        damaged += totals.damaged;
+        Ok(totals.damaged == 0)
+    })?;
     dump.end(fields!(blocks, entries, tombstones, damaged))
-}
-
-fn end_of_file(dump: &mut Dump<'_>, file: &dyn File, totals: &TableTotals) -> Outcome<()> {
-    dump.out.line(format!(
-        "{}: {}, {}, {}, {}",
-        file.path().display(),
-        plural(totals.blocks, "block"),
-        plural(totals.entries, "entry"),
-        plural(totals.tombstones, "tombstone"),
-        damage_count(totals.damaged),
-    ))?;
-    dump.complain(file.path(), totals.damaged)
 }
 
 #[cfg(test)]

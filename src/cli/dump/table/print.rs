@@ -1,12 +1,10 @@
 //! Prints the parts of a table as text or NDJSON.
 
-use std::io::Write;
-
 use serde::Serialize;
 
 use crate::Keyspace;
-use crate::cli::dump::{described, verdict};
-use crate::cli::{ByteString, Dump, KeyFields, Outcome, fields, finding, plural};
+use crate::cli::dump::verdict;
+use crate::cli::{ByteString, Dump, Outcome, fields, finding, plural};
 use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};
 use crate::{Attributes, FileNumber, Level, ValueKind};
@@ -49,8 +47,16 @@ impl Printer {
             TableItem::Footer(report) => footer(dump, report),
             TableItem::Properties(handle, properties) => self.properties(dump, *handle, properties),
             TableItem::Filter(handle, report) => self.filter(dump, *handle, report),
-            TableItem::Index(handle, blocks) => self.index(dump, *handle, *blocks),
-            TableItem::Root(handle, leaves) => self.root(dump, *handle, *leaves),
+            TableItem::Index(handle, blocks) => {
+                dump.out.report(fields!("index", ..handle, blocks))?;
+                let (place, blocks) = (self.place(*handle, "index"), plural(*blocks, "block"));
+                dump.out.line(format!("{place}  {blocks}"))
+            }
+            TableItem::Root(handle, leaves) => {
+                dump.out.report(fields!("root", ..handle, leaves))?;
+                let (place, parts) = (self.place(*handle, "root"), plural(*leaves, "part"));
+                dump.out.line(format!("{place}  {parts} of the index"))
+            }
             TableItem::Block(report) => block(dump, report),
             TableItem::Entry(_) => Ok(()),
             TableItem::Damage(damage) => {
@@ -119,17 +125,6 @@ impl Printer {
         };
         dump.out.line(format!("{}  {detail}", self.place(handle, "filter")))
     }
-
-    fn index(&self, dump: &mut Dump<'_>, handle: Handle, blocks: u64) -> Outcome<()> {
-        dump.out.report(fields!("index", ..handle, blocks))?;
-        dump.out.line(format!("{}  {}", self.place(handle, "index"), plural(blocks, "block")))
-    }
-
-    fn root(&self, dump: &mut Dump<'_>, handle: Handle, leaves: u64) -> Outcome<()> {
-        dump.out.report(fields!("root", ..handle, leaves))?;
-        let parts = format!("{} of the index", plural(leaves, "part"));
-        dump.out.line(format!("{}  {parts}", self.place(handle, "root")))
-    }
 }
 
 /// The keys that a finding is about.
@@ -159,10 +154,7 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> Outcome<()> {
         None => String::new(),
     };
     dump.out.line(format!("{path}: table{what}, {size} bytes"))?;
-    let verdict = match &report.damage {
-        Some(damage) => verdict(damage),
-        None => "ok".to_owned(),
-    };
+    let verdict = report.damage.as_ref().map_or("ok".to_owned(), verdict);
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
 }
 
@@ -210,41 +202,9 @@ fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> O
     }
     line.clear();
     line.extend_from_slice(b"    ");
-    entry_text(dump, line, report);
+    dump.entry_into(line, report);
     line.push(b'\n');
     dump.out.bytes(line)
-}
-
-/// Appends `"bar"#14,PUT = "value"`.
-pub(super) fn entry_text(dump: &Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) {
-    let KeyFields { keyspace, key } = dump.out.key_fields(report.key);
-    line.extend_from_slice(keyspace.unwrap_or_default().as_bytes());
-    line.push(b'"');
-    dump.out.user_key_into(line, key.0);
-    // Writing to memory cannot fail.
-    let _ = write!(line, "\"#{}", report.trailer.seqno());
-    match report.trailer.kind() {
-        Some(ValueKind::Put) => {
-            line.extend_from_slice(b",PUT = \"");
-            dump.out.value_into(line, report.value);
-            line.push(b'"');
-        }
-        Some(kind @ ValueKind::PutWith) => {
-            let (attributes, value) = Attributes::of(kind, report.value);
-            line.extend_from_slice(b",PUTWITH = \"");
-            dump.out.value_into(line, value);
-            line.push(b'"');
-            line.extend_from_slice(described(attributes).as_bytes());
-        }
-        Some(ValueKind::Delete) => line.extend_from_slice(b",DEL"),
-        Some(ValueKind::DeleteRange) => {
-            let end = dump.range_end(report.key, report.value);
-            line.extend_from_slice(format!(",DELRANGE {end}").as_bytes());
-        }
-        None => {
-            let _ = write!(line, ",kind {}", report.trailer.0 as u8);
-        }
-    }
 }
 
 /// The NDJSON fields of an entry; only a put has a value, and only a range tombstone an end.

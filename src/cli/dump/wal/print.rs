@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use crate::Keyspace;
-use crate::cli::dump::{damage_count, described, verdict};
+use crate::SeqNo;
+use crate::cli::dump::verdict;
 #[cfg(feature = "server")]
 use crate::cli::raft_log;
 use crate::cli::{Dump, Outcome, fields, finding, plural};
-use crate::inspect::Op;
+use crate::inspect::table::EntryReport;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
-use crate::{Attributes, SeqNo};
+use crate::inspect::{Op, Trailer};
 
 /// Prints a part, and in NDJSON its finding.
 pub(super) fn item(
@@ -40,27 +41,20 @@ pub(super) fn item(
 
 /// The last line about a file.
 pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) -> Outcome<()> {
-    if !dump.out.is_json() {
-        let range = match (totals.first_seqno, totals.last_seqno) {
-            (Some(first), Some(last)) => format!(" (seqno {first}..{last})"),
-            _ => String::new(),
-        };
-        let some = |count, word, rest| match count {
-            0 => String::new(),
-            _ => format!(", {}{rest}", plural(count, word)),
-        };
-        let missing = some(totals.ops_missing, "operation", " missing");
-        let gaps = some(totals.gaps, "gap", "");
-        dump.out.line(format!(
-            "{}: {}, {}, {}{range}{missing}{gaps}, {}",
-            path.display(),
-            plural(totals.frames, "frame"),
-            plural(totals.batches, "batch"),
-            plural(totals.ops, "operation"),
-            damage_count(totals.damaged),
-        ))?;
-    }
-    dump.complain(path, totals.damaged)
+    let range = match (totals.first_seqno, totals.last_seqno) {
+        (Some(first), Some(last)) => format!(" (seqno {first}..{last})"),
+        _ => String::new(),
+    };
+    let some = |count, word, rest| match count {
+        0 => String::new(),
+        _ => format!(", {}{rest}", plural(count, word)),
+    };
+    let missing = some(totals.ops_missing, "operation", " missing");
+    let gaps = some(totals.gaps, "gap", "");
+    let (frames, batches) = (plural(totals.frames, "frame"), plural(totals.batches, "batch"));
+    let ops = plural(totals.ops, "operation");
+    let counts = format!("{frames}, {batches}, {ops}{range}{missing}{gaps}");
+    dump.end_of_file(path, &counts, totals.damaged)
 }
 
 fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> Outcome<()> {
@@ -68,20 +62,10 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> Outcome<()> {
         let op = dump.out.op_fields(op);
         return dump.out.report(fields!("op", seqno, ..op));
     }
-    let key = dump.quoted_key(op.key());
-    let line = match op {
-        Op::Put { value, .. } => format!("    {key}#{seqno},PUT = {}", dump.quoted_value(value)),
-        Op::PutWith { value, .. } => {
-            let (attributes, value) = Attributes::of(op.kind(), value);
-            let value = dump.quoted_value(value);
-            format!("    {key}#{seqno},PUTWITH = {value}{}", described(attributes))
-        }
-        Op::Delete { .. } => format!("    {key}#{seqno},DEL"),
-        Op::DeleteRange { from, to } => {
-            format!("    {key}#{seqno},DELRANGE {}", dump.range_end(from, to))
-        }
-    };
-    dump.out.line(line)
+    let (mut line, trailer) = (b"    ".to_vec(), Trailer::new(seqno, op.kind()));
+    dump.entry_into(&mut line, &EntryReport { key: op.key(), trailer, value: op.value() });
+    line.push(b'\n');
+    dump.out.bytes(&line)
 }
 
 /// Prints what an entry of a Raft log writes, if this operation stores one.
