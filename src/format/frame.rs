@@ -1,5 +1,6 @@
 #![doc = include_str!("../../docs/formats/wal.md")]
 
+mod content;
 mod payload;
 #[cfg(test)]
 mod tests;
@@ -10,6 +11,7 @@ use strum::FromRepr;
 use super::coding::{ByteReader, FlippedBit, crc32, find_flipped_bit, mix};
 use crate::types::FileId;
 
+pub use content::LogRecord;
 pub use payload::{BatchPayload, ClosePayload, EndPayload, GapPayload, MarkPayload};
 
 /// Size of a frame's header, in bytes.
@@ -312,10 +314,7 @@ fn mend_header(
     stored: u32,
     computed: u32,
 ) -> Option<(usize, u8)> {
-    let (byte, bit) = match find_flipped_bit(stored, computed, CHECKED_SIZE)? {
-        FlippedBit::Data { byte, bit } => (byte, bit),
-        FlippedBit::Checksum { bit } => (CHECKED_SIZE + usize::from(bit) / 8, bit % 8),
-    };
+    let (byte, bit) = find_flipped_bit(stored, computed, CHECKED_SIZE)?.place(CHECKED_SIZE);
     let mut header: [u8; FRAME_HEADER_SIZE] = ByteReader::new(bytes).array()?;
     header[byte] ^= 1 << bit;
     let head = head(&header, id, offset)?;

@@ -25,13 +25,13 @@ use super::directory;
 use super::finding::{Code, Finding, Severity};
 use super::frames::Expect;
 use super::manifest::summed_up;
-use super::store::{self, manifest_numbers, open_if_there};
+use super::store::{self, manifest_numbers};
 use super::view::View;
 use crate::error::{Corruption, Error, Result};
 use crate::format::names;
 use crate::format::state::State;
 use crate::types::FileNumber;
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, open_if_there};
 
 /// How to check.
 #[derive(Clone, Copy, Default)]
@@ -67,13 +67,6 @@ impl CheckReport {
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.damaged == 0 && self.failed.is_empty()
-    }
-
-    fn count(&mut self, finding: &Finding) {
-        match finding.severity() {
-            Severity::Damage => self.damaged += 1,
-            Severity::Notice => self.notices += 1,
-        }
     }
 
     fn file(&mut self, bytes: u64) {
@@ -147,7 +140,8 @@ struct Check<'c, E> {
 
 impl<E: From<Error>> Check<'_, E> {
     fn found(&mut self, finding: Finding) -> Result<(), E> {
-        self.report.count(&finding);
+        self.report.damaged += u64::from(finding.is_damage());
+        self.report.notices += u64::from(!finding.is_damage());
         self.reported.insert((finding.code, finding.path.clone()));
         (self.visit)(finding)
     }

@@ -12,13 +12,14 @@ use super::filter::TableFilter;
 use super::index::Index;
 use super::leaf::{Leaf, LeafSpan, TableRoot};
 use super::memory::{TablePart, may_read};
-use super::parts::{read_block, read_footer, read_piece, read_properties};
+use super::parts::{damaged, read_block, read_footer, read_piece, read_properties};
 use super::stats::{Count, HeldPart, Holding, TableStats};
 use super::watch::{Unwatched, Watch};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::block::{Block, BlockKind};
 use crate::format::key::Trailer;
+use crate::format::named;
 use crate::format::table::{FOOTER_SIZE, Handle, Properties, Root, TableMeta};
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::{Access, File, Vfs};
@@ -101,9 +102,7 @@ impl Table {
     /// As [`Table::open`].
     pub fn check_file(file: &dyn File, meta: &TableMeta) -> Result<()> {
         let path = file.path();
-        let size = file.size()?;
-        if size != meta.size {
-            let detail = format!("it has {size} bytes, the manifest says {}", meta.size);
+        if let Some(detail) = named::other_size(file.size()?, meta) {
             return Err(Error::corruption(path, None, detail));
         }
         let (footer, offset) = match read_footer(file) {
@@ -113,12 +112,12 @@ impl Table {
             }
             footer => footer?,
         };
-        let found = (footer.id, footer.filter, footer.properties, footer.index);
-        if found.0 != meta.id {
-            let detail = format!("footer: file id is {}, the manifest says {}", found.0, meta.id);
-            return Err(Error::corruption(path, offset, detail));
+        if let Some(detail) = named::other_table(&footer, meta) {
+            return Err(Error::corruption(path, offset, format!("footer: {detail}")));
         }
-        if found != (meta.id, meta.filter, meta.properties, meta.index) {
+        if [footer.filter, footer.properties, footer.index]
+            != [meta.filter, meta.properties, meta.index]
+        {
             let detail = "footer: blocks are not where the manifest says";
             return Err(Error::corruption(path, offset, detail));
         }
@@ -153,10 +152,8 @@ impl Table {
         let holding = Holding::new(cache.clone());
         if let Some(place) = meta.root() {
             let content = read_block(&*file, meta.id, BlockKind::Root, place)?;
-            let damaged = |reason| {
-                Error::corruption(file.path(), place.offset, format!("root block: {reason}"))
-            };
-            let decoded = Root::decode(&content).map_err(damaged)?;
+            let damaged = damaged(&*file, BlockKind::Root, place);
+            let decoded = Root::decode(&content).map_err(&damaged)?;
             if let Some(cache) = &cache {
                 let cached = TableBlocks::new(Arc::clone(cache), decoded.filter.checksums.len());
                 filter = TableFilter::in_pieces(decoded.filter, cached);
@@ -290,9 +287,8 @@ impl Table {
         let content = read_piece(&*self.file, id, (BlockKind::Index, place), checksum)?;
         watch.read(u64::from(place.size));
         let cache = self.cache.as_ref().filter(|_| keep);
-        let leaf = root.open_leaf(number, content, data_end, cache).map_err(|reason| {
-            Error::corruption(self.path(), place.offset, format!("index block: {reason}"))
-        })?;
+        let leaf = root.open_leaf(number, content, data_end, cache);
+        let leaf = leaf.map_err(damaged(self.file(), BlockKind::Index, place))?;
         let leaf = Arc::new(Cached::new(leaf));
         cached.filter(|_| keep).inspect(|cached| cached.insert(number, &leaf));
         Ok(LeafRef::Own(leaf))
@@ -567,9 +563,7 @@ fn read_index(file: &dyn File, meta: &TableMeta) -> Result<Index> {
     let content = read_block(file, meta.id, BlockKind::Index, meta.index)?;
     Index::new(content, meta.filter.offset)
         .and_then(|index| index.check_last(&meta.largest).map(|()| index))
-        .map_err(|reason| {
-            Error::corruption(file.path(), meta.index.offset, format!("index block: {reason}"))
-        })
+        .map_err(damaged(file, BlockKind::Index, meta.index))
 }
 
 /// The whole index as a single leaf.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::block::{StoredBlock, read_part, turn_back};
-use super::parts::{PartName, Parts, key_at};
+use super::parts::{PartName, Parts};
 use super::search::Stretch;
 use super::{FooterReport, lz4};
 use crate::error::{Error, Result};
@@ -132,17 +132,11 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
     let Some(block) = parts.block(name, handle)? else {
         footer(file, report, &mut push)?;
         let bytes = read_part(file, handle)?;
-        let (finding, flipped, content) = (report.damage.clone(), report.flipped, None);
-        return Ok(Some(PartBytes {
-            is_arranged: false,
-            name,
-            handle,
-            bytes,
-            regions,
-            content,
-            finding,
-            flipped,
-        }));
+        let (finding, flipped) = (report.damage.clone(), report.flipped);
+        let (content, is_arranged) = (None, false);
+        let part =
+            PartBytes { name, handle, bytes, regions, content, is_arranged, finding, flipped };
+        return Ok(Some(part));
     };
     RegionWriter::begin(name.to_string(), handle.offset, &mut push).block(&block, true)?;
     let (packed, regions) = regions.into_iter().partition(|region: &Region| region.is_packed);
@@ -241,5 +235,5 @@ fn name_of(parts: &Parts<'_>, offset: u64) -> Result<Option<PartName>> {
 fn entry_of(field: &Region, block: &Block) -> Option<(u64, InternalKey)> {
     let (_, entry) = field.name.rsplit_once("of entry ")?;
     let entry = entry.parse().ok().filter(|entry| *entry < block.count())?;
-    Some((entry as u64, key_at(block, entry)))
+    Some((entry as u64, block.key(entry)))
 }
