@@ -7,11 +7,9 @@ use std::sync::atomic::Ordering;
 
 use super::state::ServerState;
 use crate::backup::{check_removable, remove};
-use crate::runtime::Runtime;
 use crate::{Error, Result};
 
 /// Where the checkpoint of a store goes: `shop.checkpoint` beside `shop`.
-#[must_use]
 pub(crate) fn place(store: &Path) -> PathBuf {
     let mut name = store.as_os_str().to_owned();
     name.push(".checkpoint");
@@ -25,8 +23,7 @@ pub(crate) fn place(store: &Path) -> PathBuf {
 pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
     let made = replace(server, &place(&server.dir)).map_err(|error| error.to_string());
     if made.is_ok() {
-        let now_s = i64::try_from(server.runtime.now_ms() / 1000).unwrap_or(0);
-        server.saved_s.store(now_s, Ordering::Release);
+        server.saved_s.store(server.now_s(), Ordering::Release);
     }
     *server.save_failure.lock() = made.as_ref().err().cloned();
     server.is_saving.store(false, Ordering::Release);
@@ -35,11 +32,7 @@ pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
 
 /// The previous checkpoint stays until the new one is complete, under one name or the other.
 fn replace(server: &ServerState, target: &Path) -> Result<()> {
-    let [new, old] = ["new", "old"].map(|what| {
-        let mut name = target.as_os_str().to_owned();
-        name.push(format!(".{what}"));
-        PathBuf::from(name)
-    });
+    let [new, old] = ["new", "old"].map(|what| target.with_added_extension(what));
     check_removable(target).and_then(|()| remove(&new))?;
     server.db.checkpoint(&new)?;
     let failed = |error| Error::io("replace", target, error);

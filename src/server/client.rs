@@ -91,7 +91,6 @@ impl InputBuffer {
     }
 
     /// The number of unanswered bytes.
-    #[must_use]
     pub(crate) fn size(&self) -> usize {
         self.end - self.start
     }
@@ -123,25 +122,21 @@ impl InputBuffer {
     }
 
     /// The arguments of that request.
-    #[must_use]
     pub(crate) fn request(&self) -> Arguments<'_> {
         self.parser.arguments(&self.bytes[self.start..self.end])
     }
 
     /// That request as it was sent.
-    #[must_use]
     pub(crate) fn request_bytes(&self) -> &[u8] {
         &self.bytes[self.start..self.start + self.parser.size()]
     }
 
     /// Everything that is unanswered.
-    #[must_use]
     pub(crate) fn unread(&self) -> &[u8] {
         &self.bytes[self.start..self.end]
     }
 
     /// Whether nothing has arrived after that request.
-    #[must_use]
     pub(crate) fn is_last(&self) -> bool {
         self.parser.size() == self.size()
     }
@@ -222,7 +217,7 @@ impl Answers {
 const WATCH_SIZE: usize = 256;
 
 /// What the server remembers about a client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ClientSession {
     pub(crate) id: u64,
     pub(crate) database: usize,
@@ -250,31 +245,7 @@ pub(crate) struct ClientSession {
 }
 
 impl ClientSession {
-    /// For a client that has just connected.
-    #[must_use]
-    pub(crate) fn new(facts: ClientFacts) -> ClientSession {
-        ClientSession {
-            id: facts.id,
-            database: 0,
-            is_resp3: false,
-            user: None,
-            queue: None,
-            watched: BTreeMap::new(),
-            watched_size: 0,
-            answers: Answers::All,
-            is_referred: false,
-            is_leaving: false,
-            is_monitor: false,
-            is_watching: false,
-            claim: MemoryClaim::default(),
-            stays: false,
-            last: None,
-            facts: Arc::new(Mutex::new(facts)),
-        }
-    }
-
     /// Whether it cannot move to another server: it has state here, or was passed on to this server.
-    #[must_use]
     pub(crate) fn is_bound(&self) -> bool {
         let has_begun = self.queue.is_some() || !self.watched.is_empty();
         has_begun || self.is_monitor || self.is_watching || self.is_referred
@@ -318,20 +289,15 @@ impl ClientSession {
         }
         let mut facts = self.facts.lock();
         (facts.name, facts.is_monitor) = (String::new(), false);
+        let user = facts.is_own.then(|| Arc::clone(&OWNER));
         drop(facts);
-        let facts = Arc::clone(&self.facts);
-        let user = facts.lock().is_own.then(|| Arc::clone(&OWNER));
-        *self = ClientSession {
-            facts,
-            user,
-            claim: std::mem::take(&mut self.claim),
-            ..ClientSession::new(ClientFacts { id: self.id, ..ClientFacts::default() })
-        };
+        let (facts, claim) = (Arc::clone(&self.facts), std::mem::take(&mut self.claim));
+        *self = ClientSession { id: self.id, facts, user, claim, ..ClientSession::default() };
     }
 }
 
 /// Everything about a client except its connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Client {
     pub(crate) session: ClientSession,
     pub(crate) input: InputBuffer,
@@ -358,26 +324,13 @@ pub(crate) struct Client {
 
 impl Client {
     /// A client that has just connected.
-    #[must_use]
     pub(crate) fn new(facts: ClientFacts) -> Client {
-        Client {
-            session: ClientSession::new(facts),
-            input: InputBuffer::default(),
-            output: Vec::new(),
-            unsure: Vec::new(),
-            answered_size: 0,
-            term: 0,
-            cold_tries: 0,
-            writes_much: false,
-            since_us: None,
-            answered: Vec::new(),
-            waits: Waits::default(),
-            is_active: false,
-        }
+        let (id, facts) = (facts.id, Arc::new(Mutex::new(facts)));
+        let session = ClientSession { id, facts, ..ClientSession::default() };
+        Client { session, ..Client::default() }
     }
 
     /// Whether it has closed its connection, as far as one can tell, and waits for no other reply than the next.
-    #[must_use]
     pub(crate) fn has_left(&self) -> bool {
         self.session.facts.lock().sends_no_more && self.input.is_last()
     }
@@ -429,13 +382,11 @@ impl Client {
     }
 
     /// The size of the requests it waits for, in bytes.
-    #[must_use]
     pub(crate) fn waiting_size(&self) -> usize {
         self.input.size() + self.session.queue.as_ref().map_or(0, |queue| queue.bytes.len())
     }
 
     /// The memory for its requests and replies, in bytes.
-    #[must_use]
     pub(crate) fn memory_size(&self) -> usize {
         let queued = self.session.queue.as_ref().map_or(0, |queue| queue.bytes.capacity());
         let input = self.input.bytes.len() + self.input.parser.memory_size();
@@ -443,7 +394,6 @@ impl Client {
     }
 
     /// What of it is not covered by its claims.
-    #[must_use]
     pub(crate) fn unclaimed_size(&self) -> usize {
         let input = self.input.claim.held().min(self.input.bytes.len());
         // A buffer that has grown reserves up to twice what it holds, and never touches the rest.

@@ -44,7 +44,6 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// A connection that was just made.
-    #[must_use]
     pub(crate) fn new(socket: Box<dyn Socket>, client: Box<Client>) -> Connection {
         Connection {
             facts: Arc::clone(&client.session.facts),
@@ -73,7 +72,6 @@ impl Connection {
     }
 
     /// Whether there may be something to read.
-    #[must_use]
     pub(crate) fn may_read(&self) -> bool {
         self.is_readable && !self.is_gone && self.client.is_some()
     }
@@ -143,13 +141,11 @@ impl Connection {
     }
 
     /// Output that the client has not read.
-    #[must_use]
     pub(crate) fn unread(&self) -> &[u8] {
         self.client.as_ref().map_or(&[], |client| &client.output[self.sent..])
     }
 
     /// Whether there is output that the client has not read.
-    #[must_use]
     pub(crate) fn has_output(&self) -> bool {
         self.client.as_ref().is_some_and(|client| client.output.len() > self.sent)
     }

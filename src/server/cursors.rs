@@ -18,7 +18,6 @@ pub(crate) struct ScanCursors {
 
 impl ScanCursors {
     /// Starts at a random number, so that cursors from an earlier run mean nothing.
-    #[must_use]
     pub(crate) fn new(seed: u64) -> ScanCursors {
         // JavaScript keeps whole numbers only below 2^53.
         let next = (seed >> 12).max(1);
@@ -39,7 +38,6 @@ impl ScanCursors {
     }
 
     /// The key that a cursor stands for. A client that missed the reply may ask again.
-    #[must_use]
     pub(crate) fn key(&self, number: u64) -> Option<&[u8]> {
         self.keys.get(&number).map(Vec::as_slice)
     }

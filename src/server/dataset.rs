@@ -46,7 +46,7 @@ pub(crate) const OPERATION_SIZE: usize = 64;
 #[derive(Debug)]
 pub(crate) enum Refusal {
     /// The error for the client, which begins with its code.
-    Told(Cow<'static, str>),
+    Error(Cow<'static, str>),
     /// It needs data that is not in memory. Nothing has changed.
     Cold,
     /// It writes too much for the event loop to wait. Nothing has changed.
@@ -57,6 +57,13 @@ pub(crate) enum Refusal {
     Crowded,
     /// The store failed.
     Store(Error),
+}
+
+impl Refusal {
+    /// An error without a code of its own.
+    pub(crate) fn plain(why: String) -> Refusal {
+        Refusal::Error(format!("ERR {why}").into())
+    }
 }
 
 impl From<Error> for Refusal {
@@ -70,7 +77,7 @@ impl From<Error> for Refusal {
 
 /// Ends a command with an error.
 pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, Refusal> {
-    Err(Refusal::Told(text.into()))
+    Err(Refusal::Error(text.into()))
 }
 
 /// The error for a value of the wrong type.
@@ -141,7 +148,6 @@ impl<'a> Dataset<'a> {
     }
 
     /// Whether it is writable.
-    #[must_use]
     pub(crate) fn is_writable(&self) -> bool {
         self.transaction.is_some()
     }
@@ -378,7 +384,6 @@ impl<'a> Dataset<'a> {
     }
 
     /// The clock for deadlines, in milliseconds since 1970.
-    #[must_use]
     pub(crate) fn now_ms(&self) -> u64 {
         self.server.now_ms()
     }

@@ -320,7 +320,7 @@ fn note_slow(client: &Client, server: &ServerState, took_us: i64) {
     let mut slow = server.slow.lock();
     slow.push_front(SlowCommand {
         id,
-        at_s: i64::try_from(server.runtime.now_ms() / 1000).unwrap_or(0),
+        at_s: server.now_s(),
         took_us,
         arguments: args.from(0).take(shown).map(cut).collect(),
         address: facts.address.clone(),

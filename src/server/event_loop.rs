@@ -27,7 +27,7 @@ use super::commit::{CommitGroup, GroupRun, NotCommitted, SharedGroup, run_group}
 use super::connection::{Connection, Socket};
 use super::dataset::{Dataset, LARGE_SIZE};
 use super::dispatch::{Pause, answer, refuse_next};
-use super::helpers::{Errand, Errands, Helpers, LoopNotifier};
+use super::helpers::{Errand, Helpers, LoopNews, LoopNotifier};
 use super::introduction::Introduction;
 use super::log::Wait;
 use super::reopening::{Reopening, StatePlace};
@@ -327,7 +327,7 @@ impl EventLoop {
         }
         let (done, told) = (self.helpers.notifier(), Arc::clone(&group));
         let submitted = self.state.db.submit(durability, work, move |committed| {
-            done.tell(Errands::Committed(told, committed.map_err(NotCommitted::from)));
+            done.tell(LoopNews::Committed(told, committed.map_err(NotCommitted::from)));
         });
         match submitted {
             Ok(()) => self.is_committing = true,
@@ -491,32 +491,32 @@ impl EventLoop {
     fn take_back(&mut self) {
         for done in self.helpers.done() {
             match done {
-                Errands::Client(index, client, pause) => {
+                LoopNews::Client(index, client, pause) => {
                     self.away -= 1;
                     self.give_back(index, client, pause);
                 }
-                Errands::Committed(group, committed) => {
+                LoopNews::Committed(group, committed) => {
                     self.is_committing = false;
                     self.finish_commit(&group, committed);
                 }
-                Errands::Confirmed(group, end) => self.finish_reads(group, end),
-                Errands::Leader => self.wake_leaderless(),
-                Errands::Ended(why) => {
+                LoopNews::Confirmed(group, end) => self.finish_reads(group, end),
+                LoopNews::Leader => self.wake_leaderless(),
+                LoopNews::Ended(why) => {
                     let why = io::Error::other(why);
                     self.failure = Some(Error::io("go on with", "the cluster", why));
                 }
                 // A client that cannot be served sees its connection close.
-                Errands::Referred(socket, introduction) => {
+                LoopNews::Referred(socket, introduction) => {
                     let place = (introduction.address.clone(), self.state.address.to_string());
                     let _ = self.welcome(Box::new(socket), place, false, Some(introduction));
                 }
-                Errands::Guest(socket, address) => {
+                LoopNews::Guest(socket, address) => {
                     let place = (address, self.state.address.to_string());
                     let _ = self.welcome(Box::new(socket), place, false, None);
                 }
                 // Unless it is news from before the store was opened again.
-                Errands::Synced(Err(error)) if self.is_poisoned() => self.give_up_store(error),
-                Errands::Synced(_) | Errands::Done => {}
+                LoopNews::Synced(Err(error)) if self.is_poisoned() => self.give_up_store(error),
+                LoopNews::Synced(_) | LoopNews::Done => {}
             }
         }
     }

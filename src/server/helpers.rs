@@ -34,7 +34,7 @@ pub(crate) enum Errand {
 
 /// What the loop gets back.
 #[derive(Debug)]
-pub(crate) enum Errands {
+pub(crate) enum LoopNews {
     Committed(SharedGroup, std::result::Result<GroupRun, NotCommitted>),
     /// Whether these clients' reads were the latest.
     Confirmed(CommitGroup, std::result::Result<Option<u64>, CommitFailure>),
@@ -74,7 +74,7 @@ impl ErrandQueue {
 /// Reports results to the loop, from any thread.
 #[derive(Clone, Debug)]
 pub(crate) struct LoopNotifier {
-    done: Sender<Errands>,
+    done: Sender<LoopNews>,
     waker: Arc<Waker>,
     /// Whether the loop was woken and has not looked yet.
     is_woken: Arc<AtomicBool>,
@@ -84,19 +84,19 @@ impl LoopNotifier {
     /// Passes on news from the cluster.
     pub(crate) fn hear(&self, news: ClusterNews) {
         match news {
-            ClusterNews::Leader => self.tell(Errands::Leader),
-            ClusterNews::Ended(why) => self.tell(Errands::Ended(why)),
+            ClusterNews::Leader => self.tell(LoopNews::Leader),
+            ClusterNews::Ended(why) => self.tell(LoopNews::Ended(why)),
             // A client that cannot be introduced sees its connection close.
             ClusterNews::Guest(socket, introduction) => {
                 if let Ok(introduction) = serde_json::from_str(&introduction) {
-                    self.tell(Errands::Referred(socket.into(), introduction));
+                    self.tell(LoopNews::Referred(socket.into(), introduction));
                 }
             }
         }
     }
 
     /// Reports a result, and wakes the loop.
-    pub(crate) fn tell(&self, done: Errands) {
+    pub(crate) fn tell(&self, done: LoopNews) {
         // The loop is gone only when all work is done.
         let _ = self.done.send(done);
         if !self.is_woken.swap(true, Ordering::AcqRel) {
@@ -119,7 +119,7 @@ const LOGIN_THREADS: usize = 2;
 pub(crate) struct Helpers {
     /// Short, long, logins.
     queues: [Arc<ErrandQueue>; 3],
-    done: Receiver<Errands>,
+    done: Receiver<LoopNews>,
     notifier: LoopNotifier,
     threads: Vec<thread::JoinHandle<()>>,
 }
@@ -170,7 +170,7 @@ impl Helpers {
     }
 
     /// The results so far.
-    pub(crate) fn done(&self) -> Vec<Errands> {
+    pub(crate) fn done(&self) -> Vec<LoopNews> {
         // First, so that later results wake the loop again.
         self.notifier.is_woken.store(false, Ordering::Release);
         self.done.try_iter().collect()
@@ -188,22 +188,22 @@ impl Helpers {
     }
 }
 
-fn run(errand: Errand, server: &ServerState) -> Errands {
+fn run(errand: Errand, server: &ServerState) -> LoopNews {
     match errand {
         Errand::Client(connection, mut client, pause) => {
             let pause = answer_from_disk(&mut client, server, pause);
-            Errands::Client(connection, client, pause)
+            LoopNews::Client(connection, client, pause)
         }
-        Errand::Sync => Errands::Synced(server.db.sync()),
+        Errand::Sync => LoopNews::Synced(server.db.sync()),
         Errand::Save => {
             // `save` records the result for those who ask.
             let _ = checkpoint::save(server);
-            Errands::Done
+            LoopNews::Done
         }
         Errand::Flush => {
             // If it fails, the next write reports why.
             let _ = server.db.flush();
-            Errands::Done
+            LoopNews::Done
         }
     }
 }

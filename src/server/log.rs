@@ -58,13 +58,11 @@ impl ClientLog {
 
     /// Ends a second: reports how many lines were left out.
     pub(crate) fn tick(&self) {
-        match self.refused_logins.restart() {
-            0 => {}
-            count => tracing::warn!(count, "refused more logins, not logged one by one"),
+        if let count @ 1.. = self.refused_logins.restart() {
+            tracing::warn!(count, "refused more logins, not logged one by one");
         }
-        match self.slow_commands.restart() {
-            0 => {}
-            count => tracing::warn!(count, "more commands were slow, not logged one by one"),
+        if let count @ 1.. = self.slow_commands.restart() {
+            tracing::warn!(count, "more commands were slow, not logged one by one");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The server's metrics in Prometheus format: the reply to `METRICS`, and `/metrics`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
 use super::state::ServerState;
@@ -70,10 +70,7 @@ impl Tallies {
     /// Records an error that a client got.
     pub(crate) fn refused(&mut self, why: &str) {
         let code = why.split(' ').next().unwrap_or_default();
-        match self.refusals.get_mut(code) {
-            Some(count) => *count += 1,
-            None => drop(self.refusals.insert(code.to_owned(), 1)),
-        }
+        *self.refusals.entry(code.to_owned()).or_default() += 1;
     }
 }
 
@@ -92,21 +89,28 @@ impl FigurePage {
         let _ = writeln!(self.0, "{name}{labels} {value}");
     }
 
-    fn gauge(&mut self, name: &str, help: &str, value: f64) {
-        self.begin(name, "gauge", help);
-        self.value(name, "", value);
+    /// Begins a counter, whose name says so, or a gauge.
+    fn begin_figure(&mut self, name: &str, help: &str) {
+        self.begin(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
     }
 
-    fn counter(&mut self, name: &str, help: &str, value: f64) {
-        self.begin(name, "counter", help);
+    /// A metric with one value.
+    fn figure(&mut self, name: &str, help: &str, value: f64) {
+        self.begin_figure(name, help);
         self.value(name, "", value);
     }
 
     /// One metric with several labels.
-    fn kinds(&mut self, name: &str, help: &str, label: &str, values: &[(&str, f64)]) {
-        self.begin(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
+    fn kinds(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        values: impl IntoIterator<Item = (impl Display, f64)>,
+    ) {
+        self.begin_figure(name, help);
         for (kind, value) in values {
-            self.value(name, &format!("{label}=\"{kind}\""), *value);
+            self.value(name, &format!("{label}=\"{kind}\""), value);
         }
     }
 
@@ -117,11 +121,8 @@ impl FigurePage {
         let mut count = 0;
         for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&it.counts) {
             count += more;
-            self.value(
-                &format!("{name}_bucket"),
-                &format!("{labels}{comma}le=\"{bound}\""),
-                count as f64,
-            );
+            let labels = format!("{labels}{comma}le=\"{bound}\"");
+            self.value(&format!("{name}_bucket"), &labels, count as f64);
         }
         self.value(&format!("{name}_sum"), labels, it.sum as f64 / unit);
         self.value(&format!("{name}_count"), labels, count as f64);
@@ -146,18 +147,18 @@ pub(crate) fn page(server: &ServerState) -> String {
 /// Process metrics, under Prometheus's standard names.
 fn process_figures(page: &mut FigurePage, server: &ServerState) {
     let started_s = server.started_at_ms as f64 / 1000.0;
-    page.gauge("process_start_time_seconds", "Start time, in seconds since 1970.", started_s);
+    page.figure("process_start_time_seconds", "Start time, in seconds since 1970.", started_s);
     if let Some(cpu_s) = Usage::now().cpu_seconds {
-        page.counter("process_cpu_seconds_total", "User and system CPU time, in seconds.", cpu_s);
+        page.figure("process_cpu_seconds_total", "User and system CPU time, in seconds.", cpu_s);
     }
     if let Some(bytes) = usage::rss_bytes() {
         let help = "Resident memory, including mapped files.";
-        page.gauge("process_resident_memory_bytes", help, bytes as f64);
+        page.figure("process_resident_memory_bytes", help, bytes as f64);
     }
     if let Some(files) = usage::open_files() {
-        page.gauge("process_open_fds", "Open files and connections.", files as f64);
+        page.figure("process_open_fds", "Open files and connections.", files as f64);
         let most = limits::open_files_max() as f64;
-        page.gauge("process_max_fds", "Maximum number of open files.", most);
+        page.figure("process_max_fds", "Maximum number of open files.", most);
     }
 }
 
@@ -176,88 +177,60 @@ fn server_figures(page: &mut FigurePage, server: &ServerState) {
     }
     page.begin("beachdb_commit_commands", "histogram", "Commands that share one commit.");
     page.histogram("beachdb_commit_commands", "", &tallies.commits, 1.0);
-    let refusals: Vec<_> =
-        tallies.refusals.iter().map(|(code, count)| (&**code, *count as f64)).collect();
-    page.kinds(
-        "beachdb_refusals_total",
-        "Commands refused, by the code of the answer.",
-        "code",
-        &refusals,
-    );
+    let refusals = tallies.refusals.iter().map(|(code, count)| (code, *count as f64));
+    let help = "Commands refused, by the code of the answer.";
+    page.kinds("beachdb_refusals_total", help, "code", refusals);
     let help = "How often the store was opened again because the outcome of a write was unknown.";
-    page.counter("beachdb_store_reopened_total", help, tallies.reopened as f64);
+    page.figure("beachdb_store_reopened_total", help, tallies.reopened as f64);
     drop(tallies);
     let clients = server.clients.lock().len() as f64;
-    page.gauge("beachdb_connections", "Connected clients.", clients);
+    page.figure("beachdb_connections", "Connected clients.", clients);
     let most = server.parameters.clients_max() as f64;
-    page.gauge("beachdb_connections_limit", "Maximum number of connected clients.", most);
-    page.counter("beachdb_connections_total", "Connections accepted.", value(&figures.connections));
+    page.figure("beachdb_connections_limit", "Maximum number of connected clients.", most);
+    page.figure("beachdb_connections_total", "Connections accepted.", value(&figures.connections));
     let ended = [
         ("clients", value(&figures.rejected)),
         ("memory", value(&figures.evicted)),
         ("unread", value(&figures.stalled)),
     ];
-    page.kinds(
-        "beachdb_connections_dropped_total",
-        "Clients disconnected: there were too many, one used most of the memory, or did not read its answers.",
-        "reason",
-        &ended,
-    );
+    let help = "Clients disconnected: there were too many, one used most of the memory, or did not read its answers.";
+    page.kinds("beachdb_connections_dropped_total", help, "reason", ended);
     let bytes = [("in", value(&figures.read_bytes)), ("out", value(&figures.written_bytes))];
-    page.kinds(
-        "beachdb_network_bytes_total",
-        "Bytes of requests and answers.",
-        "direction",
-        &bytes,
-    );
+    let help = "Bytes of requests and answers.";
+    page.kinds("beachdb_network_bytes_total", help, "direction", bytes);
     let keys = [("hit", value(&figures.hits)), ("miss", value(&figures.misses))];
-    page.kinds(
-        "beachdb_key_reads_total",
-        "Keys read, by whether they were there.",
-        "result",
-        &keys,
-    );
-    page.counter(
-        "beachdb_cold_commands_total",
-        "Commands that had to wait for the disk.",
-        value(&figures.cold),
-    );
+    let help = "Keys read, by whether they were there.";
+    page.kinds("beachdb_key_reads_total", help, "result", keys);
+    let help = "Commands that had to wait for the disk.";
+    page.figure("beachdb_cold_commands_total", help, value(&figures.cold));
     let is_full = flag(server.is_disk_full.load(Ordering::Acquire));
-    page.gauge("beachdb_disk_nearly_full", "Whether only reads and deletes are accepted.", is_full);
+    let help = "Whether only reads and deletes are accepted.";
+    page.figure("beachdb_disk_nearly_full", help, is_full);
     let saved_s = server.saved_s.load(Ordering::Acquire) as f64;
-    page.gauge(
-        "beachdb_last_checkpoint_timestamp_seconds",
-        "When BGSAVE or SAVE last succeeded, or the server started.",
-        saved_s,
-    );
+    let help = "When BGSAVE or SAVE last succeeded, or the server started.";
+    page.figure("beachdb_last_checkpoint_timestamp_seconds", help, saved_s);
 }
 
 fn cluster_figures(page: &mut FigurePage, status: &ClusterStatus) {
     let leads = f64::from(u8::from(status.leader == Some(status.node)));
-    page.gauge("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
+    page.figure("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
     let is_led = f64::from(u8::from(status.leader.is_some()));
-    page.gauge("beachdb_raft_has_leader", "Whether this server knows a leader.", is_led);
-    page.gauge("beachdb_raft_term", "Current term.", status.term as f64);
+    page.figure("beachdb_raft_has_leader", "Whether this server knows a leader.", is_led);
+    page.figure("beachdb_raft_term", "Current term.", status.term as f64);
     let entries = [
         ("last", status.last as f64),
         ("committed", status.committed as f64),
         ("applied", status.applied as f64),
     ];
-    page.kinds("beachdb_raft_entries", "How far the server's log has come.", "which", &entries);
-    let others = status.members.iter().filter(|it| it.node != status.node);
-    let others: Vec<_> = others.map(|it| (it.node.to_string(), it)).collect();
-    let behind: Vec<_> = others
-        .iter()
-        .filter_map(|(node, it)| Some((&**node, status.last.saturating_sub(it.last?) as f64)))
-        .collect();
+    page.kinds("beachdb_raft_entries", "How far the server's log has come.", "which", entries);
+    let others = || status.members.iter().filter(|it| it.node != status.node);
+    let behind =
+        others().filter_map(|it| Some((it.node, status.last.saturating_sub(it.last?) as f64)));
     let help = "Log entries that another server lacks; only the leader reports it.";
-    page.kinds("beachdb_raft_entries_behind", help, "node", &behind);
-    let silent: Vec<_> = others
-        .iter()
-        .filter_map(|(node, it)| Some((&**node, it.silent_ms? as f64 / 1000.0)))
-        .collect();
+    page.kinds("beachdb_raft_entries_behind", help, "node", behind);
+    let silent = others().filter_map(|it| Some((it.node, it.silent_ms? as f64 / 1000.0)));
     let help = "Time since another server was last heard from; only the leader reports it.";
-    page.kinds("beachdb_raft_silence_seconds", help, "node", &silent);
+    page.kinds("beachdb_raft_silence_seconds", help, "node", silent);
 }
 
 fn store_figures(page: &mut FigurePage, server: &ServerState) {
@@ -272,59 +245,33 @@ fn store_figures(page: &mut FigurePage, server: &ServerState) {
         ("flush", stats.stalls.stop),
     ];
     let how_often = stalls.map(|(reason, (count, _))| (reason, count as f64));
-    page.kinds(
-        "beachdb_write_stalls_total",
-        "Writers that had to wait, by what they waited for.",
-        "reason",
-        &how_often,
-    );
+    let help = "Writers that had to wait, by what they waited for.";
+    page.kinds("beachdb_write_stalls_total", help, "reason", how_often);
     let how_long = stalls.map(|(reason, (_, us))| (reason, us as f64 / SECOND));
-    page.kinds("beachdb_write_stall_seconds_total", "How long they waited.", "reason", &how_long);
-    page.gauge(
-        "beachdb_compaction_debt_bytes",
-        "Bytes that compactions still have to read to catch up.",
-        stats.debt_bytes as f64,
-    );
-    page.gauge(
-        "beachdb_read_amplification",
-        "Sorted runs that one read may have to check.",
-        stats.read_amplification as f64,
-    );
-    page.gauge(
-        "beachdb_space_amplification",
-        "Bytes of tables for each byte of the largest sorted run.",
-        stats.space_amplification.unwrap_or(1.0),
-    );
-    page.gauge(
-        "beachdb_write_amplification",
-        "Bytes of tables written for each byte of keys and values.",
-        stats.write_amplification().unwrap_or(1.0),
-    );
-    let levels: Vec<_> =
-        stats.levels.iter().enumerate().map(|(level, it)| (level.to_string(), it)).collect();
-    let tables: Vec<_> = levels.iter().map(|(level, it)| (&**level, it.tables as f64)).collect();
-    page.kinds("beachdb_tables", "Tables by their level.", "level", &tables);
-    let bytes: Vec<_> = levels.iter().map(|(level, it)| (&**level, it.bytes as f64)).collect();
-    page.kinds("beachdb_table_bytes", "Bytes of tables by their level.", "level", &bytes);
-    page.counter("beachdb_log_bytes_total", "Bytes written to logs.", stats.wal_bytes as f64);
-    page.counter("beachdb_flushes_total", "Memtables written as tables.", stats.flushes as f64);
-    page.counter("beachdb_compactions_total", "Compactions.", stats.compactions as f64);
+    page.kinds("beachdb_write_stall_seconds_total", "How long they waited.", "reason", how_long);
+    let help = "Bytes that compactions still have to read to catch up.";
+    page.figure("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
+    let help = "Sorted runs that one read may have to check.";
+    page.figure("beachdb_read_amplification", help, stats.read_amplification as f64);
+    let help = "Bytes of tables for each byte of the largest sorted run.";
+    page.figure("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
+    let help = "Bytes of tables written for each byte of keys and values.";
+    page.figure("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));
+    let tables = (0..).zip(stats.levels.map(|it| it.tables as f64));
+    page.kinds("beachdb_tables", "Tables by their level.", "level", tables);
+    let bytes = (0..).zip(stats.levels.map(|it| it.bytes as f64));
+    page.kinds("beachdb_table_bytes", "Bytes of tables by their level.", "level", bytes);
+    page.figure("beachdb_log_bytes_total", "Bytes written to logs.", stats.wal_bytes as f64);
+    page.figure("beachdb_flushes_total", "Memtables written as tables.", stats.flushes as f64);
+    page.figure("beachdb_compactions_total", "Compactions.", stats.compactions as f64);
     let compacted =
         [("read", stats.compacted_bytes_in as f64), ("written", stats.compacted_bytes_out as f64)];
-    page.kinds(
-        "beachdb_compaction_bytes_total",
-        "Bytes of tables that compactions read and wrote.",
-        "direction",
-        &compacted,
-    );
+    let help = "Bytes of tables that compactions read and wrote.";
+    page.kinds("beachdb_compaction_bytes_total", help, "direction", compacted);
     let blocks =
         [("hit", stats.reads.cache_hits as f64), ("miss", stats.reads.cache_misses as f64)];
-    page.kinds(
-        "beachdb_block_reads_total",
-        "Blocks of tables, by whether they were in memory.",
-        "result",
-        &blocks,
-    );
+    let help = "Blocks of tables, by whether they were in memory.";
+    page.kinds("beachdb_block_reads_total", help, "result", blocks);
     let memory = stats.memory;
     let clients: usize = server.clients.lock().values().map(|it| it.lock().memory_size).sum();
     let parts = [
@@ -334,15 +281,12 @@ fn store_figures(page: &mut FigurePage, server: &ServerState) {
         ("filters", memory.filter_bytes as f64),
         ("clients", clients as f64),
     ];
-    page.kinds("beachdb_memory_bytes", "Memory, by what it is for.", "part", &parts);
-    page.gauge("beachdb_memory_budget_bytes", "Memory limit for all parts.", memory.budget as f64);
-    page.counter(
-        "beachdb_background_errors_total",
-        "Flushes and compactions that failed; they are retried.",
-        stats.background_errors as f64,
-    );
+    page.kinds("beachdb_memory_bytes", "Memory, by what it is for.", "part", parts);
+    page.figure("beachdb_memory_budget_bytes", "Memory limit for all parts.", memory.budget as f64);
+    let help = "Flushes and compactions that failed; they are retried.";
+    page.figure("beachdb_background_errors_total", help, stats.background_errors as f64);
     if let Some((free, all)) = server.db.disk_space() {
-        page.gauge("beachdb_disk_free_bytes", "Free bytes of the store's disk.", free as f64);
-        page.gauge("beachdb_disk_size_bytes", "Bytes of the store's disk.", all as f64);
+        page.figure("beachdb_disk_free_bytes", "Free bytes of the store's disk.", free as f64);
+        page.figure("beachdb_disk_size_bytes", "Bytes of the store's disk.", all as f64);
     }
 }

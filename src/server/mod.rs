@@ -188,16 +188,15 @@ impl Server {
         let state = Arc::new(state);
         // Without the socket, only command-line tools are worse off.
         let place = SocketPlace::of(dir);
-        let listened =
-            place.as_ref().map_err(|error| error.kind().into()).and_then(SocketPlace::listen);
+        let listened = match &place {
+            Ok(place) => place.listen().inspect_err(|_| place.note(address)),
+            Err(error) => Err(error.kind().into()),
+        };
         let (local, socket_error) = match listened {
             Ok(local) => (Some(local), None),
             Err(error) => (None, Some(error)),
         };
         let socket = place.ok();
-        if local.is_none() {
-            socket.iter().for_each(|place| place.note(address));
-        }
         // With TLS, clients come in through `doors`.
         let (listener, secured) = match options.tls {
             None => {
@@ -225,13 +224,10 @@ impl Server {
         let keys = options.tls.clone().map(Keys::read).transpose()?;
         let keys = keys.map(|keys| Arc::new(keys.with_peers(peers)));
         let listeners: Vec<_> = secured.into_iter().chain(http).collect();
-        let doors = match listeners.is_empty() {
-            true => None,
-            false => {
-                let (state, notifier) = (event_loop.state_place(), event_loop.notifier());
-                Some(Doors::open(state, notifier, keys.clone(), listeners)?)
-            }
-        };
+        let (state, notifier) = (event_loop.state_place(), event_loop.notifier());
+        let has_doors = !listeners.is_empty();
+        let doors = has_doors.then(|| Doors::open(state, notifier, keys.clone(), listeners));
+        let doors = doors.transpose()?;
         let http = http_address;
         Ok(Server { address, event_loop, waker, socket, socket_error, doors, keys, http })
     }

@@ -9,7 +9,6 @@ use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Status};
 
 /// Parses an integer in canonical form: no plus sign, no spaces, no leading zeros.
-#[must_use]
 pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     match digits {
@@ -39,7 +38,6 @@ const DECIMALS: usize = 17;
 
 impl LongDouble {
     /// Parses a number as C does, without spaces around it.
-    #[must_use]
     pub(crate) fn parse(text: &[u8]) -> Option<LongDouble> {
         let text = str::from_utf8(text).ok()?.to_ascii_lowercase();
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(&text);
@@ -66,7 +64,6 @@ impl LongDouble {
     }
 
     /// Whether it is finite.
-    #[must_use]
     pub(crate) fn is_finite(self) -> bool {
         self.0.is_finite()
     }

@@ -84,13 +84,11 @@ impl Parameters {
     }
 
     /// The value of a parameter that exists.
-    #[must_use]
     pub(crate) fn get(&self, name: &str) -> String {
         self.values.read().get(name).cloned().unwrap_or_default()
     }
 
     /// Parameters whose names match one of the patterns.
-    #[must_use]
     pub(crate) fn matching(&self, patterns: &[&[u8]]) -> Vec<(&'static str, String)> {
         let patterns: Vec<_> = patterns.iter().map(|it| it.to_ascii_lowercase()).collect();
         let matches = |name: &str| patterns.iter().any(|it| glob::matches(it, name.as_bytes()));
@@ -137,49 +135,41 @@ impl Parameters {
     }
 
     /// Whether writes are durable when they are acknowledged.
-    #[must_use]
     pub(crate) fn is_synced(&self) -> bool {
         self.is_synced.load(Ordering::Acquire)
     }
 
     /// From how many microseconds on a command counts as slow; never if this is negative.
-    #[must_use]
     pub(crate) fn slower_than_us(&self) -> i64 {
         self.slower_than_us.load(Ordering::Acquire)
     }
 
     /// The most clients at a time.
-    #[must_use]
     pub(crate) fn clients_max(&self) -> u64 {
         self.clients_max.load(Ordering::Acquire)
     }
 
     /// Seconds until an idle client is disconnected; 0 means never.
-    #[must_use]
     pub(crate) fn timeout_s(&self) -> u64 {
         self.timeout_s.load(Ordering::Acquire)
     }
 
     /// After how long an idle connection is tried; zero means never.
-    #[must_use]
     pub(crate) fn keep_alive(&self) -> Duration {
         Duration::from_secs(self.get("tcp-keepalive").parse().unwrap_or_default())
     }
 
     /// From how many milliseconds on delays are recorded; 0 means none are.
-    #[must_use]
     pub(crate) fn latency_ms(&self) -> i64 {
         self.latency_ms.load(Ordering::Acquire)
     }
 
     /// Whether clients need a password.
-    #[must_use]
     pub(crate) fn has_password(&self) -> bool {
         self.has_password.load(Ordering::Acquire)
     }
 
     /// Whether this is the password.
-    #[must_use]
     pub(crate) fn is_password(&self, said: &[u8]) -> bool {
         let password = self.get("requirepass");
         // Takes the same time however much of it is right.

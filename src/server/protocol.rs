@@ -104,19 +104,16 @@ impl RequestParser {
     }
 
     /// Bytes parsed so far: the size of a complete request.
-    #[must_use]
     pub(crate) fn size(&self) -> usize {
         self.size
     }
 
     /// The least size that an incomplete request will have.
-    #[must_use]
     pub(crate) fn announced_size(&self) -> usize {
         self.announced_size.max(self.size)
     }
 
     /// Its memory in bytes.
-    #[must_use]
     pub(crate) fn memory_size(&self) -> usize {
         self.places.capacity() * size_of::<(usize, usize)>()
     }
@@ -129,7 +126,6 @@ impl RequestParser {
     }
 
     /// The arguments of a complete request; `input` must not have changed.
-    #[must_use]
     pub(crate) fn arguments<'a>(&'a self, input: &'a [u8]) -> Arguments<'a> {
         Arguments { bytes: self.words.as_deref().unwrap_or(input), places: &self.places }
     }
@@ -233,13 +229,11 @@ fn split_quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option
 
 impl<'a> Arguments<'a> {
     /// The number of arguments.
-    #[must_use]
     pub(crate) fn count(self) -> usize {
         self.places.len()
     }
 
     /// The argument at an index, if there is one.
-    #[must_use]
     pub(crate) fn get(self, index: usize) -> Option<&'a [u8]> {
         self.places.get(index).map(|(begin, end)| &self.bytes[*begin..*end])
     }
@@ -259,9 +253,17 @@ impl<'a> Arguments<'a> {
     }
 
     /// Whether an argument is this word, ignoring case.
-    #[must_use]
     pub(crate) fn is(self, index: usize, word: &str) -> bool {
         self.get(index).is_some_and(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
+    }
+
+    /// What an argument stands for, if it is one of these words.
+    pub(crate) fn choice<T>(
+        self,
+        index: usize,
+        choices: impl IntoIterator<Item = (&'static str, T)>,
+    ) -> Option<T> {
+        choices.into_iter().find(|(word, _)| self.is(index, word)).map(|(_, meaning)| meaning)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Encodes replies: RESP2, or RESP3 after `HELLO 3`.
 
-/// Appends replies to a client's output.
+/// Appends replies to a client's output. Calls can be chained.
 #[derive(Debug)]
 pub(crate) struct Reply<'a> {
     out: &'a mut Vec<u8>,
@@ -15,7 +15,6 @@ impl<'a> Reply<'a> {
     }
 
     /// Bytes of output so far, where the next reply begins.
-    #[must_use]
     pub(crate) fn size(&self) -> usize {
         self.out.len()
     }
@@ -30,109 +29,121 @@ impl<'a> Reply<'a> {
         self.out.truncate(size);
     }
 
+    /// Ends a command whose reply is complete.
+    pub(crate) fn finish<E>(&mut self) -> Result<(), E> {
+        Ok(())
+    }
+
     /// `OK`.
-    pub(crate) fn ok(&mut self) {
-        self.simple("OK");
+    pub(crate) fn ok(&mut self) -> &mut Self {
+        self.simple("OK")
     }
 
     /// A short status.
-    pub(crate) fn simple(&mut self, text: &str) {
-        self.line(b'+', text.as_bytes());
+    pub(crate) fn simple(&mut self, text: &str) -> &mut Self {
+        self.raw(b"+").line(text.as_bytes())
     }
 
     /// An error, which begins with its code: `ERR`, `WRONGTYPE`.
-    pub(crate) fn error(&mut self, text: &str) {
+    pub(crate) fn error(&mut self, text: &str) -> &mut Self {
         // It may contain client input, and must stay on one line.
-        let text: Vec<u8> = text
-            .bytes()
-            .map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte })
-            .collect();
-        self.line(b'-', &text);
+        self.raw(b"-").line(text.replace(['\r', '\n'], " ").as_bytes())
     }
 
     /// A whole number.
-    pub(crate) fn integer(&mut self, number: i64) {
-        self.number(b':', number);
+    pub(crate) fn integer(&mut self, number: i64) -> &mut Self {
+        self.number(b':', number)
     }
 
     /// The same for a count.
-    pub(crate) fn count(&mut self, count: usize) {
-        self.integer(i64::try_from(count).unwrap_or(i64::MAX));
+    pub(crate) fn count(&mut self, count: usize) -> &mut Self {
+        self.head(b':', count)
     }
 
     /// 1 or 0.
-    pub(crate) fn flag(&mut self, flag: bool) {
-        self.integer(i64::from(flag));
+    pub(crate) fn flag(&mut self, flag: bool) -> &mut Self {
+        self.integer(i64::from(flag))
     }
 
     /// Bytes.
-    pub(crate) fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
+    pub(crate) fn bulk(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
         let bytes = bytes.as_ref();
-        self.number(b'$', i64::try_from(bytes.len()).unwrap_or(i64::MAX));
-        self.out.extend_from_slice(bytes);
-        self.out.extend_from_slice(b"\r\n");
+        self.head(b'$', bytes.len()).line(bytes)
     }
 
     /// Bytes, or null.
-    pub(crate) fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) {
+    pub(crate) fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) -> &mut Self {
         match bytes {
             Some(bytes) => self.bulk(bytes),
             None => self.null(),
         }
     }
 
+    /// A whole array of byte strings.
+    pub(crate) fn bulks(&mut self, all: &[impl AsRef<[u8]>]) -> &mut Self {
+        all.iter().fold(self.array(all.len()), Reply::bulk)
+    }
+
     /// Null.
-    pub(crate) fn null(&mut self) {
-        self.out.extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
+    pub(crate) fn null(&mut self) -> &mut Self {
+        self.raw(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" })
     }
 
     /// Null in place of an array.
-    pub(crate) fn null_array(&mut self) {
-        self.out.extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
+    pub(crate) fn null_array(&mut self) -> &mut Self {
+        self.raw(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" })
     }
 
     /// The head of an array; this many replies must follow.
-    pub(crate) fn array(&mut self, count: usize) {
-        self.number(b'*', i64::try_from(count).unwrap_or(i64::MAX));
+    pub(crate) fn array(&mut self, count: usize) -> &mut Self {
+        self.head(b'*', count)
     }
 
     /// The head of a map; this many pairs must follow.
-    pub(crate) fn map(&mut self, count: usize) {
-        let (kind, count) = if self.is_resp3 { (b'%', count) } else { (b'*', 2 * count) };
-        self.number(kind, i64::try_from(count).unwrap_or(i64::MAX));
+    pub(crate) fn map(&mut self, count: usize) -> &mut Self {
+        if self.is_resp3 { self.head(b'%', count) } else { self.array(2 * count) }
     }
 
     /// The head of a set; this many distinct replies must follow.
-    pub(crate) fn set(&mut self, count: usize) {
-        let kind = if self.is_resp3 { b'~' } else { b'*' };
-        self.number(kind, i64::try_from(count).unwrap_or(i64::MAX));
+    fn set(&mut self, count: usize) -> &mut Self {
+        self.head(if self.is_resp3 { b'~' } else { b'*' }, count)
+    }
+
+    /// A whole set of distinct words.
+    pub(crate) fn words(&mut self, words: &[&str]) -> &mut Self {
+        words.iter().copied().fold(self.set(words.len()), Reply::simple)
     }
 
     /// Text for people to read.
-    pub(crate) fn text(&mut self, text: &str) {
+    pub(crate) fn text(&mut self, text: &str) -> &mut Self {
         if !self.is_resp3 {
             return self.bulk(text);
         }
-        self.number(b'=', i64::try_from(text.len() + 4).unwrap_or(i64::MAX));
-        self.out.extend_from_slice(b"txt:");
-        self.out.extend_from_slice(text.as_bytes());
-        self.out.extend_from_slice(b"\r\n");
+        self.head(b'=', text.len() + 4).raw(b"txt:").line(text.as_bytes())
     }
 
-    fn line(&mut self, kind: u8, text: &[u8]) {
-        self.out.push(kind);
-        self.out.extend_from_slice(text);
-        self.out.extend_from_slice(b"\r\n");
+    #[inline]
+    fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+        self.out.extend_from_slice(bytes);
+        self
     }
 
-    fn number(&mut self, kind: u8, number: i64) {
+    fn line(&mut self, text: &[u8]) -> &mut Self {
+        self.raw(text).raw(b"\r\n")
+    }
+
+    fn head(&mut self, kind: u8, count: usize) -> &mut Self {
+        self.number(kind, i64::try_from(count).unwrap_or(i64::MAX))
+    }
+
+    fn number(&mut self, kind: u8, number: i64) -> &mut Self {
         self.out.push(kind);
         if let small @ 0..10 = number {
             self.out.push(b'0' + small as u8);
         } else {
             push_decimal(self.out, number);
         }
-        self.out.extend_from_slice(b"\r\n");
+        self.raw(b"\r\n")
     }
 }
 

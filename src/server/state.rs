@@ -30,7 +30,6 @@ const DISK_KEPT: u64 = 256 << 20;
 const OTHER_FILES: u64 = 1200;
 
 /// How many client sockets the system allows.
-#[must_use]
 pub(crate) fn sockets_max() -> u64 {
     let files_max = limits::open_files_max();
     files_max - OTHER_FILES.min(files_max / 2)
@@ -355,7 +354,6 @@ impl ServerState {
     }
 
     /// Whether clients have to authenticate.
-    #[must_use]
     pub(crate) fn asks_who(&self) -> bool {
         self.parameters.has_password() || self.users.is_used()
     }
@@ -375,7 +373,6 @@ impl ServerState {
     }
 
     /// The time in microseconds since 1970.
-    #[must_use]
     #[allow(
         clippy::disallowed_methods,
         reason = "clients ask for it, and nothing else depends on it"
@@ -385,20 +382,22 @@ impl ServerState {
         u64::try_from(since.unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
     }
 
+    /// The time in seconds since 1970.
+    pub(crate) fn now_s(&self) -> i64 {
+        i64::try_from(self.runtime.now_ms() / 1000).unwrap_or(0)
+    }
+
     /// Whether this server decides on writes: it is alone, or leads its cluster.
-    #[must_use]
     pub(crate) fn leads(&self) -> bool {
         self.node.get().is_none() || self.term.load(Ordering::Acquire) > 0
     }
 
     /// The clock for deadlines, in milliseconds since 1970.
-    #[must_use]
     pub(crate) fn now_ms(&self) -> u64 {
         self.node.get().map_or_else(|| self.db.now_ms(), Replica::now_ms)
     }
 
     /// Milliseconds of the monotonic clock.
-    #[must_use]
     pub(crate) fn ticks_ms(&self) -> u64 {
         self.runtime.monotonic_us() / 1000
     }
@@ -425,13 +424,12 @@ impl ServerState {
     /// Checks whether there is more space than deletes need.
     pub(crate) fn look_at_disk(&self) {
         let is_full = self.db.disk_space().is_some_and(|(free, all)| free < DISK_KEPT.min(all / 4));
-        if self.is_disk_full.swap(is_full, Ordering::AcqRel) != is_full {
-            match is_full {
-                true => {
-                    tracing::error!("the disk is nearly full: keys can only be read and deleted")
-                }
-                false => tracing::info!("the disk has room again"),
+        match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
+            (false, true) => {
+                tracing::error!("the disk is nearly full: keys can only be read and deleted")
             }
+            (true, false) => tracing::info!("the disk has room again"),
+            _ => {}
         }
     }
 
@@ -444,14 +442,13 @@ impl ServerState {
         }
         let mut latencies = self.latencies.lock();
         let delays = latencies.entry(what).or_default();
-        delays.push_back((i64::try_from(self.runtime.now_ms() / 1000).unwrap_or(0), took_ms));
+        delays.push_back((self.now_s(), took_ms));
         if delays.len() > LATENCIES_MAX {
             delays.pop_front();
         }
     }
 
     /// How durable a write is when it is acknowledged.
-    #[must_use]
     pub(crate) fn durability(&self) -> Durability {
         if self.parameters.is_synced() { Durability::Sync } else { Durability::Buffered }
     }

@@ -258,7 +258,6 @@ impl UserFile {
     }
 
     /// Whether there is a users file.
-    #[must_use]
     pub(crate) fn is_used(&self) -> bool {
         self.path.is_some()
     }
@@ -299,13 +298,11 @@ impl UserFile {
     }
 
     /// The user with this name.
-    #[must_use]
     pub(crate) fn named(&self, name: &str) -> Option<Arc<User>> {
         self.users.read().get(name).cloned()
     }
 
     /// Whether a user is unchanged in the file. Users that are not from the file always are.
-    #[must_use]
     pub(crate) fn has(&self, user: &Arc<User>) -> bool {
         Arc::ptr_eq(user, &OWNER) || self.users.read().get(&user.name).is_some_and(|it| it == user)
     }

@@ -55,7 +55,6 @@ impl Watches {
     }
 
     /// Whether any key is watched.
-    #[must_use]
     #[inline]
     pub(crate) fn any(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
@@ -74,7 +73,6 @@ impl Watches {
     }
 
     /// The watched keys of a database.
-    #[must_use]
     pub(crate) fn keys(&self, database: usize) -> Vec<Vec<u8>> {
         let keys = self.keys.lock();
         keys.keys().filter(|(other, _)| *other == database).map(|(_, key)| key.clone()).collect()

@@ -3,7 +3,6 @@
 /// Whether all of `text` matches `pattern`.
 ///
 /// Backtracking only to the last star is enough, so the time is at most proportional to the product of the lengths.
-#[must_use]
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
     // The position of the last star, and how much of the text it matches.
@@ -36,7 +35,6 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// A literal prefix that all matches share; not necessarily the longest.
-#[must_use]
 pub(crate) fn literal_head(pattern: &[u8]) -> &[u8] {
     pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default()
 }

@@ -3,32 +3,25 @@
 use super::strings::{is_backwards, within};
 use super::*;
 
-const fn bits(
-    flags: u32,
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("bitmap", flags, ONE_KEY, form, run, summary)
-}
+const BITS: Family = Family { group: "bitmap", flags: 0, keys: ONE_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    bits(WRITE | GROWS, ("setbit", "key offset value"), set_bit, "Sets a bit and returns the old one"),
-    bits(READ | FAST, ("getbit", "key offset"), get_bit, "Returns a bit"),
-    bits(READ, ("bitcount", "key [start end [BYTE | BIT]]"), count_bits, "Counts the bits that are 1"),
-    bits(READ, ("bitpos", "key bit [start [end [BYTE | BIT]]]"), find_bit, "Finds the first bit that is 1, or 0"),
-    Command::new("bitmap", WRITE | GROWS, (2, -1, 1), ("bitop", "operation destkey key [key ...]"), combine, "Stores what AND, OR, XOR or NOT make of strings, and returns its length"),
-    bits(WRITE | GROWS, ("bitfield", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW behaviour ...]"), fields, "Reads and changes whole numbers of any width within a string"),
-    bits(READ | FAST, ("bitfield_ro", "key [GET encoding offset ...]"), fields, "Reads whole numbers of any width within a string"),
+    BITS.command(WRITE | GROWS, ("setbit", "key offset value"), set_bit, "Sets a bit and returns the old one"),
+    BITS.command(READ | FAST, ("getbit", "key offset"), get_bit, "Returns a bit"),
+    BITS.command(READ, ("bitcount", "key [start end [BYTE | BIT]]"), count_bits, "Counts the bits that are 1"),
+    BITS.command(READ, ("bitpos", "key bit [start [end [BYTE | BIT]]]"), find_bit, "Finds the first bit that is 1, or 0"),
+    BITS.on((2, -1, 1)).command(WRITE | GROWS, ("bitop", "operation destkey key [key ...]"), combine, "Stores what AND, OR, XOR or NOT make of strings, and returns its length"),
+    BITS.command(WRITE | GROWS, ("bitfield", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW behaviour ...]"), fields, "Reads and changes whole numbers of any width within a string"),
+    BITS.command(READ | FAST, ("bitfield_ro", "key [GET encoding offset ...]"), fields, "Reads whole numbers of any width within a string"),
 ];
 
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
 fn offset(text: &[u8]) -> Result<usize, Refusal> {
     let offset = parse_integer(text).and_then(|offset| usize::try_from(offset).ok());
-    offset.filter(|it| it / 8 < STRING_SIZE_MAX).ok_or(Refusal::Told(BAD_OFFSET.into()))
+    offset.filter(|it| it / 8 < STRING_SIZE_MAX).ok_or(Refusal::Error(BAD_OFFSET.into()))
 }
 
 fn bit(bytes: &[u8], offset: usize) -> bool {
@@ -59,25 +52,18 @@ fn set_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         put_bit(&mut new, offset, is_one);
         call.put(1, &new, attributes_of(value.as_ref()))?;
     }
-    call.reply.flag(old);
-    Ok(())
+    call.reply.flag(old).finish()
 }
 
 fn get_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let offset = offset(call.arg(2))?;
     let value = call.string(1)?;
-    call.reply.flag(bit(value.as_deref().unwrap_or_default(), offset));
-    Ok(())
+    call.reply.flag(bit(value.as_deref().unwrap_or_default(), offset)).finish()
 }
 
 /// Whether a range is given in bits.
 fn in_bits(call: &Call<'_, '_>, index: usize) -> Result<bool, Refusal> {
-    match call.args.get(index) {
-        None => Ok(false),
-        Some(_) if call.args.is(index, "BYTE") => Ok(false),
-        Some(_) if call.args.is(index, "BIT") => Ok(true),
-        Some(_) => refuse(SYNTAX_ERROR),
-    }
+    call.args.get(index).map_or(Ok(false), |_| call.choice(index, [("BYTE", false), ("BIT", true)]))
 }
 
 /// The bits covered by a range of bytes or bits.
@@ -89,8 +75,7 @@ fn covered(start: i64, end: i64, size: usize, in_bits: bool) -> std::ops::Range<
 
 fn count_bits(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let Some(value) = call.string(1)? else {
-        call.reply.integer(0);
-        return Ok(());
+        return call.reply.integer(0).finish();
     };
     let range = match call.args.count() {
         2 => 0..value.len() * 8,
@@ -113,8 +98,7 @@ fn count_bits(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     } else {
         range.filter(|at| bit(&value, *at)).count()
     };
-    call.reply.count(count);
-    Ok(())
+    call.reply.count(count).finish()
 }
 
 fn find_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -124,8 +108,7 @@ fn find_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         _ => return refuse("ERR The bit argument must be 1 or 0."),
     };
     let Some(value) = call.string(1)? else {
-        call.reply.integer(if wanted { -1 } else { 0 });
-        return Ok(());
+        return call.reply.integer(if wanted { -1 } else { 0 }).finish();
     };
     let has_end = call.args.count() > 4;
     let start = if call.args.count() > 3 { call.integer(3)? } else { 0 };
@@ -144,8 +127,7 @@ fn find_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     // Without an explicit end, the string counts as followed by zeros.
     let is_found = at < range.end || !wanted && !has_end && !range.is_empty();
     let position = if at < range.end { at } else { range.end };
-    call.reply.integer(if is_found { position as i64 } else { -1 });
-    Ok(())
+    call.reply.integer(if is_found { position as i64 } else { -1 }).finish()
 }
 
 /// Combines two bytes.
@@ -154,20 +136,17 @@ type BitOperation = fn(u8, u8) -> u8;
 fn combine(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let operations: [(&str, BitOperation); 4] =
         [("AND", |a, b| a & b), ("OR", |a, b| a | b), ("XOR", |a, b| a ^ b), ("NOT", |a, _| !a)];
-    let found = operations.into_iter().find(|(word, _)| call.args.is(1, word));
-    let Some((word, operation)) = found else { return refuse(SYNTAX_ERROR) };
-    if word == "NOT" && call.args.count() != 4 {
+    let (operation, is_not) = (call.choice(1, operations)?, call.args.is(1, "NOT"));
+    if is_not && call.args.count() != 4 {
         return refuse("ERR BITOP NOT must be called with a single source key.");
     }
-    let mut sources = Vec::new();
-    for index in 3..call.args.count() {
-        sources.push(call.string(index)?);
-    }
+    let sources = (3..call.args.count()).map(|index| call.string(index));
+    let sources = sources.collect::<Result<Vec<_>, _>>()?;
     let sources: Vec<&[u8]> = sources.iter().map(|it| it.as_deref().unwrap_or_default()).collect();
     let size = sources.iter().map(|source| source.len()).max().unwrap_or(0);
     let mut result = sources[0].to_vec();
     result.resize(size, 0);
-    if word == "NOT" {
+    if is_not {
         result.iter_mut().for_each(|byte| *byte = operation(*byte, 0));
     }
     for source in &sources[1..] {
@@ -179,8 +158,7 @@ fn combine(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     } else if call.found(2)?.is_some() {
         call.delete(2);
     }
-    call.reply.count(size);
-    Ok(())
+    call.reply.count(size).finish()
 }
 
 /// An integer within a string.
@@ -322,7 +300,7 @@ fn fields(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         match answer {
             Some(number) => call.reply.integer(number),
             None => call.reply.null(),
-        }
+        };
     }
     Ok(())
 }
@@ -337,8 +315,7 @@ fn field_changes(call: &Call<'_, '_>) -> Result<Vec<FieldOperation>, Refusal> {
         let words = if is("OVERFLOW") && left >= 1 {
             let choices =
                 [("WRAP", Overflow::Wrap), ("SAT", Overflow::Saturate), ("FAIL", Overflow::Fail)];
-            let chosen = choices.into_iter().find(|(word, _)| call.args.is(index + 1, word));
-            let Some((_, chosen)) = chosen else {
+            let Some(chosen) = call.args.choice(index + 1, choices) else {
                 return refuse("ERR Invalid OVERFLOW type specified");
             };
             overflow = chosen;

@@ -11,48 +11,40 @@ use crate::server::users::{DEFAULT_USER, OWNER, Role};
 
 const HANDSHAKE: u32 = NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH;
 
-const fn connection(
-    flags: u32,
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("connection", flags, NO_KEY, form, run, summary)
-}
+const CONNECTION: Family = Family { group: "connection", flags: 0, keys: NO_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    connection(FAST, ("ping", "[message]"), ping, "Answers PONG, or the message"),
-    connection(LOADING | STALE | FAST, ("echo", "message"), |call| { let said = call.arg(1); call.reply.bulk(said); Ok(()) }, "Returns the message"),
-    connection(HANDSHAKE, ("hello", "[protover [AUTH username password] [SETNAME clientname]]"), hello, "Chooses RESP2 or RESP3, and describes the server"),
-    connection(HANDSHAKE, ("auth", "[username] password"), authenticate, "Authenticates the connection"),
-    connection(LOADING | STALE | FAST, ("select", "index"), select, "Chooses one of the 16 databases"),
-    connection(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Chooses a keyspace by its name, as `beach --in` does"),
-    connection(HANDSHAKE | AT_ONCE | HERE, ("quit", ""), quit, "Ends the connection"),
-    connection(HANDSHAKE | AT_ONCE | HERE, ("reset", ""), reset, "Resets the connection to its initial state"),
+    CONNECTION.command(FAST, ("ping", "[message]"), ping, "Answers PONG, or the message"),
+    CONNECTION.command(LOADING | STALE | FAST, ("echo", "message"), |call| call.reply.bulk(&call.args[1]).finish(), "Returns the message"),
+    CONNECTION.command(HANDSHAKE, ("hello", "[protover [AUTH username password] [SETNAME clientname]]"), hello, "Chooses RESP2 or RESP3, and describes the server"),
+    CONNECTION.command(HANDSHAKE, ("auth", "[username] password"), authenticate, "Authenticates the connection"),
+    CONNECTION.command(LOADING | STALE | FAST, ("select", "index"), select, "Chooses one of the 16 databases"),
+    CONNECTION.command(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Chooses a keyspace by its name, as `beach --in` does"),
+    CONNECTION.command(HANDSHAKE | AT_ONCE | HERE, ("quit", ""), quit, "Ends the connection"),
+    CONNECTION.command(HANDSHAKE | AT_ONCE | HERE, ("reset", ""), reset, "Resets the connection to its initial state"),
     Command::group_of("connection", "client", "What the server knows about its clients", &[
-        connection(LOADING | STALE | NO_SCRIPT, ("client|id", ""), |call| { let id = call.session.id; call.reply.integer(id as i64); Ok(()) }, "Returns the number of this connection"),
-        connection(LOADING | STALE | NO_SCRIPT, ("client|getname", ""), name, "Returns the name of this connection"),
-        connection(LOADING | STALE | NO_SCRIPT, ("client|setname", "connection-name"), set_name, "Gives this connection a name"),
-        connection(LOADING | STALE | NO_SCRIPT, ("client|setinfo", "LIB-NAME libname | LIB-VER libver"), set_library, "Says which library the client uses"),
-        connection(LOADING | STALE | NO_SCRIPT, ("client|info", ""), info, "Describes this connection"),
-        connection(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|list", "[TYPE type] [ID client-id [client-id ...]]"), list, "Describes all connections"),
-        connection(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|kill", "address-or-filter [value ...]"), kill, "Ends connections: by ADDR, LADDR, ID, TYPE, USER, SKIPME"),
-        connection(LOADING | STALE | NO_SCRIPT, ("client|reply", "ON | OFF | SKIP"), answers, "Chooses which commands are answered"),
-        connection(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|no-evict", "ON | OFF"), keep, "Chooses whether this connection may never be closed for its memory use"),
-        connection(LOADING | STALE | NO_SCRIPT, ("client|no-touch", "ON | OFF"), accept_switch, "Changes nothing: the server does not record when a key is read"),
-        connection(LOADING | STALE, ("client|help", ""), help, "Lists these commands"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|id", ""), |call| call.reply.integer(call.session.id as i64).finish(), "Returns the number of this connection"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|getname", ""), name, "Returns the name of this connection"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|setname", "connection-name"), set_name, "Gives this connection a name"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|setinfo", "LIB-NAME libname | LIB-VER libver"), set_library, "Says which library the client uses"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|info", ""), info, "Describes this connection"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|list", "[TYPE type] [ID client-id [client-id ...]]"), list, "Describes all connections"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|kill", "address-or-filter [value ...]"), kill, "Ends connections: by ADDR, LADDR, ID, TYPE, USER, SKIPME"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|reply", "ON | OFF | SKIP"), answers, "Chooses which commands are answered"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|no-evict", "ON | OFF"), keep, "Chooses whether this connection may never be closed for its memory use"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|no-touch", "ON | OFF"), accept_switch, "Changes nothing: the server does not record when a key is read"),
+        CONNECTION.command(LOADING | STALE, ("client|help", ""), help, "Lists these commands"),
     ]),
 ];
 
 fn ping(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     match call.args.count() {
-        1 => call.reply.simple("PONG"),
-        2 => call.reply.bulk(call.args.get(1).unwrap_or_default()),
-        _ => return refuse("ERR wrong number of arguments for 'ping' command"),
+        1 => call.reply.simple("PONG").finish(),
+        2 => call.reply.bulk(&call.args[1]).finish(),
+        _ => refuse("ERR wrong number of arguments for 'ping' command"),
     }
-    Ok(())
 }
 
 fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -73,8 +65,7 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             name = Some(valid_name(call.arg(index + 1))?);
             index += 1;
         } else {
-            let option = String::from_utf8_lossy(call.arg(index)).into_owned();
-            return refuse(format!("ERR Syntax error in HELLO option '{option}'"));
+            return refuse(format!("ERR Syntax error in HELLO option '{}'", call.text(index)));
         }
         index += 1;
     }
@@ -90,22 +81,13 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let reply = &mut call.reply;
     reply.is_resp3 = call.session.is_resp3;
     reply.map(7);
-    for (what, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
-        reply.bulk(what);
-        reply.bulk(value);
-    }
-    for (what, number) in [("proto", 2 + i64::from(reply.is_resp3)), ("id", call.session.id as i64)]
-    {
-        reply.bulk(what);
-        reply.integer(number);
-    }
-    for (what, value) in [("mode", "standalone"), ("role", "master")] {
-        reply.bulk(what);
-        reply.bulk(value);
-    }
-    reply.bulk("modules");
-    reply.array(0);
-    Ok(())
+    reply.bulk("server").bulk("redis");
+    reply.bulk("version").bulk(REDIS_VERSION);
+    reply.bulk("proto").integer(2 + i64::from(call.session.is_resp3));
+    reply.bulk("id").integer(call.session.id as i64);
+    reply.bulk("mode").bulk("standalone");
+    reply.bulk("role").bulk("master");
+    reply.bulk("modules").array(0).finish()
 }
 
 /// The Redis version that commands follow; some clients choose features by it.
@@ -122,8 +104,7 @@ fn authenticate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         3 => check_password(call, Some(1), 2)?,
         _ => return refuse(SYNTAX_ERROR),
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn check_password(
@@ -131,7 +112,7 @@ fn check_password(
     user: Option<usize>,
     password: usize,
 ) -> Result<(), Refusal> {
-    let name = user.map_or(DEFAULT_USER.into(), |index| String::from_utf8_lossy(call.arg(index)));
+    let name = user.map_or(DEFAULT_USER.into(), |index| call.text(index));
     let (server, password) = (call.server(), call.arg(password));
     let is_owner =
         name == DEFAULT_USER && (server.parameters.has_password() || !server.users.is_used());
@@ -159,35 +140,28 @@ fn check_password(
 
 fn select(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.session.database = database(call, 1)?;
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn choose_keyspace(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let name = String::from_utf8_lossy(call.arg(1)).into_owned();
+    let name = call.text(1);
     // A reader would find nothing in a new keyspace, and could use up all names.
     let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
     // The client keeps the number even if this transaction fails.
     let _ = call.server().databases.write().named(&name, may_add);
-    match call.data.databases.named(&name, may_add) {
-        Ok(database) => call.session.database = database,
-        Err(why) => return refuse(format!("ERR {why}")),
-    }
-    call.reply.ok();
-    Ok(())
+    call.session.database = call.data.databases.named(&name, may_add).map_err(Refusal::plain)?;
+    call.reply.ok().finish()
 }
 
 fn quit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.session.is_leaving = true;
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn reset(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.session.reset(call.data.server);
     call.reply.is_resp3 = false;
-    call.reply.simple("RESET");
-    Ok(())
+    call.reply.simple("RESET").finish()
 }
 
 /// The longest name and similar text that a client may set, in bytes.
@@ -205,28 +179,20 @@ fn valid_name(name: &[u8]) -> Result<String, Refusal> {
 
 fn name(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let name = call.session.facts.lock().name.clone();
-    call.reply.bulk_or_null((!name.is_empty()).then_some(name));
-    Ok(())
+    call.reply.bulk_or_null((!name.is_empty()).then_some(name)).finish()
 }
 
 fn set_name(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.session.facts.lock().name = valid_name(call.arg(2))?;
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn set_library(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let text = valid_name(call.arg(3))?;
-    let mut facts = call.session.facts.lock();
-    if call.args.is(2, "LIB-NAME") {
-        facts.driver = text;
-    } else if call.args.is(2, "LIB-VER") {
-        facts.driver_version = text;
-    } else {
-        return refuse(SYNTAX_ERROR);
-    }
-    call.reply.ok();
-    Ok(())
+    let facts = &mut *call.session.facts.lock();
+    let fields = [("LIB-NAME", &mut facts.driver), ("LIB-VER", &mut facts.driver_version)];
+    *call.choice(2, fields)? = text;
+    call.reply.ok().finish()
 }
 
 /// A line about a client, with the fields that tools look for.
@@ -255,8 +221,7 @@ fn info(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let mut facts = call.session.facts.lock().clone();
     call.session.tell(&mut facts);
     let now_ms = call.server().ticks_ms();
-    call.reply.text(&line(&facts, now_ms));
-    Ok(())
+    call.reply.text(&line(&facts, now_ms)).finish()
 }
 
 fn check_client_type(kind: &str) -> Result<(), Refusal> {
@@ -274,7 +239,7 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         let Some(numbers) = numbers else { return refuse("ERR Invalid client ID") };
         ids = Some(numbers);
     } else if call.args.is(2, "TYPE") && call.args.count() == 4 {
-        check_client_type(&String::from_utf8_lossy(call.arg(3)))?;
+        check_client_type(&call.text(3))?;
         if !call.args.is(3, "normal") {
             ids = Some(Vec::new());
         }
@@ -286,8 +251,7 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let is_asked = |id: u64| ids.as_ref().is_none_or(|ids| ids.contains(&(id as i64)));
     let asked = clients.iter().filter(|(id, _)| is_asked(**id));
     let lines: String = asked.map(|(_, facts)| line(&facts.lock(), now_ms)).collect();
-    call.reply.text(&lines);
-    Ok(())
+    call.reply.text(&lines).finish()
 }
 
 fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -298,7 +262,7 @@ fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let own = call.session.id;
     let (mut skips_own, mut wanted) =
         (!is_old_form, Vec::<Box<dyn Fn(&ClientFacts) -> bool>>::new());
-    let text = |index| String::from_utf8_lossy(call.arg(index)).into_owned();
+    let text = |index| call.text(index).into_owned();
     if is_old_form {
         let address = text(2);
         wanted.push(Box::new(move |facts| facts.address == address));
@@ -325,10 +289,7 @@ fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
                 facts.user.as_ref().map_or(DEFAULT_USER, |user| &user.name) == value
             }));
         } else if call.args.is(index, "SKIPME") {
-            skips_own = value.eq_ignore_ascii_case("yes");
-            if !skips_own && !value.eq_ignore_ascii_case("no") {
-                return refuse(SYNTAX_ERROR);
-            }
+            skips_own = call.choice(index + 1, [("yes", true), ("no", false)])?;
         } else {
             return refuse(SYNTAX_ERROR);
         }
@@ -345,32 +306,24 @@ fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         call.server().has_killed.store(true, Ordering::Release);
     }
     match (is_old_form, count) {
-        (true, 0) => return refuse("ERR No such client"),
-        (true, _) => call.reply.ok(),
-        (false, count) => call.reply.integer(count),
+        (true, 0) => refuse("ERR No such client"),
+        (true, _) => call.reply.ok().finish(),
+        (false, count) => call.reply.integer(count).finish(),
     }
-    Ok(())
 }
 
 fn answers(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let choices = [("ON", Answers::All), ("OFF", Answers::None), ("SKIP", Answers::SkipNext)];
-    let chosen = choices.into_iter().find(|(word, _)| call.args.is(2, word));
-    let Some((_, chosen)) = chosen else { return refuse(SYNTAX_ERROR) };
-    call.session.answers = chosen;
-    call.reply.ok();
-    Ok(())
+    call.session.answers = call.choice(2, choices)?;
+    call.reply.ok().finish()
 }
 
 fn keep(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    accept_switch(call)?;
-    call.session.stays = call.args.is(2, "ON");
-    Ok(())
+    call.session.stays = call.switch(2)?;
+    call.reply.ok().finish()
 }
 
 fn accept_switch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    if !call.args.is(2, "ON") && !call.args.is(2, "OFF") {
-        return refuse(SYNTAX_ERROR);
-    }
-    call.reply.ok();
-    Ok(())
+    call.switch(2)?;
+    call.reply.ok().finish()
 }

@@ -3,40 +3,33 @@
 use super::*;
 use crate::cluster::Replica;
 
-const fn deadline(
-    flags: u32,
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("generic", flags | FAST, ONE_KEY, form, run, summary)
-}
+const DEADLINE: Family = Family { group: "generic", flags: FAST, keys: ONE_KEY };
 
-const S: TimeUnit = TimeUnit { is_seconds: true, is_absolute: false };
-const MS: TimeUnit = TimeUnit { is_seconds: false, is_absolute: false };
+pub(super) const S: TimeUnit = TimeUnit { is_seconds: true, is_absolute: false };
+pub(super) const MS: TimeUnit = TimeUnit { is_seconds: false, is_absolute: false };
 const AT_S: TimeUnit = TimeUnit { is_seconds: true, is_absolute: true };
 const AT_MS: TimeUnit = TimeUnit { is_seconds: false, is_absolute: true };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    deadline(WRITE, ("expire", "key seconds [NX | XX | GT | LT]"), |call| expire(call, S), "Makes a key expire after a time in seconds"),
-    deadline(WRITE, ("pexpire", "key milliseconds [NX | XX | GT | LT]"), |call| expire(call, MS), "Makes a key expire after a time in milliseconds"),
-    deadline(WRITE, ("expireat", "key unix-time-seconds [NX | XX | GT | LT]"), |call| expire(call, AT_S), "Makes a key expire at a time, in seconds since 1970"),
-    deadline(WRITE, ("pexpireat", "key unix-time-milliseconds [NX | XX | GT | LT]"), |call| expire(call, AT_MS), "Makes a key expire at a time, in milliseconds since 1970"),
-    deadline(WRITE, ("persist", "key"), persist, "Removes the expiry of a key"),
-    deadline(READ, ("ttl", "key"), |call| left(call, S), "Returns the time until a key expires, in seconds; -1 if it never does, -2 if it is absent"),
-    deadline(READ, ("pttl", "key"), |call| left(call, MS), "Returns the time until a key expires, in milliseconds; -1 if it never does, -2 if it is absent"),
-    deadline(READ, ("expiretime", "key"), |call| left(call, AT_S), "Returns when a key expires, in seconds since 1970"),
-    deadline(READ, ("pexpiretime", "key"), |call| left(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
+    DEADLINE.command(WRITE, ("expire", "key seconds [NX | XX | GT | LT]"), |call| expire(call, S), "Makes a key expire after a time in seconds"),
+    DEADLINE.command(WRITE, ("pexpire", "key milliseconds [NX | XX | GT | LT]"), |call| expire(call, MS), "Makes a key expire after a time in milliseconds"),
+    DEADLINE.command(WRITE, ("expireat", "key unix-time-seconds [NX | XX | GT | LT]"), |call| expire(call, AT_S), "Makes a key expire at a time, in seconds since 1970"),
+    DEADLINE.command(WRITE, ("pexpireat", "key unix-time-milliseconds [NX | XX | GT | LT]"), |call| expire(call, AT_MS), "Makes a key expire at a time, in milliseconds since 1970"),
+    DEADLINE.command(WRITE, ("persist", "key"), persist, "Removes the expiry of a key"),
+    DEADLINE.command(READ, ("ttl", "key"), |call| left(call, S), "Returns the time until a key expires, in seconds; -1 if it never does, -2 if it is absent"),
+    DEADLINE.command(READ, ("pttl", "key"), |call| left(call, MS), "Returns the time until a key expires, in milliseconds; -1 if it never does, -2 if it is absent"),
+    DEADLINE.command(READ, ("expiretime", "key"), |call| left(call, AT_S), "Returns when a key expires, in seconds since 1970"),
+    DEADLINE.command(READ, ("pexpiretime", "key"), |call| left(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
 ];
 
 /// The unit of a time, and what it is relative to.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct TimeUnit {
-    pub(super) is_seconds: bool,
+    is_seconds: bool,
     /// Since 1970, rather than from now.
-    pub(super) is_absolute: bool,
+    is_absolute: bool,
 }
 
 /// What the options of `SET` and `GETEX` say about the deadline.
@@ -59,22 +52,16 @@ impl Lifetime {
         same: &str,
     ) -> Result<usize, Refusal> {
         let units = [("EX", S), ("PX", MS), ("EXAT", AT_S), ("PXAT", AT_MS)];
-        let unit = units.iter().find(|(word, _)| args.is(index, word));
-        match (&self, unit) {
+        match (*self, args.choice(index, units)) {
             (Lifetime::Unsaid | Lifetime::Same, None) if args.is(index, same) => {
                 *self = Lifetime::Same;
                 Ok(0)
             }
-            (Lifetime::Unsaid, Some((_, unit))) if index + 1 < args.count() => {
-                *self = Lifetime::Until(*unit, index + 1);
-                Ok(1)
-            }
+            (Lifetime::Same, _) => refuse(SYNTAX_ERROR),
             // The same option may be repeated; the last one counts.
-            (Lifetime::Until(old, _), Some((_, unit)))
-                if index + 1 < args.count()
-                    && (old.is_seconds, old.is_absolute) == (unit.is_seconds, unit.is_absolute) =>
-            {
-                *self = Lifetime::Until(*unit, index + 1);
+            (Lifetime::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
+            (_, Some(unit)) if index + 1 < args.count() => {
+                *self = Lifetime::Until(unit, index + 1);
                 Ok(1)
             }
             _ => refuse(SYNTAX_ERROR),
@@ -123,12 +110,9 @@ fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
             ("GT", &mut if_later),
             ("LT", &mut if_earlier),
         ];
-        match options.into_iter().find(|(word, _)| call.args.is(index, word)) {
-            Some((_, option)) => *option = true,
-            None => {
-                let option = String::from_utf8_lossy(call.arg(index)).into_owned();
-                return refuse(format!("ERR Unsupported option {option}"));
-            }
+        match call.args.choice(index, options) {
+            Some(option) => *option = true,
+            None => return refuse(format!("ERR Unsupported option {}", call.text(index))),
         }
     }
     if if_none && (if_some || if_later || if_earlier) {
@@ -140,8 +124,7 @@ fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
     let time = call.integer(2)?;
     let Some(deadline) = unit.deadline(call, time) else { return refuse(invalid_time(call)) };
     let Some(value) = call.found(1)? else {
-        call.reply.flag(false);
-        return Ok(());
+        return call.reply.flag(false).finish();
     };
     let new = u64::try_from(deadline).unwrap_or(0);
     let old = value.attributes().expires_ms;
@@ -155,8 +138,7 @@ fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
     } else if is_done {
         call.put(1, &value, Attributes { expires_ms: Some(new), ..value.attributes() })?;
     }
-    call.reply.flag(is_done);
-    Ok(())
+    call.reply.flag(is_done).finish()
 }
 
 fn persist(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -164,21 +146,17 @@ fn persist(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if let Some(value) = &found {
         call.put(1, value, Attributes { expires_ms: None, ..value.attributes() })?;
     }
-    call.reply.flag(found.is_some());
-    Ok(())
+    call.reply.flag(found.is_some()).finish()
 }
 
 fn left(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
     let Some(value) = call.found(1)? else {
-        call.reply.integer(-2);
-        return Ok(());
+        return call.reply.integer(-2).finish();
     };
     let Some(deadline) = value.attributes().expires_ms else {
-        call.reply.integer(-1);
-        return Ok(());
+        return call.reply.integer(-1).finish();
     };
     let left_ms = deadline.saturating_sub(unit.origin_ms(call));
     let ms = i64::try_from(left_ms).unwrap_or(i64::MAX);
-    call.reply.integer(if unit.is_seconds { ms.saturating_add(500) / 1000 } else { ms });
-    Ok(())
+    call.reply.integer(if unit.is_seconds { ms.saturating_add(500) / 1000 } else { ms }).finish()
 }

@@ -4,13 +4,7 @@ use super::syntax::{self, SyntaxKind, SyntaxPart};
 use super::*;
 use crate::text::glob;
 
-const fn describing(
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("server", LOADING | STALE, NO_KEY, form, run, summary)
-}
+const DESCRIBING: Family = Family { group: "server", flags: LOADING | STALE, keys: NO_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
@@ -18,12 +12,12 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     run: all,
     syntax: "[subcommand [argument ...]]",
     ..Command::group_of("server", "command", "Information about the commands", &[
-        describing(("command|count", ""), |call| { call.reply.count(COMMANDS_BY_NAME.len()); Ok(()) }, "Returns how many there are"),
-        describing(("command|info", "[command-name ...]"), some, "Returns the properties of commands"),
-        describing(("command|docs", "[command-name ...]"), docs, "Returns how commands are called and what they do"),
-        describing(("command|list", "[FILTERBY MODULE module-name | ACLCAT category | PATTERN pattern]"), list, "Returns the names of the commands"),
-        describing(("command|getkeys", "command arg [arg ...]"), keys_of, "Returns the keys of a command line"),
-        describing(("command|help", ""), help, "Lists these commands"),
+        DESCRIBING.command(0, ("command|count", ""), |call| call.reply.count(COMMANDS_BY_NAME.len()).finish(), "Returns how many there are"),
+        DESCRIBING.command(0, ("command|info", "[command-name ...]"), some, "Returns the properties of commands"),
+        DESCRIBING.command(0, ("command|docs", "[command-name ...]"), docs, "Returns how commands are called and what they do"),
+        DESCRIBING.command(0, ("command|list", "[FILTERBY MODULE module-name | ACLCAT category | PATTERN pattern]"), list, "Returns the names of the commands"),
+        DESCRIBING.command(0, ("command|getkeys", "command arg [arg ...]"), keys_of, "Returns the keys of a command line"),
+        DESCRIBING.command(0, ("command|help", ""), help, "Lists these commands"),
     ])
 }];
 
@@ -58,7 +52,7 @@ fn some(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     for name in call.args.from(2) {
         match named(name) {
             Some(command) => row(&mut call.reply, command),
-            None => call.reply.null(),
+            None => _ = call.reply.null(),
         }
     }
     Ok(())
@@ -87,23 +81,14 @@ fn categories(command: &Command) -> Vec<&'static str> {
     all.into_iter().filter(|(_, holds)| *holds).map(|(name, _)| name).collect()
 }
 
-fn names(reply: &mut Reply<'_>, names: &[&str]) {
-    reply.set(names.len());
-    names.iter().for_each(|name| reply.simple(name));
-}
-
 /// The ten fields of a command.
 fn row(reply: &mut Reply<'_>, command: &'static Command) {
     let flags: Vec<_> =
         FLAGS.iter().filter(|(flag, _)| command.is(*flag)).map(|(_, name)| *name).collect();
-    reply.array(10);
-    reply.bulk(command.name);
-    reply.integer(command.arity());
-    names(reply, &flags);
+    reply.array(10).bulk(command.name).integer(command.arity()).words(&flags);
     let (first, last, step) = command.keys;
-    [first, last, step].into_iter().for_each(|number| reply.integer(i64::from(number)));
-    names(reply, &categories(command));
-    reply.array(0);
+    reply.integer(first.into()).integer(last.into()).integer(step.into());
+    reply.words(&categories(command)).array(0);
     key_specification(reply, command);
     reply.array(command.subcommands.len());
     command.subcommands.iter().for_each(|command| row(reply, command));
@@ -112,28 +97,18 @@ fn row(reply: &mut Reply<'_>, command: &'static Command) {
 fn key_specification(reply: &mut Reply<'_>, command: &Command) {
     let (first, last, step) = command.keys;
     if first == 0 {
-        return reply.array(0);
+        reply.array(0);
+        return;
     }
-    reply.array(1);
-    reply.map(3);
-    reply.bulk("flags");
-    names(reply, if command.is(WRITE) { &["RW", "access", "update"] } else { &["RO", "access"] });
     let last = if last < 0 { last } else { last - first };
-    for (what, kind, fields) in [
-        ("begin_search", "index", &[("index", first)][..]),
-        ("find_keys", "range", &[("lastkey", last), ("keystep", step), ("limit", 0)]),
-    ] {
-        reply.bulk(what);
-        reply.map(2);
-        reply.bulk("type");
-        reply.bulk(kind);
-        reply.bulk("spec");
-        reply.map(fields.len());
-        for (name, number) in fields {
-            reply.bulk(name);
-            reply.integer(i64::from(*number));
-        }
-    }
+    reply.array(1).map(3).bulk("flags");
+    reply.words(if command.is(WRITE) { &["RW", "access", "update"] } else { &["RO", "access"] });
+    reply.bulk("begin_search").map(2).bulk("type").bulk("index").bulk("spec").map(1);
+    reply.bulk("index").integer(first.into());
+    reply.bulk("find_keys").map(2).bulk("type").bulk("range").bulk("spec").map(3);
+    reply.bulk("lastkey").integer(last.into());
+    reply.bulk("keystep").integer(step.into());
+    reply.bulk("limit").integer(0);
 }
 
 fn docs(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -151,21 +126,14 @@ fn doc(reply: &mut Reply<'_>, command: &'static Command) {
         if command.subcommands.is_empty() { syntax::parts(command.syntax) } else { Vec::new() };
     reply.bulk(command.name);
     reply.map(3 + usize::from(!parts.is_empty()) + usize::from(!command.subcommands.is_empty()));
-    for (what, text) in [
-        ("summary", command.summary),
-        ("since", env!("CARGO_PKG_VERSION")),
-        ("group", command.group),
-    ] {
-        reply.bulk(what);
-        reply.bulk(text);
-    }
+    reply.bulk("summary").bulk(command.summary);
+    reply.bulk("since").bulk(env!("CARGO_PKG_VERSION"));
+    reply.bulk("group").bulk(command.group);
     if !parts.is_empty() {
-        reply.bulk("arguments");
-        arguments(reply, &parts);
+        arguments(reply.bulk("arguments"), &parts);
     }
     if !command.subcommands.is_empty() {
-        reply.bulk("subcommands");
-        reply.map(command.subcommands.len());
+        reply.bulk("subcommands").map(command.subcommands.len());
         command.subcommands.iter().for_each(|command| doc(reply, command));
     }
 }
@@ -183,26 +151,18 @@ fn arguments(reply: &mut Reply<'_>, parts: &[SyntaxPart]) {
         let flags = [("optional", part.is_optional), ("multiple", part.is_repeated)];
         let flags: Vec<_> =
             flags.iter().filter(|(_, holds)| *holds).map(|(name, _)| *name).collect();
-        reply.map(
-            2 + usize::from(is_word)
-                + usize::from(!flags.is_empty())
-                + usize::from(inner.is_some()),
-        );
-        reply.bulk("name");
-        reply.bulk(&part.name);
-        reply.bulk("type");
-        reply.bulk(kind);
+        let optional = [is_word, !flags.is_empty(), inner.is_some()];
+        reply.map(2 + optional.into_iter().filter(|is_there| *is_there).count());
+        reply.bulk("name").bulk(&part.name);
+        reply.bulk("type").bulk(kind);
         if is_word {
-            reply.bulk("token");
-            reply.bulk(part.name.to_uppercase());
+            reply.bulk("token").bulk(part.name.to_uppercase());
         }
         if !flags.is_empty() {
-            reply.bulk("flags");
-            names(reply, &flags);
+            reply.bulk("flags").words(&flags);
         }
         if let Some(inner) = inner {
-            reply.bulk("arguments");
-            arguments(reply, inner);
+            arguments(reply.bulk("arguments"), inner);
         }
     }
 }
@@ -211,7 +171,7 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let asked: Box<dyn Fn(&Command) -> bool> = match call.args.count() {
         2 => Box::new(|_| true),
         5 if call.args.is(2, "FILTERBY") => {
-            let value = String::from_utf8_lossy(call.arg(4)).to_lowercase();
+            let value = call.text(4).to_lowercase();
             if call.args.is(3, "PATTERN") {
                 Box::new(move |command| glob::matches(value.as_bytes(), command.name.as_bytes()))
             } else if call.args.is(3, "ACLCAT") {
@@ -226,10 +186,8 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     };
     let commands = sorted();
     let all = commands.iter().flat_map(|it| std::iter::once(*it).chain(it.subcommands));
-    let found: Vec<_> = all.filter(|command| asked(command)).collect();
-    call.reply.array(found.len());
-    found.iter().for_each(|command| call.reply.bulk(command.name));
-    Ok(())
+    let found: Vec<_> = all.filter(|command| asked(command)).map(|it| it.name).collect();
+    call.reply.bulks(&found).finish()
 }
 
 fn keys_of(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -237,11 +195,9 @@ fn keys_of(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let Ok(command) = find(args, &mut None) else {
         return refuse("ERR Invalid command specified");
     };
-    let positions: Vec<_> = command.key_positions(args.count()).collect();
-    if positions.is_empty() {
+    let keys: Vec<_> = command.key_positions(args.count()).map(|at| &args[at]).collect();
+    if keys.is_empty() {
         return refuse("ERR The command has no key arguments");
     }
-    call.reply.array(positions.len());
-    positions.into_iter().for_each(|position| call.reply.bulk(&args[position]));
-    Ok(())
+    call.reply.bulks(&keys).finish()
 }

@@ -3,34 +3,26 @@
 use super::*;
 use crate::server::state::DATABASES;
 
-const fn generic(
-    flags: u32,
-    keys: (i32, i32, i32),
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("generic", flags, keys, form, run, summary)
-}
+const GENERIC: Family = Family { group: "generic", flags: 0, keys: ONE_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    generic(WRITE, ALL_KEYS, ("del", "key [key ...]"), delete, "Deletes keys and returns how many there were"),
-    generic(WRITE | FAST, ALL_KEYS, ("unlink", "key [key ...]"), delete, "Deletes keys and returns how many there were; the same as DEL"),
-    generic(READ | FAST, ALL_KEYS, ("exists", "key [key ...]"), count_there, "Returns how many of the keys are there"),
-    generic(READ | FAST, ALL_KEYS, ("touch", "key [key ...]"), count_there, "Returns how many of the keys are there"),
-    generic(READ | FAST, ONE_KEY, ("type", "key"), kind, "Returns the type of a value"),
-    generic(WRITE, TWO_KEYS, ("rename", "key newkey"), rename, "Gives a value another key"),
-    generic(WRITE | FAST, TWO_KEYS, ("renamenx", "key newkey"), rename_if_absent, "Gives a value another key if that is absent"),
-    generic(WRITE | GROWS, TWO_KEYS, ("copy", "source destination [DB destination-db] [REPLACE]"), copy, "Copies a value to another key"),
-    generic(WRITE | FAST, ONE_KEY, ("move", "key db"), move_away, "Moves a key to another database"),
+    GENERIC.on(ALL_KEYS).command(WRITE, ("del", "key [key ...]"), delete, "Deletes keys and returns how many there were"),
+    GENERIC.on(ALL_KEYS).command(WRITE | FAST, ("unlink", "key [key ...]"), delete, "Deletes keys and returns how many there were; the same as DEL"),
+    GENERIC.on(ALL_KEYS).command(READ | FAST, ("exists", "key [key ...]"), count_there, "Returns how many of the keys are there"),
+    GENERIC.on(ALL_KEYS).command(READ | FAST, ("touch", "key [key ...]"), count_there, "Returns how many of the keys are there"),
+    GENERIC.command(READ | FAST, ("type", "key"), kind, "Returns the type of a value"),
+    GENERIC.on(TWO_KEYS).command(WRITE, ("rename", "key newkey"), rename, "Gives a value another key"),
+    GENERIC.on(TWO_KEYS).command(WRITE | FAST, ("renamenx", "key newkey"), rename_if_absent, "Gives a value another key if that is absent"),
+    GENERIC.on(TWO_KEYS).command(WRITE | GROWS, ("copy", "source destination [DB destination-db] [REPLACE]"), copy, "Copies a value to another key"),
+    GENERIC.command(WRITE | FAST, ("move", "key db"), move_away, "Moves a key to another database"),
     Command::group_of("generic", "object", "What the server knows about a value", &[
-        generic(READ, (2, 2, 1), ("object|encoding", "key"), encoding, "Returns how Redis would keep the value"),
-        generic(READ, (2, 2, 1), ("object|freq", "key"), frequency, "Always fails: the server does not count how often a key is read"),
-        generic(READ, (2, 2, 1), ("object|idletime", "key"), idle, "Returns 0: the server does not record when a key was read"),
-        generic(READ, (2, 2, 1), ("object|refcount", "key"), references, "Returns 1"),
-        generic(LOADING | STALE, NO_KEY, ("object|help", ""), help, "Lists these commands"),
+        GENERIC.on((2, 2, 1)).command(READ, ("object|encoding", "key"), encoding, "Returns how Redis would keep the value"),
+        GENERIC.on((2, 2, 1)).command(READ, ("object|freq", "key"), frequency, "Always fails: the server does not count how often a key is read"),
+        GENERIC.on((2, 2, 1)).command(READ, ("object|idletime", "key"), idle, "Returns 0: the server does not record when a key was read"),
+        GENERIC.on((2, 2, 1)).command(READ, ("object|refcount", "key"), references, "Returns 1"),
+        GENERIC.on(NO_KEY).command(LOADING | STALE, ("object|help", ""), help, "Lists these commands"),
     ]),
 ];
 
@@ -42,8 +34,7 @@ fn delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             count += 1;
         }
     }
-    call.reply.integer(count);
-    Ok(())
+    call.reply.integer(count).finish()
 }
 
 fn count_there(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -51,8 +42,7 @@ fn count_there(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     for index in 1..call.args.count() {
         count += i64::from(call.found(index)?.is_some());
     }
-    call.reply.integer(count);
-    Ok(())
+    call.reply.integer(count).finish()
 }
 
 fn kind(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -61,20 +51,17 @@ fn kind(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         Some(value) if is_string(&value) => "string",
         Some(_) => "unknown",
     };
-    call.reply.simple(kind);
-    Ok(())
+    call.reply.simple(kind).finish()
 }
 
 fn rename(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     rename_to(call, false)?;
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn rename_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let is_done = rename_to(call, true)?;
-    call.reply.flag(is_done);
-    Ok(())
+    call.reply.flag(is_done).finish()
 }
 
 fn rename_to(call: &mut Call<'_, '_>, if_absent: bool) -> Result<bool, Refusal> {
@@ -119,8 +106,7 @@ fn copy(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         return refuse(SAME_PLACE);
     }
     let is_done = put_elsewhere(call, target, 2, replaces)?;
-    call.reply.flag(is_done);
-    Ok(())
+    call.reply.flag(is_done).finish()
 }
 
 fn move_away(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -132,8 +118,7 @@ fn move_away(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if is_done {
         call.delete(1);
     }
-    call.reply.flag(is_done);
-    Ok(())
+    call.reply.flag(is_done).finish()
 }
 
 /// Copies the first key's value to a key in another database, and returns whether that was allowed.
@@ -159,10 +144,7 @@ fn about_value(
 ) -> Result<(), Refusal> {
     match call.found(2)? {
         Some(value) => answer(&mut call.reply, &value),
-        None => {
-            call.reply.null();
-            Ok(())
-        }
+        None => call.reply.null().finish(),
     }
 }
 
@@ -173,8 +155,7 @@ fn encoding(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             ..=44 => "embstr",
             _ => "raw",
         };
-        reply.bulk(kind);
-        Ok(())
+        reply.bulk(kind).finish()
     })
 }
 
@@ -187,15 +168,9 @@ fn frequency(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn idle(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    about_value(call, |reply, _| {
-        reply.integer(0);
-        Ok(())
-    })
+    about_value(call, |reply, _| reply.integer(0).finish())
 }
 
 fn references(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    about_value(call, |reply, _| {
-        reply.integer(1);
-        Ok(())
-    })
+    about_value(call, |reply, _| reply.integer(1).finish())
 }

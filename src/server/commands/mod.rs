@@ -14,6 +14,7 @@ mod strings;
 mod syntax;
 mod transactions;
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
@@ -98,18 +99,34 @@ const TWO_KEYS: (i32, i32, i32) = (1, 2, 1);
 const ALL_KEYS: (i32, i32, i32) = (1, -1, 1);
 const PAIRS: (i32, i32, i32) = (1, -1, 2);
 
-impl Command {
-    const fn new(
-        group: &'static str,
+/// What similar commands have in common.
+#[derive(Clone, Copy, Debug)]
+struct Family {
+    group: &'static str,
+    flags: u32,
+    keys: (i32, i32, i32),
+}
+
+impl Family {
+    /// The same with keys in other places.
+    const fn on(self, keys: (i32, i32, i32)) -> Family {
+        Family { keys, ..self }
+    }
+
+    /// One of them, with more flags.
+    const fn command(
+        self,
         flags: u32,
-        keys: (i32, i32, i32),
         (name, syntax): (&'static str, &'static str),
         run: RunCommand,
         summary: &'static str,
     ) -> Command {
+        let (group, flags, keys) = (self.group, self.flags | flags, self.keys);
         Command { name, syntax, group, flags, keys, summary, run, subcommands: &[] }
     }
+}
 
+impl Command {
     /// A group of subcommands, which are told apart by the second word.
     const fn group_of(
         group: &'static str,
@@ -117,27 +134,24 @@ impl Command {
         summary: &'static str,
         subcommands: &'static [Command],
     ) -> Command {
-        let run = |_: &mut Call<'_, '_>| refuse("ERR syntax error");
+        let run = |_: &mut Call<'_, '_>| refuse(SYNTAX_ERROR);
         let syntax = "subcommand [argument ...]";
         Command { name, syntax, group, flags: 0, keys: NO_KEY, summary, run, subcommands }
     }
 
     /// Whether it has one of these flags.
-    #[must_use]
     #[inline]
     pub(crate) fn is(&self, flags: u32) -> bool {
         self.flags & flags != 0
     }
 
     /// Whether only a cluster's leader can run it: it concerns keys, or starts a transaction.
-    #[must_use]
     #[inline]
     pub(crate) fn needs_leader(&self) -> bool {
         self.is(READ | WRITE | ORDERED | AT_ONCE | LEADER) && !self.is(HERE)
     }
 
     /// The number of arguments, including the name; if negative, the minimum.
-    #[must_use]
     pub(crate) fn arity(&self) -> i64 {
         syntax::arity(self.syntax, self.name.split('|').count() as i64)
     }
@@ -276,9 +290,28 @@ impl<'a, 'd> Call<'a, 'd> {
         self.data.server
     }
 
+    /// An argument as text.
+    fn text(&self, index: usize) -> Cow<'a, str> {
+        String::from_utf8_lossy(self.arg(index))
+    }
+
+    /// What an argument stands for that must be one of these words.
+    fn choice<T, const N: usize>(
+        &self,
+        index: usize,
+        choices: [(&'static str, T); N],
+    ) -> Result<T, Refusal> {
+        self.args.choice(index, choices).ok_or(Refusal::Error(SYNTAX_ERROR.into()))
+    }
+
+    /// An argument that must be `ON` or `OFF`.
+    fn switch(&self, index: usize) -> Result<bool, Refusal> {
+        self.choice(index, [("ON", true), ("OFF", false)])
+    }
+
     /// An argument that must be an integer.
     fn integer(&self, index: usize) -> Result<i64, Refusal> {
-        parse_integer(self.arg(index)).ok_or(Refusal::Told(NO_INTEGER.into()))
+        parse_integer(self.arg(index)).ok_or(Refusal::Error(NO_INTEGER.into()))
     }
 
     /// The value of the key in an argument, of any type.
@@ -329,7 +362,7 @@ pub(crate) fn run(
         Refusal::Cold | Refusal::Large | Refusal::Login | Refusal::Crowded => {
             return Err(refusal);
         }
-        Refusal::Told(text) => text,
+        Refusal::Error(text) => text,
         Refusal::Store(error) => format!("ERR {error}").into(),
     };
     call.reply.error(&text);

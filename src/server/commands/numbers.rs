@@ -3,22 +3,16 @@
 use super::*;
 use crate::server::number::LongDouble;
 
-const fn number(
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("string", WRITE | GROWS | FAST, ONE_KEY, form, run, summary)
-}
+const NUMBER: Family = Family { group: "string", flags: WRITE | GROWS | FAST, keys: ONE_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    number(("incr", "key"), |call| add(call, 1), "Adds 1 to a whole number and returns the sum"),
-    number(("decr", "key"), |call| add(call, -1), "Subtracts 1 from a whole number and returns the difference"),
-    number(("incrby", "key increment"), |call| { let by = call.integer(2)?; add(call, by) }, "Adds to a whole number and returns the sum"),
-    number(("decrby", "key decrement"), subtract, "Subtracts from a whole number and returns the difference"),
-    number(("incrbyfloat", "key increment"), add_fraction, "Adds to a number with a fraction and returns the sum"),
+    NUMBER.command(0, ("incr", "key"), |call| add(call, 1), "Adds 1 to a whole number and returns the sum"),
+    NUMBER.command(0, ("decr", "key"), |call| add(call, -1), "Subtracts 1 from a whole number and returns the difference"),
+    NUMBER.command(0, ("incrby", "key increment"), |call| { let by = call.integer(2)?; add(call, by) }, "Adds to a whole number and returns the sum"),
+    NUMBER.command(0, ("decrby", "key decrement"), subtract, "Subtracts from a whole number and returns the difference"),
+    NUMBER.command(0, ("incrbyfloat", "key increment"), add_fraction, "Adds to a number with a fraction and returns the sum"),
 ];
 
 fn add(call: &mut Call<'_, '_>, by: i64) -> Result<(), Refusal> {
@@ -29,8 +23,7 @@ fn add(call: &mut Call<'_, '_>, by: i64) -> Result<(), Refusal> {
         return refuse("ERR increment or decrement would overflow");
     };
     call.put(1, sum.to_string().as_bytes(), attributes_of(old.as_ref()))?;
-    call.reply.integer(sum);
-    Ok(())
+    call.reply.integer(sum).finish()
 }
 
 fn subtract(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -52,6 +45,5 @@ fn add_fraction(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     }
     let sum = sum.to_string();
     call.put(1, sum.as_bytes(), attributes_of(old.as_ref()))?;
-    call.reply.bulk(sum);
-    Ok(())
+    call.reply.bulk(sum).finish()
 }

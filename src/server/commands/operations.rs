@@ -14,51 +14,45 @@ use crate::cluster::Replica;
 use crate::runtime::usage;
 use crate::server::{checkpoint, metrics};
 
-const fn operation(
-    flags: u32,
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("server", flags | LOADING | STALE, NO_KEY, form, run, summary)
-}
+const OPERATION: Family = Family { group: "server", flags: LOADING | STALE, keys: NO_KEY };
+const MEMORY: Family = Family { group: "server", flags: 0, keys: (2, 2, 1) };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    operation(DANGEROUS, ("info", "[section ...]"), info, "Returns information and statistics about the server"),
-    operation(DANGEROUS, ("metrics", ""), |call| { let page = metrics::page(call.server()); call.reply.bulk(page); Ok(()) }, "Returns all metrics in Prometheus's format"),
-    operation(READ | FAST | HERE, ("events", ""), |call| { call.session.is_watching = true; call.reply.ok(); Ok(()) }, "Answers OK if this client may watch the store through /v1/events"),
-    operation(WRITE | GROWS | NO_AUTH, ("ready", ""), ready, "Answers OK if a write has succeeded within the last second, or makes one: for health checks"),
-    operation(FAST, ("time", ""), time, "Returns the time in seconds and microseconds"),
-    operation(ADMIN | FAST | DANGEROUS, ("lastsave", ""), last_save, "Returns when the last checkpoint was made, in seconds since 1970"),
-    operation(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("save", ""), save, "Makes a checkpoint of the store beside it, and answers when it is there"),
-    operation(ADMIN | NO_SCRIPT | DANGEROUS, ("bgsave", "[SCHEDULE]"), save_later, "Makes a checkpoint of the store beside it, and answers at once"),
-    operation(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("backup", "[directory]"), back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
-    operation(ADMIN | NO_SCRIPT | NO_MULTI | DANGEROUS, ("shutdown", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"), shut_down, "Ends the server; everything is in the store"),
-    operation(ADMIN | NO_SCRIPT | FAST | DANGEROUS, ("role", ""), role, "Says that this server follows no other"),
-    operation(ADMIN | NO_SCRIPT | DANGEROUS, ("monitor", ""), monitor, "Shows all commands as they come"),
+    OPERATION.command(DANGEROUS, ("info", "[section ...]"), info, "Returns information and statistics about the server"),
+    OPERATION.command(DANGEROUS, ("metrics", ""), |call| call.reply.bulk(metrics::page(call.data.server)).finish(), "Returns all metrics in Prometheus's format"),
+    OPERATION.command(READ | FAST | HERE, ("events", ""), |call| { call.session.is_watching = true; call.reply.ok().finish() }, "Answers OK if this client may watch the store through /v1/events"),
+    OPERATION.command(WRITE | GROWS | NO_AUTH, ("ready", ""), ready, "Answers OK if a write has succeeded within the last second, or makes one: for health checks"),
+    OPERATION.command(FAST, ("time", ""), time, "Returns the time in seconds and microseconds"),
+    OPERATION.command(ADMIN | FAST | DANGEROUS, ("lastsave", ""), last_save, "Returns when the last checkpoint was made, in seconds since 1970"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("save", ""), save, "Makes a checkpoint of the store beside it, and answers when it is there"),
+    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("bgsave", "[SCHEDULE]"), save_later, "Makes a checkpoint of the store beside it, and answers at once"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("backup", "[directory]"), back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | DANGEROUS, ("shutdown", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"), shut_down, "Ends the server; everything is in the store"),
+    OPERATION.command(ADMIN | NO_SCRIPT | FAST | DANGEROUS, ("role", ""), role, "Says that this server follows no other"),
+    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("monitor", ""), monitor, "Shows all commands as they come"),
     Command::group_of("server", "config", "Parameters of the server", &[
-        operation(ADMIN | NO_SCRIPT | DANGEROUS, ("config|get", "parameter [parameter ...]"), get_parameters, "Returns parameters; the names may be patterns"),
-        operation(ADMIN | NO_SCRIPT | DANGEROUS, ("config|set", "parameter value [parameter value ...]"), set_parameters, "Sets parameters until the server ends, all or none"),
-        operation(ADMIN | NO_SCRIPT | DANGEROUS, ("config|resetstat", ""), reset_figures, "Resets the statistics of INFO"),
-        operation(NO_SCRIPT, ("config|help", ""), help, "Lists these commands"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|get", "parameter [parameter ...]"), get_parameters, "Returns parameters; the names may be patterns"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|set", "parameter value [parameter value ...]"), set_parameters, "Sets parameters until the server ends, all or none"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|resetstat", ""), reset_figures, "Resets the statistics of INFO"),
+        OPERATION.command(NO_SCRIPT, ("config|help", ""), help, "Lists these commands"),
     ]),
     Command::group_of("server", "slowlog", "Commands that took long", &[
-        operation(ADMIN | DANGEROUS, ("slowlog|get", "[count]"), slow, "Returns the last slow commands"),
-        operation(ADMIN | DANGEROUS, ("slowlog|len", ""), |call| { let count = call.server().slow.lock().len(); call.reply.count(count); Ok(()) }, "Returns how many are kept"),
-        operation(ADMIN | DANGEROUS, ("slowlog|reset", ""), |call| { call.server().slow.lock().clear(); call.reply.ok(); Ok(()) }, "Forgets them"),
-        operation(0, ("slowlog|help", ""), help, "Lists these commands"),
+        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|get", "[count]"), slow, "Returns the last slow commands"),
+        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|len", ""), |call| call.reply.count(call.data.server.slow.lock().len()).finish(), "Returns how many are kept"),
+        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|reset", ""), |call| { call.server().slow.lock().clear(); call.reply.ok().finish() }, "Forgets them"),
+        OPERATION.command(0, ("slowlog|help", ""), help, "Lists these commands"),
     ]),
     Command::group_of("server", "latency", "What took long in the server", &[
-        operation(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|latest", ""), latest_latencies, "Returns the last of each kind of delay above latency-monitor-threshold"),
-        operation(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|history", "event"), latency_history, "Returns the last delays of one kind"),
-        operation(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|reset", "[event ...]"), reset_latencies, "Forgets them"),
-        operation(0, ("latency|help", ""), help, "Lists these commands"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|latest", ""), latest_latencies, "Returns the last of each kind of delay above latency-monitor-threshold"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|history", "event"), latency_history, "Returns the last delays of one kind"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("latency|reset", "[event ...]"), reset_latencies, "Forgets them"),
+        OPERATION.command(0, ("latency|help", ""), help, "Lists these commands"),
     ]),
     Command::group_of("server", "memory", "How much space keys take", &[
-        Command::new("server", READ, (2, 2, 1), ("memory|usage", "key [SAMPLES count]"), usage, "Returns about how many bytes a key and its value take in the store"),
-        operation(0, ("memory|help", ""), help, "Lists these commands"),
+        MEMORY.command(READ, ("memory|usage", "key [SAMPLES count]"), usage, "Returns about how many bytes a key and its value take in the store"),
+        OPERATION.command(0, ("memory|help", ""), help, "Lists these commands"),
     ]),
 ];
 
@@ -85,8 +79,7 @@ fn info(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             }
         }
     }
-    call.reply.text(&text);
-    Ok(())
+    call.reply.text(&text).finish()
 }
 
 type Section = fn(&ServerState, &mut Dataset<'_>) -> Vec<(String, String)>;
@@ -215,20 +208,18 @@ fn command_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, St
 }
 
 fn replication_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
-    let Some(status) = server.node.get().and_then(Replica::status) else {
-        return fields(&[("role", &"master"), ("connected_slaves", &0)]);
-    };
     // Every server takes writes. Some clients write only through those that call themselves so.
-    fields(&[
-        ("role", &"master"),
-        ("connected_slaves", &0),
+    let mut all = fields(&[("role", &"master"), ("connected_slaves", &0)]);
+    let Some(status) = server.node.get().and_then(Replica::status) else { return all };
+    all.extend(fields(&[
         ("node", &status.node),
         ("leader", &status.leader.map_or_else(String::new, |leader| leader.to_string())),
         ("term", &status.term),
         ("last_index", &status.last),
         ("committed_index", &status.committed),
         ("applied_index", &status.applied),
-    ])
+    ]));
+    all
 }
 
 /// For databases with many keys these are estimates; `DBSIZE` counts further.
@@ -246,27 +237,26 @@ fn keyspace_section(_: &ServerState, data: &mut Dataset<'_>) -> Vec<(String, Str
 
 fn time(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let now_us = call.server().now_us();
-    call.reply.array(2);
-    call.reply.bulk((now_us / 1_000_000).to_string());
-    call.reply.bulk((now_us % 1_000_000).to_string());
-    Ok(())
+    let parts = [now_us / 1_000_000, now_us % 1_000_000];
+    call.reply.bulks(&parts.map(|part| part.to_string())).finish()
 }
 
 fn last_save(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let saved_s = call.server().saved_s.load(Ordering::Acquire);
-    call.reply.integer(saved_s);
-    Ok(())
+    call.reply.integer(saved_s).finish()
+}
+
+fn begin_saving(server: &ServerState) -> Result<(), Refusal> {
+    match server.is_saving.swap(true, Ordering::AcqRel) {
+        true => refuse("ERR Background save already in progress"),
+        false => Ok(()),
+    }
 }
 
 fn save(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    if call.server().is_saving.swap(true, Ordering::AcqRel) {
-        return refuse("ERR Background save already in progress");
-    }
-    match checkpoint::save(call.server()) {
-        Ok(()) => call.reply.ok(),
-        Err(why) => return refuse(format!("ERR {why}")),
-    }
-    Ok(())
+    begin_saving(call.server())?;
+    checkpoint::save(call.server()).map_err(Refusal::plain)?;
+    call.reply.ok().finish()
 }
 
 /// How long a successful test write counts as proof that writing works.
@@ -278,20 +268,16 @@ fn ready(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if wrote_ms == 0 || wrote_ms + READY_MS < server.ticks_ms() {
         call.data.write_mark()?;
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn save_later(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if call.args.count() > 2 || call.args.count() == 2 && !call.args.is(1, "SCHEDULE") {
         return refuse(SYNTAX_ERROR);
     }
-    if call.server().is_saving.swap(true, Ordering::AcqRel) {
-        return refuse("ERR Background save already in progress");
-    }
+    begin_saving(call.server())?;
     call.server().wants_save.store(true, Ordering::Release);
-    call.reply.simple("Background saving started");
-    Ok(())
+    call.reply.simple("Background saving started").finish()
 }
 
 fn back_up(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -317,8 +303,7 @@ fn back_up(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     for error in &made.remains {
         tracing::warn!(%error, "remains of an earlier backup stay");
     }
-    call.reply.bulk(made.path.as_os_str().as_bytes());
-    Ok(())
+    call.reply.bulk(made.path.as_os_str().as_bytes()).finish()
 }
 
 fn shut_down(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -336,11 +321,7 @@ fn shut_down(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn role(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    call.reply.array(3);
-    call.reply.bulk("master");
-    call.reply.integer(0);
-    call.reply.array(0);
-    Ok(())
+    call.reply.array(3).bulk("master").integer(0).array(0).finish()
 }
 
 fn monitor(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -348,8 +329,7 @@ fn monitor(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         call.session.facts.lock().is_monitor = true;
         call.server().monitors.fetch_add(1, Ordering::AcqRel);
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn get_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -357,8 +337,7 @@ fn get_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let found = call.server().parameters.matching(&patterns);
     call.reply.map(found.len());
     for (name, value) in found {
-        call.reply.bulk(name);
-        call.reply.bulk(value);
+        call.reply.bulk(name).bulk(value);
     }
     Ok(())
 }
@@ -375,15 +354,12 @@ fn set_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let words: Vec<&[u8]> = call.args.from(2).collect();
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let was_synced = call.server().parameters.is_synced();
-    if let Err(why) = call.server().parameters.set(&pairs) {
-        return refuse(format!("ERR {why}"));
-    }
+    call.server().parameters.set(&pairs).map_err(Refusal::plain)?;
     // From here on, replies depend on durable data. A transaction syncs when it ends.
     if !was_synced && call.server().parameters.is_synced() && !call.data.is_writable() {
         call.server().db.sync()?;
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn reset_figures(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -405,8 +381,7 @@ fn reset_figures(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         figure.store(0, Ordering::Relaxed);
     }
     *call.server().tallies.lock() = metrics::Tallies::default();
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn slow(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -425,14 +400,8 @@ fn slow(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let asked = commands.iter().take(usize::try_from(count).unwrap_or(usize::MAX));
     call.reply.array(asked.len());
     for command in asked {
-        call.reply.array(6);
-        call.reply.integer(command.id);
-        call.reply.integer(command.at_s);
-        call.reply.integer(command.took_us);
-        call.reply.array(command.arguments.len());
-        command.arguments.iter().for_each(|argument| call.reply.bulk(argument));
-        call.reply.bulk(&command.address);
-        call.reply.bulk(&command.name);
+        call.reply.array(6).integer(command.id).integer(command.at_s).integer(command.took_us);
+        call.reply.bulks(&command.arguments).bulk(&command.address).bulk(&command.name);
     }
     Ok(())
 }
@@ -441,25 +410,19 @@ fn latest_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let events = call.data.server.latencies.lock();
     call.reply.array(events.len());
     for (name, delays) in events.iter() {
-        call.reply.array(4);
-        call.reply.bulk(name);
         let (at_s, ms) = delays.back().copied().unwrap_or_default();
-        call.reply.integer(at_s);
-        call.reply.integer(ms);
-        call.reply.integer(delays.iter().map(|(_, ms)| *ms).max().unwrap_or(0));
+        let longest_ms = delays.iter().map(|(_, ms)| *ms).max().unwrap_or(0);
+        call.reply.array(4).bulk(name).integer(at_s).integer(ms).integer(longest_ms);
     }
     Ok(())
 }
 
 fn latency_history(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let events = call.data.server.latencies.lock();
-    let name = String::from_utf8_lossy(call.args.get(2).unwrap_or_default());
-    let delays = events.get(&*name);
+    let delays = events.get(&*call.text(2));
     call.reply.array(delays.map_or(0, std::collections::VecDeque::len));
     for (at_s, ms) in delays.into_iter().flatten() {
-        call.reply.array(2);
-        call.reply.integer(*at_s);
-        call.reply.integer(*ms);
+        call.reply.array(2).integer(*at_s).integer(*ms);
     }
     Ok(())
 }
@@ -469,8 +432,7 @@ fn reset_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let before = events.len();
     let names: Vec<_> = call.args.from(2).collect();
     events.retain(|name, _| !names.is_empty() && !names.contains(&name.as_bytes()));
-    call.reply.count(before - events.len());
-    Ok(())
+    call.reply.count(before - events.len()).finish()
 }
 
 /// Bytes that the WAL and a table need per entry, beyond key and value.
@@ -481,9 +443,6 @@ fn usage(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if !is_asked {
         return refuse(SYNTAX_ERROR);
     }
-    match call.found(2)? {
-        Some(value) => call.reply.count(call.arg(2).len() + value.len() + ENTRY_OVERHEAD),
-        None => call.reply.null(),
-    }
-    Ok(())
+    let Some(value) = call.found(2)? else { return call.reply.null().finish() };
+    call.reply.count(call.args[2].len() + value.len() + ENTRY_OVERHEAD).finish()
 }

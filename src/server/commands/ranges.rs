@@ -8,35 +8,21 @@ use crate::format::ranges;
 use crate::server::dataset::PAIR_SIZE;
 use crate::text::glob;
 
-const fn scanning(
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("generic", READ | SLOW, NO_KEY, form, run, summary)
-}
-
-const fn whole(
-    flags: u32,
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("server", flags, NO_KEY, form, run, summary)
-}
+const RANGE: Family = Family { group: "generic", flags: 0, keys: NO_KEY };
+const WHOLE: Family = Family { group: "server", flags: 0, keys: NO_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    scanning(("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]"), scan, "Returns some keys, in order, and a cursor to continue with"),
-    scanning(("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
-    Command::new("generic", READ | SLOW | VALUES, NO_KEY, ("range", "from to [LIMIT count] [SIZE bytes] [REV] [KEYSONLY]"), range, "Returns the pairs from one key up to but excluding another, in order; an empty end means no limit"),
-    scanning(("randomkey", ""), random, "Returns some key"),
-    Command::new("generic", WRITE, TWO_KEYS, ("delrange", "from to"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
-    whole(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
-    whole(WRITE | DANGEROUS, ("flushdb", "[ASYNC | SYNC]"), flush_one, "Deletes all keys of the database, however many"),
-    whole(WRITE | DANGEROUS, ("flushall", "[ASYNC | SYNC]"), flush_all, "Deletes all keys of all databases, however many"),
-    whole(WRITE | FAST | DANGEROUS, ("swapdb", "index1 index2"), swap, "Swaps the keys of two databases, atomically"),
+    RANGE.command(READ | SLOW, ("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]"), scan, "Returns some keys, in order, and a cursor to continue with"),
+    RANGE.command(READ | SLOW, ("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
+    RANGE.command(READ | SLOW | VALUES, ("range", "from to [LIMIT count] [SIZE bytes] [REV] [KEYSONLY]"), range, "Returns the pairs from one key up to but excluding another, in order; an empty end means no limit"),
+    RANGE.command(READ | SLOW, ("randomkey", ""), random, "Returns some key"),
+    RANGE.on(TWO_KEYS).command(WRITE, ("delrange", "from to"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
+    WHOLE.command(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
+    WHOLE.command(WRITE | DANGEROUS, ("flushdb", "[ASYNC | SYNC]"), flush_one, "Deletes all keys of the database, however many"),
+    WHOLE.command(WRITE | DANGEROUS, ("flushall", "[ASYNC | SYNC]"), flush_all, "Deletes all keys of all databases, however many"),
+    WHOLE.command(WRITE | FAST | DANGEROUS, ("swapdb", "index1 index2"), swap, "Swaps the keys of two databases, atomically"),
 ];
 
 /// The largest reply that is built in memory.
@@ -89,11 +75,8 @@ fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let from = from.as_slice().max(first);
     // The cursor may be from a scan for something else, beyond all matches.
     let from = if end.is_empty() { from } else { from.min(&end) };
-    for pair in call
-        .data
-        .range(call.session.database, from, &end)
-        .take(usize::try_from(count).unwrap_or(usize::MAX))
-    {
+    let pairs = call.data.range(call.session.database, from, &end);
+    for pair in pairs.take(usize::try_from(count).unwrap_or(usize::MAX)) {
         let (key, value) = pair?;
         count -= 1;
         let is_wanted =
@@ -109,11 +92,7 @@ fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
     }
     let cursor = next.map_or(0, |key| call.server().cursors.lock().remember(key));
-    call.reply.array(2);
-    call.reply.bulk(cursor.to_string());
-    call.reply.array(keys.len());
-    keys.iter().for_each(|key| call.reply.bulk(key));
-    Ok(())
+    call.reply.array(2).bulk(cursor.to_string()).bulks(&keys).finish()
 }
 
 fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -128,9 +107,7 @@ fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             keys.push(key);
         }
     }
-    call.reply.array(keys.len());
-    keys.iter().for_each(|key| call.reply.bulk(key));
-    Ok(())
+    call.reply.bulks(&keys).finish()
 }
 
 fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -189,8 +166,7 @@ fn random(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let mut ends = call.data.range(database, b"", b"");
     let (first, last) = (ends.next().transpose()?, ends.next_back().transpose()?);
     let Some((first, _)) = first else {
-        call.reply.null();
-        return Ok(());
+        return call.reply.null().finish();
     };
     let last = last.map_or_else(|| first.clone(), |(key, _)| key);
     let common = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
@@ -202,8 +178,7 @@ fn random(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     from.push(byte as u8);
     from.extend(random.to_be_bytes().iter().map(|byte| byte & 0x7f));
     let next = call.data.range(database, &from, b"").next().transpose()?;
-    call.reply.bulk(next.map_or(first, |(key, _)| key));
-    Ok(())
+    call.reply.bulk(next.map_or(first, |(key, _)| key)).finish()
 }
 
 fn delete_range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -214,8 +189,7 @@ fn delete_range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if to.is_empty() || from < to {
         call.data.delete_range(call.session.database, from, to)?;
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 /// How many keys are counted exactly.
@@ -225,8 +199,7 @@ fn count_all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     // Everybody else waits for a transaction.
     let counted_max = if call.data.is_writable() { COUNTED_MAX / 100 } else { COUNTED_MAX };
     let count = count_keys(call.data, call.session.database, counted_max)?;
-    call.reply.count(count);
-    Ok(())
+    call.reply.count(count).finish()
 }
 
 /// The number of keys in a database; an estimate if there are more than `COUNTED_MAX`.
@@ -263,8 +236,7 @@ fn flush_one(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     check_flush(call)?;
     call.data.delete_range(call.session.database, b"", b"")?;
     call.server().wants_space.store(true, Ordering::Release);
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn flush_all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -273,14 +245,13 @@ fn flush_all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         call.data.delete_range(database, b"", b"")?;
     }
     call.server().wants_space.store(true, Ordering::Release);
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn swap(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let number = |index: usize, which: &str| {
         let number = parse_integer(call.arg(index)).filter(|it| i32::try_from(*it).is_ok());
-        number.ok_or(Refusal::Told(format!("ERR invalid {which} DB index").into()))
+        number.ok_or(Refusal::Error(format!("ERR invalid {which} DB index").into()))
     };
     let numbers = [number(1, "first")?, number(2, "second")?];
     let is_there = |number: i64| (0..crate::server::state::DATABASES as i64).contains(&number);
@@ -291,6 +262,5 @@ fn swap(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if a != b {
         call.data.swap(a, b)?;
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }

@@ -1,54 +1,44 @@
 //! Strings: set, read, and modify.
 
-use super::deadlines::{Lifetime, TimeUnit};
+use super::deadlines::{Lifetime, MS, S, TimeUnit};
 use super::ranges::check_answer;
 use super::*;
 use crate::server::dataset::{OPERATION_SIZE, count_read};
 
-const fn string(
-    flags: u32,
-    keys: (i32, i32, i32),
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    Command::new("string", flags, keys, form, run, summary)
-}
+const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    string(READ | FAST | VALUES, ONE_KEY, ("get", "key"), get, "Returns a value"),
-    string(READ | SLOW, ONE_KEY, ("explain", "key"), explain, "Returns how a get of the key goes, step by step, as JSON"),
-    string(WRITE | GROWS, ONE_KEY, ("set", "key value [NX | XX | IFEQ old-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"), set, "Stores a value, perhaps only if the key is absent or present, and perhaps for a time"),
-    string(WRITE | GROWS | FAST, ONE_KEY, ("setnx", "key value"), set_if_absent, "Stores a value if the key is absent"),
-    string(WRITE | GROWS, ONE_KEY, ("setex", "key seconds value"), set_for_seconds, "Stores a value for a time in seconds"),
-    string(WRITE | GROWS, ONE_KEY, ("psetex", "key milliseconds value"), set_for_ms, "Stores a value for a time in milliseconds"),
-    string(WRITE | GROWS | FAST | VALUES, ONE_KEY, ("getset", "key value"), get_and_set, "Stores a value and returns the old one"),
-    string(WRITE | FAST | VALUES, ONE_KEY, ("getdel", "key"), get_and_delete, "Returns a value and deletes the key"),
-    string(WRITE | FAST | VALUES, ONE_KEY, ("getex", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"), get_and_expire, "Returns a value and changes when it expires"),
-    string(READ | FAST | VALUES, ALL_KEYS, ("mget", "key [key ...]"), get_many, "Returns the values of several keys, as of one moment"),
-    string(WRITE | GROWS, PAIRS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
-    string(WRITE | GROWS, PAIRS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
-    string(WRITE | GROWS | FAST, ONE_KEY, ("append", "key value"), append, "Adds to the end of a string and returns its length"),
-    string(READ | FAST, ONE_KEY, ("strlen", "key"), length, "Returns the length of a string"),
-    string(READ | VALUES, ONE_KEY, ("getrange", "key start end"), part, "Returns a part of a string"),
-    string(READ | VALUES, ONE_KEY, ("substr", "key start end"), part, "Returns a part of a string; the older name of GETRANGE"),
-    string(WRITE | GROWS, ONE_KEY, ("setrange", "key offset value"), overwrite, "Writes over a part of a string, from an offset on"),
-    string(READ | SLOW, TWO_KEYS, ("lcs", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]"), common_subsequence, "Finds the longest sequence of bytes that two strings have in common"),
+    STRING.command(READ | FAST | VALUES, ("get", "key"), get, "Returns a value"),
+    STRING.command(READ | SLOW, ("explain", "key"), explain, "Returns how a get of the key goes, step by step, as JSON"),
+    STRING.command(WRITE | GROWS, ("set", "key value [NX | XX | IFEQ old-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"), set, "Stores a value, perhaps only if the key is absent or present, and perhaps for a time"),
+    STRING.command(WRITE | GROWS | FAST, ("setnx", "key value"), set_if_absent, "Stores a value if the key is absent"),
+    STRING.command(WRITE | GROWS, ("setex", "key seconds value"), |call| set_for(call, S), "Stores a value for a time in seconds"),
+    STRING.command(WRITE | GROWS, ("psetex", "key milliseconds value"), |call| set_for(call, MS), "Stores a value for a time in milliseconds"),
+    STRING.command(WRITE | GROWS | FAST | VALUES, ("getset", "key value"), get_and_set, "Stores a value and returns the old one"),
+    STRING.command(WRITE | FAST | VALUES, ("getdel", "key"), get_and_delete, "Returns a value and deletes the key"),
+    STRING.command(WRITE | FAST | VALUES, ("getex", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"), get_and_expire, "Returns a value and changes when it expires"),
+    STRING.on(ALL_KEYS).command(READ | FAST | VALUES, ("mget", "key [key ...]"), get_many, "Returns the values of several keys, as of one moment"),
+    STRING.on(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
+    STRING.on(PAIRS).command(WRITE | GROWS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
+    STRING.command(WRITE | GROWS | FAST, ("append", "key value"), append, "Adds to the end of a string and returns its length"),
+    STRING.command(READ | FAST, ("strlen", "key"), length, "Returns the length of a string"),
+    STRING.command(READ | VALUES, ("getrange", "key start end"), part, "Returns a part of a string"),
+    STRING.command(READ | VALUES, ("substr", "key start end"), part, "Returns a part of a string; the older name of GETRANGE"),
+    STRING.command(WRITE | GROWS, ("setrange", "key offset value"), overwrite, "Writes over a part of a string, from an offset on"),
+    STRING.on(TWO_KEYS).command(READ | SLOW, ("lcs", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]"), common_subsequence, "Finds the longest sequence of bytes that two strings have in common"),
 ];
 
 fn get(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let found = call.string(1)?;
     count_read(call.server(), found.is_some());
-    call.reply.bulk_or_null(found);
-    Ok(())
+    call.reply.bulk_or_null(found).finish()
 }
 
 fn explain(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let steps = call.data.explain(call.session.database, call.arg(1))?;
-    call.reply.bulk(steps);
-    Ok(())
+    call.reply.bulk(steps).finish()
 }
 
 fn get_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -114,11 +104,10 @@ fn set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         call.put(1, call.arg(2), Attributes { expires_ms, tag: 0 })?;
     }
     match (returns_old, is_done) {
-        (true, _) => call.reply.bulk_or_null(old),
-        (false, true) => call.reply.ok(),
-        (false, false) => call.reply.null(),
+        (true, _) => call.reply.bulk_or_null(old).finish(),
+        (false, true) => call.reply.ok().finish(),
+        (false, false) => call.reply.null().finish(),
     }
-    Ok(())
 }
 
 fn set_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -126,30 +115,19 @@ fn set_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if is_absent {
         call.put(1, call.arg(2), Attributes::default())?;
     }
-    call.reply.flag(is_absent);
-    Ok(())
-}
-
-fn set_for_seconds(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    set_for(call, TimeUnit { is_seconds: true, is_absolute: false })
-}
-
-fn set_for_ms(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    set_for(call, TimeUnit { is_seconds: false, is_absolute: false })
+    call.reply.flag(is_absent).finish()
 }
 
 fn set_for(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
     let expires_ms = Lifetime::Until(unit, 2).deadline(call)?;
     call.put(1, call.arg(3), Attributes { expires_ms, tag: 0 })?;
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn get_and_set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let old = call.string(1)?;
     call.put(1, call.arg(2), Attributes::default())?;
-    call.reply.bulk_or_null(old);
-    Ok(())
+    call.reply.bulk_or_null(old).finish()
 }
 
 fn get_and_delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -157,8 +135,7 @@ fn get_and_delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if old.is_some() {
         call.delete(1);
     }
-    call.reply.bulk_or_null(old);
-    Ok(())
+    call.reply.bulk_or_null(old).finish()
 }
 
 fn get_and_expire(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -167,8 +144,7 @@ fn get_and_expire(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         index += 1 + lifetime.read(call.args, index, "PERSIST")?;
     }
     let Some(value) = call.string(1)? else {
-        call.reply.null();
-        return Ok(());
+        return call.reply.null().finish();
     };
     let deadline = lifetime.deadline(call)?;
     let old = value.attributes();
@@ -178,27 +154,23 @@ fn get_and_expire(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     } else if !matches!(lifetime, Lifetime::Unsaid) && (new != old || deadline.is_some()) {
         call.put(1, &value, new)?;
     }
-    call.reply.bulk(value);
-    Ok(())
+    call.reply.bulk(value).finish()
 }
 
 fn set_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     put_pairs(call)?;
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn set_many_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     check_pairs(call)?;
     for index in (1..call.args.count()).step_by(2) {
         if call.found(index)?.is_some() {
-            call.reply.flag(false);
-            return Ok(());
+            return call.reply.flag(false).finish();
         }
     }
     put_pairs(call)?;
-    call.reply.flag(true);
-    Ok(())
+    call.reply.flag(true).finish()
 }
 
 fn check_pairs(call: &Call<'_, '_>) -> Result<(), Refusal> {
@@ -223,14 +195,12 @@ fn append(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let old = call.string(1)?;
     let new = [old.as_deref().unwrap_or_default(), call.arg(2)].concat();
     call.put(1, &new, attributes_of(old.as_ref()))?;
-    call.reply.count(new.len());
-    Ok(())
+    call.reply.count(new.len()).finish()
 }
 
 fn length(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let size = call.string(1)?.map_or(0, |value| value.len());
-    call.reply.count(size);
-    Ok(())
+    call.reply.count(size).finish()
 }
 
 /// The positions from `start` to `end` among `count`; negative ones count from the end.
@@ -251,8 +221,7 @@ fn part(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let value = call.string(1)?;
     let value = value.as_deref().unwrap_or_default();
     let range = if is_backwards(start, end) { 0..0 } else { within(start, end, value.len()) };
-    call.reply.bulk(&value[range]);
-    Ok(())
+    call.reply.bulk(&value[range]).finish()
 }
 
 fn overwrite(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -260,8 +229,7 @@ fn overwrite(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let Ok(offset) = usize::try_from(offset) else { return refuse("ERR offset is out of range") };
     let old = call.string(1)?;
     if part.is_empty() {
-        call.reply.count(old.map_or(0, |old| old.len()));
-        return Ok(());
+        return call.reply.count(old.map_or(0, |old| old.len())).finish();
     }
     let end = offset.saturating_add(part.len());
     check_size(end)?;
@@ -269,21 +237,18 @@ fn overwrite(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     new.resize(new.len().max(end), 0);
     new[offset..end].copy_from_slice(part);
     call.put(1, &new, attributes_of(old.as_ref()))?;
-    call.reply.count(new.len());
-    Ok(())
+    call.reply.count(new.len()).finish()
 }
 
 /// Memory limit for `LCS`: four bytes for each pair of positions.
 const LCS_CELLS_MAX: usize = 64 << 20;
 
 fn common_subsequence(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let (a, b) = match (call.found(1)?, call.found(2)?) {
-        (a, b) if a.iter().chain(&b).all(is_string) => {
-            let bytes = |value: Option<Value>| value.map_or_else(Vec::new, |value| value.to_vec());
-            (bytes(a), bytes(b))
-        }
-        _ => return refuse("ERR The specified keys must contain string values"),
-    };
+    let (a, b) = (call.found(1)?, call.found(2)?);
+    if !a.iter().chain(&b).all(is_string) {
+        return refuse("ERR The specified keys must contain string values");
+    }
+    let [a, b] = [&a, &b].map(|value| value.as_deref().unwrap_or_default());
     let (mut only_length, mut places, mut least, mut with_length) = (false, false, 0, false);
     let mut index = 3;
     while index < call.args.count() {
@@ -309,35 +274,29 @@ fn common_subsequence(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         );
     }
-    let (length, common, matches) = longest_common(&a, &b);
+    let (common, mut matches) = longest_common(a, b);
     if only_length {
-        call.reply.count(length);
-    } else if places {
-        let matches: Vec<_> = matches.into_iter().filter(|(.., size)| *size >= least).collect();
-        call.reply.map(2);
-        call.reply.bulk("matches");
-        call.reply.array(matches.len());
-        for (in_a, in_b, size) in matches {
-            call.reply.array(2 + usize::from(with_length));
-            for begin in [in_a, in_b] {
-                call.reply.array(2);
-                call.reply.count(begin);
-                call.reply.count(begin + size - 1);
-            }
-            if with_length {
-                call.reply.count(size);
-            }
-        }
-        call.reply.bulk("len");
-        call.reply.count(length);
-    } else {
-        call.reply.bulk(common);
+        return call.reply.count(common.len()).finish();
     }
-    Ok(())
+    if !places {
+        return call.reply.bulk(common).finish();
+    }
+    matches.retain(|(.., size)| *size >= least);
+    call.reply.map(2).bulk("matches").array(matches.len());
+    for (in_a, in_b, size) in matches {
+        call.reply.array(2 + usize::from(with_length));
+        for begin in [in_a, in_b] {
+            call.reply.array(2).count(begin).count(begin + size - 1);
+        }
+        if with_length {
+            call.reply.count(size);
+        }
+    }
+    call.reply.bulk("len").count(common.len()).finish()
 }
 
-/// The length of the longest common subsequence, its bytes, and the matching ranges in both strings, last one first.
-fn longest_common(a: &[u8], b: &[u8]) -> (usize, Vec<u8>, Vec<(usize, usize, usize)>) {
+/// The longest common subsequence, and the matching ranges in both strings, last one first.
+fn longest_common(a: &[u8], b: &[u8]) -> (Vec<u8>, Vec<(usize, usize, usize)>) {
     let width = b.len() + 1;
     let mut lengths = vec![0u32; (a.len() + 1) * width];
     for (i, byte) in a.iter().enumerate() {
@@ -368,5 +327,5 @@ fn longest_common(a: &[u8], b: &[u8]) -> (usize, Vec<u8>, Vec<(usize, usize, usi
         }
     }
     common.reverse();
-    (common.len(), common, matches)
+    (common, matches)
 }

@@ -24,7 +24,6 @@ pub(crate) struct SyntaxPart {
 }
 
 /// Parses a syntax string.
-#[must_use]
 pub(crate) fn parts(syntax: &str) -> Vec<SyntaxPart> {
     let spaced = syntax.replace('[', " [ ").replace(']', " ] ");
     alternatives(&mut spaced.split_whitespace())
@@ -52,20 +51,13 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
                 // `key [key ...]` is one repeatable argument.
                 let again = inner.last().is_some_and(|it| it.is_repeated);
                 let before = parts.len().saturating_sub(inner.len());
-                let same = again
-                    && parts[before..]
-                        .iter()
-                        .map(|it| &it.name)
-                        .eq(inner.iter().map(|it| &it.name));
+                let names = parts[before..].iter().map(|it| &it.name);
+                let same = again && names.eq(inner.iter().map(|it| &it.name));
                 if same {
                     let mut repeated = parts.split_off(before);
-                    let first = repeated.remove(0);
-                    let whole = match repeated.is_empty() {
-                        true => first,
-                        false => {
-                            repeated.insert(0, first);
-                            part("data", SyntaxKind::Block(repeated), false)
-                        }
+                    let whole = match repeated.len() {
+                        1 => repeated.remove(0),
+                        _ => part("data", SyntaxKind::Block(repeated), false),
                     };
                     parts.push(SyntaxPart { is_repeated: true, ..whole });
                 } else if inner.len() == 1 {
@@ -77,11 +69,8 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
             }
             _ => {
                 let is_word = word.bytes().all(|byte| !byte.is_ascii_lowercase());
-                parts.push(part(
-                    word,
-                    if is_word { SyntaxKind::Word } else { SyntaxKind::Argument },
-                    false,
-                ));
+                let kind = if is_word { SyntaxKind::Word } else { SyntaxKind::Argument };
+                parts.push(part(word, kind, false));
             }
         }
     }
@@ -97,7 +86,6 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
 }
 
 /// The number of arguments, with `words` for the command's name; negative if there may be more.
-#[must_use]
 pub(crate) fn arity(syntax: &str, words: i64) -> i64 {
     fn least(parts: &[SyntaxPart]) -> (i64, bool) {
         let mut sum = (0, false);

@@ -3,25 +3,17 @@
 use super::ranges::check_answer;
 use super::*;
 
-const fn transaction(
-    flags: u32,
-    keys: (i32, i32, i32),
-    form: (&'static str, &'static str),
-    run: RunCommand,
-    summary: &'static str,
-) -> Command {
-    let flags = flags | NO_SCRIPT | LOADING | STALE;
-    Command::new("transactions", flags, keys, form, run, summary)
-}
+const TRANSACTION: Family =
+    Family { group: "transactions", flags: NO_SCRIPT | LOADING | STALE, keys: NO_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    transaction(AT_ONCE | FAST, NO_KEY, ("multi", ""), begin, "Queues the following commands until EXEC"),
-    transaction(AT_ONCE, NO_KEY, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
-    transaction(AT_ONCE | FAST, NO_KEY, ("discard", ""), discard, "Discards the queued commands"),
-    transaction(AT_ONCE | ORDERED | FAST, ALL_KEYS, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
-    transaction(FAST, NO_KEY, ("unwatch", ""), unwatch, "Stops watching all keys"),
+    TRANSACTION.command(AT_ONCE | FAST, ("multi", ""), begin, "Queues the following commands until EXEC"),
+    TRANSACTION.command(AT_ONCE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
+    TRANSACTION.command(AT_ONCE | FAST, ("discard", ""), discard, "Discards the queued commands"),
+    TRANSACTION.on(ALL_KEYS).command(AT_ONCE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
+    TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
 ];
 
 /// The command that runs the queued ones.
@@ -32,8 +24,7 @@ fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         return refuse("ERR MULTI calls can not be nested");
     }
     call.session.queue = Some(QueuedRequests::default());
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -54,17 +45,13 @@ fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         return refuse("EXECABORT Transaction discarded because of previous errors.");
     }
     if has_changed {
-        call.reply.null_array();
-        return Ok(());
+        return call.reply.null_array().finish();
     }
     call.data.is_patient = true;
     call.reply.array(queue.count);
     let begin = call.reply.size();
     queue.each(|command, args| match check_answer(call.reply.size() - begin) {
-        Err(Refusal::Told(why)) => {
-            call.reply.error(&why);
-            Ok(())
-        }
+        Err(Refusal::Error(why)) => call.reply.error(&why).finish(),
         _ => run(command, args, call.data, call.session, call.reply.output()),
     })
 }
@@ -89,12 +76,10 @@ fn watch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         let key = (database, call.arg(index).to_vec());
         call.session.watch(call.data.server, key, found.flatten());
     }
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }
 
 fn unwatch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.session.unwatch(call.data.server, 0);
-    call.reply.ok();
-    Ok(())
+    call.reply.ok().finish()
 }

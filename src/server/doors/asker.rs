@@ -58,28 +58,16 @@ impl Asker {
 
     /// The next complete reply.
     pub(super) async fn answer(&mut self) -> io::Result<Answer> {
-        // Unfinished lists, the innermost last, with how many elements each still needs.
-        let mut open: Vec<(usize, Vec<Answer>)> = Vec::new();
-        loop {
-            let mut answer = match self.head().await? {
-                AnswerHead::Whole(answer) => answer,
-                AnswerHead::Bytes(size) => Answer::Bytes(Some(self.bytes(size).await?)),
-                AnswerHead::List(0) => Answer::List(Some(Vec::new())),
-                AnswerHead::List(count) => {
-                    open.push((count, Vec::new()));
-                    continue;
+        Ok(match self.head().await? {
+            AnswerHead::Whole(answer) => answer,
+            AnswerHead::Bytes(size) => Answer::Bytes(Some(self.bytes(size).await?)),
+            AnswerHead::List(count) => {
+                let mut answers = Vec::new();
+                for _ in 0..count {
+                    answers.push(Box::pin(self.answer()).await?);
                 }
-            };
-            loop {
-                let Some((lacking, list)) = open.last_mut() else { return Ok(answer) };
-                list.push(answer);
-                *lacking -= 1;
-                if *lacking > 0 {
-                    break;
-                }
-                let (_, list) = open.pop().unwrap_or_default();
-                answer = Answer::List(Some(list));
+                Answer::List(Some(answers))
             }
-        }
+        })
     }
 }

@@ -64,10 +64,18 @@ fn decoded(text: &str) -> Vec<u8> {
     percent_decode_str(text).collect()
 }
 
-fn query_of(request: &Request<Incoming>) -> Query {
+/// The parameters of a request. Rejects unknown ones: ignoring a misspelt one would do something unintended.
+fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpRefusal> {
     let parts = request.uri().query().unwrap_or_default().split('&').filter(|it| !it.is_empty());
     let pairs = parts.map(|part| part.split_once('=').unwrap_or((part, "")));
-    pairs.map(|(name, value)| (name.to_owned(), decoded(&value.replace('+', " ")))).collect()
+    let read = |(name, value): (&str, &str)| {
+        if known.contains(&name) {
+            return Ok((name.to_owned(), decoded(&value.replace('+', " "))));
+        }
+        let known = known.join(", ");
+        Err(HttpRefusal::wrong(format!("unknown parameter {name:?}; there are {known}")))
+    };
+    pairs.map(read).collect()
 }
 
 /// The value of a parameter, if it is given.
@@ -75,15 +83,9 @@ fn find<'q>(query: &'q Query, name: &str) -> Option<&'q [u8]> {
     query.iter().find(|(it, _)| it == name).map(|(_, value)| &value[..])
 }
 
-/// Rejects unknown parameters: ignoring a misspelt one would do something unintended.
-fn check_names(query: &Query, known: &[&str]) -> Result<(), HttpRefusal> {
-    match query.iter().find(|(name, _)| !known.contains(&&**name)) {
-        Some((name, _)) => {
-            let known = known.join(", ");
-            Err(HttpRefusal::wrong(format!("unknown parameter {name:?}; there are {known}")))
-        }
-        None => Ok(()),
-    }
+/// The keyspace that a request is about.
+fn keyspace_in(query: &Query) -> &[u8] {
+    find(query, "in").unwrap_or(b"default")
 }
 
 impl<'a> HttpClient<'a> {
@@ -134,13 +136,7 @@ impl<'a> HttpClient<'a> {
             "/v1/keys" if is_read => self.range(request).await,
             "/v1/events" if is_read => self.events(request).await,
             "/v1/batch" if request.method() == Method::POST => self.batch(request).await,
-            // Of this server, even if it has passed the last request on to the cluster's leader.
-            "/metrics" if is_read => match self.ask_anew(request, &["METRICS"]).await? {
-                Answer::Bytes(Some(figures)) => {
-                    Ok(text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", figures))
-                }
-                other => Err(other.into()),
-            },
+            "/metrics" if is_read => self.metrics(request).await,
             "/health/live" if is_read => self.live().await,
             "/health/ready" if is_read => self.ready().await,
             "/openapi.json" if is_read => Ok(text(StatusCode::OK, "application/json", OPENAPI)),
@@ -185,29 +181,32 @@ impl<'a> HttpClient<'a> {
             .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
     }
 
-    /// Sends a command to the event loop as the user that the request names.
-    async fn ask(
-        &self,
-        request: &Request<Incoming>,
-        words: &[&str],
-    ) -> Result<Answer, HttpRefusal> {
+    /// Checks that the user that the request names may watch the store.
+    async fn may_watch(&self, request: &Request<Incoming>) -> Result<(), HttpRefusal> {
         let mut introduced = self.introduce(request.headers(), None).await?;
-        let answer = introduced.asker.ask(words).await?;
+        let answer = introduced.asker.ask(&["EVENTS"]).await?;
         self.keep(introduced).await;
-        Ok(answer)
+        accepted(answer).map(drop)
     }
 
-    /// The same on a connection of its own.
-    async fn ask_anew(
-        &self,
-        request: &Request<Incoming>,
-        words: &[&str],
-    ) -> Result<Answer, HttpRefusal> {
+    /// The metrics of this server, even if it has passed the last request on to the cluster's leader.
+    async fn metrics(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
+        let mut asker = self.log_in(request.headers().get(AUTHORIZATION)).await?;
+        match asker.ask(&["METRICS"]).await? {
+            Answer::Bytes(Some(figures)) => {
+                Ok(text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", figures))
+            }
+            other => Err(other.into()),
+        }
+    }
+
+    /// A new connection to the event loop, as the user that an `Authorization` header names.
+    async fn log_in(&self, who: Option<&HeaderValue>) -> Result<Asker, HttpRefusal> {
         let mut asker = Asker::new(self.state.introduce(self.address)?);
-        if let Some(who) = request.headers().get(AUTHORIZATION) {
+        if let Some(who) = who {
             accepted(asker.ask(&credentials(who)?).await?)?;
         }
-        Ok(asker.ask(words).await?)
+        Ok(asker)
     }
 
     /// A connection to the event loop, in a keyspace if that matters; the previous one if it has the same user.
@@ -227,12 +226,8 @@ impl<'a> HttpClient<'a> {
         let mut introduced = match last {
             Some(last) => last,
             None => {
-                let asker = Asker::new(self.state.introduce(self.address)?);
-                let mut new = Introduced { asker, who: who.cloned(), keyspace: None, swaps };
-                if let Some(who) = &new.who {
-                    accepted(new.asker.ask(&credentials(who)?).await?)?;
-                }
-                new
+                let asker = self.log_in(who).await?;
+                Introduced { asker, who: who.cloned(), keyspace: None, swaps }
             }
         };
         if let Some(keyspace) = keyspace.filter(|it| introduced.keyspace.as_deref() != Some(it)) {

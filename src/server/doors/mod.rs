@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
-use super::helpers::{Errands, LoopNotifier};
+use super::helpers::{LoopNews, LoopNotifier};
 use super::reopening::StatePlace;
 use super::state::{count, sockets_max};
 use crate::runtime::sockets::keep_alive;
@@ -58,7 +58,6 @@ const PLACE_MAX: Duration = Duration::from_secs(1);
 const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
 
 /// How many clients there can be through these doors.
-#[must_use]
 pub(super) fn places_max() -> u64 {
     (sockets_max() / SOCKETS as u64).max(1)
 }
@@ -100,7 +99,7 @@ impl DoorState {
         ours.set_nonblocking(true)?;
         theirs.set_nonblocking(true)?;
         let theirs = mio::net::UnixStream::from_std(theirs);
-        self.notifier.tell(Errands::Guest(theirs, address.to_string()));
+        self.notifier.tell(LoopNews::Guest(theirs, address.to_string()));
         UnixStream::from_std(ours)
     }
 }
@@ -166,8 +165,7 @@ impl Doors {
     /// Accepts no more clients, and sends pending replies.
     pub(super) fn close(self) {
         self.state.is_ending.send_replace(true);
-        let state = Arc::clone(&self.state);
-        drop(self.state);
+        let state = self.state;
         self.runtime.block_on(async {
             // Each connection has a receiver of `is_ending` for as long as it lives.
             let _ = timeout(FAREWELL, state.is_ending.closed()).await;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -75,9 +75,13 @@ impl Keys {
     deprecated,
     reason = "the other provider needs a C toolchain; ring lacks only post-quantum keys"
 )]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 fn configured(files: &TlsFiles) -> Result<Arc<ServerConfig>> {
     let (chain, key) = files.read()?;
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(files.do_not_work())?
         .with_no_client_auth()
@@ -115,26 +119,21 @@ impl TlsFiles {
     ///
     /// # Errors
     /// When the files cannot be read or are malformed.
-    #[allow(
-        deprecated,
-        reason = "the other provider needs a C toolchain; ring lacks only post-quantum keys"
-    )]
     pub fn for_peers(&self, trusted: &Path) -> Result<PeerKeys> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(trusted)? {
             roots.add(certificate).map_err(self.do_not_work())?;
         }
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
-        let known =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+        let roots = Arc::new(roots);
+        let known = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
         let (chain, key) = self.read()?;
-        let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let server = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(self.do_not_work())?
             .with_client_cert_verifier(known.build().map_err(self.do_not_work())?)
             .with_single_cert(chain.clone(), key.clone_key())
             .map_err(self.do_not_work())?;
-        let client = ClientConfig::builder_with_provider(provider)
+        let client = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(self.do_not_work())?
             .with_root_certificates(roots)

@@ -94,7 +94,7 @@ impl EventLoop {
         take_back_stale(&mut group, term);
         self.is_confirming = true;
         let done = self.helpers.notifier();
-        node.commit(term, None, move |end| done.tell(Errands::Confirmed(group, end)));
+        node.commit(term, None, move |end| done.tell(LoopNews::Confirmed(group, end)));
     }
 
     /// Sends these clients what they have read, or the reason why not.
@@ -161,7 +161,7 @@ impl EventLoop {
         let (state, done) = (Arc::clone(&self.state), self.helpers.notifier());
         let told = Arc::clone(&group);
         let propose = move |evaluated: Result<(GroupRun, Option<Proposal>)>| {
-            let tell = move |end| done.tell(Errands::Committed(told, end));
+            let tell = move |end| done.tell(LoopNews::Committed(told, end));
             match (evaluated, state.node.get()) {
                 (Ok((run, proposal)), Some(node)) => {
                     let last = Arc::clone(&state.proposal);

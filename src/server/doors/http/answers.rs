@@ -2,7 +2,7 @@
 
 use std::io;
 
-use http_body_util::channel::Channel;
+use http_body_util::channel::{Channel, Sender};
 use http_body_util::{Either, Full};
 use hyper::body::Bytes;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
@@ -56,10 +56,8 @@ impl HttpRefusal {
             HttpRefusal::Refused(why) => (status_of(&why), why),
             HttpRefusal::Method(methods) => {
                 allowed = Some(HeaderValue::from_static(methods));
-                (
-                    StatusCode::METHOD_NOT_ALLOWED,
-                    format!("this method is not supported here; there are {methods}"),
-                )
+                let what = format!("this method is not supported here; there are {methods}");
+                (StatusCode::METHOD_NOT_ALLOWED, what)
             }
         };
         let mut page = object(status, &fields!("error", error: &what));
@@ -93,7 +91,13 @@ pub(super) fn text(status: StatusCode, kind: &'static str, body: impl Into<Bytes
     page
 }
 
-/// A response without one.
+/// A response whose body is what will be sent to it.
+pub(super) fn streamed(kind: &'static str) -> (Sender<Bytes, io::Error>, HttpPage) {
+    let (out, body) = Channel::new(4);
+    (out, text(StatusCode::OK, kind, "").map(|_| Either::Right(body)))
+}
+
+/// A response without a body.
 pub(super) fn empty(status: StatusCode) -> HttpPage {
     let mut page = Response::new(Either::Left(Full::default()));
     *page.status_mut() = status;

@@ -4,18 +4,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::Either;
-use http_body_util::channel::{Channel, Sender};
+use http_body_util::channel::Sender;
+use hyper::Request;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use hyper::{Request, Response};
+use hyper::header::{CACHE_CONTROL, HeaderValue};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::block_in_place;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::answers::{HttpPage, HttpRefusal};
-use super::{HttpClient, Introduced, accepted, check_names, query_of};
+use super::answers::{HttpPage, HttpRefusal, streamed};
+use super::{HttpClient, Introduced, accepted, query_of};
 use crate::Result;
 use crate::live::{FeedItem, Picture};
 use crate::runtime::Runtime;
@@ -34,19 +33,16 @@ impl HttpClient<'_> {
         &self,
         request: &Request<Incoming>,
     ) -> Result<HttpPage, HttpRefusal> {
-        check_names(&query_of(request), &[])?;
+        query_of(request, &[])?;
         let mut at = self.introduce(request.headers(), None).await?;
         accepted(at.asker.ask(&["EVENTS"]).await?)?;
-        let (out, body) = Channel::new(4);
+        let (out, mut page) = streamed("text/event-stream");
         let server = self.state.server.clone();
         tokio::spawn(async move {
             // If the client is gone, the reason does not matter.
             let _ = watch(&server, at, out).await;
         });
-        let mut page = Response::new(Either::Right(body));
-        let headers = page.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        page.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         Ok(page)
     }
 }
@@ -99,7 +95,10 @@ async fn watch(
             silent = 0;
             out.send_data(":\n\n".into()).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
-        send(&mut out, lines).await?;
+        for line in lines {
+            let event = [b"data: ", &line[..], b"\n\n"].concat();
+            out.send_data(event.into()).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        }
     }
 }
 
@@ -107,12 +106,4 @@ async fn watch(
 fn with<T>(server: &StatePlace, look: impl FnOnce(&ServerState) -> Result<T>) -> io::Result<T> {
     let found = block_in_place(|| server.with(look)).ok_or(io::ErrorKind::UnexpectedEof)?;
     found.map_err(io::Error::other)
-}
-
-async fn send(out: &mut Sender<Bytes, io::Error>, lines: Vec<Vec<u8>>) -> io::Result<()> {
-    for line in lines {
-        let event = [b"data: ", &line[..], b"\n\n"].concat();
-        out.send_data(event.into()).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
-    }
-    Ok(())
 }

@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use http_body_util::channel::{Channel, Sender};
-use http_body_util::{BodyExt, Either};
+use http_body_util::BodyExt;
+use http_body_util::channel::Sender;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
-    CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
+    CONTENT_RANGE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
 };
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::answers::{HttpPage, HttpRefusal, empty, object, text};
-use super::{Answer, Asker, HttpClient, Introduced, Query, accepted, check_names, find, query_of};
+use super::answers::{HttpPage, HttpRefusal, empty, object, streamed, text};
+use super::{Answer, Asker, HttpClient, Introduced, Query, accepted, find, keyspace_in, query_of};
 use crate::Attributes;
 use crate::format::ranges;
 use crate::server::caller::{AnswerHead, write_request, write_word};
@@ -56,6 +56,10 @@ fn holds(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
     (is_match, is_other)
 }
 
+fn is_conditional(headers: &HeaderMap) -> bool {
+    headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)
+}
+
 fn unmet() -> HttpRefusal {
     let what = "the value does not meet the request's If-Match or If-None-Match";
     HttpRefusal::Wrong(StatusCode::PRECONDITION_FAILED, what.to_owned())
@@ -90,11 +94,9 @@ impl HttpClient<'_> {
         if !matches!(*request.method(), Method::GET | Method::HEAD | Method::PUT | Method::DELETE) {
             return Err(HttpRefusal::Method("GET, HEAD, PUT, DELETE"));
         }
-        let query = query_of(request);
         let is_put = request.method() == Method::PUT;
-        check_names(&query, if is_put { &["in", "ttl"] } else { &["in"] })?;
-        let keyspace = find(&query, "in").unwrap_or(b"default");
-        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
+        let query = query_of(request, if is_put { &["in", "ttl"] } else { &["in"] })?;
+        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
         let page = match *request.method() {
             Method::GET | Method::HEAD => self.get(&mut at.asker, request.headers(), key).await?,
             _ => self.write(&mut at.asker, request, (key, &query)).await?,
@@ -105,8 +107,8 @@ impl HttpClient<'_> {
 
     /// `GET /v1/keys`: a page of pairs, and where the next one begins.
     pub(super) async fn range(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
-        let query = query_of(request);
-        check_names(&query, &["from", "to", "prefix", "limit", "reverse", "keys_only", "in"])?;
+        let query =
+            query_of(request, &["from", "to", "prefix", "limit", "reverse", "keys_only", "in"])?;
         let is_set = |name| find(&query, name).is_some_and(|it| it != b"false" && it != b"0");
         let (is_reversed, has_values) = (is_set("reverse"), !is_set("keys_only"));
         let prefix = find(&query, "prefix").unwrap_or_default();
@@ -119,8 +121,7 @@ impl HttpClient<'_> {
             vec![b"RANGE", from, to.unwrap_or_default(), b"LIMIT", limit, b"SIZE", size.as_bytes()];
         words.extend(is_reversed.then_some(&b"REV"[..]));
         words.extend((!has_values).then_some(&b"KEYSONLY"[..]));
-        let keyspace = find(&query, "in").unwrap_or(b"default");
-        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
+        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
         let mut asked = Vec::new();
         write_request(&mut asked, &words);
         at.asker.send(&asked).await?;
@@ -131,12 +132,9 @@ impl HttpClient<'_> {
         };
         let pairs = if has_values { count / 2 } else { count };
         let limit = str::from_utf8(limit).ok().and_then(|it| it.parse().ok()).unwrap_or(0);
-        let (out, body) = Channel::new(4);
-        let page = RangeLines { pairs, has_values, is_reversed, limit, query };
-        tokio::spawn(page.write(at, out));
-        let mut page = Response::new(Either::Right(body));
-        let kind = HeaderValue::from_static("application/x-ndjson");
-        page.headers_mut().insert(CONTENT_TYPE, kind);
+        let (out, page) = streamed("application/x-ndjson");
+        let lines = RangeLines { pairs, has_values, is_reversed, limit, query };
+        tokio::spawn(lines.write(at, out));
         Ok(page)
     }
 
@@ -145,14 +143,12 @@ impl HttpClient<'_> {
         &self,
         request: &mut Request<Incoming>,
     ) -> Result<HttpPage, HttpRefusal> {
-        let query = query_of(request);
-        check_names(&query, &["in"])?;
-        let headers = request.headers();
-        if headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH) {
+        let query = query_of(request, &["in"])?;
+        if is_conditional(request.headers()) {
             let what = "a batch has no conditions; If-Match and If-None-Match are for single keys";
             return Err(HttpRefusal::wrong(what.to_owned()));
         }
-        let keyspace = find(&query, "in").unwrap_or(b"default").to_vec();
+        let keyspace = keyspace_in(&query).to_vec();
         let mut at = self.introduce(request.headers(), Some(&keyspace)).await?;
         let (body, _held) = self.collected(request).await?;
         let mut pieces = vec![BatchPiece::default()];
@@ -244,7 +240,7 @@ impl HttpClient<'_> {
             return Err(HttpRefusal::wrong(what.to_owned()));
         }
         let mut is_new = false;
-        let has_conditions = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+        let has_conditions = is_conditional(headers);
         if has_conditions {
             accepted(asker.ask(&[b"WATCH", key]).await?)?;
             let value = accepted(asker.ask(&[b"GET", key]).await?)?;

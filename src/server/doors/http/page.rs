@@ -6,7 +6,7 @@ use hyper::{Request, StatusCode};
 use tokio::task::block_in_place;
 
 use super::answers::{HttpPage, HttpRefusal, text};
-use super::{Answer, HttpClient, accepted, check_names, find, query_of};
+use super::{Answer, HttpClient, find, keyspace_in, query_of};
 use crate::Error;
 use crate::live::explained;
 use crate::page::{self, PageMode};
@@ -35,7 +35,7 @@ impl HttpClient<'_> {
             return Ok(text(StatusCode::OK, "text/plain; charset=utf-8", FRONT));
         }
         // This is where a browser asks its user for a password; later requests would not.
-        accepted(self.ask(request, &["EVENTS"]).await?)?;
+        self.may_watch(request).await?;
         let writes = self.state.server.with(|server| server.page_writes).unwrap_or(false);
         let mode = if writes { PageMode::Write } else { PageMode::Watch };
         let mut page = text(StatusCode::OK, "text/html; charset=utf-8", page::front(mode));
@@ -50,10 +50,8 @@ impl HttpClient<'_> {
         request: &Request<Incoming>,
         key: &[u8],
     ) -> Result<HttpPage, HttpRefusal> {
-        let query = query_of(request);
-        check_names(&query, &["in"])?;
-        let keyspace = find(&query, "in").unwrap_or(b"default");
-        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
+        let query = query_of(request, &["in"])?;
+        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
         let answer = at.asker.ask(&[b"EXPLAIN", key]).await?;
         self.keep(at).await;
         match answer {
@@ -68,9 +66,8 @@ impl HttpClient<'_> {
         request: &Request<Incoming>,
         name: &str,
     ) -> Result<HttpPage, HttpRefusal> {
-        let query = query_of(request);
-        check_names(&query, &["part", "at"])?;
-        accepted(self.ask(request, &["EVENTS"]).await?)?;
+        let query = query_of(request, &["part", "at"])?;
+        self.may_watch(request).await?;
         let said = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
         let dir = self.state.server.with(|server| server.dir.clone()).unwrap_or_default();
         match block_in_place(|| explained(&dir, name, said("part"), said("at"))) {
