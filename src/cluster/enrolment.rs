@@ -1,7 +1,7 @@
 //! How a server joins a cluster, and how its store leaves it.
 
-use std::fmt;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use openraft::storage::RaftLogStorage;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
-use super::entry::{ClusterNode, LogPlace, Members};
+use super::entry::{ClusterNode, LogPlace, Members, NodeIdentity};
 use super::log::{RaftLog, birth_in, owner_in};
 use super::machine::{StateMachine, StoreMoment};
-use super::node::{NodeIdentity, NodeOptions, NodeStart};
-use super::wire::{Cable, Dismissal, PeerErrand, Wire};
+use super::wire::{Cable, Dismissal, PeerErrand, PeerTls, Wire};
+use super::wrong;
 use crate::backup::{birth_of, remove, retire};
 use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
@@ -24,8 +24,44 @@ use crate::{Db, Error, Options, Result};
 /// How long a server keeps trying to join.
 const JOIN_MAX: Duration = Duration::from_secs(30);
 
-fn wrong(why: impl fmt::Display) -> Error {
-    Error::InvalidArgument(why.to_string())
+/// How a server starts in a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeStart {
+    /// It already belongs to one.
+    Again,
+    /// It is the first server, and its store becomes the cluster's.
+    Bootstrap,
+    /// It joins through another server, which listens for servers at this address.
+    Join(String),
+}
+
+/// A server's settings in a cluster.
+#[derive(Clone, Debug)]
+pub struct NodeOptions {
+    /// Its number; optional if it already belongs to the cluster.
+    pub number: Option<u64>,
+    /// Where it listens for other servers.
+    pub listen: SocketAddr,
+    /// The host name by which they know it, if it has one: certificates may name only that.
+    pub name: Option<String>,
+    /// How it starts.
+    pub start: NodeStart,
+    /// TLS between the servers, for an address that other machines can reach.
+    pub tls: Option<PeerTls>,
+    /// Bytes of the log to keep for servers that are behind. Beyond that, half of it is purged, and they get the whole store.
+    pub log_size: u64,
+    /// Options for the log's own store.
+    pub log_options: Options,
+}
+
+impl NodeOptions {
+    /// Settings for a server that listens for others at this address.
+    #[must_use]
+    pub fn new(listen: SocketAddr, start: NodeStart) -> NodeOptions {
+        let log_options = Options::new();
+        let (number, name, tls, log_size) = (None, None, None, 1 << 30);
+        NodeOptions { number, listen, name, start, tls, log_size, log_options }
+    }
 }
 
 /// Where the Raft log that belongs to a store is.

@@ -41,6 +41,17 @@ pub struct ClusterNode {
     pub life: u64,
 }
 
+/// Whose log it is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeIdentity {
+    /// The cluster's random id; empty until the server has joined.
+    pub cluster: String,
+    /// The server's number in it.
+    pub node: u64,
+    /// A random number, drawn when its log was made: see [`ClusterNode::life`].
+    pub life: u64,
+}
+
 /// A write to the store that a leader proposes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {

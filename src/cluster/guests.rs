@@ -10,7 +10,7 @@ use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
-use super::node::NodeShared;
+use super::shared::NodeShared;
 use super::wire::{Dismissal, PeerErrand, Wire};
 
 /// How long a client waits for a leader.

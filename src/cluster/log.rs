@@ -21,9 +21,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::block_in_place;
 
-use super::entry::{LogPlace, RaftTypes, decoded, encoded, from_json, to_json};
-use super::failed;
-use super::node::NodeIdentity;
+use super::entry::{LogPlace, NodeIdentity, RaftTypes, decoded, encoded, from_json, to_json};
+use super::{failed, wrong};
 use crate::{Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction};
 
 const VOTE: &str = "vote";
@@ -50,14 +49,12 @@ pub fn is_raft_log(db: &Db) -> bool {
 
 /// Whose log a store is.
 pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
-    let unreadable = |why: io::Error| Error::InvalidArgument(why.to_string());
-    db.get(NODE)?.map(|it| from_json(&it).map_err(unreadable)).transpose()
+    db.get(NODE)?.map(|it| from_json(&it).map_err(wrong)).transpose()
 }
 
 /// When the directory of a log was made, as noted there; 0 if the server must not go on with it.
 pub(super) fn birth_in(db: &Db) -> Result<Option<u64>> {
-    let unreadable = |why: io::Error| Error::InvalidArgument(why.to_string());
-    db.get(BIRTH)?.map(|it| from_json(&it).map_err(unreadable)).transpose()
+    db.get(BIRTH)?.map(|it| from_json(&it).map_err(wrong)).transpose()
 }
 
 /// A node's log. Clones share it.

@@ -6,7 +6,6 @@
 //!
 //! Before blocking on the disk, this tells the runtime, so that consensus goes on in another thread.
 
-use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,11 +20,11 @@ use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
 use super::entry::{LogPlace, Members, ProposalEnd, RaftTypes, from_json, to_json};
-use super::failed;
 use super::log::{READ_SIZE, RaftLog};
+use super::{failed, wrong};
 use crate::format::batch::{TIME_KEY, read_time};
 use crate::{
-    Db, Durability, Error, Keyspace, Result, Snapshot, StoredKey, Transaction, Value, WriteBatch,
+    Db, Durability, Keyspace, Result, Snapshot, StoredKey, Transaction, Value, WriteBatch,
 };
 
 /// Keys in the system keyspace: how far the store has come, and who belongs to the cluster.
@@ -65,23 +64,16 @@ impl StoreMoment {
 pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
     let applied = tx.get(Keyspace::SYSTEM.key(APPLIED))?;
     let applied = applied.map(|it| from_json::<AppliedUpto>(&it)).transpose();
-    let applied = applied.map_err(|why| Error::InvalidArgument(why.to_string()))?;
-    Ok(applied.map_or(0, |applied| applied.proposal))
+    Ok(applied.map_err(wrong)?.map_or(0, |applied| applied.proposal))
 }
 
 /// Applies committed entries. Clones share the store.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct StateMachine {
     db: Arc<Db>,
     applied: Option<AppliedUpto>,
     /// The index of that entry, for the log.
     upto: Arc<AtomicU64>,
-}
-
-impl fmt::Debug for StateMachine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StateMachine").field("applied", &self.applied).finish_non_exhaustive()
-    }
 }
 
 impl StateMachine {
@@ -109,12 +101,10 @@ impl StateMachine {
     /// # Errors
     /// As [`Db::write`].
     pub(super) fn begin(db: &Db, members: &Members, first: LogPlace) -> Result<()> {
-        let json =
-            |it: io::Result<Vec<u8>>| it.map_err(|why| Error::InvalidArgument(why.to_string()));
         let mut batch = WriteBatch::new();
         let applied = AppliedUpto { last: first, proposal: 0 };
-        batch.put(Keyspace::SYSTEM.key(APPLIED), json(to_json(&applied))?);
-        batch.put(Keyspace::SYSTEM.key(MEMBERS), json(to_json(members))?);
+        batch.put(Keyspace::SYSTEM.key(APPLIED), to_json(&applied).map_err(wrong)?);
+        batch.put(Keyspace::SYSTEM.key(MEMBERS), to_json(members).map_err(wrong)?);
         db.write(batch, Durability::Sync).map(drop)
     }
 

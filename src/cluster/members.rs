@@ -13,9 +13,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::entry::{ClusterNode, Members, RaftTypes};
-use super::log::RaftLog;
 use super::machine::StoreMoment;
-use super::node::{ClusterNews, NodeShared, RaftHandle};
+use super::shared::{ClusterNews, NodeShared, RaftHandle};
 use super::wire::{Dismissal, PeerErrand, Wire};
 
 /// How often to check which servers have caught up, and how long the log is.
@@ -106,10 +105,6 @@ fn said(error: impl fmt::Display) -> String {
 }
 
 impl NodeShared {
-    pub(super) fn metrics(&self) -> Option<Metrics> {
-        self.raft.get().map(|raft| raft.metrics().borrow_watched().clone())
-    }
-
     /// All members of the cluster.
     pub(super) fn members(&self) -> BTreeMap<u64, ClusterNode> {
         let metrics = self.metrics();
@@ -246,7 +241,7 @@ impl NodeShared {
 
     /// Periodic upkeep: servers that have caught up get a vote, the log is kept short, and the
     /// others learn this server's address.
-    pub(super) async fn look_after(self: Arc<Self>, log: RaftLog, log_size: u64) {
+    pub(super) async fn look_after(self: Arc<Self>, log_size: u64) {
         let Ok(raft) = self.raft() else { return };
         loop {
             sleep(UPKEEP).await;
@@ -283,7 +278,7 @@ impl NodeShared {
                 self.tell_place(place).await;
             }
             let first = index(metrics.purged.as_ref()) + 1;
-            let size = log.size_from(first).unwrap_or(0);
+            let size = self.log.size_from(first).unwrap_or(0);
             if size > log_size {
                 // A server that is receiving the whole store needs the log after it, up to a limit.
                 let kept = self.kept_log().filter(|_| size < 4 * log_size).unwrap_or(u64::MAX);

@@ -18,24 +18,29 @@ mod members;
 mod node;
 mod peers;
 mod reception;
+mod shared;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-pub use enrolment::{check, is_of_cluster, leave};
-pub use entry::{ClusterNode, Proposal, ProposalEnd, RaftTypes, ShownEntry};
+pub use enrolment::{NodeOptions, NodeStart, check, is_of_cluster, leave};
+pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
 pub use guests::{LEADERLESS_MAX, NOBODY_LEADS, Referred};
 pub use log::{RaftLog, is_raft_log};
 pub use machine::{StateMachine, StoreMoment, last_proposal};
 pub use members::{ClusterStatus, MemberChange, MemberStatus};
-pub use node::{
-    ClusterNews, CommitFailure, NodeIdentity, NodeOptions, NodeStart, Replica, TellNews,
-};
+pub use node::{CommitFailure, Replica};
+pub use shared::{ClusterNews, TellNews};
 pub use wire::{PeerKeys, PeerTls};
 
 /// Wraps an error for openraft. One from the log or the store stops Raft, and with it the server.
 fn failed(error: impl std::fmt::Display) -> std::io::Error {
     std::io::Error::other(error.to_string())
+}
+
+/// Wraps an error for whoever starts a server.
+fn wrong(why: impl std::fmt::Display) -> crate::Error {
+    crate::Error::InvalidArgument(why.to_string())
 }

@@ -1,10 +1,8 @@
 //! A server in a cluster: who leads, what is proposed, who joins.
 
 use std::fmt;
-use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,100 +14,30 @@ use openraft::raft::ReadPolicy;
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{Config, Raft, RaftTypeConfig, SnapshotPolicy};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
-use tokio::task::block_in_place;
 use tokio::time::timeout;
 
-use super::enrolment::{incoming_dir, own_log};
-use super::entry::{ClusterNode, Proposal, ProposalEnd, RaftTypes};
-use super::log::RaftLog;
+use super::enrolment::{NodeOptions, incoming_dir, own_log};
+use super::entry::{Proposal, ProposalEnd, RaftTypes};
 use super::machine::StateMachine;
 use super::members::{ClusterStatus, MemberChange};
 use super::peers::Peers;
 use super::reception::receive;
-use super::wire::{Cable, Dismissal, PeerErrand, PeerTls, Wire};
+use super::shared::{ClusterNews, NodeShared, RaftHandle, TellNews};
+use super::wire::Cable;
 use super::{failed, guests};
 use crate::runtime::Runtime as _;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
-use crate::{Db, Error, Options, Result};
+use crate::{Db, Error, Result};
 
 /// Election timeout in milliseconds, minimum and maximum.
 const ELECTION_MS: (u64, u64) = (500, 1000);
 
 /// How long to wait for a commit.
 const COMMIT_MAX: Duration = Duration::from_secs(5);
-
-/// The running Raft instance.
-pub(super) type RaftHandle = Raft<RaftTypes, StateMachine>;
-
-/// Whose log it is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeIdentity {
-    /// The cluster's random id; empty until the server has joined.
-    pub cluster: String,
-    /// The server's number in it.
-    pub node: u64,
-    /// A random number, drawn when its log was made: see [`ClusterNode::life`].
-    pub life: u64,
-}
-
-/// How a server starts in a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeStart {
-    /// It already belongs to one.
-    Again,
-    /// It is the first server, and its store becomes the cluster's.
-    Bootstrap,
-    /// It joins through another server, which listens for servers at this address.
-    Join(String),
-}
-
-/// A server's settings in a cluster.
-#[derive(Clone, Debug)]
-pub struct NodeOptions {
-    /// Its number; optional if it already belongs to the cluster.
-    pub number: Option<u64>,
-    /// Where it listens for other servers.
-    pub listen: SocketAddr,
-    /// The host name by which they know it, if it has one: certificates may name only that.
-    pub name: Option<String>,
-    /// How it starts.
-    pub start: NodeStart,
-    /// TLS between the servers, for an address that other machines can reach.
-    pub tls: Option<PeerTls>,
-    /// Bytes of the log to keep for servers that are behind. Beyond that, half of it is purged, and they get the whole store.
-    pub log_size: u64,
-    /// Options for the log's own store.
-    pub log_options: Options,
-}
-
-impl NodeOptions {
-    /// Settings for a server that listens for others at this address.
-    #[must_use]
-    pub fn new(listen: SocketAddr, start: NodeStart) -> NodeOptions {
-        let log_options = Options::new();
-        let (number, name, tls, log_size) = (None, None, None, 1 << 30);
-        NodeOptions { number, listen, name, start, tls, log_size, log_options }
-    }
-}
-
-/// What the cluster reports to its server.
-#[derive(Debug)]
-pub enum ClusterNews {
-    /// The leader has changed: to another server, to this one, or to none.
-    Leader,
-    /// Raft has stopped, and why: this server cannot go on.
-    Ended(String),
-    /// A client passed on by another server, and what that server says about it.
-    Guest(OwnedFd, String),
-}
-
-/// Reports it, from any thread.
-pub type TellNews = Box<dyn Fn(ClusterNews) + Send + Sync>;
 
 /// Why a commit failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,33 +48,8 @@ pub enum CommitFailure {
     Unknown(String),
 }
 
-/// What the parts of a node share.
-pub(super) struct NodeShared {
-    pub(super) me: Arc<NodeIdentity>,
-    pub(super) db: Arc<Db>,
-    dir: PathBuf,
-    /// Where it listens for other servers.
-    pub(super) address: String,
-    pub(super) cable: Arc<Cable>,
-    log: RaftLog,
-    /// Why another server last refused this one, so that each reason is logged once.
-    refusal: Mutex<String>,
-    pub(super) raft: OnceLock<RaftHandle>,
-    /// The term in which it leads and has applied everything committed before; 0 otherwise.
-    term: AtomicU64,
-    pub(super) leader: watch::Sender<Option<(u64, ClusterNode)>>,
-    /// Where the log is kept from, for others: see [`NodeShared::keep_log_from`].
-    pub(super) kept: Mutex<Vec<u64>>,
-    pub(super) tell: TellNews,
-}
-
-impl fmt::Debug for NodeShared {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeShared").field("me", &self.me).finish_non_exhaustive()
-    }
-}
-
 /// A running server of a cluster. Dropping it stops Raft.
+#[derive(Debug)]
 pub struct Replica {
     shared: Arc<NodeShared>,
     runtime: Option<Runtime>,
@@ -155,87 +58,7 @@ pub struct Replica {
     behind_ms: AtomicU64,
 }
 
-impl fmt::Debug for Replica {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replica").field("me", &self.shared.me).finish_non_exhaustive()
-    }
-}
-
 impl NodeShared {
-    pub(super) fn raft(&self) -> io::Result<&RaftHandle> {
-        self.raft.get().ok_or_else(|| failed("it is not ready"))
-    }
-
-    pub(super) fn term(&self) -> u64 {
-        self.term.load(Ordering::Acquire)
-    }
-
-    pub(super) fn leader(&self) -> Option<(u64, ClusterNode)> {
-        self.leader.borrow().clone()
-    }
-
-    pub(super) fn elsewhere(&self) -> Dismissal {
-        let leader = self.leader().filter(|(number, _)| *number != self.me.node);
-        Dismissal::Elsewhere(leader.map(|(_, place)| place.address))
-    }
-
-    /// Connects to another server of the cluster.
-    pub(super) async fn call(
-        &self,
-        number: u64,
-        place: &ClusterNode,
-        errand: PeerErrand,
-    ) -> io::Result<std::result::Result<Wire, Dismissal>> {
-        let to = Some((number, place.life));
-        let mut greeting = self.cable.greeting(&self.me.cluster, self.me.node, to, errand);
-        greeting.acknowledged = self.acknowledged_by(number);
-        let connected = Wire::connect(&place.address, &self.cable, &greeting).await;
-        let refusal = match &connected {
-            Ok(Err(Dismissal::Refused(why))) => Some(why.clone()),
-            // They do not trust each other's certificates.
-            Err(error) if error.kind() == ErrorKind::InvalidData => Some(error.to_string()),
-            _ => None,
-        };
-        if let Some(why) = refusal
-            && *self.refusal.lock() != why
-        {
-            tracing::warn!(%why, address = place.address, "refused by another server");
-            *self.refusal.lock() = why;
-        }
-        Ok(connected?.map(|(wire, _)| wire))
-    }
-
-    /// The last entry that another server has acknowledged for good: uncommitted ones may be replaced.
-    fn acknowledged_by(&self, number: u64) -> u64 {
-        let has = || {
-            let metrics = self.metrics()?;
-            let has = metrics.replication.as_ref()?.get(&number).copied()??;
-            Some(has.index.min(metrics.local_committed?.index))
-        };
-        has().unwrap_or_default()
-    }
-
-    /// Ends this server if it has lost entries that it had acknowledged, and keeps it from starting again.
-    pub(super) fn check_memory(&self, acknowledged: u64) -> std::result::Result<(), String> {
-        // Of a snapshot that was just installed, only the store may know yet.
-        let applied = self.log.applied().load(Ordering::Acquire);
-        if self.log.last_index().max(applied) >= acknowledged {
-            return Ok(());
-        }
-        let why = format!(
-            "it lacks writes that it had acknowledged, as if its directory was put back: remove server {} (beach cluster remove {}) and let a new one join",
-            self.me.node, self.me.node
-        );
-        // If that cannot be noted, the others tell it again.
-        let _ = block_in_place(|| self.log.set_birth(0));
-        (self.tell)(ClusterNews::Ended(why.clone()));
-        Err(why)
-    }
-
-    pub(super) fn incoming_dir(&self) -> PathBuf {
-        incoming_dir(&self.dir)
-    }
-
     /// Tracks the leader while Raft runs.
     async fn follow(self: Arc<Self>) {
         let Ok(raft) = self.raft() else { return };
@@ -290,7 +113,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] when the options do not match what is on disk, or no server lets
-    /// it join; [`Error::Io`] when the address is taken; as [`RaftLog::open`].
+    /// it join; [`Error::Io`] when the address is taken; as [`RaftLog::open`](super::RaftLog::open).
     pub fn open(
         db: Arc<Db>,
         dir: &Path,
@@ -313,12 +136,12 @@ impl Replica {
         let cable = Arc::new(Cable::new(options.tls.clone(), asks_who));
         let (log, me) = own_log(&db, dir, options, (&address, &cable), &runtime)?;
         let shared = Arc::new(NodeShared {
-            me: Arc::new(me),
-            db: Arc::clone(&db),
-            dir: dir.to_owned(),
+            me,
+            db,
+            incoming_dir: incoming_dir(dir),
             address,
             cable,
-            log: log.clone(),
+            log,
             refusal: Mutex::default(),
             raft: OnceLock::new(),
             term: AtomicU64::new(0),
@@ -326,11 +149,11 @@ impl Replica {
             kept: Mutex::default(),
             tell,
         });
-        let raft = runtime.block_on(start_raft(&shared, &log, &db)).map_err(io)?;
+        let raft = runtime.block_on(start_raft(&shared)).map_err(io)?;
         let _ = shared.raft.set(raft);
         runtime.spawn(receive(Arc::clone(&shared), listener));
         runtime.spawn(Arc::clone(&shared).follow());
-        runtime.spawn(Arc::clone(&shared).look_after(log, options.log_size));
+        runtime.spawn(Arc::clone(&shared).look_after(options.log_size));
         let clock = ThreadRuntime::default();
         Ok(Replica { shared, runtime: Some(runtime), clock, behind_ms: AtomicU64::new(0) })
     }
@@ -486,16 +309,12 @@ pub(super) async fn confirm(
     }
 }
 
-async fn start_raft(
-    shared: &Arc<NodeShared>,
-    log: &RaftLog,
-    db: &Arc<Db>,
-) -> io::Result<RaftHandle> {
+async fn start_raft(shared: &Arc<NodeShared>) -> io::Result<RaftHandle> {
     let config = raft_config(&shared.me.cluster)?;
     let peers = Peers { node: Arc::clone(shared) };
-    let machine = StateMachine::again(Arc::clone(db), log)?;
-    let raft =
-        Raft::new(shared.me.node, config, peers, log.clone(), machine).await.map_err(failed)?;
+    let log = shared.log.clone();
+    let machine = StateMachine::again(Arc::clone(&shared.db), &log)?;
+    let raft = Raft::new(shared.me.node, config, peers, log, machine).await.map_err(failed)?;
     if raft.voter_ids().eq([shared.me.node]) {
         // The only voter needs no other votes.
         raft.trigger().elect(false).await.map_err(failed)?;

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::entry::{ClusterNode, RaftTypes};
 use super::failed;
 use super::machine::StoreMoment;
-use super::node::NodeShared;
+use super::shared::NodeShared;
 use super::wire::{Dismissal, PeerErrand, PeerRequest, Wire, write_entries};
 use crate::{StoredKey, WriteBatch};
 

@@ -17,7 +17,7 @@ use tokio_util::either::Either;
 use super::entry::RaftTypes;
 use super::failed;
 use super::machine::StoreMoment;
-use super::node::{ClusterNews, NodeShared};
+use super::shared::{ClusterNews, NodeShared};
 use super::wire::{Dismissal, Greeting, PeerErrand, PeerRequest, PeerStream, Wire, read_entries};
 use crate::backup::remove;
 use crate::{Attributes, Clock, Options, StoredKey, WriteBatch};
@@ -58,10 +58,7 @@ async fn welcome(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
             _ => None,
         },
     };
-    let answer = match dismissal {
-        Some(why) => Err(why),
-        None => Ok(&node.me.cluster),
-    };
+    let answer = dismissal.map_or(Ok(&node.me.cluster), Err);
     if wire.say(&answer, &[]).await.is_err() || answer.is_err() {
         return;
     }
@@ -84,9 +81,8 @@ async fn introduce(node: &NodeShared, stream: PeerStream, introduction: String) 
         }
         Either::Right(secured) => secured,
     };
-    let (ours, theirs) = UnixStream::pair()?;
+    let (mut ours, theirs) = UnixStream::pair()?;
     (node.tell)(ClusterNews::Guest(theirs.into_std()?.into(), introduction));
-    let mut ours = ours;
     tokio::select! {
         talked = copy_bidirectional(&mut secured, &mut ours) => talked.map(drop),
         () = node.cable.pulled() => Ok(()),
@@ -105,16 +101,13 @@ async fn converse(node: &NodeShared, mut wire: Wire) -> io::Result<()> {
                 reply(&mut wire, answer).await?;
             }
             PeerRequest::Vote(request) => {
-                let answer = node.raft()?.vote(request).await;
-                reply(&mut wire, answer).await?;
+                reply(&mut wire, node.raft()?.vote(request).await).await?
             }
             PeerRequest::PreVote(request) => {
-                let answer = node.raft()?.pre_vote(request).await;
-                reply(&mut wire, answer).await?;
+                reply(&mut wire, node.raft()?.pre_vote(request).await).await?
             }
             PeerRequest::Transfer(request) => {
-                let answer = node.raft()?.handle_transfer_leader(request).await;
-                reply(&mut wire, answer).await?;
+                reply(&mut wire, node.raft()?.handle_transfer_leader(request).await).await?
             }
             PeerRequest::Snapshot(vote, meta) => wire = take_store(node, wire, vote, meta).await?,
             PeerRequest::Pairs => return Err(failed("pairs of no snapshot")),
@@ -136,7 +129,7 @@ async fn take_store(
     vote: VoteOf<RaftTypes>,
     meta: SnapshotMetaOf<RaftTypes>,
 ) -> io::Result<Wire> {
-    let dir = node.incoming_dir();
+    let dir = node.incoming_dir.clone();
     let place = dir.clone();
     let handle = Handle::current();
     let receive = move || {

@@ -25,7 +25,8 @@ use parking_lot::Mutex;
 
 use super::entry::{ClusterNode, LogPlace, Members, Proposal, RaftTypes};
 use super::machine::{StateMachine, StoreMoment, last_proposal};
-use super::node::{CommitFailure, RaftHandle, confirm, propose, raft_config};
+use super::node::{CommitFailure, confirm, propose, raft_config};
+use super::shared::RaftHandle;
 use super::tests::Lab;
 use super::{RaftLog, failed};
 use crate::lab::SeededDice;
