@@ -60,7 +60,8 @@ pub(crate) fn pick_range(
     wanted: Wanted<'_>,
 ) -> Option<Pick> {
     let job = deleted::pick(shape, limits).or_else(|| range::pick(shape, limits, known, wanted));
-    job.map(Pick::Job).or_else(|| look_into(waste::unknown_within(shape, known, wanted)))
+    let unknown = || waste::unknown_within(shape, known, |table| wanted.concerns(table));
+    job.map(Pick::Job).or_else(|| look_into(unknown()))
 }
 
 fn look_into(tables: impl Iterator<Item = FileNumber>) -> Option<Pick> {

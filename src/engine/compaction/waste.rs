@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use super::range::Wanted;
 use super::slice::{BOTTOM, Slice};
 use super::tombstones::{ENTRIES, is_free};
 use super::{Cause, Job, Limits, TreeShape};
@@ -68,10 +67,10 @@ pub(crate) fn unknown(
 pub(super) fn unknown_within(
     shape: &TreeShape<'_>,
     known: &KnownWaste,
-    wanted: Wanted<'_>,
+    concerns: impl Fn(&TableMeta) -> bool,
 ) -> impl Iterator<Item = FileNumber> {
     let is_unknown = move |table: &&&TableMeta| {
-        wanted.concerns(table) && may_have_older(table) && !known.contains_key(&table.number)
+        concerns(table) && may_have_older(table) && !known.contains_key(&table.number)
     };
     shape.levels[BOTTOM].iter().filter(is_unknown).map(|table| table.number)
 }

@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use super::Db;
 use crate::engine::counters::HandleCounters;
+use crate::engine::open;
 use crate::engine::open::image::{self, Vacancy};
-use crate::engine::open::{self};
 use crate::engine::read::reader::{ReadPin, StoreReader};
 use crate::engine::tree::files::{Failure, Files, or_here};
 use crate::engine::tree::superversion::SuperVersion;

@@ -27,9 +27,7 @@ impl Db {
     /// # Errors
     /// As [`Db::write`].
     pub fn put(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<SeqNo> {
-        let mut batch = WriteBatch::new();
-        batch.put(key, value);
-        self.write(batch, Durability::Sync)
+        self.write_one(|batch| batch.put(key, value))
     }
 
     /// Stores a key-value pair with attributes (a deadline, a tag); durable when it returns.
@@ -45,9 +43,7 @@ impl Db {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> Result<SeqNo> {
-        let mut batch = WriteBatch::new();
-        batch.put_with(key, value, attributes);
-        self.write(batch, Durability::Sync)
+        self.write_one(|batch| batch.put_with(key, value, attributes))
     }
 
     /// Deletes a key, whether or not it exists; durable when it returns.
@@ -55,9 +51,7 @@ impl Db {
     /// # Errors
     /// As [`Db::write`].
     pub fn delete(&self, key: impl Key) -> Result<SeqNo> {
-        let mut batch = WriteBatch::new();
-        batch.delete(key);
-        self.write(batch, Durability::Sync)
+        self.write_one(|batch| batch.delete(key))
     }
 
     /// Deletes all keys in a range with a single operation, however many there are; durable when it returns.
@@ -67,9 +61,7 @@ impl Db {
     /// # Errors
     /// As [`Db::write`].
     pub fn delete_range<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<SeqNo> {
-        let mut batch = WriteBatch::new();
-        batch.delete_range(range);
-        self.write(batch, Durability::Sync)
+        self.write_one(|batch| batch.delete_range(range))
     }
 
     /// Deletes all keys that begin with `prefix`, like [`Db::delete_range`].
@@ -77,8 +69,13 @@ impl Db {
     /// # Errors
     /// As [`Db::write`].
     pub fn delete_prefix(&self, prefix: impl Key) -> Result<SeqNo> {
+        self.write_one(|batch| batch.delete_prefix(prefix))
+    }
+
+    /// Commits a single operation, durably.
+    fn write_one(&self, add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch) -> Result<SeqNo> {
         let mut batch = WriteBatch::new();
-        batch.delete_prefix(prefix);
+        add(&mut batch);
         self.write(batch, Durability::Sync)
     }
 

@@ -185,14 +185,9 @@ impl Files {
             file.sync()?;
             self.sync_dir()
         })();
-        match made {
-            Ok(()) => Ok((meta, file)),
-            Err(error) => {
-                // Nothing names it. If this fails too, the next open removes it.
-                let _ = self.vfs.remove(&path);
-                Err(error)
-            }
-        }
+        // Nothing names it. If removing it fails too, the next open does that.
+        made.inspect_err(|_| drop(self.vfs.remove(&path)))?;
+        Ok((meta, file))
     }
 
     /// Creates a manifest with only its header, not yet synced.
@@ -201,14 +196,9 @@ impl Files {
         let path = self.path(names::manifest(number));
         let file = self.vfs.create(&path)?;
         let header = self.header(FileKind::Manifest, number, id).encode();
-        match file.write_at(&header, 0) {
-            Ok(()) => Ok((number, id, file)),
-            Err(error) => {
-                // As for a log.
-                let _ = self.vfs.remove(&path);
-                Err(error)
-            }
-        }
+        // As for a log.
+        file.write_at(&header, 0).inspect_err(|_| drop(self.vfs.remove(&path)))?;
+        Ok((number, id, file))
     }
 
     /// Durably points CURRENT to a manifest that is already durable.

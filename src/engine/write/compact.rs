@@ -41,10 +41,7 @@ impl StoreWriter {
     /// One step of the compaction worker: one job, if one is due.
     pub(crate) fn compaction_step(&self) -> Step {
         self.tables.collect_garbage();
-        if self.check_turn().is_err() {
-            return Step::Idle;
-        }
-        if self.poison.is_set() || self.compactions.is_closing() {
+        if self.check_turn().is_err() || self.poison.is_set() || self.compactions.is_closing() {
             return Step::Idle;
         }
         let (next, version) = match self.next_job() {

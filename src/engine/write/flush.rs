@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::writer::{PoisonOnPanic, StoreWriter, retry_us};
+use super::writer::{PoisonOnPanic, StoreWriter, Writing, retry_us};
 use crate::engine::compaction::pick;
 use crate::engine::events::Event;
 use crate::engine::memtable::Memtable;
@@ -29,10 +29,7 @@ impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
     /// retried after a while, or as soon as a write has reported the failure.
     pub(crate) fn flush_step(&self) -> Step {
-        if self.check_turn().is_err() {
-            return Step::Idle;
-        }
-        if self.poison.is_set() {
+        if self.check_turn().is_err() || self.poison.is_set() {
             return Step::Idle;
         }
         let view = self.superversion.load();
@@ -156,13 +153,16 @@ impl StoreWriter {
         {
             let mut writing = self.writing.lock();
             self.poison.check()?;
-            self.report_background_error()?;
-            if !writing.memtable.memtable().is_empty() {
-                self.rotate(&mut writing, 0)?;
-            }
+            self.begin_flush(&mut writing)?;
         }
         self.wait_for_flushes()?;
         self.poison.check()
+    }
+
+    /// Hands the memtable to the flush worker, unless it is empty.
+    pub(super) fn begin_flush(&self, writing: &mut Writing) -> Result<()> {
+        self.report_background_error()?;
+        if writing.memtable.memtable().is_empty() { Ok(()) } else { self.rotate(writing, 0) }
     }
 
     /// Waits until there is room for another immutable memtable.
@@ -195,8 +195,7 @@ impl StoreWriter {
         let started = self.files.runtime.monotonic_us();
         let waited = self.wait_for_flushed(free);
         let us = self.files.runtime.monotonic_us().saturating_sub(started);
-        self.throttle.stalls.stop_count.add(1);
-        self.throttle.stalls.stop_us.add(us);
+        self.throttle.stops.add(us);
         self.report(&Event::Stopped { us });
         waited
     }
@@ -222,11 +221,15 @@ impl StoreWriter {
 }
 
 fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
+    counters.flushes = counters.flushes.saturating_add(1);
+    table.into_iter().for_each(|table| count_new_table(counters, table));
+}
+
+/// Counts a table that a flush or an ingest has made.
+pub(super) fn count_new_table(counters: &mut Counters, table: &TableMeta) {
     // Saturating, since a damaged manifest may contain any numbers.
-    let add = |total: &mut u64, more| *total = total.saturating_add(more);
-    add(&mut counters.flushes, 1);
-    add(&mut counters.flushed_bytes, table.map_or(0, |table| table.size));
-    add(&mut counters.user_bytes, table.map_or(0, |table| table.raw_bytes));
+    counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
+    counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
 }
 
 impl Files {

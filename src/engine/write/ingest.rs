@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::flush::count_new_table;
 use super::manifest::Manifest;
 use super::throttle::Owed;
 use super::writer::{StoreWriter, Writing};
@@ -34,7 +35,7 @@ use crate::engine::tree::files::Failure;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::edit::{Counters, Edit, Reason};
+use crate::format::edit::{Edit, Reason};
 use crate::format::key::Trailer;
 use crate::format::keyspace::Key;
 use crate::format::names;
@@ -178,13 +179,10 @@ impl<'a> IngestWriter<'a> {
 
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         self.check()?;
-        self.order.check(key, value)?;
+        self.order.admit(key, value)?;
         let size = (key.len() + value.len()) as u64;
         self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
-        let added = self.append(key, kind, value);
-        self.failed = added.clone().err();
-        self.order.advance(key);
-        added
+        self.append(key, kind, value).inspect_err(|error| self.failed = Some(error.clone()))
     }
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
@@ -209,13 +207,8 @@ impl<'a> IngestWriter<'a> {
 
     fn finish_table(&mut self) -> Result<()> {
         let Some((number, writer)) = self.open.take() else { return Ok(()) };
-        match writer.finish() {
-            Ok(table) => self.made.push(table),
-            Err(error) => {
-                self.remove(number);
-                return Err(error);
-            }
-        }
+        let table = writer.finish().inspect_err(|_| self.remove(number))?;
+        self.made.push(table);
         Ok(())
     }
 
@@ -227,13 +220,7 @@ impl<'a> IngestWriter<'a> {
         for index in 0..self.made.len() {
             let old = self.made[index].clone();
             let (number, writer) = self.create_table()?;
-            match self.rewrite(&old, writer) {
-                Ok(table) => self.made[index] = table,
-                Err(error) => {
-                    self.remove(number);
-                    return Err(error);
-                }
-            }
+            self.made[index] = self.rewrite(&old, writer).inspect_err(|_| self.remove(number))?;
             self.remove(old.number);
         }
         Ok(())
@@ -319,12 +306,14 @@ impl<'a> IngestWriter<'a> {
             true => place::level_for(&state.tree, table, running.as_ref()),
             false => Level(0),
         };
+        let mut counters = state.counters;
+        self.made.iter().for_each(|table| count_new_table(&mut counters, table));
         Edit {
             reason: Reason::Ingest,
             job: self.job,
             last_seqno: Some(self.seqno),
             tables_added: self.made.iter().map(|it| (level(it), it.clone())).collect(),
-            counters: Some(counted(state.counters, &self.made)),
+            counters: Some(counters),
             ..Edit::default()
         }
     }
@@ -370,10 +359,8 @@ impl StoreWriter {
     /// Ingests tables that were built elsewhere, all or none.
     pub(crate) fn ingest(&self, paths: &[PathBuf]) -> Result<SeqNo> {
         let mut writer = IngestWriter::new(self)?;
-        let mut tables = Vec::new();
-        for path in paths {
-            tables.push(self.open_foreign(path)?);
-        }
+        let tables = paths.iter().map(|path| self.open_foreign(path));
+        let mut tables = tables.collect::<Result<Vec<_>>>()?;
         tables.sort_by(|(one, _), (other, _)| {
             one.meta().smallest.user.cmp(&other.meta().smallest.user)
         });
@@ -413,10 +400,7 @@ impl StoreWriter {
     /// Flushes until all memtables are empty. Then only the live log is needed, and it holds no
     /// record.
     fn empty_memory(&self, writing: &mut Writing) -> Result<()> {
-        self.report_background_error()?;
-        if !writing.memtable.memtable().is_empty() {
-            self.rotate(writing, 0)?;
-        }
+        self.begin_flush(writing)?;
         self.wait_for_flushes()?;
         // The flush worker cannot do this while this lock is held.
         if let Some(oldest) = writing.memtable_logs.first() {
@@ -451,15 +435,6 @@ fn each_entry(table: Arc<Table>, visit: &mut EachEntry<'_>) -> Result<()> {
         iter.next()?;
     }
     Ok(())
-}
-
-fn counted(mut counters: Counters, tables: &[TableMeta]) -> Counters {
-    // Saturating, since a damaged manifest may contain any numbers.
-    for table in tables {
-        counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
-        counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
-    }
-    counters
 }
 
 #[cfg(test)]

@@ -36,23 +36,32 @@ pub(crate) struct Throttle {
     memory: AtomicU64,
     /// The outstanding delay of the writers, of which one is active at a time.
     pub(super) writers: Owed,
-    pub(crate) stalls: Stalls,
+    debt_stalls: Stalls,
+    memory_stalls: Stalls,
+    /// Waits for a flush because the maximum number of memtables was reached.
+    pub(super) stops: Stalls,
 }
 
 /// Outstanding delay in nanoseconds, not yet worth a sleep; negative after a sleep that was too long.
 #[derive(Debug, Default)]
 pub(crate) struct Owed(AtomicI64);
 
-/// Write stalls by reason.
+/// Write stalls of one kind.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls {
-    pub(super) debt_count: Counter,
-    pub(super) debt_us: Counter,
-    pub(super) memory_count: Counter,
-    pub(super) memory_us: Counter,
-    /// Waits for a flush because the maximum number of memtables was reached.
-    pub(super) stop_count: Counter,
-    pub(super) stop_us: Counter,
+pub(super) struct Stalls {
+    count: Counter,
+    us: Counter,
+}
+
+impl Stalls {
+    pub(super) fn add(&self, us: u64) {
+        self.count.add(1);
+        self.us.add(us);
+    }
+
+    fn get(&self) -> (u64, u64) {
+        (self.count.get(), self.us.get())
+    }
 }
 
 impl Throttle {
@@ -67,12 +76,8 @@ impl Throttle {
     }
 
     pub(crate) fn stats(&self) -> StallStats {
-        let stalls = &self.stalls;
-        StallStats {
-            debt: (stalls.debt_count.get(), stalls.debt_us.get()),
-            memory: (stalls.memory_count.get(), stalls.memory_us.get()),
-            stop: (stalls.stop_count.get(), stalls.stop_us.get()),
-        }
+        let (debt, memory) = (self.debt_stalls.get(), self.memory_stalls.get());
+        StallStats { debt, memory, stop: self.stops.get() }
     }
 
     pub(crate) fn is_slowing(&self) -> bool {
@@ -103,12 +108,8 @@ impl Throttle {
         let left = owed.saturating_sub_unsigned(slept.saturating_mul(1000));
         let most = SLEEP_US_MAX as i64 * 1000;
         owed_ns.store(left.clamp(-most, most), Ordering::Relaxed);
-        let (count, total) = match debt >= memory {
-            true => (&self.stalls.debt_count, &self.stalls.debt_us),
-            false => (&self.stalls.memory_count, &self.stalls.memory_us),
-        };
-        count.add(1);
-        total.add(slept);
+        let stalls = if debt >= memory { &self.debt_stalls } else { &self.memory_stalls };
+        stalls.add(slept);
     }
 }
 
@@ -158,15 +159,15 @@ mod tests {
         let runtime = InlineRuntime::new(1);
         let throttle = Throttle::default();
         throttle.delay(&runtime, &throttle.writers, 1 << 20);
-        assert_eq!(throttle.stalls.debt_count.get(), 0);
+        assert_eq!(throttle.debt_stalls.count.get(), 0);
         throttle.set_debt(750, 1000);
         for _ in 0..10_000 {
             throttle.delay(&runtime, &throttle.writers, 1000);
         }
         // 15 nanoseconds per byte. The test's clock ticks in milliseconds, and the excess of a sleep
         // counts as paid.
-        let (count, us) = (throttle.stalls.debt_count.get(), throttle.stalls.debt_us.get());
+        let (count, us) = throttle.debt_stalls.get();
         assert!(count > 0 && (145_000..300_000).contains(&us), "{count} delays, {us} us");
-        assert_eq!(throttle.stalls.memory_count.get(), 0);
+        assert_eq!(throttle.memory_stalls.count.get(), 0);
     }
 }

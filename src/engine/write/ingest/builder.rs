@@ -110,14 +110,10 @@ impl TableBuilder {
 
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         let writer = self.writer.as_mut().ok_or_else(failed_before)?;
-        self.order.check(key, value)?;
+        self.order.admit(key, value)?;
         // The entry gets its sequence number when it is ingested.
         let added = writer.add(key, Trailer::new(SeqNo::ZERO, kind), value);
-        if added.is_err() {
-            self.writer = None;
-        }
-        self.order.advance(key);
-        added
+        added.inspect_err(|_| self.writer = None)
     }
 }
 
@@ -173,8 +169,8 @@ pub(super) struct Ascending {
 }
 
 impl Ascending {
-    /// Checks that the pair is within the limits and its key greater than the last.
-    pub(super) fn check(&self, key: &[u8], value: &[u8]) -> Result<()> {
+    /// Takes a pair as the last, if it is within the limits and its key greater than the one before.
+    pub(super) fn admit(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         check_key(key)?;
         if value.len() > VALUE_SIZE_MAX {
             let detail = format!("value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len());
@@ -191,13 +187,10 @@ impl Ascending {
             let detail = format!("key {key} does not follow {last}: keys must ascend");
             return Err(Error::InvalidArgument(detail));
         }
-        Ok(())
-    }
-
-    pub(super) fn advance(&mut self, key: &[u8]) {
         let last = self.last.get_or_insert_default();
         last.clear();
         last.extend_from_slice(key);
+        Ok(())
     }
 }
 
