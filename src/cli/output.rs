@@ -17,8 +17,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::cli::{
-    ByteString, CommandError, Common, Encoding, KeyFields, Outcome, Status, TextTable,
-    ValueDecoder, fields, waiting,
+    ByteString, CommandError, Common, Encoding, KeyFields, Outcome, Status, TextTable, fields,
+    waiting,
 };
 use crate::inspect::Op;
 use crate::runtime::streams::is_deserted;
@@ -63,12 +63,7 @@ impl Color {
 pub(crate) struct Output {
     data: Box<dyn Write>,
     notes: Box<dyn Write>,
-    json: bool,
-    quiet: bool,
-    /// The encoding of keys and values, if `--enc` was given.
-    enc: Option<Encoding>,
-    decode: Option<ValueDecoder>,
-    decode_keys: Option<ValueDecoder>,
+    options: Common,
     data_color: bool,
     notes_color: bool,
     is_terminal: bool,
@@ -81,19 +76,13 @@ pub(crate) struct Output {
 impl Output {
     /// The process's own streams.
     pub(crate) fn standard(common: &Common) -> Output {
-        let Common { enc, decode, decode_keys, json, quiet, color } = *common;
         let (stdout, stderr) = (io::stdout(), io::stderr());
-        color.apply();
-        let is_terminal = stdout.is_terminal();
+        common.color.apply();
         Output {
-            json,
-            quiet,
-            enc,
-            decode,
-            decode_keys,
+            options: common.clone(),
             data_color: AutoStream::choice(&stdout) != ColorChoice::Never,
             notes_color: AutoStream::choice(&stderr) != ColorChoice::Never,
-            is_terminal,
+            is_terminal: stdout.is_terminal(),
             object: Vec::new(),
             keyspaces: BTreeMap::new(),
             data: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
@@ -110,31 +99,19 @@ impl Output {
         quiet: bool,
     ) -> Output {
         let [data_color, notes_color, is_terminal] = [false; 3];
-        let (enc, object, keyspaces) = (None, Vec::new(), BTreeMap::new());
-        Output {
-            data,
-            notes,
-            json,
-            quiet,
-            enc,
-            decode: None,
-            decode_keys: None,
-            data_color,
-            notes_color,
-            is_terminal,
-            object,
-            keyspaces,
-        }
+        let options = Common { json, quiet, ..Common::default() };
+        let (object, keyspaces) = (Vec::new(), BTreeMap::new());
+        Output { data, notes, options, data_color, notes_color, is_terminal, object, keyspaces }
     }
 
     /// Whether output is NDJSON.
     pub(crate) fn is_json(&self) -> bool {
-        self.json
+        self.options.json
     }
 
     /// Whether hints and progress are suppressed.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.quiet
+        self.options.quiet
     }
 
     /// Whether standard output is a terminal.
@@ -177,7 +154,7 @@ impl Output {
 
     /// The encoding of keys and values in text output.
     pub(crate) fn encoding(&self) -> Encoding {
-        self.enc.unwrap_or_default()
+        self.options.enc.unwrap_or_default()
     }
 
     /// Colors text for standard output, if colors are on.
@@ -190,14 +167,11 @@ impl Output {
         let Some(width) = self.width() else { return self.line(markdown) };
         // Parts with an odd index are between two marks.
         let styled = |text: String, mark: &str, color: &str| -> String {
-            let parts = text.split(mark).enumerate();
-            parts
-                .map(
-                    |(at, part)| {
-                        if at % 2 == 1 { self.painted(color, part) } else { part.to_owned() }
-                    },
-                )
-                .collect()
+            let paint = |(at, part): (usize, &str)| match at % 2 {
+                1 => self.painted(color, part),
+                _ => part.to_owned(),
+            };
+            text.split(mark).enumerate().map(paint).collect()
         };
         let text = styled(styled(markdown.to_owned(), "**", BOLD), "`", CYAN);
         self.line(textwrap::fill(&text, width.min(PAGE_WIDTH)))
@@ -210,19 +184,19 @@ impl Output {
 
     /// Decodes or encodes a value for text output.
     pub(crate) fn value(&self, bytes: &[u8]) -> String {
-        let decoded = self.decode.and_then(|it| it.show(bytes));
+        let decoded = self.options.decode.and_then(|it| it.show(bytes));
         decoded.unwrap_or_else(|| self.encode(bytes))
     }
 
     /// Decodes or encodes a user key for text output.
     pub(crate) fn user_key(&self, bytes: &[u8]) -> String {
-        let decoded = self.decode_keys.and_then(|it| it.show(bytes));
+        let decoded = self.options.decode_keys.and_then(|it| it.show(bytes));
         decoded.unwrap_or_else(|| self.encode(bytes))
     }
 
     /// Appends what [`Output::value`] returns, without allocating in the usual case.
     pub(crate) fn value_into(&self, line: &mut Vec<u8>, value: &[u8]) {
-        match self.decode {
+        match self.options.decode {
             None => self.encoding().encode_into(line, value),
             Some(_) => line.extend_from_slice(self.value(value).as_bytes()),
         }
@@ -230,7 +204,7 @@ impl Output {
 
     /// Appends what [`Output::user_key`] returns.
     pub(crate) fn user_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
-        match self.decode_keys {
+        match self.options.decode_keys {
             None => self.encoding().encode_into(line, key),
             Some(_) => line.extend_from_slice(self.user_key(key).as_bytes()),
         }
@@ -238,7 +212,7 @@ impl Output {
 
     /// The decoded value for JSON output, if `--decode` was given and applies.
     pub(crate) fn decoded(&self, value: &[u8]) -> Option<Box<RawValue>> {
-        self.decode?.decode(value)
+        self.options.decode?.decode(value)
     }
 
     /// The user key of a stored key, and its keyspace as `--in` takes it, unless it is the default one.
@@ -276,12 +250,15 @@ impl Output {
 
     /// Writes a line of text, unless output is JSON.
     pub(crate) fn line(&mut self, line: impl fmt::Display) -> Outcome<()> {
-        if self.json { Ok(()) } else { writeln!(self.data, "{line}").map_err(CommandError::output) }
+        if self.options.json {
+            return Ok(());
+        }
+        writeln!(self.data, "{line}").map_err(CommandError::output)
     }
 
     /// Writes a text table, unless output is JSON.
     pub(crate) fn table(&mut self, table: &TextTable) -> Outcome<()> {
-        if self.json {
+        if self.options.json {
             return Ok(());
         }
         let (text, hidden) = table.render(self.data_color, self.width());
@@ -310,7 +287,7 @@ impl Output {
 
     /// Writes a JSON object, whose first field `t` is its kind, if output is JSON.
     pub(crate) fn report(&mut self, report: impl Serialize) -> Outcome<()> {
-        if self.json { self.ndjson(report) } else { Ok(()) }
+        if self.options.json { self.ndjson(report) } else { Ok(()) }
     }
 
     /// Writes the summary object that ends JSON output.
@@ -337,7 +314,7 @@ impl Output {
 
     /// Writes a hint to standard error, unless `-q`.
     pub(crate) fn hint(&mut self, text: impl fmt::Display) {
-        if !self.quiet {
+        if !self.options.quiet {
             self.note("2", "", text);
         }
     }

@@ -1,33 +1,19 @@
 //! Prints entries of a Raft log as the operations they write, wherever a tool shows one.
 
+use crate::Attributes;
 use crate::cli::{Outcome, Output, fields};
-use crate::cluster::{ShownEntry, is_raft_log};
+use crate::cluster::ShownEntry;
 use crate::inspect::Op;
-use crate::{Attributes, Db};
 
-/// Recognizes entries in a store that is a Raft log; in any other store it finds none.
-#[derive(Debug)]
-pub(crate) struct EntryReader {
-    is_log: bool,
-}
-
-impl EntryReader {
-    pub(crate) fn of(db: &Db) -> EntryReader {
-        EntryReader { is_log: is_raft_log(db) }
+/// Prints a pair of a Raft log as an entry. Returns false if the pair itself still has to be printed.
+pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> Outcome<bool> {
+    let Some(entry) = ShownEntry::read(key, value) else { return Ok(false) };
+    match out.is_json() {
+        true => report(&entry, out)?,
+        false => out.line(format_args!("{}\t{}", out.encode(key), line(&entry, out)))?,
     }
-
-    /// Prints an entry. Returns false if the pair itself still has to be printed.
-    pub(crate) fn print(&self, key: &[u8], value: &[u8], out: &mut Output) -> Outcome<bool> {
-        let Some(entry) = ShownEntry::read(key, value).filter(|_| self.is_log) else {
-            return Ok(false);
-        };
-        match out.is_json() {
-            true => report(&entry, out)?,
-            false => out.line(format_args!("{}\t{}", out.encode(key), line(&entry, out)))?,
-        }
-        // NDJSON has the pair itself as well.
-        Ok(!out.is_json())
-    }
+    // NDJSON has the pair itself as well.
+    Ok(!out.is_json())
 }
 
 /// The most operations of an entry that a line shows.

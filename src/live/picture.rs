@@ -85,22 +85,6 @@ struct EntryFields {
 #[derive(Clone, Debug, Serialize)]
 struct RangeEnd(#[serde(serialize_with = "crate::types::bytes")] Vec<u8>);
 
-#[derive(Clone, Debug, Serialize)]
-struct LogFields {
-    n: u64,
-    size: u64,
-    list: Option<Vec<EntryFields>>,
-}
-
-/// A summary of a finished job.
-#[derive(Clone, Debug, Serialize)]
-struct EndedJob {
-    job: u64,
-    t: &'static str,
-    gone: Vec<u64>,
-    tables: Vec<u64>,
-}
-
 fn numbers(numbers: &[FileNumber]) -> Vec<u64> {
     numbers.iter().map(|number| number.0).collect()
 }
@@ -183,7 +167,7 @@ impl Picture {
             Some(list)
         };
         let logs = view.logs.iter().map(|log| {
-            Ok(LogFields { n: log.number.0, size: log.file.size()?, list: list(log.file.path()) })
+            Ok(fields!(n: log.number.0, size: log.file.size()?, list: list(log.file.path())))
         });
         let logs = logs.collect::<Result<Vec<_>>>()?;
         let mut levels = vec![Vec::new(); Level::COUNT];
@@ -440,18 +424,18 @@ fn written(seq: u64, op: Op<'_>, (log, at, size): (u64, u64, u64)) -> Vec<u8> {
     object(&fields!("write", seq, ..key, value, to: to.map(ByteString), log, at, size))
 }
 
-fn ended_job(event: &Event) -> Option<EndedJob> {
-    match event {
+/// A summary of a finished job.
+fn ended_job(event: &Event) -> Option<impl Serialize> {
+    let (job, t, gone, tables) = match event {
         Event::FlushEnded { job, table, .. } => {
-            let tables = table.iter().map(|(number, _)| number.0).collect();
-            Some(EndedJob { job: *job, t: "flush", gone: Vec::new(), tables })
+            (job, "flush", Vec::new(), table.iter().map(|(number, _)| number.0).collect())
         }
         Event::CompactionEnded { job, inputs, tables, .. } => {
-            let (gone, tables) = (numbers(inputs), numbers(tables));
-            Some(EndedJob { job: *job, t: "compaction", gone, tables })
+            (job, "compaction", numbers(inputs), numbers(tables))
         }
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some(fields!(job, t, gone, tables))
 }
 
 /// The job that an event belongs to.

@@ -93,11 +93,9 @@ fn add(args: &Args, out: &mut Output) -> Outcome {
     let ClusterStatus { node: asked, free_number: node, members, .. } = ask_status(args)?;
     let join = members.into_iter().find(|it| it.node == asked).map(|it| it.address);
     let join = join.unwrap_or_default();
-    if !out.is_json() {
-        out.line(format_args!(
-            "beach --db n{node} serve --node {node} --peer-listen ADDRESS --join {join}"
-        ))?;
-    }
+    out.line(format_args!(
+        "beach --db n{node} serve --node {node} --peer-listen ADDRESS --join {join}"
+    ))?;
     out.hint("run it where the new server will be, with its ADDRESS; across machines, add --tls-cert, --tls-key and --peer-ca");
     out.end(Status::Done, fields!(node, join))
 }
@@ -121,11 +119,9 @@ fn status(args: &Args, out: &mut Output) -> Outcome {
     out.table(&rows)?;
     let ClusterStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
     let lead = leader.map_or_else(|| "no leader".to_owned(), |it| format!("server {it} leads"));
-    if !out.is_json() {
-        out.line(format_args!(
-            "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"
-        ))?;
-    }
+    out.line(format_args!(
+        "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"
+    ))?;
     let done = if leader.is_some() { Status::Done } else { Status::Negative };
     out.end(done, fields!(cluster, node, term, leader, last, committed, applied))
 }

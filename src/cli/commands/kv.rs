@@ -8,7 +8,7 @@ use super::served::ServedStore;
 use super::{range, session};
 use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
 #[cfg(feature = "server")]
-use crate::cli::raft_log::EntryReader;
+use crate::cli::raft_log;
 use crate::cli::{
     Args, ByteString, CommandError, Encoding, Outcome, Output, Status, bulk, encode, fields,
 };
@@ -281,7 +281,9 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
     let ahead_ms = db.ahead_ms();
     let limit = wanted.limit.unwrap_or(u64::MAX);
     #[cfg(feature = "server")]
-    let log = EntryReader::of(&db);
+    // These options ask for the plain bytes.
+    let shows_entries = crate::cluster::is_raft_log(&db)
+        && !(wanted.count || wanted.keys_only || wanted.null || args.common.enc.is_some());
     let mut count = 0;
     while count < limit
         && let Some(pair) = if wanted.reverse { pairs.next_back() } else { pairs.next() }
@@ -290,19 +292,15 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         if pattern.as_ref().is_some_and(|pattern| !glob::matches(pattern, &key)) {
             continue;
         }
+        count += 1;
         #[cfg(feature = "server")]
-        // These options ask for the plain bytes.
-        if !(wanted.count || wanted.keys_only || wanted.null || args.common.enc.is_some())
-            && log.print(&key, &value, out)?
-        {
-            count += 1;
+        if shows_entries && raft_log::print(&key, &value, out)? {
             continue;
         }
         if !wanted.count {
             let attributes = deadlines::told(value.attributes(), ahead_ms);
             print_pair(args, wanted, &key, (&value, attributes), out)?;
         }
-        count += 1;
     }
     if wanted.count {
         out.line(count)?;

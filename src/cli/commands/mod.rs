@@ -119,35 +119,8 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
 /// Whether a command works on keys, and so on a single keyspace.
 fn takes_keyspace(verb: &Verb) -> bool {
     match verb {
-        Verb::Put(_)
-        | Verb::Incr { .. }
-        | Verb::Get(_)
-        | Verb::Exists { .. }
-        | Verb::Ttl { .. }
-        | Verb::Del(_)
-        | Verb::Scan(_)
-        | Verb::Apply(_)
-        | Verb::Load(_)
-        | Verb::Dump { .. }
-        | Verb::Compact(_)
-        | Verb::Lsm(_)
-        | Verb::Find(_)
-        | Verb::Diff(_) => true,
+        Verb::Dump { .. } | Verb::Compact(_) | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
         Verb::Explain(explain) => explain.verb.is_some(),
-        Verb::Keyspaces { .. }
-        | Verb::Flush
-        | Verb::Checkpoint { .. }
-        | Verb::Backup(_)
-        | Verb::Restore { .. }
-        | Verb::Stats
-        | Verb::Check { .. }
-        | Verb::Du { .. }
-        | Verb::Repair(_)
-        | Verb::Bench(_)
-        | Verb::Tour { .. }
-        | Verb::Completions { .. }
-        | Verb::Man { .. } => false,
-        #[cfg(feature = "server")]
-        Verb::Serve(_) | Verb::Cluster(_) | Verb::Play(_) | Verb::User(_) | Verb::Cert(_) => false,
+        _ => shares_store(verb),
     }
 }

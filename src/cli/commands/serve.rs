@@ -205,13 +205,8 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
     }
     out.report(fields!("listening", address: address.to_string(), http: http))?;
     out.finish()?;
-    match server.run() {
-        Ok(()) => tracing::info!("ended"),
-        Err(error) => {
-            tracing::error!(%error, "ended");
-            return Err(error.into());
-        }
-    }
+    server.run().inspect_err(|error| tracing::error!(%error, "ended"))?;
+    tracing::info!("ended");
     out.end(Status::Done, fields!(address: address.to_string()))
 }
 
@@ -233,32 +228,29 @@ fn server_options(wanted: &ServeArgs) -> Outcome<ServerOptions> {
         ServeDurability::None => "no",
     };
     let tls = wanted.tls_cert.clone().zip(wanted.tls_key.clone());
+    let tls = tls.map(|(certificate, key)| TlsFiles { certificate, key });
+    let cluster = wanted.peer_listen.as_ref().map(|it| place_in_cluster(wanted, it, tls.as_ref()));
     Ok(ServerOptions {
-        listen: wanted.listen,
         backup_dir: wanted.backup_dir.clone(),
         appendfsync,
         password,
         users: wanted.users.clone(),
         http: wanted.http,
         page_writes: wanted.page == ServePage::Write,
-        tls: tls.map(|(certificate, key)| TlsFiles { certificate, key }),
+        tls,
         service_manager: ServiceManager::from_env(),
-        feed: Arc::default(),
-        memtable_entries: None,
-        store: None,
-        cluster: wanted.peer_listen.as_ref().map(|it| place_in_cluster(wanted, it)).transpose()?,
+        cluster: cluster.transpose()?,
         peer_ca: wanted.peer_ca.clone(),
+        ..ServerOptions::new(wanted.listen)
     })
 }
 
 fn place_in_cluster(
     wanted: &ServeArgs,
     (listen, name): &(SocketAddr, Option<String>),
+    files: Option<&TlsFiles>,
 ) -> Outcome<NodeOptions> {
-    let files = wanted.tls_cert.clone().zip(wanted.tls_key.clone());
-    let tls = files
-        .zip(wanted.peer_ca.as_deref())
-        .map(|((certificate, key), trusted)| TlsFiles { certificate, key }.for_peers(trusted));
+    let tls = files.zip(wanted.peer_ca.as_deref()).map(|(files, trusted)| files.for_peers(trusted));
     if tls.is_none() && !listen.ip().is_loopback() {
         let what = "other machines could change the store through --peer-listen; add --tls-cert, --tls-key and --peer-ca";
         return Err(CommandError::Usage(what.to_owned()));

@@ -120,7 +120,8 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> Outcom
         return Ok(db);
     }
     release()?;
-    if belongs_to_cluster(dir) {
+    #[cfg(feature = "server")]
+    if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
         let what = format!(
             "{} belongs to a cluster, so only its server may write to it; start that, or see: beach cluster recover --help",
             dir.display()
@@ -132,17 +133,6 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> Outcom
         KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
     }
     Ok(db)
-}
-
-/// Whether this is the store or the log of a cluster's server, and no server has it open.
-#[cfg(feature = "server")]
-fn belongs_to_cluster(dir: &Path) -> bool {
-    crate::cluster::is_of_cluster(dir) && !is_served(dir)
-}
-
-#[cfg(not(feature = "server"))]
-fn belongs_to_cluster(_: &Path) -> bool {
-    false
 }
 
 /// Opens the store for writing with other options, even if it belongs to a cluster.
@@ -158,10 +148,8 @@ pub(super) fn open_writer_with(
         && let Some(parent) = dir.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
     {
         // The engine would create the parent too, so a misspelt path would become a new store.
-        let why = io::Error::new(
-            io::ErrorKind::NotFound,
-            format!("there is no directory {}", parent.display()),
-        );
+        let why = format!("there is no directory {}", parent.display());
+        let why = io::Error::new(io::ErrorKind::NotFound, why);
         return Err(CommandError::file("make a store in", dir)(why));
     }
     let mut served = None;

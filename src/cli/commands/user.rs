@@ -63,7 +63,7 @@ pub(super) fn user(args: &Args, wanted: &UserArgs, out: &mut Output) -> Outcome 
     }
     write_secret(&wanted.file, &(others + if wanted.remove { "" } else { &line }))?;
     let shown = Some(password).filter(|_| own.is_none() && !wanted.remove);
-    if let Some(password) = shown.as_ref().filter(|_| !out.is_json()) {
+    if let Some(password) = &shown {
         out.line(password)?;
     }
     out.end(Status::Done, fields!(user: &wanted.name, password: shown))
