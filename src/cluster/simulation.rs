@@ -354,7 +354,7 @@ async fn forget_logs(world: &World) {
 }
 
 /// Breaks links, fails the power, and makes leaders purge their logs, until the quiet phase.
-async fn torment(world: Arc<World>, until: u64) -> io::Result<()> {
+async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
     while now() < until {
         SimRuntime::sleep(ms(world.below(800))).await;
         let victim = 1 + world.below(NODES);
@@ -466,8 +466,8 @@ async fn simulate(seed: u64) {
     let until = now() + PLAY.as_nanos() as u64;
     let players = (0..CLIENTS).map(|it| SimRuntime::spawn(play(Arc::clone(&world), it, until)));
     let players: Vec<_> = players.collect();
-    let tormented = torment(Arc::clone(&world), until).await;
-    tormented.unwrap_or_else(|why| panic!("seed {seed}: a server does not begin again: {why}"));
+    let harmed = do_harm(Arc::clone(&world), until).await;
+    harmed.unwrap_or_else(|why| panic!("seed {seed}: a server does not begin again: {why}"));
     for player in players {
         player.await.expect("it ends");
     }

@@ -65,12 +65,24 @@ pub(super) fn seed_or_random(seed: Option<u64>) -> u64 {
     seed.unwrap_or_else(|| ThreadRuntime::default().random_u64() >> 16)
 }
 
+/// Refuses a directory that has something in it: nobody has books of that.
+#[cfg(feature = "server")]
+pub(super) fn expect_empty(dir: &std::path::Path) -> Outcome<()> {
+    if crate::cli::scratch::is_taken(dir) {
+        let what = format!("{} is not empty; remove it, or name another directory", dir.display());
+        return Err(CommandError::Usage(what));
+    }
+    Ok(())
+}
+
 /// The result of the tasks.
 pub(super) struct Ended<T, F> {
     /// The sum over those that succeeded.
     pub(super) sum: T,
     /// The failed task with the lowest number, and its failure.
     pub(super) failure: Option<(u64, F)>,
+    /// How many tasks have ended, well or not.
+    pub(super) played: u64,
     /// Whether all tasks succeeded.
     pub(super) is_complete: bool,
 }
@@ -136,8 +148,10 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     });
     drop(progress);
     orderly.check()?;
-    let failure = failures.into_inner().into_iter().min_by_key(|(number, _)| *number);
-    Ok(Ended { sum: sum.into_inner(), failure, is_complete: done.into_inner() == count })
+    let (done, failures) = (done.into_inner(), failures.into_inner());
+    let played = done + failures.len() as u64;
+    let failure = failures.into_iter().min_by_key(|(number, _)| *number);
+    Ok(Ended { sum: sum.into_inner(), failure, played, is_complete: done == count })
 }
 
 /// Runs a task; a panic in the engine counts as a broken promise.

@@ -80,6 +80,7 @@ pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
         return look_again(history, out);
     }
     let dir = wanted.dir.as_deref().unwrap_or(Path::new("."));
+    campaign::expect_empty(dir)?;
     let seed = campaign::seed_or_random(wanted.seed);
     let orderly = Orderly::begin();
     let failed = CommandError::trying("run the servers");
@@ -93,11 +94,10 @@ pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
     let mut progress = out.count_bar("seconds", Some(wanted.duration));
     let mut harm_and_check = || -> Result<(), Complaint> {
         let mut dice = SeededDice::new(seed, 0);
-        while began.elapsed().as_secs() < wanted.duration {
+        while began.elapsed().as_secs() < wanted.duration && orderly.check().is_ok() {
             progress.set(began.elapsed().as_secs());
             do_harm((&crew, networks.as_mut()), &mut dice, &mut harm, &game)?;
             game.complaint().map_or(Ok(()), Err)?;
-            orderly.check().map_err(|_| "the campaign was interrupted")?;
             check(dir, game.round().saturating_sub(OPEN_ROUNDS), &game)?;
         }
         Ok(())
@@ -112,6 +112,9 @@ pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
         played
     });
     drop(progress);
+    // The signal may have reached the servers too.
+    orderly.check()?;
+    let played = played.and_then(|()| Ok(game.complaint().map_or(Ok(()), Err)?));
     let wrong =
         played.and_then(|()| check(dir, u64::MAX, &game)).and_then(|()| compare(&crew)).err();
     let (actions, unknown) = game.counts();

@@ -21,7 +21,7 @@ pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -
     let unknown = &Trial::Damage { case: 0 };
     let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, sweep)?;
     rows(&ended.sum, out)?;
-    let sum = ended.sum.sum();
+    let (cycles, sum) = (ended.played, ended.sum.sum());
     let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
     out.line(format_args!(
         "{damages} damaged files in {}: {refused} refused, {on_read} reported on reading, {as_tail} \
@@ -64,6 +64,7 @@ pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     let setup = |number| Setup::churning(wanted.extent.seed + number);
     let (unknown, sweep) = (&Trial::Repair { case: 0 }, |setup: &Setup, _| repair::sweep(setup));
     let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, sweep)?;
+    let cycles = ended.played;
     let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum;
     out.line(format_args!(
         "{rounds} damaged stores in {}: {whole} repaired without a loss, {reported} with losses \

@@ -120,6 +120,7 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         Ok(all)
     };
     let ended = campaign::play(wanted, out, ("places", cycles * places), &NO_CRASH, setup, sweep)?;
+    let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);
     fault_rows(&ended.sum, out)?;
@@ -166,7 +167,7 @@ pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     let compare = |setup: &Setup, _| metamorphic::compare(setup);
     let unknown = &Trial::Metamorphic { variant: 0 };
     let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, compare)?;
-    let (answers, variants) = (ended.sum, metamorphic::VARIANTS);
+    let (cycles, answers, variants) = (ended.played, ended.sum, metamorphic::VARIANTS);
     out.line(format_args!(
         "{answers} answers compared in {}, each under {variants} sets of options, {}",
         plural(cycles, "history"),

@@ -12,7 +12,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::campaign;
-use crate::cli::scratch::is_taken;
 use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::{SeededDice, tiny_options};
 use crate::runtime::processes::ChildProcess;
@@ -223,12 +222,7 @@ fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
 
 /// Kills servers, and checks what they leave.
 pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome {
-    if is_taken(&wanted.dir) {
-        // Nobody has books of what is there.
-        let what =
-            format!("{} is not empty; remove it, or name another directory", wanted.dir.display());
-        return Err(CommandError::Usage(what));
-    }
+    campaign::expect_empty(&wanted.dir)?;
     let seed = campaign::seed_or_random(wanted.seed);
     let mut books = vec![ClientBooks::default(); CLIENTS as usize];
     let (orderly, began) = (Orderly::begin(), waiting::now());

@@ -74,7 +74,10 @@ fn set_options<'a>(call: &Call<'a, '_>) -> Result<SetOptions<'a>, Refusal> {
             options.if_there = Some(true);
         } else if call.args.is(index, "GET") {
             options.returns_old = true;
-        } else if call.args.is(index, "IFEQ") && index + 1 < call.args.count() {
+        } else if call.args.is(index, "IFEQ")
+            && index + 1 < call.args.count()
+            && options.if_there != Some(false)
+        {
             index += 1;
             (options.if_equal, options.if_there) = (call.args.get(index), Some(true));
         } else {

@@ -246,7 +246,8 @@ impl HttpClient<'_> {
         }
         let mut is_new = false;
         // The command itself can tell that, whatever others write meanwhile.
-        let must_exist = headers.get_all(IF_MATCH).iter().eq(["*"]) && !headers.contains_key(IF_NONE_MATCH);
+        let must_exist =
+            headers.get_all(IF_MATCH).iter().eq(["*"]) && !headers.contains_key(IF_NONE_MATCH);
         let has_conditions = is_conditional(headers) && !must_exist;
         if has_conditions {
             accepted(asker.ask(&[b"WATCH", key]).await?)?;
