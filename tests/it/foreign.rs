@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use beachdb::runtime::inline::InlineRuntime;
 use beachdb::{Db, Error, Options};
 
 type Files = &'static [(&'static str, &'static [u8])];
@@ -124,7 +126,9 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
     db.close()?;
     let current = fs::read(dir.join("CURRENT")).expect("CURRENT");
     let is_damaged = |what: &str| {
-        for refused in [Db::open(&dir), Db::open_read_only(&dir)] {
+        // A reader pauses between its looks at damage; here that takes no time.
+        let reader = Options::new().runtime(Arc::new(InlineRuntime::new(1)));
+        for refused in [Db::open(&dir), reader.open_read_only(&dir)] {
             assert!(matches!(refused, Err(Error::Corruption(_))), "{what}: {refused:?}");
         }
     };
