@@ -22,7 +22,6 @@ use run::{SortedRun, VersionSearch};
 use super::bytes::ByteSums;
 use super::finding::Finding;
 use super::frames::Expect;
-use super::store::open_if_there;
 use super::table::TableWalk;
 use super::view::{StoreLog, StoreTable, View};
 use crate::error::Result;
@@ -31,7 +30,7 @@ use crate::format::key;
 use crate::format::names::FileName;
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
-use crate::vfs::{File, Vfs};
+use crate::vfs::{File, Vfs, open_if_there};
 
 pub use kinds::{Dead, KeyRange, KeyVersion, Progress, VersionPlace};
 
@@ -185,6 +184,21 @@ impl Versions {
                 ..version
             }
         }))
+    }
+}
+
+/// The key of the version before, to tell where the next key begins.
+#[derive(Debug, Default)]
+pub(super) struct LastKey(Option<Vec<u8>>);
+
+impl LastKey {
+    /// Moves to this key, and returns whether it is another one.
+    pub(super) fn move_to(&mut self, key: &[u8]) -> bool {
+        let is_new = self.0.as_deref() != Some(key);
+        if is_new {
+            key.clone_into(self.0.get_or_insert_default());
+        }
+        is_new
     }
 }
 

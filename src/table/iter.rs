@@ -195,7 +195,7 @@ impl TableIter {
             self.block = None;
         } else if next > from {
             self.enter(next, |_| 0)?;
-            // Older versions of a key may be behind those that have expired: they stay hidden only if those are seen.
+            // Older versions of a key may be after those that have expired: they stay hidden only if those are seen.
             if leaf.follows(next, &self.user) {
                 next -= 1;
                 self.enter(next, |_| 0)?;
@@ -269,9 +269,7 @@ impl TableIter {
     }
 
     fn stand_at(&mut self, block: Arc<CachedBlock>, position: usize, entry: usize) {
-        self.user.clear();
-        self.user.extend_from_slice(block.prefix());
-        self.user.extend_from_slice(block.suffix(entry));
+        block.user_key_into(entry, &mut self.user);
         (self.block, self.position, self.entry) = (Some(block), position, entry);
     }
 }

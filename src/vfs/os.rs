@@ -136,6 +136,30 @@ impl OsVfs {
         }
     }
 
+    /// If this is root, gives a new store that is root's to the owner of the store that it was made from.
+    #[cfg(feature = "cli")]
+    pub(crate) fn hand_over_store(dir: &Path, source: &Path) {
+        let (Ok(from), Ok(made)) = (rustix::fs::stat(source), rustix::fs::stat(dir)) else {
+            return;
+        };
+        if !rustix::process::geteuid().is_root() || made.st_uid != 0 || from.st_uid == 0 {
+            return;
+        }
+        let (owner, group) = (Uid::from_raw(from.st_uid), Gid::from_raw(from.st_gid));
+        // The directory last: from then on its owner can change what the names stand for.
+        let files = OsVfs.names(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
+        for path in files.chain([dir.to_owned()]) {
+            // Where root may not do that, it stays as the file system made it.
+            let _ = rustix::fs::chownat(
+                CWD,
+                &path,
+                Some(owner),
+                Some(group),
+                AtFlags::SYMLINK_NOFOLLOW,
+            );
+        }
+    }
+
     fn open_dir(&self, path: &Path) -> io::Result<OwnedFd> {
         self.open_at(path, OFlags::RDONLY | OFlags::DIRECTORY)
     }
@@ -353,6 +377,19 @@ fn network(_: impl AsFd) -> Option<&'static str> {
     Some("unknown")
 }
 
+/// Syncs a file. On macOS, `sync_data` asks to empty the drive's cache, which SMB and some other file systems do not know.
+fn sync_file(file: &fs::File) -> io::Result<()> {
+    let is_unknown = |error: &io::Error| {
+        matches!(Errno::from_io_error(error), Some(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL))
+    };
+    match file.sync_data() {
+        Err(error) if cfg!(target_vendor = "apple") && is_unknown(&error) => {
+            Ok(rustix::fs::fsync(file)?)
+        }
+        synced => synced,
+    }
+}
+
 /// Syncs a directory. On macOS, `fsync` would leave it in the drive's cache; `File::sync_data` takes care of that itself.
 fn sync_opened(dir: &OwnedFd) -> rustix::io::Result<()> {
     #[cfg(target_vendor = "apple")]
@@ -446,7 +483,7 @@ impl File for OsFile {
     fn sync(&self) -> Result<()> {
         #[cfg(target_os = "linux")]
         self.mapped.before_sync();
-        self.file.sync_data().map_err(self.failed("sync"))
+        sync_file(&self.file).map_err(self.failed("sync"))
     }
 
     #[cfg(target_os = "linux")]

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::session;
 use crate::cli::{Args, Nullable, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::vfs::os::OsVfs;
 use crate::{Db, Level, Stats};
 
 pub(super) use compact::compact;
@@ -27,6 +28,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
 /// Writes a snapshot of the store to a new directory. It uses a read-only handle, so it works beside a writer.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcome {
     let made = session::read(args, out, |db| db.checkpoint(target))?;
+    OsVfs::hand_over_store(target, args.store.dir()?);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
     out.hint(format_args!(
         "{} holds {} of {}, {linked} of them shared with {}",
@@ -73,8 +75,9 @@ fn amplification(stats: &Stats) -> impl Serialize + use<> {
 
 fn figures(db: &Db) -> impl Serialize + use<> {
     let (stats, recovery) = (db.stats(), db.recovery());
-    let levels = lsm::levels_of(&db.tables());
-    let (total, life) = (lsm::total(&levels), stats.lifetime);
+    let tables = db.tables();
+    let levels = lsm::levels_of(&tables);
+    let (total, life) = (lsm::total(&tables), stats.lifetime);
     let top = levels.iter().find(|level| level.level == Level(0));
     fields!(
         last_seq: stats.last_seqno,
@@ -83,7 +86,7 @@ fn figures(db: &Db) -> impl Serialize + use<> {
         logs: recovery.logs,
         log_replayed_bytes: recovery.replayed_bytes,
         levels: levels.len(),
-        l0_tables: top.map_or(0, |level| level.tables),
+        l0_tables: top.map_or(0, |level| level.sums.tables),
         l0_runs: top.map_or(0, |level| level.runs),
         tables: total.tables,
         table_bytes: total.bytes,

@@ -120,7 +120,8 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> Outcom
         return Ok(db);
     }
     release()?;
-    if belongs_to_cluster(dir) {
+    #[cfg(feature = "server")]
+    if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
         let what = format!(
             "{} belongs to a cluster, so only its server may write to it; start that, or see: beach cluster recover --help",
             dir.display()
@@ -132,17 +133,6 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> Outcom
         KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
     }
     Ok(db)
-}
-
-/// Whether this is the store or the log of a cluster's server, and no server has it open.
-#[cfg(feature = "server")]
-fn belongs_to_cluster(dir: &Path) -> bool {
-    crate::cluster::is_of_cluster(dir) && !is_served(dir)
-}
-
-#[cfg(not(feature = "server"))]
-fn belongs_to_cluster(_: &Path) -> bool {
-    false
 }
 
 /// Opens the store for writing with other options, even if it belongs to a cluster.
@@ -158,10 +148,8 @@ pub(super) fn open_writer_with(
         && let Some(parent) = dir.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
     {
         // The engine would create the parent too, so a misspelt path would become a new store.
-        let why = io::Error::new(
-            io::ErrorKind::NotFound,
-            format!("there is no directory {}", parent.display()),
-        );
+        let why = format!("there is no directory {}", parent.display());
+        let why = io::Error::new(io::ErrorKind::NotFound, why);
         return Err(CommandError::file("make a store in", dir)(why));
     }
     let mut served = None;
@@ -251,9 +239,9 @@ pub(super) fn close(db: Rc<Db>, no_sync: bool) -> Outcome<()> {
 }
 
 /// Removes a store that this command has made without storing anything, unless an earlier command of the script has. It is locked
-/// until it is gone, so that nobody else can have begun to use it.
+/// until it is gone, so that nobody else can have begun to use it. A directory that `was_there` stays, with its owner and rights.
 #[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
-pub(super) fn unmake(args: &Args, db: Rc<Db>, out: &mut Output) -> Outcome<()> {
+pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output) -> Outcome<()> {
     let dir = args.store.dir()?;
     if STDIN_IS_SCRIPT.get() && db.stats().last_seqno > SeqNo::ZERO {
         return close(db, false);
@@ -269,7 +257,7 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, out: &mut Output) -> Outcome<()> {
         let ours = files.flatten().filter(|file| file.file_name().to_str().is_some_and(is_ours));
         ours.for_each(|file| drop(std::fs::remove_file(file.path())));
     });
-    let gone = gone.and_then(|()| std::fs::remove_dir(dir));
+    let gone = gone.and_then(|()| if was_there { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);
     if gone.is_ok() {
         out.hint(format_args!("removed the new store again: {}", dir.display()));

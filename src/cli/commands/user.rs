@@ -63,7 +63,7 @@ pub(super) fn user(args: &Args, wanted: &UserArgs, out: &mut Output) -> Outcome 
     }
     write_secret(&wanted.file, &(others + if wanted.remove { "" } else { &line }))?;
     let shown = Some(password).filter(|_| own.is_none() && !wanted.remove);
-    if let Some(password) = shown.as_ref().filter(|_| !out.is_json()) {
+    if let Some(password) = &shown {
         out.line(password)?;
     }
     out.end(Status::Done, fields!(user: &wanted.name, password: shown))
@@ -73,7 +73,7 @@ pub(super) fn user(args: &Args, wanted: &UserArgs, out: &mut Output) -> Outcome 
 pub(super) fn first_line(file: &Path) -> Outcome<String> {
     let bytes = session::read_input(file, 4096)?;
     let text = saved::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
-    let text = text.lines().next().unwrap_or_default().to_owned();
+    let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
     match text.is_empty() {
         true => Err(CommandError::Usage(format!("{} has no password", file.display()))),
         false => Ok(text),

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::flush::count_new_table;
 use super::manifest::Manifest;
 use super::throttle::Owed;
 use super::writer::{StoreWriter, Writing};
@@ -34,9 +35,9 @@ use crate::engine::tree::files::Failure;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::edit::{Counters, Edit, Reason};
+use crate::format::edit::{Edit, Reason};
 use crate::format::key::Trailer;
-use crate::format::keyspace::Key;
+use crate::format::keyspace::{Key, Keyspace};
 use crate::format::names;
 use crate::format::table::{Origin, Properties, TableMeta};
 use crate::table::{Table, TableIter, TableWriter, WriterOptions};
@@ -178,13 +179,11 @@ impl<'a> IngestWriter<'a> {
 
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         self.check()?;
-        self.order.check(key, value)?;
+        Keyspace::check_exists(key).map_err(|reason| Error::InvalidArgument(reason.to_owned()))?;
+        self.order.admit(key, value)?;
         let size = (key.len() + value.len()) as u64;
         self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
-        let added = self.append(key, kind, value);
-        self.failed = added.clone().err();
-        self.order.advance(key);
-        added
+        self.append(key, kind, value).inspect_err(|error| self.failed = Some(error.clone()))
     }
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
@@ -209,13 +208,8 @@ impl<'a> IngestWriter<'a> {
 
     fn finish_table(&mut self) -> Result<()> {
         let Some((number, writer)) = self.open.take() else { return Ok(()) };
-        match writer.finish() {
-            Ok(table) => self.made.push(table),
-            Err(error) => {
-                self.remove(number);
-                return Err(error);
-            }
-        }
+        let table = writer.finish().inspect_err(|_| self.remove(number))?;
+        self.made.push(table);
         Ok(())
     }
 
@@ -227,13 +221,7 @@ impl<'a> IngestWriter<'a> {
         for index in 0..self.made.len() {
             let old = self.made[index].clone();
             let (number, writer) = self.create_table()?;
-            match self.rewrite(&old, writer) {
-                Ok(table) => self.made[index] = table,
-                Err(error) => {
-                    self.remove(number);
-                    return Err(error);
-                }
-            }
+            self.made[index] = self.rewrite(&old, writer).inspect_err(|_| self.remove(number))?;
             self.remove(old.number);
         }
         Ok(())
@@ -287,6 +275,7 @@ impl<'a> IngestWriter<'a> {
         let store = self.store;
         // Rule 10: a table has its name when everything older is in tables, not before.
         self.name_tables().map_err(Failure::Refused)?;
+        let _installing = store.installing.lock();
         let mut manifest = store.manifest.lock();
         manifest.mend()?;
         // Until the view is published, the next job would be picked without the tables. Until the number is
@@ -298,7 +287,8 @@ impl<'a> IngestWriter<'a> {
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
         self.made.clear();
-        let version = store.version_after(&manifest, &edit)?;
+        let version = store.version_after(&edit)?;
+        store.check_version(&manifest, &version)?;
         let (memtable, memtable_writer) = Memtable::new();
         writing.memtable = memtable_writer;
         store.replace_view(|view| SuperVersion {
@@ -319,12 +309,14 @@ impl<'a> IngestWriter<'a> {
             true => place::level_for(&state.tree, table, running.as_ref()),
             false => Level(0),
         };
+        let mut counters = state.counters;
+        self.made.iter().for_each(|table| count_new_table(&mut counters, table));
         Edit {
             reason: Reason::Ingest,
             job: self.job,
             last_seqno: Some(self.seqno),
             tables_added: self.made.iter().map(|it| (level(it), it.clone())).collect(),
-            counters: Some(counted(state.counters, &self.made)),
+            counters: Some(counters),
             ..Edit::default()
         }
     }
@@ -370,10 +362,8 @@ impl StoreWriter {
     /// Ingests tables that were built elsewhere, all or none.
     pub(crate) fn ingest(&self, paths: &[PathBuf]) -> Result<SeqNo> {
         let mut writer = IngestWriter::new(self)?;
-        let mut tables = Vec::new();
-        for path in paths {
-            tables.push(self.open_foreign(path)?);
-        }
+        let tables = paths.iter().map(|path| self.open_foreign(path));
+        let mut tables = tables.collect::<Result<Vec<_>>>()?;
         tables.sort_by(|(one, _), (other, _)| {
             one.meta().smallest.user.cmp(&other.meta().smallest.user)
         });
@@ -413,10 +403,7 @@ impl StoreWriter {
     /// Flushes until all memtables are empty. Then only the live log is needed, and it holds no
     /// record.
     fn empty_memory(&self, writing: &mut Writing) -> Result<()> {
-        self.report_background_error()?;
-        if !writing.memtable.memtable().is_empty() {
-            self.rotate(writing, 0)?;
-        }
+        self.begin_flush(writing)?;
         self.wait_for_flushes()?;
         // The flush worker cannot do this while this lock is held.
         if let Some(oldest) = writing.memtable_logs.first() {
@@ -451,15 +438,6 @@ fn each_entry(table: Arc<Table>, visit: &mut EachEntry<'_>) -> Result<()> {
         iter.next()?;
     }
     Ok(())
-}
-
-fn counted(mut counters: Counters, tables: &[TableMeta]) -> Counters {
-    // Saturating, since a damaged manifest may contain any numbers.
-    for table in tables {
-        counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
-        counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
-    }
-    counters
 }
 
 #[cfg(test)]

@@ -213,13 +213,27 @@ fn statuses_are_what_http_clients_expect() {
     assert_eq!(answer("GET /v1/keys/x", "").status, 404);
     assert_eq!(answer("GET /v1/keys/tide", "").body, "low");
 
-    // Too large, which the server knows before it has arrived.
-    let mut stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
+    // Too large, which the server knows before it has arrived; and without a host.
     let half = "PUT /v1/keys/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 300000000\r\n\r\nx";
-    stream.write_all(half.as_bytes()).expect("sent");
-    let mut begin = [0; 12];
-    stream.read_exact(&mut begin).expect("an answer");
-    assert_eq!(&begin, b"HTTP/1.1 413");
+    for (sent, wanted) in [(half, b"HTTP/1.1 413"), ("GET / HTTP/1.1\r\n\r\n", b"HTTP/1.1 400")] {
+        let mut stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
+        stream.write_all(sent.as_bytes()).expect("sent");
+        let mut begin = [0; 12];
+        stream.read_exact(&mut begin).expect("an answer");
+        assert_eq!(&begin, wanted);
+    }
+}
+
+/// `If-Match: *` asks only that the key exists, whoever writes it meanwhile.
+#[test]
+fn a_key_that_others_write_still_exists() {
+    let (_home, server) = served(&["--http", "127.0.0.1:0", "--durability", "none"]);
+    let status = |method| ask(&server, &format!("{method} /v1/keys/k\nIf-Match: *"), "v").status;
+    assert_eq!([status("PUT"), status("DELETE")], [412, 412]);
+    assert_eq!(server.connect().ask(&["SET", "k", "1"]), "+OK\r\n");
+    let write = || (0..50).for_each(|_| assert_eq!(status("PUT"), 204));
+    std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(write))));
+    assert_eq!([status("DELETE"), status("DELETE")], [204, 412]);
 }
 
 /// A refusal that comes while the client is still sending leaves the connection usable.
@@ -249,6 +263,11 @@ fn a_refused_body_is_read_to_its_end() {
         }
         stream.read_exact(&mut vec![0; size]).expect("its body");
     }
+    // If the body takes too long, the answer says that the connection ends.
+    let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: *\r\nContent-Length: 1\r\n\r\n";
+    stream.get_mut().write_all(head.as_bytes()).expect("sent");
+    let answer = std::io::read_to_string(stream).expect("an answer");
+    assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
 }
 
 /// Slow downloads of large values and half-sent batches take memory, but leave some for small requests.
@@ -275,6 +294,26 @@ fn small_requests_pass_large_ones_that_wait() {
     let batch = r#"{"op":"put","key":"small","value":"2"}"#;
     assert_eq!(ask(&server, "POST /v1/batch", batch).status, 200);
     assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
+}
+
+/// Together they are larger than the memory for them, and none is complete before the others have begun.
+#[test]
+fn batches_that_arrive_together_take_turns() {
+    let (_home, server) = served(&["--http", "127.0.0.1:0", "--memory", "64M"]);
+    let (port, piece) = (server.http.expect("HTTP"), vec![b' '; 100_000]);
+    let post = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+        let head = "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10000000\r\n\r\n";
+        stream.write_all(head.as_bytes()).expect("sent");
+        for _ in 0..100 {
+            stream.write_all(&piece).expect("sent");
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        let mut begin = [0; 12];
+        stream.read_exact(&mut begin).expect("an answer");
+        assert_eq!(&begin, b"HTTP/1.1 200");
+    };
+    std::thread::scope(|scope| (0..12).for_each(|_| drop(scope.spawn(post))));
 }
 
 /// Beyond the limit, a client is told so over TLS as well, and the limit is the one that `INFO` names.
@@ -322,14 +361,16 @@ fn a_client_that_reads_nothing_is_disconnected_over_tls() {
     };
     let mut client = secured(server.port, &certificate).expect("TLS");
     let with_one_client = sockets();
-    for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "2"]] {
+    for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "4"]] {
         client.write_all(&request(words)).expect("sent");
         assert_eq!(read_answer(&mut std::io::BufReader::new(&mut client)), b"+OK\r\n");
     }
     client = secured(server.port, &certificate).expect("TLS");
     client.write_all(&request(&["GET", "k"]).repeat(200)).expect("sent");
+    let began = std::time::Instant::now();
     // A client has its own socket, and a pair on the way to the event loop.
     until("its sockets are closed", || (sockets() == with_one_client - 3).then_some(()));
+    assert!(began.elapsed().as_secs() < 8, "twice the time: {:?}", began.elapsed());
 }
 
 /// An incomplete body is not stored.

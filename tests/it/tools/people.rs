@@ -57,7 +57,8 @@ fn json_is_loaded_by_a_field() {
     let array = format!("[{}]", lines.trim_end().replace('\n', ", "));
     let long = format!("[\n{}\n]\n", indented.trim_end().replace("}\n{", "},\n{"));
     let rows = "1\t{\"name\":\"Ada\",\"at\":1.50}\n20\t{\"name\":\"Bob\",\"at\":12345678901234567890123}\n";
-    for input in [lines, indented, &array, &long, &lines.replace('\n', "\r\n")] {
+    let late = format!("\r\n{long}");
+    for input in [lines, indented, &array, &long, &late, &lines.replace('\n', "\r\n")] {
         assert_eq!(loaded(&["--key", "id"], input), rows, "{input}");
         let names = loaded(&["--key", "name", "--value", "id"], input);
         assert_eq!(names, "Ada\t1\nBob\t20\n", "{input}");
@@ -103,6 +104,11 @@ fn backslashes_are_as_they_are_or_as_one_asks() {
     );
     // A header that became a record is at least named.
     assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("the first one (sku) too"));
+    for input in
+        ["ID\tname\r\nx\t1\r\n", "key\tvalue\nx\t1\n", "x\t\"Smith, John\"\n", "x\t1\nx\t2\n"]
+    {
+        assert!(value(&[], input).1.contains("quotes as text; see --key"), "{input}");
+    }
 }
 
 /// What can be read in two ways is refused, with the option that decides, and nothing is stored.
@@ -115,6 +121,11 @@ fn what_is_ambiguous_is_told_with_what_decides() {
         (key, b"s\0k\0u\0\n\0", "--charset utf-16le"),
         (key, b"| sku | name |\n|---|:--|\n| A1 | x |\n", "a separator line"),
         (key, b"```csv\nsku,name\nA1,x\n```\n", "a separator line"),
+        (key, b"sku,n\n---,-\nA1,x\n", "a separator line"),
+        (key, b"| sku | name |\n|:-|:-|\n| A1 | x |\n", "a separator line"),
+        (key, b"sku,name\nA1,x\nsku,name\nB2,y\n", "the names of the columns again"),
+        (key, b"sku,name\nA1,x\n\xef\xbb\xbf\"sku\",name\n", "the names of the columns again"),
+        (key, b"Stock\nsku,name\rA1,x\r", "a carriage return within"),
         (key, b"sku,name\n,Bob\n", "no key"),
         (key, b"sku,name\nA1,x,y\n", "3 cells, but 2 columns"),
         (key, b"sku\tname\nA1\t\"Big\" Bob\n", "--no-quotes"),
@@ -125,7 +136,10 @@ fn what_is_ambiguous_is_told_with_what_decides() {
         (key, b"sku,a,a\n1,2,3\n", "two columns are called \"a\""),
         (key, b"sku,,\n1,2,3\n", "columns without a name"),
         (&[], b"b\t1\n\t\n", "neither key nor value"),
+        (&[], b"\tBob\n\tCy\n", "a second line without a key"),
         (&[], b"key,value\n,1\n", "the key is empty"),
+        (&[], b"a\tcaf\xe9\r\n", "--charset windows-1252"),
+        (&[], b"key,value\r\na,caf\xe9\r\n", "--charset windows-1252"),
     ] {
         let place = Place::new();
         let ran = place.feed(&[&["load", "-"], options].concat(), input);
@@ -142,6 +156,10 @@ fn what_is_ambiguous_is_told_with_what_decides() {
     assert_eq!(loaded(&[], "key,value\na,1\n,\n"), "a\t1\n");
     // What `scan` prints for an empty key with an empty value.
     assert_eq!(loaded(&[], "\t\nb\t1\n"), "\t\nb\t1\n");
+    // Neither a JSON array, nor an Office file with `xl/` at byte 30.
+    for printed in ["\t[1,2]\nb\t1\n", "img:1\thttps://example.com/img/xl/1.png\n"] {
+        assert_eq!(loaded(&[], printed), printed);
+    }
 }
 
 /// A store that a refused load has made is removed again, but never one that has something in it.
@@ -155,6 +173,11 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     let new = Place::new();
     new.feed(&[], format!("load {}\n", bad.display())).expect(2).says("removed the new store");
     assert!(!new.db().exists());
+    // Somebody has made the directory for a service.
+    let made = Place::new();
+    std::fs::create_dir(made.db()).expect("a directory");
+    made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).says("nothing was stored");
+    assert_eq!(std::fs::read_dir(made.db()).expect("it is still there").count(), 0);
     // Somebody else waits for the same new store.
     for _ in 0..20 {
         let new = Place::new();
@@ -188,8 +211,8 @@ fn known_files_are_told_by_name() {
 /// A script, a password and a file of options from Windows are what they are elsewhere.
 #[test]
 fn commands_and_options_saved_on_windows_mean_the_same() {
-    let script = "put tide low\r\nput crab \"walks sideways\"\r\n\r\nscan\r\n";
-    let rows = "crab\twalks sideways\ntide\tlow\n";
+    let script = "put tide low\r\nput crab \\\r\n  \"walks\r\nsideways\"\r\n\r\nscan\r\n";
+    let rows = "crab\twalks\\nsideways\ntide\tlow\n";
     for bytes in [
         script.as_bytes().to_vec(),
         format!("\u{feff}{script}").into_bytes(),
@@ -210,4 +233,13 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
         let ran = place.run(["serve", "--config", file, "--check-config"]).expect(0);
         assert!(ran.text().contains("durability second\n"), "{name}: {}", ran.text());
     }
+}
+
+/// Excel takes a CSV file for UTF-8 only if it begins with a byte order mark.
+#[test]
+fn a_dump_for_excel_is_marked_and_loads_again() {
+    let place = Place::with(&[("a", "rød")]);
+    let marked = place.run(["dump", "--format", "csv", "--bom"]).expect(0);
+    assert!(marked.text().starts_with("\u{feff}t,key,value,"));
+    assert_eq!(loaded(&[], marked.text()), "a\trød\n");
 }

@@ -11,7 +11,7 @@ use crate::format::key::{Trailer, VALUE_SIZE_MAX};
 use crate::format::keyspace::{Key, Keyspace};
 use crate::format::table::{Origin, TableMeta};
 use crate::table::{TableOrigin, TableWriter, WriterOptions};
-use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
+use crate::types::{FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::Vfs;
 
 /// Keys in error messages are truncated to this many bytes.
@@ -110,14 +110,10 @@ impl TableBuilder {
 
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         let writer = self.writer.as_mut().ok_or_else(failed_before)?;
-        self.order.check(key, value)?;
+        self.order.admit(key, value)?;
         // The entry gets its sequence number when it is ingested.
         let added = writer.add(key, Trailer::new(SeqNo::ZERO, kind), value);
-        if added.is_err() {
-            self.writer = None;
-        }
-        self.order.advance(key);
-        added
+        added.inspect_err(|_| self.writer = None)
     }
 }
 
@@ -142,16 +138,8 @@ impl Options {
     pub fn build_table(&self, path: impl AsRef<Path>) -> Result<TableBuilder> {
         let path = path.as_ref().to_owned();
         let file = self.vfs.create(&path)?;
-        let origin = TableOrigin {
-            store: StoreId::default(),
-            number: FileNumber::default(),
-            id: FileId(self.runtime.random_u64()),
-            level: Level(0),
-            origin: Origin::Ingest,
-            job: 0,
-            inputs: Vec::new(),
-            created_ms: self.runtime.now_ms(),
-        };
+        let (store, number) = (StoreId::default(), FileNumber::default());
+        let origin = TableOrigin::new(store, number, Level(0), Origin::Ingest, &*self.runtime);
         let options = WriterOptions { compression: self.compression, ..WriterOptions::default() };
         Ok(TableBuilder {
             vfs: Arc::clone(&self.vfs),
@@ -173,8 +161,8 @@ pub(super) struct Ascending {
 }
 
 impl Ascending {
-    /// Checks that the pair is within the limits and its key greater than the last.
-    pub(super) fn check(&self, key: &[u8], value: &[u8]) -> Result<()> {
+    /// Takes a pair as the last, if it is within the limits and its key greater than the one before.
+    pub(super) fn admit(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         check_key(key)?;
         if value.len() > VALUE_SIZE_MAX {
             let detail = format!("value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len());
@@ -191,13 +179,10 @@ impl Ascending {
             let detail = format!("key {key} does not follow {last}: keys must ascend");
             return Err(Error::InvalidArgument(detail));
         }
-        Ok(())
-    }
-
-    pub(super) fn advance(&mut self, key: &[u8]) {
         let last = self.last.get_or_insert_default();
         last.clear();
         last.extend_from_slice(key);
+        Ok(())
     }
 }
 

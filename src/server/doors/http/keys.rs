@@ -2,26 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
-use http_body_util::channel::{Channel, Sender};
-use http_body_util::{BodyExt, Either};
+use http_body_util::BodyExt;
+use http_body_util::channel::Sender;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
-    CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
+    CONTENT_RANGE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
 };
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::answers::{HttpPage, HttpRefusal, empty, object, text};
-use super::{Answer, Asker, HttpClient, Introduced, Query, accepted, check_names, find, query_of};
+use super::answers::{HttpPage, HttpRefusal, empty, object, streamed, text};
+use super::{Answer, Asker, HttpClient, Introduced, Query, accepted, find, keyspace_in, query_of};
 use crate::Attributes;
 use crate::format::ranges;
 use crate::server::caller::{AnswerHead, write_request, write_word};
 use crate::server::dataset::{NAME_SIZE_MAX, PAIR_SIZE, STRING_SIZE_MAX};
-use crate::server::doors::SILENCE_MAX;
+use crate::server::doors::{DoorState, SHARES, SILENCE_MAX};
 use crate::text::json::line;
 use crate::text::operation::{Operation, Record, parse_known_operation};
 use crate::text::{ByteString, fields, parse_duration};
@@ -32,6 +33,9 @@ const BODY_SIZE_MAX: usize = 32 << 20;
 /// The default number of pairs per page, and the size in bytes at which a page ends.
 const PAGE_LIMIT: &[u8] = b"1000";
 const PAGE_SIZE: usize = 4 << 20;
+
+/// Bytes of a page's lines that are sent together.
+const LINES_SIZE: usize = 64 << 10;
 
 /// Bytes of a batch to send before reading the replies.
 const PIECE_SIZE: usize = 32 << 10;
@@ -54,6 +58,10 @@ fn holds(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
     let is_match = headers.get_all(IF_MATCH).iter().all(|list| is_in(list, false));
     let is_other = !headers.get_all(IF_NONE_MATCH).iter().any(|list| is_in(list, true));
     (is_match, is_other)
+}
+
+fn is_conditional(headers: &HeaderMap) -> bool {
+    headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)
 }
 
 fn unmet() -> HttpRefusal {
@@ -90,11 +98,9 @@ impl HttpClient<'_> {
         if !matches!(*request.method(), Method::GET | Method::HEAD | Method::PUT | Method::DELETE) {
             return Err(HttpRefusal::Method("GET, HEAD, PUT, DELETE"));
         }
-        let query = query_of(request);
         let is_put = request.method() == Method::PUT;
-        check_names(&query, if is_put { &["in", "ttl"] } else { &["in"] })?;
-        let keyspace = find(&query, "in").unwrap_or(b"default");
-        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
+        let query = query_of(request, if is_put { &["in", "ttl"] } else { &["in"] })?;
+        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
         let page = match *request.method() {
             Method::GET | Method::HEAD => self.get(&mut at.asker, request.headers(), key).await?,
             _ => self.write(&mut at.asker, request, (key, &query)).await?,
@@ -105,8 +111,8 @@ impl HttpClient<'_> {
 
     /// `GET /v1/keys`: a page of pairs, and where the next one begins.
     pub(super) async fn range(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
-        let query = query_of(request);
-        check_names(&query, &["from", "to", "prefix", "limit", "reverse", "keys_only", "in"])?;
+        let query =
+            query_of(request, &["from", "to", "prefix", "limit", "reverse", "keys_only", "in"])?;
         let is_set = |name| find(&query, name).is_some_and(|it| it != b"false" && it != b"0");
         let (is_reversed, has_values) = (is_set("reverse"), !is_set("keys_only"));
         let prefix = find(&query, "prefix").unwrap_or_default();
@@ -119,8 +125,7 @@ impl HttpClient<'_> {
             vec![b"RANGE", from, to.unwrap_or_default(), b"LIMIT", limit, b"SIZE", size.as_bytes()];
         words.extend(is_reversed.then_some(&b"REV"[..]));
         words.extend((!has_values).then_some(&b"KEYSONLY"[..]));
-        let keyspace = find(&query, "in").unwrap_or(b"default");
-        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
+        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
         let mut asked = Vec::new();
         write_request(&mut asked, &words);
         at.asker.send(&asked).await?;
@@ -131,12 +136,10 @@ impl HttpClient<'_> {
         };
         let pairs = if has_values { count / 2 } else { count };
         let limit = str::from_utf8(limit).ok().and_then(|it| it.parse().ok()).unwrap_or(0);
-        let (out, body) = Channel::new(4);
-        let page = RangeLines { pairs, has_values, is_reversed, limit, query };
-        tokio::spawn(page.write(at, out));
-        let mut page = Response::new(Either::Right(body));
-        let kind = HeaderValue::from_static("application/x-ndjson");
-        page.headers_mut().insert(CONTENT_TYPE, kind);
+        let (out, page) = streamed("application/x-ndjson");
+        let state = Arc::clone(self.state);
+        let lines = RangeLines { state, pairs, has_values, is_reversed, limit, query };
+        tokio::spawn(lines.write(at, out));
         Ok(page)
     }
 
@@ -145,14 +148,12 @@ impl HttpClient<'_> {
         &self,
         request: &mut Request<Incoming>,
     ) -> Result<HttpPage, HttpRefusal> {
-        let query = query_of(request);
-        check_names(&query, &["in"])?;
-        let headers = request.headers();
-        if headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH) {
+        let query = query_of(request, &["in"])?;
+        if is_conditional(request.headers()) {
             let what = "a batch has no conditions; If-Match and If-None-Match are for single keys";
             return Err(HttpRefusal::wrong(what.to_owned()));
         }
-        let keyspace = find(&query, "in").unwrap_or(b"default").to_vec();
+        let keyspace = keyspace_in(&query).to_vec();
         let mut at = self.introduce(request.headers(), Some(&keyspace)).await?;
         let (body, _held) = self.collected(request).await?;
         let mut pieces = vec![BatchPiece::default()];
@@ -244,7 +245,10 @@ impl HttpClient<'_> {
             return Err(HttpRefusal::wrong(what.to_owned()));
         }
         let mut is_new = false;
-        let has_conditions = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+        // The command itself can tell that, whatever others write meanwhile.
+        let must_exist =
+            headers.get_all(IF_MATCH).iter().eq(["*"]) && !headers.contains_key(IF_NONE_MATCH);
+        let has_conditions = is_conditional(headers) && !must_exist;
         if has_conditions {
             accepted(asker.ask(&[b"WATCH", key]).await?)?;
             let value = accepted(asker.ask(&[b"GET", key]).await?)?;
@@ -260,9 +264,12 @@ impl HttpClient<'_> {
             accepted(asker.ask(&["MULTI"]).await?)?;
         }
         let tag = if request.method() == Method::PUT {
-            Some(self.put(asker, request, (key, query), has_conditions).await?)
+            Some(self.put(asker, request, (key, query), has_conditions, must_exist).await?)
         } else {
-            accepted(asker.ask(&[b"DEL", key]).await.map_err(HttpRefusal::unknown)?)?;
+            let deleted = accepted(asker.ask(&[b"DEL", key]).await.map_err(HttpRefusal::unknown)?)?;
+            if must_exist && deleted == Answer::Number(0) {
+                return Err(unmet());
+            }
             None
         };
         if has_conditions {
@@ -283,6 +290,7 @@ impl HttpClient<'_> {
         request: &mut Request<Incoming>,
         (key, query): (&[u8], &Query),
         is_queued: bool,
+        must_exist: bool,
     ) -> Result<String, HttpRefusal> {
         let ttl =
             find(query, "ttl").map(|it| parse_duration(&String::from_utf8_lossy(it))).transpose();
@@ -292,7 +300,8 @@ impl HttpClient<'_> {
         }
         let ms = ttl.map(|ttl| ttl.as_millis().min(i64::MAX as u128 / 2).to_string());
         let begin = |size: u64| {
-            let mut begin = format!("*{}\r\n", if ms.is_some() { 5 } else { 3 }).into_bytes();
+            let words = 3 + 2 * usize::from(ms.is_some()) + usize::from(must_exist);
+            let mut begin = format!("*{words}\r\n").into_bytes();
             write_word(&mut begin, b"SET");
             write_word(&mut begin, key);
             begin.extend_from_slice(format!("${size}\r\n").as_bytes());
@@ -320,31 +329,42 @@ impl HttpClient<'_> {
             write_word(&mut end, b"PX");
             write_word(&mut end, ms.as_bytes());
         }
+        if must_exist {
+            write_word(&mut end, b"XX");
+        }
         asker.send(&end).await?;
         let lost = if is_queued { HttpRefusal::from } else { HttpRefusal::unknown };
-        accepted(asker.answer().await.map_err(lost)?)?;
-        Ok(tag_of(hash.digest128()))
+        match accepted(asker.answer().await.map_err(lost)?)? {
+            Answer::Bytes(None) => Err(unmet()),
+            _ => Ok(tag_of(hash.digest128())),
+        }
     }
 
-    /// A complete body, and the permit to hold it in memory, which is taken as it arrives.
+    /// A complete body, and the permit to hold it in memory. What is only announced takes little.
     async fn collected(
         &self,
         request: &mut Request<Incoming>,
-    ) -> Result<(Vec<u8>, Vec<OwnedSemaphorePermit>), HttpRefusal> {
+    ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), HttpRefusal> {
         if request.body().size_hint().lower() > BODY_SIZE_MAX as u64 {
             return Err(too_large(BODY_SIZE_MAX));
         }
-        let (mut all, mut held, mut room) = (Vec::new(), Vec::new(), 0);
+        let announced = request.body().size_hint().exact().map(|size| size as usize);
+        let (mut all, mut held, mut room) = (Vec::new(), None, 0);
         while let Some(piece) = next_piece(request.body_mut()).await? {
             all.extend_from_slice(&piece);
             if all.len() > BODY_SIZE_MAX {
                 return Err(too_large(BODY_SIZE_MAX));
             }
             if all.len() > room {
-                // As much again each time: few permits, and at most twice what has arrived.
-                let more = all.len().max(PIECE_SIZE);
-                held.push(self.state.hold(more).await.ok_or_else(HttpRefusal::crowded)?);
-                room += more;
+                // Each time from a larger share: who holds a part of one and waits for more of it may wait for ever.
+                let [(small, _), (medium, _), _] = SHARES;
+                room = match announced {
+                    _ if all.len() <= small => announced.unwrap_or(small).min(small),
+                    Some(size) => size,
+                    None if all.len() <= medium => medium,
+                    None => BODY_SIZE_MAX,
+                };
+                held = Some(self.state.hold(room).await.ok_or_else(HttpRefusal::crowded)?);
             }
         }
         Ok((all, held))
@@ -356,13 +376,13 @@ fn too_large(size_max: usize) -> HttpRefusal {
     HttpRefusal::Wrong(StatusCode::PAYLOAD_TOO_LARGE, what)
 }
 
-/// A value being sent to a client that may be slow.
-struct HeldValue {
+/// A value being sent to a client that may be slow, and what is dropped when it has left.
+struct HeldValue<T> {
     value: Vec<u8>,
-    _held: OwnedSemaphorePermit,
+    _held: T,
 }
 
-impl AsRef<[u8]> for HeldValue {
+impl<T> AsRef<[u8]> for HeldValue<T> {
     fn as_ref(&self) -> &[u8] {
         &self.value
     }
@@ -429,6 +449,7 @@ fn commands_of(operation: Operation) -> Result<(Option<String>, Vec<Vec<u8>>), S
 
 /// A page of a range while it is sent.
 struct RangeLines {
+    state: Arc<DoorState>,
     pairs: usize,
     has_values: bool,
     is_reversed: bool,
@@ -452,21 +473,36 @@ impl RangeLines {
         let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         let (mut last, mut size, mut lines) = (Vec::new(), 0, Vec::new());
         for _ in 0..self.pairs {
-            last = next(asker).await?;
-            let value = if self.has_values { Some(next(asker).await?) } else { None };
+            let key_size = next_size(asker).await?;
+            last = asker.bytes(key_size).await?;
+            let (mut value, mut held) = (None, None);
+            if self.has_values {
+                let value_size = next_size(asker).await?;
+                if value_size > LINES_SIZE {
+                    held = Some(self.state.hold(value_size).await.ok_or(io::ErrorKind::TimedOut)?);
+                }
+                value = Some(asker.bytes(value_size).await?);
+            }
             size += last.len() + value.as_ref().map_or(0, Vec::len) + PAIR_SIZE;
             lines.extend(line(
                 &fields!("entry", key: ByteString(&last), value: value.as_deref().map(ByteString)),
             ));
-            if lines.len() > 64 << 10 {
-                out.send_data(std::mem::take(&mut lines).into()).await.map_err(gone)?;
+            drop(value);
+            if lines.len() > LINES_SIZE {
+                let piece = HeldValue { value: std::mem::take(&mut lines), _held: held };
+                out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
             }
         }
         let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
         let next = has_more.then(|| self.next_address(last));
         let end = fields!("summary", records: self.pairs, next: next, complete: true);
         lines.extend(line(&end));
-        out.send_data(lines.into()).await.map_err(gone)
+        // The channel can lose its last piece if the sender is dropped before that was taken.
+        let (held, taken) = oneshot::channel::<()>();
+        let piece = HeldValue { value: lines, _held: held };
+        out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
+        let _ = timeout(SILENCE_MAX, taken).await;
+        Ok(())
     }
 
     /// The same request for the pairs after a key.
@@ -483,9 +519,10 @@ impl RangeLines {
     }
 }
 
-async fn next(asker: &mut Asker) -> io::Result<Vec<u8>> {
+/// The size of the string that comes next.
+async fn next_size(asker: &mut Asker) -> io::Result<usize> {
     match asker.head().await? {
-        AnswerHead::Bytes(size) => asker.bytes(size).await,
+        AnswerHead::Bytes(size) => Ok(size),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }
