@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hdrhistogram::Histogram;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::compaction::Action;
 use super::compaction::run::Merged;
@@ -61,20 +61,27 @@ impl HandleCounters {
     }
 
     pub(crate) fn sync(&self, us: u64) {
+        let mut times = self.times();
         self.syncs.add(1);
         self.sync_us.add(us);
-        let mut times = self.sync_times.lock();
-        if times.is_none() {
-            // Two significant digits. Created on demand, to save memory in handles that never sync.
-            *times = Histogram::new(2).ok();
-        }
         if let Some(times) = &mut *times {
             times.saturating_record(us);
         }
     }
 
+    /// The times of all syncs so far. Made only after the first, so that a process that syncs once does without.
+    fn times(&self) -> MutexGuard<'_, Option<Histogram<u64>>> {
+        let mut times = self.sync_times.lock();
+        if times.is_none() && self.syncs.get() == 1 {
+            // Two significant digits.
+            *times = Histogram::new(2).ok();
+            times.iter_mut().for_each(|times| times.saturating_record(self.sync_us.get()));
+        }
+        times
+    }
+
     pub(crate) fn sync_times(&self) -> SyncTimes {
-        let times = self.sync_times.lock();
+        let times = self.times();
         let Some(times) = &*times else { return SyncTimes::default() };
         SyncTimes {
             p50_us: times.value_at_quantile(0.5),
@@ -86,7 +93,7 @@ impl HandleCounters {
     /// A histogram of sync times: one count per inclusive upper bound, then one for those beyond all bounds.
     pub(crate) fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
         let mut counts = vec![0; bounds_us.len() + 1];
-        for times in self.sync_times.lock().iter() {
+        for times in self.times().iter() {
             for step in times.iter_recorded() {
                 let us = times.lowest_equivalent(step.value_iterated_to());
                 counts[bounds_us.partition_point(|bound| *bound < us)] +=

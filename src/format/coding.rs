@@ -3,6 +3,10 @@
 //! Fixed-size integers are little-endian. A varint is LEB128: seven bits per byte, low bits first,
 //! at most ten bytes. Only the shortest form is accepted, so that equal values have equal bytes.
 
+use std::sync::LazyLock;
+
+use crc32fast::Hasher;
+
 use crate::types::FileId;
 
 /// Appends a varint.
@@ -154,7 +158,9 @@ fn fold(value: u64) -> u32 {
 /// CRC-32 (IEEE, as in zlib) of the concatenated parts.
 #[must_use]
 pub fn crc32(parts: &[&[u8]]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
+    // A new one first asks what the processor can do, which takes as long as the checksum of a small record.
+    static FRESH: LazyLock<Hasher> = LazyLock::new(Hasher::new);
+    let mut hasher = FRESH.clone();
     for part in parts {
         hasher.update(part);
     }

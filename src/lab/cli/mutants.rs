@@ -235,7 +235,7 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.args(words).args(["--quiet", "--locked", "--message-format=json", "--manifest-path"]);
         cargo.arg(copy.join("Cargo.toml")).arg("--target-dir").arg(&target);
-        cargo.args((!cfg!(debug_assertions)).then_some("--release"));
+        cargo.args(["--profile", if cfg!(debug_assertions) { "test" } else { "release" }]);
         // Its warnings about mutants are of no interest.
         let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
