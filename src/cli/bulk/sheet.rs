@@ -154,6 +154,10 @@ impl Sheet {
         if is_rule(&row) {
             return Err("a separator line, not a row; --lenient skips such lines".to_owned());
         }
+        if columns > 1 && matches!(&row[..], [only] if is_footer(only)) {
+            return Err("the end of what a program printed, not a row; --lenient skips such lines"
+                .to_owned());
+        }
         if self.repeats_header(&row) {
             return Err("the names of the columns again; --lenient skips such lines".to_owned());
         }
@@ -221,6 +225,12 @@ fn is_rule(row: &Cells) -> bool {
             || marks().filter(|byte| **byte == b'-').count() >= 2
     };
     marks().all(|byte| b"-=`+: ".contains(byte)) && is_long()
+}
+
+/// Whether it is how SQL shells count their rows, or how DOS ends a file.
+fn is_footer(cell: &[u8]) -> bool {
+    let is_count = |end: &[u8]| cell.starts_with(b"(") && cell.ends_with(end);
+    is_count(b" row)") || is_count(b" rows)") || is_count(b" affected)") || cell == b"\x1a"
 }
 
 /// The number of the column with this name. Capital letters count only if there are several.

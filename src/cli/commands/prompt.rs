@@ -70,13 +70,6 @@ fn split(line: &[u8]) -> Option<Vec<OsString>> {
     (!words.had_error).then_some(found)
 }
 
-/// The same lines without the carriage returns at their ends.
-fn without_returns(text: &[u8]) -> Vec<u8> {
-    let lines = text.split(|byte| *byte == b'\n');
-    let lines: Vec<&[u8]> = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line)).collect();
-    lines.join(&b'\n')
-}
-
 /// The complete command line for a line of input; `None` if the line is empty.
 fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
     let mut words = words.into_iter().peekable();
@@ -91,17 +84,18 @@ fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
 fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> Outcome {
     let (mut status, mut has_run) = (Status::Done, false);
     let (mut text, mut began) = (Vec::new(), 1);
-    let mut is_from_windows = false;
     for (number, line) in (1..).zip(input.split(b'\n')) {
-        text.extend(line.map_err(unread)?);
+        let line = line.map_err(unread)?;
         // Windows ends lines with a carriage return, too: also those within a command.
-        let has_returns = is_from_windows || text.ends_with(b"\r");
-        let words = if has_returns { split(&without_returns(&text)) } else { split(&text) };
-        let Some(words) = words else {
-            text.push(b'\n');
+        text.extend(line.strip_suffix(b"\r").unwrap_or(&line));
+        let Some(words) = split(&text) else {
+            // Outside of quotes, a backslash joins the next line; `split` would make an empty word of it.
+            match text.strip_suffix(b"\\").and_then(split) {
+                Some(_) => drop(text.pop()),
+                None => text.push(b'\n'),
+            }
             continue;
         };
-        is_from_windows = has_returns;
         let at = std::mem::replace(&mut began, number + 1);
         text.clear();
         let Some(words) = whole_line(args, words) else { continue };
@@ -110,7 +104,9 @@ fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> Outcome {
         status = status.combine(ended);
     }
     if !text.is_empty() {
-        return Err(CommandError::Usage(format!("line {began}: a quote is not closed")));
+        return Err(CommandError::Usage(format!(
+            "line {began}: a quote is not closed, or the last line ends with a backslash"
+        )));
     }
     if !has_run {
         let what = "no command given, as an argument or on standard input; see: beach --help";
@@ -145,6 +141,8 @@ fn converse(args: &Args, out: &mut Output) -> Outcome {
     let mut editor = Editor::<_, FileHistory>::with_config(config).map_err(failed)?;
     editor.set_helper(Some(LineHelper::new(args)));
     let state = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    // Without it there is no history, and nothing else is wrong.
+    let _ = state.as_ref().map(std::fs::create_dir_all);
     let home = || env::home_dir().map(|home| home.join(".beach_history"));
     let history = state.map(|dir| dir.join("beach_history")).or_else(home);
     // Fails the first time, when there is no history yet.

@@ -74,10 +74,14 @@ pub(super) fn first_line(file: &Path) -> Outcome<String> {
     let bytes = session::read_input(file, 4096)?;
     let text = saved::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
     let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
-    match text.is_empty() {
-        true => Err(CommandError::Usage(format!("{} has no password", file.display()))),
-        false => Ok(text),
-    }
+    let why = match &*text {
+        "" => "has no password",
+        _ if text.contains('\0') => {
+            "has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8"
+        }
+        _ => return Ok(text),
+    };
+    Err(CommandError::Usage(format!("{} {why}", file.display())))
 }
 
 /// Atomically replaces a file with secrets. It keeps the old file's owner and permissions; a new file is readable only by

@@ -161,8 +161,9 @@ impl StoreReader {
         let behind_ms = &self.clock.behind_ms;
         if behind_ms.load(Ordering::Acquire) + ticks_ms < floor_ms {
             behind_ms.fetch_max(floor_ms - ticks_ms, Ordering::AcqRel);
-            // New deadlines are given by this time from now on, so the next write is preceded by it.
-            self.clock.relied_ms.fetch_max(floor_ms, Ordering::SeqCst);
+            // New deadlines are given by this time from now on, so the next write is preceded by it, and by how far it is ahead:
+            // also if it is the written one.
+            self.clock.relied_ms.fetch_max(floor_ms.saturating_add(1), Ordering::SeqCst);
         }
         behind_ms.load(Ordering::Acquire) + ticks_ms
     }

@@ -369,6 +369,7 @@ fn reset_figures(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         &figures.connections,
         &figures.rejected,
         &figures.evicted,
+        &figures.stalled,
         &figures.hits,
         &figures.misses,
         &figures.errors,

@@ -126,6 +126,8 @@ fn what_is_ambiguous_is_told_with_what_decides() {
         (key, b"sku,name\nA1,x\nsku,name\nB2,y\n", "the names of the columns again"),
         (key, b"sku,name\nA1,x\n\xef\xbb\xbf\"sku\",name\n", "the names of the columns again"),
         (key, b"Stock\nsku,name\rA1,x\r", "a carriage return within"),
+        (key, b"sku|name\nA1|x\n(1 row)\n", "not a row"),
+        (key, b"sku,name\r\nA1,x\r\n\x1a", "not a row"),
         (key, b"sku,name\n,Bob\n", "no key"),
         (key, b"sku,name\nA1,x,y\n", "3 cells, but 2 columns"),
         (key, b"sku\tname\nA1\t\"Big\" Bob\n", "--no-quotes"),
