@@ -140,6 +140,9 @@ fn in_a_forked_child_a_handle_does_nothing() {
         let db = Db::open(&sand).expect("opened");
         db.put("before", "1").expect("put");
         db.flush().expect("flushed");
+        // The flush goes on to remove its log, which must not be taken for the child's doing.
+        db.close().expect("closed");
+        let db = Db::open(&sand).expect("opened");
         db.put("between", "1").expect("put");
         let mut ingest = db.ingest_writer().expect("a writer");
         ingest.put("k", "v").expect("put");
@@ -321,6 +324,8 @@ fn a_store_overwritten_in_place_takes_no_more() -> Result<()> {
         let dir = scratch();
         let sand = dir.path().join("sand");
         let db = Db::open(&sand)?;
+        // A merge might notice it before the write does.
+        db.stop_compactions();
         db.put("before", "1")?;
         let backup = names(&sand);
         for n in 0..5 {
