@@ -26,18 +26,32 @@ CURVES = {
 }
 
 
+def bench(store, millions, words):
+    """The row of the first workload."""
+    words = [BEACH, "--db", store, "bench", "--json", "--no-verify", "--num", str(millions * 10**6), *words.split()]
+    return json.loads(subprocess.run(words, check=True, stdout=subprocess.PIPE).stdout.splitlines()[1])
+
+
+def from_page_cache(store, millions, workload):
+    """Virtual machines may give up their page cache at any time: a run that has read much from the disk does not count."""
+    for _ in range(5):
+        subprocess.run(["cat", *store.glob("*.sst")], check=True, stdout=subprocess.DEVNULL)
+        row = bench(store, millions, f"--use-existing --duration 3 {workload}")
+        if workload == "readrandom" and row["found"] != row["ops"]:
+            sys.exit(f"{row['ops'] - row['found']} keys were not found")
+        if row["disk_read_bytes"] < 8 << 20:
+            return row
+    print(f"{workload} has read {row['disk_read_bytes']:,} bytes from the disk", file=sys.stderr)
+    return row
+
+
 def measure(millions):
-    """Operations a second of each workload."""
-    rates = {}
+    """The row of each workload."""
+    fill, *reads = CURVES
     with tempfile.TemporaryDirectory() as place:
-        bench = [BEACH, "--db", place + "/store", "bench", "--json", "--no-verify", "--num", str(millions * 10**6)]
-        for words in ("filluniquerandom flush waitcompact", "--use-existing readrandom readmissing seekrandom --duration 4"):
-            said = subprocess.run(bench + words.split(), check=True, stdout=subprocess.PIPE).stdout
-            for row in map(json.loads, said.splitlines()):
-                if row.get("workload") == "readrandom" and row["found"] != row["ops"]:
-                    sys.exit(f"{row['ops'] - row['found']} keys were not found")
-                rates[row.get("workload")] = row.get("ops_per_second")
-    return [rates[workload] for workload in CURVES]
+        store = pathlib.Path(place, "store")
+        rows = [bench(store, millions, f"{fill} flush waitcompact")]
+        return rows + [from_page_cache(store, millions, workload) for workload in reads]
 
 
 def draw(rows):
@@ -64,12 +78,14 @@ def draw(rows):
 def main():
     if len(sys.argv) < 2 or len(sys.argv) == 3 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
-    print("| million keys |", " | ".join(name for name, _ in CURVES.values()), "|")
-    print("|---" * (len(CURVES) + 1) + "|")
+    print("| million keys |", " | ".join(name for name, _ in CURVES.values()), "| peak memory, MiB |")
+    print("|---" * (len(CURVES) + 2) + "|")
     rows = {}
     for size in sorted(map(int, sys.argv[2:])) or [1, 2, 4, 10, 25, 50, 100]:
-        rows[size] = measure(size)
-        print(f"| {size} |", " | ".join(f"{round(rate, -3):,.0f}" for rate in rows[size]), "|", flush=True)
+        found = measure(size)
+        rows[size] = [row["ops_per_second"] for row in found]
+        memory = max(row["rss_peak_bytes"] for row in found) >> 20
+        print(f"| {size} |", " | ".join(f"{round(rate, -3):,.0f}" for rate in rows[size]), f"| {memory} |", flush=True)
     pathlib.Path(sys.argv[1]).write_text(draw(rows))
 
 

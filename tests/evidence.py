@@ -164,7 +164,7 @@ RUNS = {
     "bits": campaign("damage", "--every-bit", "--profile", "full"),
     "repair": campaign("repair", "--profile", "full"),
     "variants": campaign("variants", "--profile", "full"),
-    "mixed": campaign("mixed", "--profile", "full"),
+    "mixed": campaign("mixed", "--seed", "1000", "--duration", "180"),
     "crowd": campaign("crowd", "--profile", "full"),
     "run": campaign("run", "--profile", "full", "--seed", "31"),
     "failpoints": campaign("run", "--profile", "full", "--seed", "32", "--failpoints"),

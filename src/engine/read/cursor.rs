@@ -159,7 +159,7 @@ impl Cursor {
 
     /// The current value; empty if the cursor is not on a pair.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn value(&self) -> &[u8] {
         match self.at {
             At::Forward if self.has_attributes => &self.merge.value()[ATTRIBUTES_SIZE..],

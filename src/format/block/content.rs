@@ -180,7 +180,7 @@ impl Block {
 
     /// The range of the value at `index` within [`Block::content`].
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn value_range(&self, index: usize) -> Range<usize> {
         self.range(self.value_ends(), self.values as usize, index)
     }
