@@ -87,10 +87,11 @@ impl Index {
             (1, Some((_, leaf))) => leaf,
             (_, last) => joined(leaves.into_iter().chain(last).map(|(_, leaf)| leaf))?,
         };
+        block.verify_order()?;
         Index::of_blocks(block, Some(0), Some(data_end)).map(Index::prepared)
     }
 
-    /// Creates an index from its entries. The data blocks begin at `start` and end at `end`, as far as that is known.
+    /// Creates an index from its entries, which ascend. The data blocks begin at `start` and end at `end`, as far as that is known.
     ///
     /// # Errors
     /// As [`Index::new`].
@@ -99,7 +100,6 @@ impl Index {
         start: Option<u64>,
         end: Option<u64>,
     ) -> Result<Index, String> {
-        block.verify_order()?;
         let mut offsets = Vec::with_capacity(block.count() + 1);
         let mut next = start;
         for position in 0..block.count() {

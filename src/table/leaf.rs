@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::cache::{BlockCache, CacheItem, TableBlocks};
 use super::index::{Index, SearchedBlock};
@@ -128,6 +129,8 @@ pub(super) struct TableRoot {
     keys: SearchedBlock,
     /// For each leaf, its offset in the file and the position of its first data block.
     starts: Vec<(u64, usize)>,
+    /// For each leaf, whether its keys were seen to ascend: when it is read again, its checksum says that they are the same.
+    ascends: Vec<AtomicBool>,
     /// Number of data blocks.
     blocks: usize,
 }
@@ -153,7 +156,8 @@ impl TableRoot {
         if offset + TRAILER_SIZE as u64 != end {
             return Err("its leaves do not fill the index block".to_owned());
         }
-        Ok(TableRoot { keys, starts, blocks: first })
+        let ascends = starts.iter().map(|_| AtomicBool::new(false)).collect();
+        Ok(TableRoot { keys, starts, ascends, blocks: first })
     }
 
     fn leaf(&self, number: usize) -> LeafPlace {
@@ -211,7 +215,12 @@ impl TableRoot {
         let is_last = number + 1 == self.count();
         let key = |number: usize| self.keys.block.key(number);
         let (start, end) = ((number == 0).then_some(0), is_last.then_some(data_end));
-        let index = Index::of_blocks(Block::new(content)?, start, end)?;
+        let block = Block::new(content)?;
+        if !self.ascends[number].load(Ordering::Relaxed) {
+            block.verify_order()?;
+            self.ascends[number].store(true, Ordering::Relaxed);
+        }
+        let index = Index::of_blocks(block, start, end)?;
         index.check_last(&key(number))?;
         let before = number.checked_sub(1).map(key);
         let keys = index.block();
@@ -224,6 +233,6 @@ impl TableRoot {
 
     /// Memory used, in bytes.
     pub(super) fn size(&self) -> u64 {
-        self.keys.size() + self.count() as u64 * 16
+        self.keys.size() + self.count() as u64 * 17
     }
 }
