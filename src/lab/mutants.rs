@@ -113,6 +113,8 @@ pub const CAMPAIGNS: &[Campaign] = &[
         "power, long",
         &["power", "--length", "2", "--cycles", "40", "--seed", "9", "--duration", "30"],
     ),
+    // A test that fails is heard of only when all have ended: so first with the usual few clusters.
+    short(SIMULATION, &["cluster::"]),
     long(SIMULATION, &["cluster::"]),
 ];
 

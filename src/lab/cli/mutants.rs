@@ -334,7 +334,7 @@ impl Lab {
         let prepared = self.prepared(campaign);
         let (mut command, said) = prepared.map_err(CommandError::trying("make a directory"))?;
         command.env("BEACH_MUTANT", mutant).env_remove("BEACH_FAILPOINT");
-        if !mutant.is_empty() {
+        if !mutant.is_empty() && campaign.is_long {
             // As many simulated clusters as there is time for.
             command.env("SEEDS", "1000");
         }
