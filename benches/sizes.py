@@ -68,10 +68,12 @@ def draw(rows):
     for size in rows:
         parts.append(f'<path d="M{x(size):.1f} {bottom}v5" stroke="{INK}"/>')
         parts.append(text(x(size), bottom + 20, str(size), 'text-anchor="middle"'))
-    for (name, color), curve in zip(CURVES.values(), zip(*rows.values())):
+    label = 0
+    for (name, color), curve in sorted(zip(CURVES.values(), zip(*rows.values())), key=lambda it: -it[1][-1]):
+        label = max(label + 15, y(curve[-1]) + 4)
         points = "L".join(f"{x(size):.1f} {y(rate):.1f}" for size, rate in zip(rows, curve))
         parts.append(f'<path d="M{points}" fill="none" stroke="{color}" stroke-width="2"/>')
-        parts.append(text(right + 8, y(curve[-1]) + 4, name, f'style="fill:{color}"'))
+        parts.append(text(right + 8, label, name, f'style="fill:{color}"'))
     return page("Speed by the number of keys", "one thread, 256 MiB of memory", "millions of keys", parts)
 
 
