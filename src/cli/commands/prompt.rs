@@ -142,6 +142,7 @@ fn converse(args: &Args, out: &mut Output) -> Outcome {
     editor.set_helper(Some(LineHelper::new(args)));
     let state = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()).map(PathBuf::from);
     // Without it there is no history, and nothing else is wrong.
+    #[allow(clippy::disallowed_methods, reason = "it is no store")]
     let _ = state.as_ref().map(std::fs::create_dir_all);
     let home = || env::home_dir().map(|home| home.join(".beach_history"));
     let history = state.map(|dir| dir.join("beach_history")).or_else(home);
