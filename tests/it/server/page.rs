@@ -161,9 +161,15 @@ fn a_store_under_load_is_shown_as_it_is() {
     let memtable = report["levels"][0].as_str().expect("a label");
     assert!(memtable.ends_with("% of 8.0 MiB"), "a quarter of the memory: {memtable}");
     let gauges = &report["gauges"];
-    assert_eq!(gauges["write"], format!("{:.1}", figure("write_amplification")), "{stats}");
-    assert_eq!(gauges["read"], figure("read_amplification").to_string(), "{stats}");
-    assert_eq!(gauges["space"], format!("{:.2}", figure("space_amplification_max")), "{stats}");
+    // The page rounds the exact figure, and `stats` has rounded it to hundredths.
+    for (gauge, name, half_a_digit) in [
+        ("write", "write_amplification", 0.05),
+        ("read", "read_amplification", 0.0),
+        ("space", "space_amplification_max", 0.005),
+    ] {
+        let shown: f64 = gauges[gauge].as_str().and_then(|it| it.parse().ok()).expect("a number");
+        assert!((shown - figure(name)).abs() < half_a_digit + 0.0051, "{gauge}: {shown}, {stats}");
+    }
     let tables = |label: &Value| -> Option<f64> {
         let (_, rest) = label.as_str()?.strip_prefix('L')?.split_at(1);
         rest.split(" table").next()?.replace(',', "").parse().ok()
