@@ -126,6 +126,9 @@ pub(crate) struct StoreArgs {
         value_parser = parse_duration
     )]
     pub wait: Duration,
+    /// Keep this much of the logs that were flushed, to see and rewind what was written; 0 keeps none [default: 64M]
+    #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = crate::bench::parse_size)]
+    pub old_logs: Option<u64>,
 }
 
 impl StoreArgs {
@@ -134,6 +137,11 @@ impl StoreArgs {
         self.named().ok_or_else(|| {
             CommandError::Usage("no store named; give --db DIR or set BEACH_DB=DIR".to_owned())
         })
+    }
+
+    /// The options of a writer.
+    pub(crate) fn options(&self) -> crate::Options {
+        self.old_logs.into_iter().fold(crate::Options::new(), crate::Options::old_logs_size)
     }
 
     /// The store's directory, if one was given.

@@ -58,7 +58,7 @@ impl NodeOptions {
     /// Settings for a server that listens for others at this address.
     #[must_use]
     pub fn new(listen: SocketAddr, start: NodeStart) -> NodeOptions {
-        let log_options = Options::new();
+        let log_options = Options::new().old_logs_size(0);
         let (number, name, tls, log_size) = (None, None, None, 1 << 30);
         NodeOptions { number, listen, name, start, tls, log_size, log_options }
     }

@@ -33,6 +33,7 @@ pub struct Options {
     pub(crate) filters: bool,
     pub(crate) manifest_size: u64,
     pub(crate) log_size: u64,
+    pub(crate) old_logs_size: Option<u64>,
     pub(crate) clock: Clock,
     pub(crate) events: Events,
     pub(crate) vfs: Arc<dyn Vfs>,
@@ -53,6 +54,7 @@ impl Default for Options {
             filters: true,
             manifest_size: 1 << 20,
             log_size: 64 << 10,
+            old_logs_size: None,
             clock: Clock::System,
             events: Events::default(),
             vfs: Arc::new(OsVfs),
@@ -166,6 +168,17 @@ impl Options {
     #[must_use]
     pub fn log_size(mut self, bytes: u64) -> Options {
         self.log_size = bytes.max(4096).next_multiple_of(4096);
+        self
+    }
+
+    /// How many bytes of logs are kept after their flush, to see what was written and to bring it back. Default: as many as
+    /// [`memtable_size`](Options::memtable_size); 0 keeps none.
+    ///
+    /// Those of the latest flush are kept even if they are larger. Old logs never take more than a tenth of the space that is
+    /// free, and are removed when the disk is full and when the whole store is compacted.
+    #[must_use]
+    pub fn old_logs_size(mut self, bytes: u64) -> Options {
+        self.old_logs_size = Some(bytes);
         self
     }
 

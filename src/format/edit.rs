@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::coding::ByteReader;
 use super::table::TableMeta;
+use super::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
 /// Readers skip unknown fields with this tag or a higher one.
@@ -51,6 +52,8 @@ pub struct Edit {
     pub lineage: Option<Lineage>,
     /// Totals over the store's lifetime, as of this edit.
     pub counters: Option<Counters>,
+    /// When the operations that it brings into tables were written. For information only.
+    pub timeline: Timeline,
 }
 
 /// Why an edit was made.
@@ -165,6 +168,7 @@ impl Edit {
             let (tag, bytes) =
                 cursor.field().ok_or_else(|| format!("edit ends inside the field at {at}"))?;
             if tag >= HINT_TAG_MIN {
+                fields::decode_hint(&mut edit, tag, bytes);
                 continue;
             }
             if seen >> tag & 1 == 1 && !fields::may_repeat(tag) {

@@ -12,7 +12,7 @@ use super::coding::{ByteReader, FlippedBit, crc32, find_flipped_bit, mix};
 use crate::types::FileId;
 
 pub use content::LogRecord;
-pub use payload::{BatchPayload, ClosePayload, EndPayload, GapPayload, MarkPayload};
+pub use payload::{BatchPayload, ClosePayload, EndPayload, GapPayload, MarkPayload, TimePayload};
 
 /// Size of a frame's header, in bytes.
 pub const FRAME_HEADER_SIZE: usize = 24;
@@ -64,6 +64,8 @@ pub enum FrameKind {
     Edit = 5,
     /// Something is missing here, in salvaged logs: [`GapPayload`].
     Gap = 6,
+    /// When the batches after it were written: [`TimePayload`].
+    Time = 7,
 }
 
 /// The result of [`decode`].

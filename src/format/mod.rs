@@ -17,6 +17,10 @@ pub mod names;
 pub mod ranges;
 pub mod state;
 pub mod table;
+pub mod timeline;
 
 /// The format version this code writes, and the newest it reads.
-pub const FORMAT_VERSION: u16 = 2;
+pub const FORMAT_VERSION: u16 = 3;
+
+/// The version of the tables that this code writes, and the newest it reads: they are as they were in that format version.
+pub const TABLE_VERSION: u16 = 2;

@@ -39,6 +39,8 @@ pub enum FileName {
     TableAside(FileNumber),
     /// A write-ahead log, `000006.wal`.
     Log(FileNumber),
+    /// A log whose writes are in tables, kept to be looked at: `000006.wal.old`.
+    OldLog(FileNumber),
     /// A manifest, `MANIFEST-000005`.
     Manifest(FileNumber),
     /// [`CURRENT`].
@@ -77,6 +79,12 @@ pub fn log(number: FileNumber) -> String {
     format!("{number}.wal")
 }
 
+/// The name of a log that an edit has dropped, while it is kept.
+#[must_use]
+pub fn old_log(number: FileNumber) -> String {
+    format!("{number}.wal.old")
+}
+
 /// The name of a manifest.
 #[must_use]
 pub fn manifest(number: FileNumber) -> String {
@@ -105,6 +113,8 @@ pub fn parse(name: &str) -> FileName {
                 numbered(digits, FileName::TableAside)
             } else if let Some(digits) = name.strip_suffix(".wal") {
                 numbered(digits, FileName::Log)
+            } else if let Some(digits) = name.strip_suffix(".wal.old") {
+                numbered(digits, FileName::OldLog)
             } else {
                 FileName::Other
             }
@@ -120,6 +130,7 @@ impl FileName {
             FileName::Table(number)
             | FileName::TableAside(number)
             | FileName::Log(number)
+            | FileName::OldLog(number)
             | FileName::Manifest(number) => Some(number),
             FileName::Current
             | FileName::CurrentTemp

@@ -9,6 +9,7 @@ pub use tree::{TablePosition, Tree};
 
 use super::edit::{Counters, Edit, Lineage, LogMeta, StoreInfo};
 use super::table::TableMeta;
+use super::timeline::Timeline;
 use crate::types::{FileNumber, Level, SeqNo};
 
 /// A log the manifest names.
@@ -43,6 +44,8 @@ pub struct State {
     pub counters: Counters,
     /// Number of edits in the store's lifetime, including earlier manifests.
     pub edits: u64,
+    /// When the operations in tables were written.
+    pub timeline: Timeline,
 }
 
 impl State {
@@ -68,6 +71,7 @@ impl State {
         if let Some(counters) = &edit.counters {
             self.counters = *counters;
         }
+        self.timeline.add(edit.timeline.stretches());
         Ok(())
     }
 
@@ -82,6 +86,7 @@ impl State {
             log_synced: self.log_synced,
             counters: Some(self.counters),
             lineage: self.lineage,
+            timeline: self.timeline.clone(),
             ..Edit::default()
         };
         for (number, log) in &self.logs {

@@ -42,6 +42,7 @@ byte_uses! {
     LogOverhead = "logs: headers, frames, marks";
     LogUnused = "logs: allocated, not used yet";
     LogDead = "logs: left out by recovery";
+    OldLogs = "old logs, kept after their flush";
     Manifest = "the manifest";
     History = "manifests before it";
     Names = "CURRENT and LOCK";

@@ -124,7 +124,7 @@ impl Account {
             Ok::<(), Error>(())
         };
         let (kind, laid_out) = match name {
-            FileName::Log(_) => {
+            FileName::Log(_) | FileName::OldLog(_) => {
                 (FileType::Log, frames::layout(file, FileKind::Wal, expect, &mut take))
             }
             FileName::Manifest(_) => {

@@ -91,7 +91,7 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> 
     let mut findings: Vec<Finding> = Vec::new();
     for (name, path) in view.others() {
         let leftover = match name {
-            FileName::Current | FileName::Lock => continue,
+            FileName::Current | FileName::Lock | FileName::OldLog(_) => continue,
             FileName::Table(_) | FileName::Log(_) | FileName::Manifest(_) => {
                 findings.extend(check_ours(vfs, view, name, path)?);
                 continue;

@@ -150,6 +150,7 @@ impl DuCounter {
         for (name, path) in view.others() {
             let what = match name {
                 FileName::Manifest(_) => ByteUse::History,
+                FileName::OldLog(_) => ByteUse::OldLogs,
                 FileName::Current | FileName::Lock => ByteUse::Names,
                 FileName::Table(_)
                 | FileName::Log(_)

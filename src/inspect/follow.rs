@@ -5,6 +5,7 @@
 //! a writer may have been between the two.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::frames::{self, Expect, Piece};
 use super::store;
@@ -129,15 +130,30 @@ pub fn has_frame(file: &dyn File) -> Result<bool> {
     record::has_frame(file, id)
 }
 
-/// The store's next log after this one, by name.
+/// Opens a log, also if a flush has made it an old one meanwhile.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn open_log(vfs: &dyn Vfs, path: &Path) -> Result<Arc<dyn File>> {
+    vfs.open(path, Access::Read).or_else(|error| match store::name_of(path) {
+        FileName::Log(number) if error.is_not_found() => {
+            vfs.open(&path.with_file_name(names::old_log(number)), Access::Read).map_err(|_| error)
+        }
+        _ => Err(error),
+    })
+}
+
+/// The store's next log after this one, by name; it may be an old one by now.
 ///
 /// # Errors
 /// Those of listing the directory.
 pub fn next_log(vfs: &dyn Vfs, dir: &Path, log: &Path) -> Result<Option<PathBuf>> {
-    let FileName::Log(number) = store::name_of(log) else { return Ok(None) };
-    let numbers = vfs.list(dir)?.into_iter().filter_map(|name| match names::parse(&name) {
-        FileName::Log(other) if other > number => Some(other),
+    let number = |name| match name {
+        FileName::Log(number) | FileName::OldLog(number) => Some(number),
         _ => None,
-    });
-    Ok(numbers.min().map(|next| dir.join(names::log(next))))
+    };
+    let Some(this) = number(store::name_of(log)) else { return Ok(None) };
+    let logs =
+        vfs.list(dir)?.into_iter().filter_map(|name| Some((number(names::parse(&name))?, name)));
+    Ok(logs.filter(|(other, _)| *other > this).min().map(|(_, name)| dir.join(name)))
 }

@@ -196,6 +196,7 @@ impl Salvage<'_> {
                 self.keep(FrameKind::Batch, &[&first, payload.batch])?;
             }
             LogRecord::Mark(mark) => self.keep(FrameKind::Mark, &[&mark.encode()])?,
+            LogRecord::Time(time) => self.keep(FrameKind::Time, &[&time.encode()])?,
             LogRecord::Close(close) => {
                 // The second close frame says where the first is.
                 let back = frame.offset - close.log_end;

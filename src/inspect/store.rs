@@ -61,7 +61,10 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
     };
     for name in names {
         let has_data = match names::parse(&name) {
-            FileName::Current | FileName::Table(_) | FileName::TableAside(_) => true,
+            FileName::Current
+            | FileName::Table(_)
+            | FileName::TableAside(_)
+            | FileName::OldLog(_) => true,
             FileName::Log(_) => !record::is_blank(&*vfs.open(&dir.join(name), Access::Read)?)?,
             _ => false,
         };
@@ -92,7 +95,7 @@ pub(super) fn name_of(path: &Path) -> FileName {
 }
 
 /// The number in a file's name, or 0, which no file has.
-pub(super) fn number_of(path: &Path) -> FileNumber {
+pub(crate) fn number_of(path: &Path) -> FileNumber {
     name_of(path).number().unwrap_or_default()
 }
 

@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::format::frame::{BatchPayload, FrameKind, GapPayload};
 use crate::format::header::{FileKind, HEADER_SIZE};
 
+use crate::format::timeline::Period;
 use crate::record::{Item, LogEnding, Scanner};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::File;
@@ -35,6 +36,8 @@ pub struct LogFrame<'a> {
     pub synced_upto: u64,
     /// Its content.
     pub content: LogRecord<'a>,
+    /// For a batch: when it was written, if a mark says so.
+    pub written: Option<Period>,
     /// For a gap: the last operation before it, and the first after it.
     pub sides: (Option<SeqNo>, Option<SeqNo>),
     /// What is wrong with the content of this intact frame; for a gap, its description.
@@ -91,6 +94,9 @@ pub struct LogTotals {
     /// The largest promise that a frame carries.
     #[serde(skip)]
     pub promised: u64,
+    /// Whether the last frame marks the end of the log.
+    #[serde(skip)]
+    pub is_ended: bool,
     /// The frames up to the first hole.
     #[serde(skip)]
     pub prefix: LogPrefix,
@@ -159,6 +165,8 @@ pub(super) struct LogReader<'f> {
     last_seqno: Option<SeqNo>,
     /// There was a hole or a gap since the last batch.
     broken: bool,
+    /// The latest mark of the time, unless a later one may have been lost.
+    written: Option<Period>,
     ahead: BatchSearch<'f>,
     pub(super) totals: LogTotals,
 }
@@ -170,6 +178,7 @@ impl<'f> LogReader<'f> {
             path: file.path().to_owned(),
             last_seqno: expect.first_seqno.map(before),
             broken: false,
+            written: None,
             ahead: BatchSearch { file, end: expect.end, id: None, scanner: None, found: None },
             totals: LogTotals::default(),
         }
@@ -197,6 +206,12 @@ impl<'f> LogReader<'f> {
                 self.totals.frames += 1;
                 self.totals.promised = self.totals.promised.max(synced_upto);
                 self.totals.prefix.add((offset, size), &content);
+                self.totals.is_ended = matches!(content, LogRecord::End(_));
+                match content {
+                    LogRecord::Time(time) => self.written = Some(Period::of_mark(time.time_ms)),
+                    LogRecord::Gap(_) | LogRecord::Nonsense => self.written = None,
+                    _ => {}
+                }
                 let mut sides = (None, None);
                 let finding = match (damage, &content) {
                     (Some((code, what)), _) => Some(Finding::new(code, &self.path, what)),
@@ -213,12 +228,13 @@ impl<'f> LogReader<'f> {
                     kind,
                     synced_upto,
                     content,
+                    written: self.written.filter(|_| kind == FrameKind::Batch),
                     sides,
                     finding,
                 })
             }
             Piece::Hole(mut hole) => {
-                (self.broken, self.totals.prefix.is_broken) = (true, true);
+                (self.broken, self.totals.prefix.is_broken, self.written) = (true, true, None);
                 self.totals.torn += u64::from(!hole.is_damage());
                 hole.seqno_before = self.last_seqno;
                 hole.seqno_after = self.ahead.next_batch(hole.offset + hole.size)?;

@@ -94,7 +94,7 @@ pub fn scan_log(
         match item {
             Item::Frame { offset, kind, synced_upto, payload, size } => {
                 // Batches and edits are left to `on_frame`.
-                let is_own = matches!(kind, FrameKind::Mark | FrameKind::Close | FrameKind::End);
+                let is_own = !matches!(kind, FrameKind::Batch | FrameKind::Edit | FrameKind::Gap);
                 let record = is_own.then(|| LogRecord::decode(kind, offset, payload)).transpose();
                 let record = record.map_err(|why| Error::corruption(file.path(), offset, why))?;
                 let marked = record.and_then(|record| record.manifest_promise());

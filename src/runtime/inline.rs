@@ -84,6 +84,10 @@ impl Runtime for InlineRuntime {
         EPOCH_MS + self.tick()
     }
 
+    fn rough_ms(&self) -> u64 {
+        EPOCH_MS + self.inner.ticks.load(Ordering::Relaxed)
+    }
+
     fn monotonic_us(&self) -> u64 {
         self.tick() * 1000
     }

@@ -66,6 +66,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Wall-clock time in milliseconds since 1970. May go back.
     fn now_ms(&self) -> u64;
 
+    /// The same, but it may be behind by some milliseconds if that is cheaper.
+    fn rough_ms(&self) -> u64 {
+        self.now_ms()
+    }
+
     /// Monotonic time in microseconds, for durations.
     fn monotonic_us(&self) -> u64;
 

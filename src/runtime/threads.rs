@@ -49,6 +49,12 @@ impl Runtime for ThreadRuntime {
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
 
+    #[cfg(target_os = "linux")]
+    fn rough_ms(&self) -> u64 {
+        let now = clock_gettime(ClockId::RealtimeCoarse);
+        now.tv_sec.unsigned_abs() * 1000 + now.tv_nsec.unsigned_abs() / 1_000_000
+    }
+
     fn monotonic_us(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX)
     }

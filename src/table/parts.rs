@@ -2,7 +2,7 @@
 
 use super::memory::may_hold;
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
+use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind};
 use crate::format::coding;
 use crate::format::table::{COMPARATOR, FOOTER_SIZE, Footer, Handle, Properties};
@@ -34,7 +34,7 @@ pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
         return not_ours(format!("it ends in \"{}\" instead of \"BEACHSST\"", end.escape_ascii()));
     }
     let footer = Footer::decode(&bytes, offset).map_err(damaged)?;
-    if footer.version > FORMAT_VERSION {
+    if footer.version > TABLE_VERSION {
         let what = format!("format version {}", footer.version);
         return Err(Error::Unsupported { path: file.path().to_owned(), what });
     }

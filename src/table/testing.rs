@@ -295,6 +295,7 @@ impl Forgery {
             max_seqno: SeqNo(1),
             data_blocks: self.blocks.len() as u64,
             data_bytes,
+            written: None,
             comparator: "bytewise".to_owned(),
             ranges: Default::default(),
             expiry: Default::default(),

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
+use crate::format::TABLE_VERSION;
 use crate::format::block::{BlockKind, Builder, CONTENT_SIZE_MAX, Compression, HUGE_SIZE, Sealer};
 use crate::format::filter;
 use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer, VALUE_SIZE_MAX};
@@ -15,6 +15,7 @@ use crate::format::table::{
     BlockPlace, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin, Properties, Root,
     TableExpiry, TableMeta, TableRanges, expiry,
 };
+use crate::format::timeline::Timeline;
 use crate::runtime::Runtime;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::File;
@@ -132,6 +133,8 @@ pub struct TableWriter {
     block_expires_ms: Option<u64>,
     /// No range tombstone up to this sequence number deletes any of the entries.
     pub applied_upto: SeqNo,
+    /// When the entries were written, as far as that is known.
+    pub timeline: Arc<Timeline>,
     /// The first error; nothing is written after it.
     failed: Option<Error>,
 }
@@ -152,7 +155,7 @@ impl TableWriter {
                 store,
                 id,
                 number,
-                format_version: FORMAT_VERSION,
+                format_version: TABLE_VERSION,
                 writer: concat!("beachdb ", env!("CARGO_PKG_VERSION")).to_owned(),
                 origin,
                 job,
@@ -177,6 +180,7 @@ impl TableWriter {
             deadlines: Vec::new(),
             block_expires_ms: Some(0),
             applied_upto: SeqNo::ZERO,
+            timeline: Arc::default(),
             failed: None,
         }
     }
@@ -303,6 +307,9 @@ impl TableWriter {
             data_bytes: self.offset(),
             ranges: TableRanges { tombstones, applied_upto: self.applied_upto },
             expiry: TableExpiry::of(std::mem::take(&mut self.deadlines), self.entries()),
+            written: self
+                .timeline
+                .period_over(self.properties.min_seqno, self.properties.max_seqno),
             ..self.properties.clone()
         };
         let filter_content = filter::build(&self.hashes, self.options.filter_bits_per_key);
@@ -321,7 +328,7 @@ impl TableWriter {
             filter,
             properties: properties_handle,
             index,
-            version: FORMAT_VERSION,
+            version: TABLE_VERSION,
         };
         let offset = self.offset();
         footer.encode(&mut self.buffer, offset);

@@ -6,6 +6,7 @@ pub mod decoded;
 pub mod encode;
 pub(crate) mod glob;
 pub(crate) mod json;
+pub(crate) mod moment;
 pub(crate) mod operation;
 pub(crate) mod saved;
 

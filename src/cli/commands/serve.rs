@@ -166,7 +166,7 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
         it.listener(Arc::clone(&listener))
     };
     let db = session::open_writer_with(args, true, out, set)?;
-    options.store = Some(set(Options::new()));
+    options.store = Some(set(args.store.options()));
     let server = Server::bind(db, dir, &options)?;
     let _orderly = Orderly::begin();
     obey_signals(server.control()).map_err(CommandError::trying("wait for signals"))?;

@@ -153,7 +153,7 @@ pub(super) fn open_writer_with(
         return Err(CommandError::file("make a store in", dir)(why));
     }
     let mut served = None;
-    let open = || match set(Options::new().create(create)).open(dir) {
+    let open = || match set(args.store.options().create(create)).open(dir) {
         // A server keeps the lock, so there is no point in waiting.
         Err(error @ Error::Locked { .. }) => match by_server(dir, &error) {
             Some(told) => {

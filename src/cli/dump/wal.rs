@@ -2,25 +2,27 @@
 
 mod follow;
 mod print;
+mod window;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::SeqNo;
 use crate::cli::dump::parse_offset;
 use crate::cli::dump::wal::print::RecordFilter;
+use crate::cli::dump::wal::window::LogWindow;
 use crate::cli::{ByteString, CommandError, Common, Dump, Outcome, Output, Status, fields, plural};
 use crate::inspect::FileKind;
 use crate::inspect::frames::{self, Expect};
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::salvage::{self, Salvaged};
+use crate::inspect::store;
 use crate::inspect::wal::{LogItem, LogTotals, read_log};
 use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, Vfs};
+use crate::vfs::{Access, File, Vfs};
 
 /// Show a write-ahead log record by record, including damage
 ///
-/// For a directory, show its live logs. Exit status 3 if anything is damaged; a torn tail, which a
+/// For a directory, show its live logs; those that were flushed are kept for a while, see --old and --since. Exit status 3 if anything is damaged; a torn tail, which a
 /// crash may leave, is shown but does not count as damage.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(
@@ -35,9 +37,11 @@ pub(crate) struct WalArgs {
     /// List the operations of each batch
     #[arg(long)]
     pub ops: bool,
-    /// Show only records from this sequence number on; damage is always shown
-    #[arg(long, value_name = "N")]
-    pub from_seq: Option<u64>,
+    #[command(flatten)]
+    pub window: LogWindow,
+    /// For a directory, show its old logs too, whose writes are in tables; --since, --until and --to-seq do so by themselves
+    #[arg(long)]
+    pub old: bool,
     /// Show only records that put or delete this key, in any keyspace; damage is always shown
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub key: Option<OsString>,
@@ -45,8 +49,11 @@ pub(crate) struct WalArgs {
     ///
     /// For a directory, continue with each new log; for a single log, stop when the next one replaces
     /// it. A record that is still being written is waited for, not reported as damage.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["until", "to_seq"])]
     pub follow: bool,
+    /// Follow from the end, like `tail -f`: show only what is written from now on
+    #[arg(long, conflicts_with_all = ["since", "until", "from_seq", "to_seq", "old"])]
+    pub tail: bool,
     #[command(subcommand)]
     pub verb: Option<WalVerb>,
     #[command(flatten)]
@@ -92,29 +99,54 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
         None => {}
     }
     let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;
-    let mut filter = RecordFilter::new(args.from_seq.map(SeqNo), key, args.ops);
-    if args.follow {
+    let mut filter = RecordFilter::new(args.window, key, args.ops);
+    if args.follow || args.tail {
         return follow::follow(args, &mut filter, out);
     }
     let mut dump = Dump::new(out);
     let mut all = LogTotals::default();
-    dump.all(
-        &args.paths,
-        |live| live.logs,
-        |dump, file, expect| {
-            let mut bar = dump.out.reading_bar("dump", Some(file.size()?));
-            let totals = read_log(file, &expect, &mut |item| {
-                bar.set(item.extent().0);
-                print::item(dump, &item, &mut filter)
-            })?;
-            drop(bar);
-            print::end_of_file(dump, file.path(), &totals)?;
-            add(&mut all, &totals);
-            Ok(totals.damaged == 0)
-        },
-    )?;
+    let mut missing_upto = None;
+    for path in &args.paths {
+        let mut one = |dump: &mut Dump<'_>, file: &dyn File, expect: Expect| {
+            dump_log(dump, (file, &expect), &mut filter, &mut all)
+        };
+        if !args.wants_old_logs() || !store::is_dir(&dump.vfs, path) {
+            dump.all(std::slice::from_ref(path), |live| live.logs, one)?;
+            continue;
+        }
+        let (logs, missing) = args.window.logs(path, &mut dump)?;
+        missing_upto = missing_upto.max(missing);
+        for log in logs {
+            let is_sound = one(&mut dump, &*log.file, log.expect)?;
+            dump.read(is_sound);
+        }
+    }
     let shown = filter.shown();
-    dump.end(fields!(..all, shown))
+    dump.end(fields!(..all, shown, missing_upto))
+}
+
+impl WalArgs {
+    fn wants_old_logs(&self) -> bool {
+        self.old || LogWindow { from_seq: None, ..self.window } != LogWindow::default()
+    }
+}
+
+/// Dumps a log, adds it to the totals, and returns whether it is sound.
+fn dump_log(
+    dump: &mut Dump<'_>,
+    (file, expect): (&dyn File, &Expect),
+    filter: &mut RecordFilter,
+    all: &mut LogTotals,
+) -> Outcome<bool> {
+    let mut bar = dump.out.reading_bar("dump", Some(file.size()?));
+    let totals = read_log(file, expect, &mut |item| {
+        bar.set(item.extent().0);
+        print::item(dump, &item, filter)
+    })?;
+    drop(bar);
+    print::end_of_file(dump, file.path(), &totals)?;
+    add(all, &totals);
+    Ok(totals.damaged == 0)
 }
 
 fn add(all: &mut LogTotals, one: &LogTotals) {
@@ -178,7 +210,7 @@ fn told(dump: &mut Dump<'_>, item: &LogItem<'_>) -> Outcome<()> {
     if !matches!(item, LogItem::Header(_)) && item.finding().is_none() {
         return Ok(());
     }
-    print::item(dump, item, &mut RecordFilter::new(None, None, false))
+    print::item(dump, item, &mut RecordFilter::new(LogWindow::default(), None, false))
 }
 
 fn print_salvaged(out: &mut Output, written: Option<&Path>, salvaged: &Salvaged) -> Outcome<()> {

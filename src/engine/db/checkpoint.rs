@@ -32,6 +32,7 @@ use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::keyspace::STORE_ORDER;
 use crate::format::names::{self, FileName};
 use crate::format::table::{COMPARATOR, TableMeta};
+use crate::format::timeline::Timeline;
 use crate::record;
 use crate::table::Table;
 use crate::types::{Level, SeqNo, StoreId};
@@ -198,8 +199,13 @@ impl CheckpointBuilder<'_> {
         let files = &self.files;
         let log = files.create_log(Fill::Zeros, 0, 0)?;
         let order = if self.reader.has_plain_keys { COMPARATOR } else { STORE_ORDER };
+        let mut timeline = Timeline::clone(&self.view.version.timeline);
+        for memtable in self.view.memtables() {
+            timeline.add(memtable.timeline(self.seqno).stretches());
+        }
         let first = Edit {
             reason: Reason::Create,
+            timeline,
             store: Some(StoreInfo {
                 id: files.store,
                 comparator: order.to_owned(),
@@ -275,6 +281,7 @@ fn clear(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
             FileName::Table(_)
             | FileName::TableAside(_)
             | FileName::Log(_)
+            | FileName::OldLog(_)
             | FileName::Manifest(_)
             | FileName::CurrentTemp => vfs.remove(&dir.join(name))?,
             FileName::Current | FileName::CheckpointTemp | FileName::Lock | FileName::Other => {}

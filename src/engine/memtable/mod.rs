@@ -23,11 +23,12 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use crate::format::batch;
 use crate::format::key::Trailer;
 use crate::format::ranges::{RangeTombstone, RangeTombstones, ReaderBefore};
+use crate::format::timeline::Timeline;
 use crate::types::{SeqNo, ValueKind};
 
 use entry::SearchKey;
@@ -42,6 +43,8 @@ pub struct Memtable {
     counters: MemtableCounters,
     /// Range tombstones, which are kept outside the tree; set with the first one.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
+    /// The marks of the time in its logs.
+    pub(crate) times: Mutex<Timeline>,
 }
 
 /// The only way to insert into a [`Memtable`].
@@ -75,7 +78,7 @@ impl Memtable {
     pub fn new() -> (Arc<Memtable>, MemtableWriter) {
         let (tree, writer) = BPlusTree::new();
         let (counters, ranges) = (MemtableCounters::default(), OnceLock::new());
-        let memtable = Arc::new(Memtable { tree, counters, ranges });
+        let memtable = Arc::new(Memtable { tree, counters, ranges, times: Mutex::default() });
         memtable.counters.size.store(writer.used(), Ordering::Relaxed);
         let unseen = RangeTombstones::default();
         (memtable.clone(), MemtableWriter { memtable, tree: writer, unseen })
@@ -103,6 +106,13 @@ impl Memtable {
     #[must_use]
     pub fn max_seqno(&self) -> SeqNo {
         SeqNo(self.counters.max_seqno.load(Ordering::Relaxed))
+    }
+
+    /// When its entries up to `last` were written.
+    pub(crate) fn timeline(&self, last: SeqNo) -> Timeline {
+        let mut timeline = self.times.lock().clone();
+        timeline.end_at(last.min(self.max_seqno()));
+        timeline
     }
 
     /// An iterator over all entries except range tombstones, not yet positioned.

@@ -12,7 +12,7 @@ use crate::engine::stats::{DroppedTail, Recovery};
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, LogMeta, StoreInfo};
-use crate::format::frame::{self, BatchPayload, FrameKind};
+use crate::format::frame::{self, BatchPayload, FrameKind, TimePayload};
 use crate::format::header::{FileKind, Header};
 use crate::format::keyspace::{Keyspace, STORE_ORDER};
 use crate::format::names::{self, FileName};
@@ -43,6 +43,8 @@ pub(crate) struct Image {
     pub(super) last_seqno: SeqNo,
     /// Log bytes replayed into the memtable.
     pub(super) replayed_bytes: u64,
+    /// The latest mark of the time in the last log.
+    pub(super) timed_ms: Option<u64>,
     /// The directory listing.
     pub(super) names: Vec<String>,
     /// What identifies the files and what was read of them; empty until [`Image::remembered`].
@@ -76,6 +78,12 @@ impl Image {
     /// Whether older versions of this program can still open the store.
     pub(super) fn is_of_older_format(&self) -> bool {
         self.is_older() || self.manifest_header.version < FORMAT_VERSION
+    }
+
+    /// Whether its last log can be continued: it was closed, and is of the version that is written now.
+    pub(super) fn can_continue(&self) -> bool {
+        self.is_clean()
+            && self.logs.last().is_some_and(|log| log.facts.scan.header.version == FORMAT_VERSION)
     }
 
     /// Whether it is from before keyspaces, and has keys that would be mistaken for those of a keyspace.
@@ -128,7 +136,9 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
             FileName::Table(_) | FileName::TableAside(_) | FileName::Log(_) if unfinished => {}
             // Rule 9: next to these files, a missing CURRENT is damage. A store whose creation was
             // interrupted can be created again.
-            FileName::Table(_) | FileName::TableAside(_) => return Err(missing(&name)),
+            FileName::Table(_) | FileName::TableAside(_) | FileName::OldLog(_) => {
+                return Err(missing(&name));
+            }
             FileName::Log(_) if !record::is_blank(&*vfs.open(&dir.join(&name), Access::Read)?)? => {
                 return Err(missing(&name));
             }
@@ -204,8 +214,13 @@ fn load_state(
     check_tables_exist(dir, state, &names)?;
 
     let (memtable, memtable_writer) = Memtable::new();
-    let mut replay =
-        Replay { memtable_writer, last_seqno: state.last_seqno, bytes: 0, records_end: 0 };
+    let mut replay = Replay {
+        memtable_writer,
+        last_seqno: state.last_seqno,
+        bytes: 0,
+        records_end: 0,
+        timed_ms: None,
+    };
     let mut logs: Vec<OpenLog> = Vec::new();
     let mut gapless = true;
     for log in state.logs.values() {
@@ -235,6 +250,7 @@ fn load_state(
         memtable,
         last_seqno: replay.last_seqno,
         replayed_bytes: replay.bytes,
+        timed_ms: replay.timed_ms,
         memtable_writer: replay.memtable_writer,
         names,
         traces: Vec::new(),
@@ -397,6 +413,8 @@ struct Replay {
     bytes: u64,
     /// The end of the last record in the log being read.
     records_end: u64,
+    /// Its latest mark of the time.
+    timed_ms: Option<u64>,
 }
 
 impl Replay {
@@ -408,14 +426,21 @@ impl Replay {
         end: Option<u64>,
         gapless: bool,
     ) -> Result<LogScan> {
-        self.records_end = 0;
+        (self.records_end, self.timed_ms) = (0, None);
         let scan = record::scan_log(file, header, end, &mut |offset, kind, payload| {
             let taken = match kind {
                 FrameKind::Batch if gapless => {
                     self.records_end = offset + frame::frame_size(payload.len()) as u64;
                     self.batch(payload)
                 }
-                FrameKind::Batch | FrameKind::Mark | FrameKind::Close | FrameKind::End => Ok(()),
+                FrameKind::Time if gapless => {
+                    replay_time(&self.memtable_writer, payload).map(|at| self.timed_ms = Some(at))
+                }
+                FrameKind::Batch
+                | FrameKind::Time
+                | FrameKind::Mark
+                | FrameKind::Close
+                | FrameKind::End => Ok(()),
                 FrameKind::Edit | FrameKind::Gap => {
                     Err(format!("a frame of kind {kind} in a live log"))
                 }
@@ -434,6 +459,13 @@ impl Replay {
         self.memtable_writer.publish_ranges(Some(&|_| None));
         Ok(())
     }
+}
+
+/// Notes a mark of the time, and returns the time.
+fn replay_time(writer: &MemtableWriter, payload: &[u8]) -> Result<u64, String> {
+    let TimePayload { first, time_ms } = TimePayload::decode(payload)?;
+    writer.memtable().times.lock().mark(first, time_ms);
+    Ok(time_ms)
 }
 
 /// Inserts the batch of a record, which must follow the last sequence number so far.

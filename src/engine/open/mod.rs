@@ -29,6 +29,7 @@ use super::read::reader::StoreReader;
 use super::read::snapshot::SnapshotList;
 use super::stats::Recovery;
 use super::tree::files::{Failure, Files, or_here};
+use super::tree::old_logs;
 use super::tree::superversion::SuperVersion;
 use super::tree::tables::TableSpace;
 use super::tree::version::Version;
@@ -44,14 +45,23 @@ use crate::format::table::TableMeta;
 use crate::format::{FORMAT_VERSION, names};
 use crate::record;
 use crate::runtime::{Priority, Step};
-use crate::types::{SeqNo, StoreId};
-use crate::vfs::{Access, Fill, Lock, Vfs};
+use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::vfs::{self, Access, Fill, Lock, Vfs};
 use image::{Image, Vacancy};
 use orphans::remove_left_over;
 
 /// Opens for reading and writing.
 pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let dir = or_here(dir);
+    match open_once(dir, options.clone()) {
+        Err(error) if vfs::is_refusal(&error) && old_logs::remove_all(&*options.vfs, dir) => {
+            open_once(dir, options)
+        }
+        opened => opened,
+    }
+}
+
+fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     prepare_dir(&*options.vfs, dir, options.create)?;
     let vfs = options.vfs.hold_dir(dir)?;
     let pid = format!("{}\n", std::process::id());
@@ -158,7 +168,7 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
         Manifest::create(&files, first, options.manifest_size).map_err(Failure::into_error)?;
     let mut wal = Wal::fresh(&files, &counters, log);
     wal.mark()?;
-    remove_left_over(&files, manifest.state(), manifest.position().0, names)?;
+    remove_left_over(&files, &manifest, FileNumber(0), names)?;
     let (memtable, memtable_writer) = Memtable::new();
     let writing = Writing {
         memtable_logs: vec![wal.number()],
@@ -205,13 +215,13 @@ fn resume(
         manifest.distrust_tail();
     }
     // Rule 7: nothing is appended after a torn tail.
-    let wal = if clean {
+    let wal = if image.can_continue() {
         resume_clean(&files, &counters, &image)?
     } else {
         recover::recover(&files, &counters, &mut manifest, &image)?
     };
     manifest.mend().map_err(Failure::into_error)?;
-    remove_left_over(&files, manifest.state(), manifest.position().0, image.names)?;
+    remove_left_over(&files, &manifest, image.state.logs_dropped_upto, image.names)?;
     let state = manifest.state().clone();
     let writing = Writing {
         memtable_logs: state.logs.keys().copied().collect(),
@@ -241,6 +251,7 @@ fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Imag
     let at = Resumed {
         end: scan.valid_end,
         synced_upto: scan.promised,
+        timed_ms: image.timed_ms,
         dirty: !unsynced.is_empty() || live.records_end > scan.promised,
         unsynced,
     };

@@ -3,6 +3,7 @@
 use super::image;
 use crate::engine::tree::files::Files;
 use crate::engine::tree::obsolete::set_aside;
+use crate::engine::write::manifest::Manifest;
 use crate::error::Result;
 use crate::format::names::{self, FileName};
 use crate::format::state::State;
@@ -13,13 +14,15 @@ use crate::types::FileNumber;
 /// Removes BeachDB files that no edit names: tables and manifests of interrupted jobs, dropped logs,
 /// a half-written CURRENT. Older manifests are kept as history, and foreign files are left alone.
 ///
-/// `names` are the directory's from before this handle created any.
+/// `names` are the directory's from before this handle created any. Logs up to `flushed` become old ones, as a flush would
+/// have had it.
 pub(super) fn remove_left_over(
     files: &Files,
-    state: &State,
-    manifest: FileNumber,
+    manifest: &Manifest,
+    flushed: FileNumber,
     mut names: Vec<String>,
 ) -> Result<()> {
+    let (state, manifest) = (manifest.state(), manifest.position().0);
     if set_left_over_aside(files, state, &names)? {
         names = files.vfs.list(&files.dir)?;
     }
@@ -35,12 +38,19 @@ pub(super) fn remove_left_over(
                 number > manifest || number < manifest && state.lineage.is_none()
             }
             FileName::TableAside(_) | FileName::CurrentTemp | FileName::CheckpointTemp => true,
-            FileName::Current | FileName::Lock | FileName::Other => false,
+            FileName::OldLog(_) | FileName::Current | FileName::Lock | FileName::Other => false,
         };
         if !left_over {
             continue;
         }
-        match files.vfs.remove(&files.path(&name)) {
+        let path = files.path(&name);
+        let removed = match names::parse(&name) {
+            FileName::Log(number) if number <= flushed => {
+                files.vfs.rename(&path, &files.path(names::old_log(number)))
+            }
+            _ => files.vfs.remove(&path),
+        };
+        match removed {
             // A new CURRENT has replaced it.
             Err(error) if error.is_not_found() => {}
             removed => removed?,

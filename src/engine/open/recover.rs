@@ -16,10 +16,10 @@ use super::image::{Image, OpenLog};
 use crate::engine::counters::HandleCounters;
 use crate::engine::tree::files::{FIRST_FRAME, Failure, Files};
 use crate::engine::write::manifest::Manifest;
-use crate::engine::write::wal::Wal;
+use crate::engine::write::wal::{TIME_SIZE, Wal};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Reason};
-use crate::format::frame::FrameKind;
+use crate::format::frame::{FrameKind, TimePayload};
 use crate::record;
 use crate::types::SeqNo;
 use crate::vfs::Fill;
@@ -42,7 +42,8 @@ pub(super) fn recover(
     }
     let doubtful: u64 = image.logs.iter().map(|log| doubtful_size(image, log)).sum();
     let fill = if doubtful > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
-    let log = files.create_log(fill, doubtful, 0)?;
+    // What is taken from the middle of a log gets its mark of the time again.
+    let log = files.create_log(fill, doubtful + TIME_SIZE * image.logs.len() as u64, 0)?;
     let added = vec![log.0];
     let mut wal = Wal::fresh(files, counters, log);
     let mut edit = Edit { reason: Reason::Recovery, ..Edit::default() };
@@ -108,8 +109,11 @@ fn end_logs(edit: &mut Edit, image: &Image) {
 fn write_again(wal: &mut Wal, image: &Image) -> Result<()> {
     for log in image.logs.iter().filter(|log| doubtful_size(image, log) > 0) {
         let end = durable_end(image, log);
-        let header = &log.facts.scan.header;
+        let (header, mut time) = (&log.facts.scan.header, None);
         record::scan_log(&*log.file, header, None, &mut |offset, kind, payload| {
+            if kind == FrameKind::Time {
+                time = TimePayload::decode(payload).ok();
+            }
             if kind != FrameKind::Batch || offset < end || offset >= log.records_end {
                 return Ok(());
             }
@@ -117,7 +121,9 @@ fn write_again(wal: &mut Wal, image: &Image) -> Result<()> {
                 let detail = "a batch record without a sequence number";
                 return Err(Error::corruption(log.file.path(), offset, detail));
             };
-            wal.push_batch(SeqNo(u64::from_le_bytes(*first)), batch);
+            let first = SeqNo(u64::from_le_bytes(*first));
+            time.into_iter().for_each(|time| wal.push_time(TimePayload { first, ..time }));
+            wal.push_batch(first, batch);
             if wal.pending_size() > CHUNK_SIZE { wal.write() } else { Ok(()) }
         })?;
     }

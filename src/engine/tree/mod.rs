@@ -3,6 +3,7 @@
 mod budget;
 pub(super) mod files;
 pub(super) mod obsolete;
+pub(crate) mod old_logs;
 mod on_demand;
 pub(super) mod superversion;
 pub(super) mod tables;

@@ -12,6 +12,7 @@ use crate::format::edit::Edit;
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::format::state::{State, TablePosition};
 use crate::format::table::TableMeta;
+use crate::format::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level};
 
 /// Tables in order, shared between versions.
@@ -21,6 +22,8 @@ pub(crate) type Tables = Arc<[Arc<TableFile>]>;
 #[derive(Debug, Default)]
 pub(crate) struct Version {
     pub(crate) levels: [Tables; Level::COUNT],
+    /// When their entries were written.
+    pub(crate) timeline: Arc<Timeline>,
     /// Computed on first use, when the levels no longer change.
     runs: OnceLock<Runs>,
     /// The range tombstones that still delete something, computed on first use.
@@ -56,7 +59,8 @@ impl Version {
             Some(table) => Ok(Arc::clone(table)),
             None => TableFile::new(meta.clone(), Arc::clone(space)).map(Arc::new),
         };
-        let mut version = Version::default();
+        let mut version =
+            Version { timeline: Arc::new(state.timeline.clone()), ..Version::default() };
         for (level, tables) in (0u8..).map(Level).zip(&mut version.levels) {
             *tables = state.tree.level(level).map(table).collect::<Result<_>>()?;
         }
@@ -94,7 +98,11 @@ impl Version {
             }
             levels[level] = tables.into();
         }
-        let version = Version { levels, ..Version::default() };
+        let mut timeline = Arc::clone(&self.timeline);
+        if let new @ [_, ..] = edit.timeline.stretches() {
+            Arc::make_mut(&mut timeline).add(new);
+        }
+        let version = Version { levels, timeline, ..Version::default() };
         let has_none = |(_, table): &(Level, TableMeta)| table.ranges.tombstones.is_empty();
         if gone.is_empty() && edit.tables_added.iter().all(has_none) {
             // New tables take nothing from the tombstones that are there.

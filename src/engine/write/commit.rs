@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use super::queue::{Durability, Entered, Request, Ticket, Turn, is_in_callback};
 use super::transaction;
-use super::wal::Wal;
+use super::wal::{TIME_SIZE, Wal};
 use super::writer::{StoreWriter, Writing};
 use crate::engine::events::Event;
 use crate::engine::memtable::Memtable;
@@ -23,6 +23,7 @@ use crate::engine::tree::files::Failure;
 use crate::engine::tree::superversion::{Immutable, SuperVersion};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
+use crate::format::frame::TimePayload;
 use crate::runtime::Step;
 use crate::types::{FileNumber, SeqNo};
 
@@ -158,9 +159,8 @@ impl StoreWriter {
             ));
         }
         let first = writing.last_seqno.plus(1);
-        let (is_watched, offset) = (self.options.events.wants_writes(), writing.wal.size_bytes());
-        self.refused_or_poisoned(append(self, &mut writing.wal, first, group))?;
-        if is_watched {
+        let offset = self.with_space(|| append(self, &mut writing, first, group))?;
+        if self.options.events.wants_writes() {
             self.report_logged(writing.wal.number(), offset, first, group);
         }
         // Rule 11: a write that must be durable is not visible before it is.
@@ -233,7 +233,7 @@ impl StoreWriter {
         if let Some(oldest) = logs.first() {
             writing.wal.forget_before(*oldest);
         }
-        self.refused_or_poisoned(writing.wal.rotate(&self.manifest, expected))?;
+        self.with_space(|| writing.wal.rotate(&self.manifest, expected))?;
         let (memtable, memtable_writer) = Memtable::new();
         let old = std::mem::replace(&mut writing.memtable, memtable_writer);
         let logs = std::mem::replace(&mut writing.memtable_logs, vec![writing.wal.number()]);
@@ -256,27 +256,34 @@ impl StoreWriter {
     }
 }
 
-/// Appends a group to the log, and does nothing else: if this fails, nothing else has happened.
+/// Appends a group to the log, and does nothing else: if this fails, nothing else has happened. Returns where its first
+/// record is.
 fn append(
     writer: &StoreWriter,
-    wal: &mut Wal,
+    Writing { wal, memtable, .. }: &mut Writing,
     first: SeqNo,
     group: &[&mut Request],
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     // A transaction may have written nothing.
     let group = group.iter().filter(|request| !request.batch.is_empty());
     let size = group.clone().map(|request| Wal::record_size(request.batch.size_bytes() as u64));
-    match size.sum() {
-        0 => return Ok(()),
-        size => wal.reserve(size, &writer.manifest)?,
+    match size.sum::<u64>() {
+        0 => return Ok(wal.size_bytes()),
+        size => wal.reserve(size + TIME_SIZE, &writer.manifest)?,
     }
+    if let Some(time_ms) = wal.time_due() {
+        wal.push_time(TimePayload { first, time_ms });
+        memtable.memtable().times.lock().mark(first, time_ms);
+    }
+    let offset = wal.size_bytes() + wal.pending_size() as u64;
     let mut next = first;
     for request in group {
         wal.push_batch(next, request.batch.as_bytes());
         next = next.plus(request.batch.len() as u64);
     }
     // Rule 6: after a failed append, nothing more is appended.
-    wal.write().map_err(Failure::of_append)
+    wal.write().map_err(Failure::of_append)?;
+    Ok(offset)
 }
 
 /// The last sequence number of a request, or the one before `first` if it wrote nothing.

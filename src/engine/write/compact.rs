@@ -287,7 +287,8 @@ impl StoreWriter {
         let inputs: Vec<FileNumber> = job.inputs.iter().map(|(_, number)| *number).collect();
         let mut create = || {
             let origin = (Origin::Compaction, id);
-            let table = self.files.create_table(origin, job.output, &inputs, writer.clone())?;
+            let mut table = self.files.create_table(origin, job.output, &inputs, writer.clone())?;
+            table.1.timeline = Arc::clone(&self.superversion.load().version.timeline);
             made.push(table.0);
             Ok(table.1)
         };
@@ -328,6 +329,10 @@ impl StoreWriter {
     /// unneeded tombstones and versions.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         self.flush()?;
+        if from.is_none() && to.is_none() {
+            // They have what this is to remove from the disk.
+            self.old_logs.remove_all(&self.files);
+        }
         let upto = self.visible_seqno();
         let (now_ms, done) = (self.horizon_ms(), AtomicBool::new(false));
         let manual = Arc::new(Manual { from, to, upto, now_ms, done });

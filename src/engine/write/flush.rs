@@ -1,7 +1,7 @@
 //! Flushing: writes the oldest immutable memtable to an L0 table.
 //!
 //! Order, each step durable before the next: table, directory, manifest edit, new view; then the
-//! logs can be removed. A crash in between leaves an orphan table or obsolete logs, never a gap.
+//! logs become old ones. A crash in between leaves an orphan table or obsolete logs, never a gap.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,6 +25,9 @@ use crate::types::{FileNumber, Level, SeqNo};
 /// Maximum number of immutable memtables.
 const IMMUTABLES_MAX: usize = 2;
 
+/// The edit of a flush tells this many times apart.
+const STRETCHES_MAX: usize = 128;
+
 impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
     /// retried after a while, or as soon as a write has reported the failure.
@@ -35,7 +38,7 @@ impl StoreWriter {
         let view = self.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = view.immutables.last().cloned() else {
-            return self.removed_logs.shrink();
+            return self.old_logs.shrink();
         };
         drop(view);
         let alarm = PoisonOnPanic(self);
@@ -55,10 +58,13 @@ impl StoreWriter {
     }
 
     pub(super) fn background_failed(&self, failure: Failure) {
-        if let Err(error) = self.refused_or_poisoned(Err(failure)) {
+        if let Err(error) = self.refused_or_poisoned::<()>(Err(failure)) {
             self.counters.background_errors.add(1);
             self.report(&Event::JobFailed { error: error.to_string() });
-            *self.background_error.lock() = Some(error);
+            // With the space of the old logs the next try may succeed, and then no write has to fail.
+            if !self.old_logs.give_way(&self.files, &error) {
+                *self.background_error.lock() = Some(error);
+            }
         }
         self.notify_waiting();
     }
@@ -75,8 +81,11 @@ impl StoreWriter {
             table = self.write_table(job, immutable).map_err(Failure::Refused)?;
         }
         let counted = table.clone();
+        let mut timeline = immutable.memtable.timeline(immutable.last_seqno);
+        timeline.thin(STRETCHES_MAX);
         let edit = Edit {
             reason: Reason::Flush,
+            timeline,
             job,
             // Rule 6: sequence numbers are never reused, so the manifest records the last one.
             last_seqno: Some(immutable.last_seqno),
@@ -85,9 +94,12 @@ impl StoreWriter {
             ..Edit::default()
         };
         let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
+        let keeping = self.old_logs.keeping.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
         self.clock.flushed(&immutable.memtable);
+        self.old_logs.keep(&self.files, &immutable.logs);
+        drop(keeping);
         self.report(&Event::FlushEnded {
             job,
             table: counted.as_ref().map(|table| (table.number, table.size)),
@@ -130,12 +142,9 @@ impl StoreWriter {
         }
     }
 
-    /// Cleans up after a flush, and writes the mark that records the edit in the log.
+    /// Counts a flush, and writes the mark that records the edit in the log.
     fn after_flush(&self, immutable: &Immutable) -> Result<(), Failure> {
         self.counters.flushes.add(1);
-        for log in &immutable.logs {
-            self.removed_logs.remove(&*self.files.vfs, &self.files.log_path(*log));
-        }
         // If a writer holds `writing`, perhaps waiting for this very flush, it writes the mark itself.
         let Some(mut writing) = self.writing.try_lock() else { return Ok(()) };
         if let Some(last) = immutable.logs.last() {
@@ -257,6 +266,7 @@ impl Files {
                 let origin = (Origin::Flush, job);
                 let (made, mut writer) =
                     self.create_table(origin, Level(0), logs, options.clone())?;
+                writer.timeline = Arc::new(memtable.timeline(upto));
                 if ranges.is_some() {
                     // Range tombstones of later memtables were not applied.
                     let oldest = readers.first().copied().unwrap_or_default();

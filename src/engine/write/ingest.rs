@@ -40,6 +40,7 @@ use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, Keyspace};
 use crate::format::names;
 use crate::format::table::{Origin, Properties, TableMeta};
+use crate::format::timeline::Timeline;
 use crate::table::{Table, TableIter, TableWriter, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo, ValueKind};
 use builder::Ascending;
@@ -183,7 +184,10 @@ impl<'a> IngestWriter<'a> {
         self.order.admit(key, value)?;
         let size = (key.len() + value.len()) as u64;
         self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
-        self.append(key, kind, value).inspect_err(|error| self.failed = Some(error.clone()))
+        self.append(key, kind, value).inspect_err(|error| {
+            self.store.old_logs.give_way(&self.store.files, error);
+            self.failed = Some(error.clone());
+        })
     }
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
@@ -253,7 +257,7 @@ impl<'a> IngestWriter<'a> {
         let store = self.store;
         let (tables, bytes) = (self.made.len() as u64, self.made.iter().map(|it| it.size).sum());
         // A mark follows, and must not fail for lack of space once the edit is durable.
-        store.refused_or_poisoned(writing.wal.reserve(0, &store.manifest))?;
+        store.with_space(|| writing.wal.reserve(0, &store.manifest))?;
         store.refused_or_poisoned(self.publish(writing))?;
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
         store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
@@ -311,8 +315,13 @@ impl<'a> IngestWriter<'a> {
         };
         let mut counters = state.counters;
         self.made.iter().for_each(|table| count_new_table(&mut counters, table));
+        let (mut timeline, now_ms) = (Timeline::default(), self.store.files.runtime.now_ms());
+        // With the numbers that it has skipped.
+        timeline.mark(state.last_seqno.plus(1), now_ms);
+        timeline.end_at(self.seqno);
         Edit {
             reason: Reason::Ingest,
+            timeline,
             job: self.job,
             last_seqno: Some(self.seqno),
             tables_added: self.made.iter().map(|it| (level(it), it.clone())).collect(),

@@ -19,7 +19,8 @@ use crate::engine::counters::HandleCounters;
 use crate::engine::tree::files::{FIRST_FRAME, Failure, Files, TAIL_ROOM, check_in_place};
 use crate::error::Result;
 use crate::format::edit::{Edit, LogMeta, Reason};
-use crate::format::frame::{self, ClosePayload, EndPayload, FrameKind, MarkPayload};
+use crate::format::frame::{self, ClosePayload, EndPayload, FrameKind, MarkPayload, TimePayload};
+use crate::format::timeline::MARK_MS;
 use crate::record::{Writer, WrittenFrame};
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::{self, File, Fill};
@@ -35,6 +36,12 @@ const WRITE_BACK_SIZE: u64 = 1 << 20;
 
 /// Growing a log by more than this at once would make a writer wait for the zeros.
 const ZEROS_STEP_MAX: u64 = 1 << 20;
+
+/// How far [`crate::runtime::Runtime::rough_ms`] is taken to be behind at most.
+const ROUGH_MS: u64 = 50;
+
+/// Size in the log of a mark of the time.
+pub(crate) const TIME_SIZE: u64 = frame::frame_size(16) as u64;
 
 #[derive(Debug)]
 pub(crate) struct Wal {
@@ -55,6 +62,8 @@ pub(crate) struct Wal {
     unsynced: Vec<(FileNumber, Arc<dyn File>)>,
     /// The next log, if the manifest has it but there was no space to end this one.
     next: Option<(LogMeta, Arc<dyn File>)>,
+    /// The latest mark of the time in this log.
+    timed_ms: Option<u64>,
     /// Whether frames were written since the log was opened.
     touched: bool,
     /// Whether something acknowledged may not be on stable storage.
@@ -62,12 +71,14 @@ pub(crate) struct Wal {
 }
 
 /// The state of a log that was read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Resumed {
     /// Where the next frame goes.
     pub(crate) end: u64,
     /// How far it is synced, according to its frames.
     pub(crate) synced_upto: u64,
+    /// Its latest mark of the time.
+    pub(crate) timed_ms: Option<u64>,
     /// Whether it or an older log has records that no promise covers.
     pub(crate) dirty: bool,
     /// Older logs whose bytes may not be on stable storage, oldest first.
@@ -81,7 +92,7 @@ impl Wal {
         counters: &Arc<HandleCounters>,
         (meta, file): (LogMeta, Arc<dyn File>),
     ) -> Wal {
-        let at = Resumed { end: FIRST_FRAME, synced_upto: 0, dirty: false, unsynced: Vec::new() };
+        let at = Resumed { end: FIRST_FRAME, ..Resumed::default() };
         Wal::resume(files, counters, (meta, file), at)
     }
 
@@ -110,6 +121,7 @@ impl Wal {
             last_sync: None,
             unsynced: at.unsynced,
             next: None,
+            timed_ms: at.timed_ms,
             touched: false,
             dirty: at.dirty,
         }
@@ -184,6 +196,27 @@ impl Wal {
         if frequent { Fill::Zeros } else { Fill::Reserve }
     }
 
+    /// The time, if the next batch needs a mark of it: the last one is a second old, or the clock has gone back.
+    #[inline]
+    pub(super) fn time_due(&self) -> Option<u64> {
+        let is_marked = |now_ms: u64, margin_ms: u64| {
+            self.timed_ms
+                .is_some_and(|at| now_ms.wrapping_add(margin_ms).wrapping_sub(at) < MARK_MS)
+        };
+        // The exact clock would cost a buffered write several hundredths of its time.
+        if is_marked(self.files.runtime.rough_ms(), ROUGH_MS) {
+            return None;
+        }
+        Some(self.files.runtime.now_ms()).filter(|now_ms| !is_marked(*now_ms, 0))
+    }
+
+    /// Adds a mark of the time, unless it is the latest one.
+    pub(crate) fn push_time(&mut self, time: TimePayload) {
+        if self.timed_ms.replace(time.time_ms) != Some(time.time_ms) {
+            self.writer.push(FrameKind::Time, self.synced_upto, &[&time.encode()]);
+        }
+    }
+
     /// Adds a batch's record to what [`Wal::write`] will write.
     pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8]) {
         self.writer.push(FrameKind::Batch, self.synced_upto, &[&first.0.to_le_bytes(), batch]);
@@ -221,6 +254,7 @@ impl Wal {
         if let Err(error) = self.writer.write() {
             // It may have been for a mark that there was no space.
             self.files.promises.mark_due.store(true, Ordering::Release);
+            self.timed_ms = None;
             return Err(error);
         }
         self.touched = true;
@@ -333,7 +367,7 @@ impl Wal {
         self.unsynced.push((self.meta.number, Arc::clone(&self.file)));
         self.writer = Writer::new(Arc::clone(&file), meta.id, FIRST_FRAME);
         (self.meta, self.file) = (meta, file);
-        (self.synced_upto, self.syncs) = (0, 0);
+        (self.synced_upto, self.syncs, self.timed_ms) = (0, 0, None);
         (self.seen_upto, self.seen) = (FIRST_FRAME, None);
         *self.files.promises.log.lock() = None;
         self.mark().map_err(Failure::Poison)

@@ -1,7 +1,7 @@
 //! The state that the writers and the workers of an open store share.
 //!
-//! Lock order, for code that takes more than one: `queue` (inside [`super::queue`]), `writing`, `installing`, `manifest`,
-//! `tree`, the state of `compactions`, the list of `snapshots`. The locks of the promises that marks carry
+//! Lock order, for code that takes more than one: `queue` (inside [`super::queue`]), `writing`, the `keeping` of old logs,
+//! `installing`, `manifest`, `tree`, the state of `compactions`, the list of `snapshots`. The locks of the promises that marks carry
 //! are taken last, one at a time. Readers take none of these: they load `superversion`, then `visible`.
 
 use std::ops::Deref;
@@ -19,7 +19,7 @@ use crate::engine::compaction::state::Compactions;
 use crate::engine::memtable::MemtableWriter;
 use crate::engine::read::reader::StoreReader;
 use crate::engine::tree::files::Failure;
-use crate::engine::tree::obsolete::RemovedLogs;
+use crate::engine::tree::old_logs::OldLogs;
 use crate::engine::tree::superversion::{Immutable, SuperVersion};
 use crate::engine::tree::version::Version;
 use crate::error::{Error, Result};
@@ -41,7 +41,7 @@ pub(crate) struct StoreWriter {
     /// Consecutive failed flushes.
     pub(super) failed_flushes: AtomicU32,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
-    pub(super) removed_logs: RemovedLogs,
+    pub(crate) old_logs: OldLogs,
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
     pub(crate) compactions: Compactions,
     pub(crate) throttle: Throttle,
@@ -116,7 +116,7 @@ pub(super) fn retry_us(failures: u32) -> u64 {
 
 impl StoreWriter {
     pub(crate) fn new(reader: StoreReader, manifest: Manifest, writing: Writing) -> StoreWriter {
-        let edits = manifest.state().edits;
+        let (edits, options) = (manifest.state().edits, &reader.options);
         StoreWriter {
             queue: CommitQueue::default(),
             writing: Mutex::new(writing),
@@ -126,7 +126,7 @@ impl StoreWriter {
             background_error: Mutex::new(None),
             failed_flushes: AtomicU32::new(0),
             flusher: OnceLock::new(),
-            removed_logs: RemovedLogs::default(),
+            old_logs: OldLogs::new(options.old_logs_size.unwrap_or(options.memtable_size)),
             compactor: OnceLock::new(),
             compactions: Compactions::default(),
             throttle: Throttle::default(),
@@ -226,14 +226,25 @@ impl StoreWriter {
     }
 
     /// Turns a failure into the caller's error, and poisons the store if the outcome is unknown.
-    pub(super) fn refused_or_poisoned(&self, result: Result<(), Failure>) -> Result<()> {
+    pub(super) fn refused_or_poisoned<T>(&self, result: Result<T, Failure>) -> Result<T> {
         match result {
-            Ok(()) => Ok(()),
+            Ok(done) => Ok(done),
             Err(Failure::Refused(error)) => Err(error),
             Err(Failure::Poison(error)) => {
                 // Rule 6: an unknown outcome stays unknown, so writing stops.
                 self.poison.set(&error);
                 Err(error)
+            }
+        }
+    }
+
+    /// Does the same with the result of a step; if the disk is full, the old logs go, and it is tried again.
+    #[inline]
+    pub(super) fn with_space<T>(&self, mut step: impl FnMut() -> Result<T, Failure>) -> Result<T> {
+        loop {
+            match step() {
+                Err(Failure::Refused(error)) if self.old_logs.give_way(&self.files, &error) => {}
+                result => return self.refused_or_poisoned(result),
             }
         }
     }

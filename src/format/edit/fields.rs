@@ -3,6 +3,7 @@
 use super::{Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::format::table::TableMeta;
+use crate::format::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
 const TIME: u8 = 1;
@@ -21,6 +22,7 @@ const TABLE_ADDED: u8 = 13;
 const TABLE_REMOVED: u8 = 14;
 const LINEAGE: u8 = 15;
 const COUNTERS: u8 = 16;
+const TIMELINE: u8 = 128;
 
 /// The fields that every edit has.
 pub(super) const REQUIRED: [u8; 3] = [TIME, REASON, JOB];
@@ -69,6 +71,9 @@ pub(super) fn encode(edit: &Edit) -> Vec<u8> {
     if let Some(counters) = &edit.counters {
         put_numbers(out, COUNTERS, &counters_as_array(counters));
     }
+    if !edit.timeline.stretches().is_empty() {
+        put_filled(out, TIMELINE, |out| edit.timeline.encode(out));
+    }
     fields
 }
 
@@ -110,6 +115,13 @@ pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), Strin
     match known {
         Some(()) if cursor.is_empty() => Ok(()),
         _ => Err(format!("field {tag} is malformed")),
+    }
+}
+
+/// Reads a field that the state does not depend on, if it makes sense.
+pub(super) fn decode_hint(edit: &mut Edit, tag: u8, bytes: &[u8]) {
+    if tag == TIMELINE {
+        edit.timeline = Timeline::decode(bytes).unwrap_or_default();
     }
 }
 

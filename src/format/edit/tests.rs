@@ -31,6 +31,7 @@ fn table() -> TableMeta {
 /// An edit with everything in it.
 fn full() -> Edit {
     Edit {
+        timeline: Default::default(),
         time_ms: 1_700_000_000_000,
         reason: Reason::Compaction,
         job: 9,

@@ -1,7 +1,8 @@
 //! The content of a log frame, whatever its kind.
 
 use super::{
-    BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload, frame_size,
+    BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload, TimePayload,
+    frame_size,
 };
 use crate::format::batch::{self, Op};
 use crate::types::{FileNumber, SeqNo};
@@ -19,6 +20,8 @@ pub enum LogRecord<'a> {
     End(EndPayload),
     /// A salvage left something out.
     Gap(GapPayload),
+    /// When the next batches were written.
+    Time(TimePayload),
     /// Content that does not belong in a log, or cannot be decoded.
     Nonsense,
 }
@@ -56,6 +59,7 @@ impl<'a> LogRecord<'a> {
                 Ok(LogRecord::End(end))
             }
             FrameKind::Gap => GapPayload::decode(payload).map(LogRecord::Gap),
+            FrameKind::Time => TimePayload::decode(payload).map(LogRecord::Time),
             FrameKind::Edit => Err("an edit does not belong in a log".to_owned()),
         }
     }

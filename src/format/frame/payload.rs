@@ -141,6 +141,36 @@ impl GapPayload {
     }
 }
 
+/// The payload of [`FrameKind::Time`](super::FrameKind::Time): the batches up to the next such frame were written within
+/// [`MARK_MS`](crate::format::timeline::MARK_MS) of this time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimePayload {
+    /// The sequence number of the next operation.
+    pub first: SeqNo,
+    /// By the system clock, in milliseconds since 1970.
+    pub time_ms: u64,
+}
+
+impl TimePayload {
+    /// The 16 bytes.
+    #[must_use]
+    pub fn encode(&self) -> [u8; 16] {
+        join([self.first.0, self.time_ms])
+    }
+
+    /// Reads a payload.
+    ///
+    /// # Errors
+    /// The reason.
+    pub fn decode(payload: &[u8]) -> Result<TimePayload, String> {
+        let [first, time_ms] = split("time", payload)?;
+        if !(1..=SeqNo::MAX.0).contains(&first) {
+            return Err(format!("it is the time of sequence number {first}"));
+        }
+        Ok(TimePayload { first: SeqNo(first), time_ms })
+    }
+}
+
 /// The numbers one after the other, little-endian; `BYTES` is eight times `COUNT`.
 fn join<const COUNT: usize, const BYTES: usize>(numbers: [u64; COUNT]) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];

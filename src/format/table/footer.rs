@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::format::FORMAT_VERSION;
+use crate::format::TABLE_VERSION;
 use crate::format::block::{CONTENT_SIZE_MAX, TRAILER_SIZE};
 use crate::format::coding::{self, ByteReader};
 use crate::types::FileId;
@@ -100,7 +100,7 @@ impl Footer {
 
     /// Decodes a footer from the last [`FOOTER_SIZE`] bytes of a file, which begin at `offset`.
     ///
-    /// A version later than [`FORMAT_VERSION`] is not an error here. In such a footer only the id
+    /// A version later than [`TABLE_VERSION`] is not an error here. In such a footer only the id
     /// and the version are meaningful; they are at the same place in all versions.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl Footer {
         if footer.version == 0 {
             return Err("footer: format version 0".to_owned());
         }
-        if footer.version <= FORMAT_VERSION && reserved != [0; 6] {
+        if footer.version <= TABLE_VERSION && reserved != [0; 6] {
             return Err("footer: reserved bytes are not zero".to_owned());
         }
         Ok(footer)

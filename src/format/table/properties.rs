@@ -9,6 +9,7 @@ use super::fields::{TaggedFields, put_id, put_key, put_number};
 use super::ranges::TableRanges;
 use crate::format::coding;
 use crate::format::key::{self, InternalKey};
+use crate::format::timeline::Period;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 
 /// The name of the only supported key order: unsigned bytes.
@@ -89,6 +90,9 @@ pub struct Properties {
     /// When its values expire.
     #[serde(skip)]
     pub expiry: TableExpiry,
+    /// When its entries were written, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub written: Option<Period>,
 }
 
 impl Properties {
@@ -119,6 +123,9 @@ impl Properties {
         coding::put_field(out, 22, self.comparator.as_bytes());
         self.ranges.encode(out, 23);
         self.expiry.encode(out, 24);
+        if let Some(Period { from_ms, to_ms }) = self.written {
+            coding::put_numbers(out, 25, &[from_ms, to_ms]);
+        }
     }
 
     /// Decodes the content of a properties block; unknown fields are skipped.
@@ -153,6 +160,10 @@ impl Properties {
             comparator: fields.text(22, "comparator")?,
             ranges: TableRanges::decode(&fields, 23)?,
             expiry: TableExpiry::decode(&fields, 24)?,
+            written: match fields.maybe(25).and_then(coding::numbers).as_deref() {
+                Some(&[from_ms, to_ms]) => Some(Period { from_ms, to_ms }),
+                _ => None,
+            },
         };
         check_bounds(
             (&properties.smallest, &properties.largest),

@@ -31,6 +31,7 @@ fn properties() -> Properties {
         max_seqno: SeqNo::MAX,
         data_blocks: 8,
         data_bytes: 9,
+        written: None,
         comparator: "bytewise".to_owned(),
         ranges: Default::default(),
         expiry: Default::default(),

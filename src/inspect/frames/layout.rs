@@ -193,6 +193,10 @@ fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Resul
             regions.field(8, "offset in the damaged log", offset(gap.offset))?;
             regions.field(8, "bytes left out", gap.size)?;
         }
+        LogRecord::Time(time) => {
+            regions.field(8, "next seqno", time.first)?;
+            regions.field(8, "time", crate::types::utc(time.time_ms))?;
+        }
         LogRecord::Nonsense => {}
     }
     for (seqno, op) in record.ops() {

@@ -118,7 +118,7 @@ pub(super) fn survey(
                     let loss = Loss::new(path, "a record that makes no sense");
                     survey.losses.push(loss.at(offset, size));
                 }
-                LogRecord::Mark(_) | LogRecord::Close(_) => {}
+                LogRecord::Mark(_) | LogRecord::Time(_) | LogRecord::Close(_) => {}
             },
             LogItem::Unused { .. } => {}
         }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use super::block::{explain, read_part};
 use super::search::{BlockTrailer, first_block, trailer};
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
+use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind, TRAILER_SIZE};
 use crate::format::coding::mix;
 use crate::format::table::{FOOTER_SIZE, Footer, Handle, MAGIC, Properties};
@@ -52,7 +52,7 @@ pub(super) fn read(file: &dyn File) -> Result<FooterReport> {
     let (footer, id, flipped, damage) = (None, None, None, None);
     let mut report = FooterReport { path, size, offset, end: size, footer, id, flipped, damage };
     let reason = match Footer::decode(bytes, offset) {
-        Ok(footer) if footer.version > FORMAT_VERSION => {
+        Ok(footer) if footer.version > TABLE_VERSION => {
             let what = format!("format version {}", footer.version);
             return Err(Error::Unsupported { path: report.path, what });
         }
@@ -140,7 +140,7 @@ fn recover(
 fn mended(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
     let (footer, (byte, bit)) = with_a_bit_flipped(bytes, |bytes| {
         let footer = Footer::decode(bytes, offset).ok()?;
-        (footer.version <= FORMAT_VERSION && footer.check_places(size).is_ok()).then_some(footer)
+        (footer.version <= TABLE_VERSION && footer.check_places(size).is_ok()).then_some(footer)
     })?;
     Some((footer, (offset + byte as u64, bit)))
 }
@@ -154,7 +154,7 @@ fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
         let is_footer = Footer::has_magic(window);
         let footer = is_footer.then(|| Footer::decode(window, offset).ok()).flatten()?;
         let fits = footer.check_places(offset + FOOTER_SIZE as u64).is_ok();
-        (fits && footer.version <= FORMAT_VERSION).then_some((footer, offset))
+        (fits && footer.version <= TABLE_VERSION).then_some((footer, offset))
     }))
 }
 
@@ -206,7 +206,7 @@ fn rebuilt_before(file: &dyn File, end: u64) -> Result<Option<Footer>> {
     let fits = mixes.into_iter().filter(|(handle, found)| mix(id, handle.offset) == *found).count();
     // One of them may itself be damaged.
     let has_its_root = root.is_some() == (version > 1);
-    Ok((version <= FORMAT_VERSION && has_its_root && fits >= 2).then_some(footer))
+    Ok((version <= TABLE_VERSION && has_its_root && fits >= 2).then_some(footer))
 }
 
 /// The uncompressed block that ends at `end`, found by its trailer, and the value mixed into its checksum.

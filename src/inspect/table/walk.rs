@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
+use crate::format::TABLE_VERSION;
 use crate::format::block::{Block, BlockKind, TRAILER_SIZE};
 use crate::format::filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
@@ -58,7 +58,7 @@ impl StoreTable {
             filter: meta.filter,
             properties: meta.properties,
             index: meta.index,
-            version: if meta.root().is_some() { FORMAT_VERSION } else { 1 },
+            version: if meta.root().is_some() { TABLE_VERSION } else { 1 },
         }))
     }
 

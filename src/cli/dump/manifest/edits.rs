@@ -3,8 +3,10 @@
 use serde::Serialize;
 
 use crate::FileNumber;
+use crate::SeqNo;
 use crate::cli::dump::verdict;
 use crate::cli::{Dump, Outcome, fields, finding, plural};
+use crate::inspect::Period;
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, TableMeta, utc};
 
@@ -72,6 +74,9 @@ fn changes(edit: &Edit) -> Vec<String> {
     lines.extend(
         edit.log_synced.map(|(number, upto)| format!("log {number} is synced up to {upto:#x}")),
     );
+    if let Some((first, last, period)) = written(edit) {
+        lines.push(format!("seqno {first}..{last} written {period}"));
+    }
     if let Some(counters) = &edit.counters {
         lines.push(format!(
             "so far {}, {}, {} bytes flushed, {} compacted in, {} out, {} written by users",
@@ -84,6 +89,13 @@ fn changes(edit: &Edit) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// The operations whose times an edit records, and those times as one.
+fn written(edit: &Edit) -> Option<(SeqNo, SeqNo, Period)> {
+    let stretches = edit.timeline.stretches();
+    let (first, last) = (stretches.first()?.first, stretches.last()?.last);
+    Some((first, last, edit.timeline.period_over(first, last)?))
 }
 
 fn table_text(dump: &Dump<'_>, table: &TableMeta) -> String {
@@ -127,6 +139,7 @@ fn content(edit: &Edit) -> impl Serialize {
         logs_dropped_upto: edit.logs_dropped_upto,
         log_synced: edit.log_synced.map(|(number, upto)| fields!(number, upto)),
         counters: edit.counters,
+        written: written(edit).map(|(_, _, period)| period),
         logs_added: some(edit.logs_added.iter()),
         logs_grown: some(edit.logs_grown.iter().map(sized)),
         logs_ended: some(edit.logs_ended.iter().map(ended)),

@@ -104,7 +104,10 @@ impl Printer {
                 plural(*data_blocks, "data block"),
                 properties.comparator
             ),
-        ] {
+        ]
+        .into_iter()
+        .chain(properties.written.map(|period| format!("entries written {period}")))
+        {
             dump.out.line(format!("    {line}"))?;
         }
         Ok(())

@@ -6,15 +6,15 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::{WalArgs, add, print};
+use super::{WalArgs, add, dump_log, print};
 use crate::Error;
 use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::{CommandError, Dump, Outcome, Output, fields};
-use crate::inspect::follow::{Follower, has_frame, next_log};
+use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
 use crate::inspect::frames::Expect;
 use crate::inspect::store;
-use crate::inspect::wal::LogTotals;
-use crate::vfs::{Access, Vfs, open_if_there};
+use crate::inspect::wal::{LogItem, LogTotals};
+use crate::vfs::open_if_there;
 
 /// The pause between two looks at the log.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -25,9 +25,10 @@ pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output
             "--follow takes one log or one store directory".to_owned(),
         ));
     };
-    let mut following = Following { dump: Dump::new(out), filter, all: LogTotals::default() };
+    let mut following =
+        Following { dump: Dump::new(out), filter, all: LogTotals::default(), skips: args.tail };
     if store::is_dir(&following.dump.vfs, path) {
-        following.store(path)?;
+        following.store(args, path)?;
     } else {
         following.log(path, Expect::default(), None)?;
     }
@@ -39,19 +40,29 @@ struct Following<'a, 'o> {
     dump: Dump<'o>,
     filter: &'a mut RecordFilter,
     all: LogTotals,
+    /// Whether the next look is at what was there before, which is not shown.
+    skips: bool,
 }
 
 impl Following<'_, '_> {
     /// Follows the logs of a store, from the first live one on; ends only with an error or a signal.
-    fn store(&mut self, dir: &Path) -> Outcome<()> {
+    fn store(&mut self, args: &WalArgs, dir: &Path) -> Outcome<()> {
         let live = store::live(&self.dump.vfs, dir)?;
         for found in live.findings.iter().filter(|found| found.is_damage()) {
             self.dump.out.error(format!("{found}; selecting files by name instead"));
         }
-        let Some((mut path, mut expect)) = live.logs.into_iter().next() else {
+        let Some((mut path, mut expect)) =
+            (if args.tail { live.logs.last() } else { live.logs.first() }).cloned()
+        else {
             let detail = "it has no log".to_owned();
             return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
         };
+        if args.wants_old_logs() {
+            let (logs, _) = args.window.logs(dir, &mut self.dump)?;
+            for log in logs.iter().filter(|log| log.number < store::number_of(&path)) {
+                dump_log(&mut self.dump, (&*log.file, &log.expect), self.filter, &mut self.all)?;
+            }
+        }
         loop {
             let last = self.log(&path, expect, Some(dir))?;
             let Some(next) = next_log(&self.dump.vfs, dir, &path)? else {
@@ -67,12 +78,15 @@ impl Following<'_, '_> {
 
     /// Follows one log until it is over.
     fn log(&mut self, path: &Path, expect: Expect, dir: Option<&Path>) -> Outcome<LogTotals> {
-        let file = self.dump.vfs.open(path, Access::Read)?;
+        let file = open_log(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
         loop {
             let (dump, filter) = (&mut self.dump, &mut *self.filter);
-            let news =
-                follower.look::<CommandError>(&mut |item| print::item(dump, &item, filter))?;
+            let skips = std::mem::take(&mut self.skips);
+            let news = follower.look::<CommandError>(&mut |item| match item {
+                LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
+                item => print::item(dump, &item, filter),
+            })?;
             self.dump.out.finish()?;
             if news {
                 continue;

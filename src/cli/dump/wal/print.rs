@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::window::LogWindow;
 use crate::Keyspace;
 use crate::SeqNo;
 use crate::cli::dump::verdict;
@@ -10,7 +11,7 @@ use crate::cli::raft_log;
 use crate::cli::{Dump, Outcome, fields, finding, plural};
 use crate::inspect::table::EntryReport;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
-use crate::inspect::{Op, Trailer};
+use crate::inspect::{Op, Period, Trailer, utc};
 
 /// Prints a part, and in NDJSON its finding.
 pub(super) fn item(
@@ -25,7 +26,7 @@ pub(super) fn item(
         LogItem::Frame(frame) if filter.shows(frame) => {
             match dump.out.is_json() {
                 true => report_frame(dump, frame)?,
-                false => dump.out.line(frame_line(frame))?,
+                false => dump.out.line(frame_line(frame, filter.shown().is_some()))?,
             }
             let ops = frame.content.ops().filter(|_| filter.with_ops);
             for (seqno, op) in ops.filter(|(seqno, op)| filter.shows_op(*seqno, op)) {
@@ -79,11 +80,18 @@ fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> Outcome<()> {
     }
 }
 
-fn frame_line(frame: &LogFrame<'_>) -> String {
+/// Among selected records, which may be far from their mark of the time, a batch says its time.
+fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
     let LogFrame { offset, size, kind, synced_upto, .. } = frame;
     let content = match &frame.content {
         LogRecord::Batch(payload, count) => {
-            format!("seqno {}, {}, ", payload.first, plural(*count, "op"))
+            let time = frame.written.filter(|_| is_selected).map(|it| format!("{it}, "));
+            format!(
+                "seqno {}, {}, {}",
+                payload.first,
+                plural(*count, "op"),
+                time.unwrap_or_default()
+            )
         }
         LogRecord::Mark(mark) => {
             format!("manifest {} is synced to {:#x}, ", mark.manifest, mark.manifest_synced)
@@ -93,6 +101,7 @@ fn frame_line(frame: &LogFrame<'_>) -> String {
             close.log_end, close.manifest, close.manifest_synced
         ),
         LogRecord::End(end) => format!("log ends at {:#x}, ", end.log_end),
+        LogRecord::Time(time) => format!("{} from seqno {} on, ", utc(time.time_ms), time.first),
         LogRecord::Gap(_) | LogRecord::Nonsense => String::new(),
     };
     // Padded as text: `Display` of a kind ignores the width.
@@ -106,12 +115,13 @@ fn frame_line(frame: &LogFrame<'_>) -> String {
 }
 
 fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> Outcome<()> {
-    let (mut seqno, mut ops, mut log_end, mut gap) = (None, None, None, None);
+    let (mut seqno, mut ops, mut log_end, mut gap, mut time_ms) = (None, None, None, None, None);
     match &frame.content {
         LogRecord::Batch(payload, count) => (seqno, ops) = (Some(payload.first), Some(count)),
         LogRecord::Close(close) => log_end = Some(close.log_end),
         LogRecord::End(end) => log_end = Some(end.log_end),
         LogRecord::Gap(missing) => gap = Some(missing),
+        LogRecord::Time(mark) => time_ms = Some(mark.time_ms),
         LogRecord::Mark(_) | LogRecord::Nonsense => {}
     }
     let manifest = frame.content.manifest_promise();
@@ -123,6 +133,9 @@ fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> Outcome<()> {
         synced_upto: frame.synced_upto,
         seqno,
         ops,
+        written: frame.written,
+        time_ms,
+        time: time_ms.map(utc),
         log_end,
         manifest: manifest.map(|(number, _)| number),
         manifest_synced: manifest.map(|(_, synced)| synced),
@@ -146,37 +159,41 @@ fn concerns(op: &Op<'_>, key: &[u8]) -> bool {
     }
 }
 
-/// Selects records from a sequence number on, or with a key, or both; damage and gaps are always shown.
+/// Selects the records in a window, or with a key, or both; damage and gaps are always shown.
 #[derive(Debug)]
 pub(super) struct RecordFilter {
-    from: Option<SeqNo>,
+    window: LogWindow,
     key: Option<Vec<u8>>,
     /// Whether the operations of a shown record are listed.
     with_ops: bool,
-    /// Whether a record from `from` on was seen.
+    /// Whether the last record was in the window.
     reached: bool,
     /// Batches shown.
     shown: u64,
 }
 
 impl RecordFilter {
-    pub(super) fn new(from: Option<SeqNo>, key: Option<Vec<u8>>, with_ops: bool) -> RecordFilter {
-        RecordFilter { from, key, with_ops, reached: from.is_none(), shown: 0 }
+    pub(super) fn new(window: LogWindow, key: Option<Vec<u8>>, with_ops: bool) -> RecordFilter {
+        let reached = window.from_seq.is_none() && window.since.is_none();
+        RecordFilter { window, key, with_ops, reached, shown: 0 }
     }
 
     /// Batches shown; none without a filter.
     pub(super) fn shown(&self) -> Option<u64> {
-        (self.from.is_some() || self.key.is_some()).then_some(self.shown)
+        (self.window != LogWindow::default() || self.key.is_some()).then_some(self.shown)
     }
 
     /// Whether a frame is shown.
     pub(super) fn shows(&mut self, frame: &LogFrame<'_>) -> bool {
         let is_record = match &frame.content {
             LogRecord::Batch(payload, count) => {
-                let end = payload.first.0.saturating_add(*count);
-                let is_late = self.from.is_none_or(|from| end > from.0);
-                self.reached |= is_late;
-                is_late && self.has_key(frame)
+                let last = SeqNo((payload.first.0 + count).saturating_sub(1));
+                self.reached = self.window.has(payload.first, last, frame.written);
+                self.reached && self.has_key(frame)
+            }
+            LogRecord::Time(mark) => {
+                let period = Some(Period::of_mark(mark.time_ms));
+                self.key.is_none() && self.window.has(mark.first, mark.first, period)
             }
             LogRecord::Gap(_) => return true,
             _ => self.reached && self.key.is_none(),
@@ -188,7 +205,7 @@ impl RecordFilter {
 
     /// Whether an operation of a shown record is shown too.
     pub(super) fn shows_op(&self, seqno: SeqNo, op: &Op<'_>) -> bool {
-        self.from.is_none_or(|from| seqno >= from)
+        self.window.has_numbers(seqno, seqno)
             && self.key.as_deref().is_none_or(|key| concerns(op, key))
     }
 

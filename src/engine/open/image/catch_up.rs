@@ -109,6 +109,7 @@ impl Image {
                         let record = LogRecord::decode(kind, at, payload)?;
                         marked = marked.max(record.manifest_promise());
                     }
+                    FrameKind::Time => drop(super::replay_time(writer, payload)?),
                     FrameKind::End => has_ended = true,
                     FrameKind::Edit | FrameKind::Gap => {
                         return Err(format!("a frame of kind {kind} in a live log"));

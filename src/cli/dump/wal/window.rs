@@ -1,0 +1,98 @@
+//! Which part of a store's past is asked for: by sequence numbers, and by times.
+
+use std::path::Path;
+
+use crate::SeqNo;
+use crate::cli::{Dump, Outcome, finding, waiting};
+use crate::inspect::past::{Past, PastLog};
+use crate::inspect::view::{StoreLog, View};
+use crate::inspect::{Period, utc};
+use crate::vfs::os::OsVfs;
+
+/// Bounds for what is shown; both ends belong to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+pub(crate) struct LogWindow {
+    /// Show only what was written since then: 5m (ago), 14:30, '2026-03-01 14:30' (local time), 2026-03-01T13:30:00Z
+    ///
+    /// Logs know the time to the second. If they do not go back that far, a warning says from when on they do.
+    #[arg(long, value_name = "TIME", value_parser = crate::text::moment::parse)]
+    pub since: Option<u64>,
+    /// Show only what was written until then
+    #[arg(long, value_name = "TIME", value_parser = crate::text::moment::parse)]
+    pub until: Option<u64>,
+    /// Show only records from this sequence number on; damage is always shown
+    #[arg(long, value_name = "N")]
+    pub from_seq: Option<u64>,
+    /// Show only records up to and including this sequence number
+    #[arg(long, value_name = "N")]
+    pub to_seq: Option<u64>,
+}
+
+impl LogWindow {
+    /// Whether it may have some of these operations. Without a time they are older than all that have one.
+    pub(super) fn has(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
+        self.has_numbers(first, last)
+            && self.since.is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
+            && self.until.is_none_or(|until| written.is_none_or(|it| it.from_ms <= until))
+    }
+
+    pub(super) fn has_numbers(&self, first: SeqNo, last: SeqNo) -> bool {
+        self.from_seq.is_none_or(|from| last.0 >= from)
+            && self.to_seq.is_none_or(|to| first.0 <= to)
+    }
+
+    /// The logs of a store, old and live, that may have something of it. Warns of what is in none of them, and returns the last such operation.
+    pub(super) fn logs(
+        &self,
+        dir: &Path,
+        dump: &mut Dump<'_>,
+    ) -> Outcome<(Vec<StoreLog>, Option<SeqNo>)> {
+        let (view, past) = waiting::while_moved(|| {
+            let view = View::take(&OsVfs, dir)?;
+            Past::of(&OsVfs, &view).map(|past| (view, past))
+        })?;
+        for found in view.findings.iter().filter(|found| found.is_damage()) {
+            dump.status = dump.status.combine(finding::status(found));
+            dump.out.error(found);
+            dump.finding(Some(found))?;
+        }
+        let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
+        let missing = self.last_missing(&past, in_tables);
+        if let Some(last) = missing {
+            let time =
+                past.timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
+            dump.out.warn(format_args!(
+                "not all of it is in logs: they have everything after seqno {last}{}; what came before was flushed or loaded, \
+                 and `beach find --prefix ''` lists what tables have of it",
+                time.unwrap_or_default()
+            ));
+        }
+        let last = past.timeline.stretches().last().map(|it| it.period);
+        if let Some(last) = last.filter(|last| self.since.is_some_and(|since| last.to_ms < since)) {
+            dump.out.hint(format_args!("the last write was at {last}"));
+        }
+        let is_wanted = |PastLog { seqnos, is_whole, .. }: &PastLog| {
+            let Some(seqnos) = seqnos.as_ref().filter(|_| *is_whole) else { return true };
+            let (first, last) = (*seqnos.start(), *seqnos.end());
+            past.timeline.period_over(first, last).is_none_or(|it| self.has(first, last, Some(it)))
+        };
+        let logs = past.logs.iter().filter(|log| is_wanted(log)).map(|it| it.log.clone()).collect();
+        Ok((logs, missing))
+    }
+
+    /// The last operation in tables that may be wanted and is in no log.
+    fn last_missing(&self, past: &Past, in_tables: SeqNo) -> Option<SeqNo> {
+        let since =
+            self.since.map(|since| past.timeline.last_at(since.saturating_sub(1)).0.plus(1));
+        let until = self.until.map(|until| past.timeline.last_at(until).1);
+        let first = SeqNo(self.from_seq.unwrap_or(0).max(1)).max(since.unwrap_or_default());
+        let mut last =
+            in_tables.min(until.unwrap_or(SeqNo::MAX)).min(SeqNo(self.to_seq.unwrap_or(u64::MAX)));
+        for seqnos in past.logs.iter().rev().filter_map(|log| log.seqnos.as_ref()) {
+            if seqnos.contains(&last) {
+                last = SeqNo(seqnos.start().0 - 1);
+            }
+        }
+        (first <= last).then_some(last)
+    }
+}

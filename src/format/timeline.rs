@@ -1,0 +1,259 @@
+//! When operations were written: from sequence numbers to times, and back.
+//!
+//! The times are the system clock's, for people; nothing in the engine depends on them. That clock may have gone back, so
+//! times need not ascend with the numbers.
+
+use serde::ser::{Serialize, SerializeMap, Serializer};
+
+use super::coding::{numbers, put_varint};
+use crate::types::{SeqNo, utc};
+
+/// A mark of the time holds for the writes of this many milliseconds.
+pub const MARK_MS: u64 = 1000;
+
+/// A timeline is thinned to this many stretches when it has twice as many.
+const STRETCHES_KEPT: usize = 1024;
+
+/// A stretch of time, in milliseconds since 1970, with both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Period {
+    /// Not before this.
+    pub from_ms: u64,
+    /// Not after this.
+    pub to_ms: u64,
+}
+
+impl Period {
+    /// The second that begins with a mark of the time.
+    #[must_use]
+    pub fn of_mark(time_ms: u64) -> Period {
+        Period { from_ms: time_ms, to_ms: time_ms.saturating_add(MARK_MS - 1) }
+    }
+
+    /// The shortest period that has both.
+    #[must_use]
+    pub fn with(self, other: Period) -> Period {
+        Period { from_ms: self.from_ms.min(other.from_ms), to_ms: self.to_ms.max(other.to_ms) }
+    }
+}
+
+/// Its beginning if it is as short as a mark's, otherwise both ends; to the second.
+impl std::fmt::Display for Period {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [from, to] = [self.from_ms, self.to_ms].map(utc);
+        let [from, to] = [&from, &to].map(|time| &time[..time.len() - ".000Z".len()]);
+        match self.to_ms.saturating_sub(self.from_ms) < MARK_MS {
+            true => write!(f, "{from}Z"),
+            false => write!(f, "{from}Z..{to}Z"),
+        }
+    }
+}
+
+impl Serialize for Period {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(4))?;
+        map.serialize_entry("from_ms", &self.from_ms)?;
+        map.serialize_entry("from", &utc(self.from_ms))?;
+        map.serialize_entry("to_ms", &self.to_ms)?;
+        map.serialize_entry("to", &utc(self.to_ms))?;
+        map.end()
+    }
+}
+
+/// Consecutive operations, and when they were written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stretch {
+    /// The first of them.
+    pub first: SeqNo,
+    /// The last of them.
+    pub last: SeqNo,
+    /// When.
+    pub period: Period,
+}
+
+/// When operations were written, as far as that is known: stretches that ascend and do not overlap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Timeline(Vec<Stretch>);
+
+impl Timeline {
+    /// The stretches, by their sequence numbers.
+    #[must_use]
+    pub fn stretches(&self) -> &[Stretch] {
+        &self.0
+    }
+
+    /// When an operation was written.
+    #[must_use]
+    pub fn period_of(&self, seqno: SeqNo) -> Option<Period> {
+        self.period_over(seqno, seqno)
+    }
+
+    /// When the operations from `first` to `last` were written; `None` unless that is known of both.
+    #[must_use]
+    pub fn period_over(&self, first: SeqNo, last: SeqNo) -> Option<Period> {
+        let found = &self.0[self.touching(first, last)];
+        let is_known = found.first()?.first <= first && last <= found.last()?.last;
+        found.iter().map(|it| it.period).reduce(Period::with).filter(|_| is_known)
+    }
+
+    /// Where in the order of operations a moment was: everything up to the first number was certainly written by then, and
+    /// everything after the second certainly later. They are 0 and [`SeqNo::MAX`] if nothing says so.
+    #[must_use]
+    pub fn last_at(&self, time_ms: u64) -> (SeqNo, SeqNo) {
+        let earlier = self.0.iter().take_while(|it| it.period.to_ms <= time_ms).last();
+        let later = self.0.iter().rev().take_while(|it| it.period.from_ms > time_ms).last();
+        (
+            earlier.map_or(SeqNo::ZERO, |it| it.last),
+            later.map_or(SeqNo::MAX, |it| SeqNo(it.first.0.saturating_sub(1))),
+        )
+    }
+
+    /// Records a stretch, in place of what was known about its operations.
+    pub fn set(&mut self, new: Stretch) {
+        let touched = self.touching(new.first, new.last);
+        let old = &self.0[touched.clone()];
+        let before = old.first().filter(|it| it.first < new.first);
+        let before = before.map(|it| Stretch { last: SeqNo(new.first.0 - 1), ..*it });
+        let after = old.last().filter(|it| it.last > new.last);
+        let after = after.map(|it| Stretch { first: new.last.plus(1), ..*it });
+        self.0.splice(touched, [before, Some(new), after].into_iter().flatten());
+    }
+
+    /// Records a mark of the time, which holds until the next one.
+    pub fn mark(&mut self, first: SeqNo, time_ms: u64) {
+        self.add(&[Stretch { first, last: SeqNo::MAX, period: Period::of_mark(time_ms) }]);
+    }
+
+    /// Records stretches, and stays small: the older ones are, the more of them become one.
+    pub fn add(&mut self, stretches: &[Stretch]) {
+        stretches.iter().for_each(|it| self.set(*it));
+        if self.0.len() >= 2 * STRETCHES_KEPT {
+            self.thin(STRETCHES_KEPT);
+        }
+    }
+
+    /// Forgets what comes after `last`.
+    pub fn end_at(&mut self, last: SeqNo) {
+        self.0.retain(|it| it.first <= last);
+        self.0.last_mut().into_iter().for_each(|it| it.last = it.last.min(last));
+    }
+
+    /// Joins neighbours until at most `count` are left. What is joined lasts the same small part of its age everywhere.
+    pub fn thin(&mut self, count: usize) {
+        let now_ms = self.0.last().map_or(0, |it| it.period.to_ms);
+        let mut part = 1.0 / count as f64;
+        while self.0.len() > count && part < u64::MAX as f64 {
+            self.0.dedup_by(|next, kept| {
+                let period = kept.period.with(next.period);
+                let age_ms = now_ms.abs_diff(period.to_ms).max(1);
+                let is_short = (period.to_ms - period.from_ms) as f64 <= part * age_ms as f64;
+                let joins = is_short && kept.last.plus(1) == next.first;
+                if joins {
+                    (kept.last, kept.period) = (next.last, period);
+                }
+                joins
+            });
+            part *= 1.4;
+        }
+        // What has gaps between cannot be joined.
+        self.0.drain(..self.0.len().saturating_sub(count));
+    }
+
+    /// The places of the stretches that have any of these operations.
+    fn touching(&self, first: SeqNo, last: SeqNo) -> std::ops::Range<usize> {
+        let start = self.0.partition_point(|it| it.last < first);
+        start..self.0.partition_point(|it| it.first <= last).max(start)
+    }
+
+    /// Appends four varints for each stretch, each relative to what comes before it.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let (mut seqno, mut time_ms) = (0, 0_u64);
+        for Stretch { first, last, period: Period { from_ms, to_ms } } in &self.0 {
+            let later_ms = from_ms.wrapping_sub(time_ms);
+            for number in [first.0 - seqno, last.0 - first.0, later_ms, to_ms - from_ms] {
+                put_varint(out, number);
+            }
+            (seqno, time_ms) = (last.0, *from_ms);
+        }
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Timeline> {
+        let numbers = numbers(bytes)?;
+        let (stretches, []) = numbers.as_chunks() else { return None };
+        let (mut seqno, mut from_ms) = (0_u64, 0_u64);
+        let stretch = |&[gap, more, later_ms, length_ms]: &[u64; 4]| {
+            let first = seqno.checked_add(gap).filter(|_| gap > 0)?;
+            seqno = first.checked_add(more).filter(|last| *last <= SeqNo::MAX.0)?;
+            from_ms = from_ms.wrapping_add(later_ms);
+            let period = Period { from_ms, to_ms: from_ms.checked_add(length_ms)? };
+            Some(Stretch { first: SeqNo(first), last: SeqNo(seqno), period })
+        };
+        stretches.iter().map(stretch).collect::<Option<_>>().map(Timeline)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// Whatever the clock does, and however much is joined, each operation's period has the time of its write, and a moment
+        /// is placed right.
+        #[test]
+        fn a_thinned_timeline_is_still_true(
+            steps in prop::collection::vec((1..50_u64, prop_oneof![9 => 1000..90_000_i64, 1 => -90_000..0_i64]), 1..200),
+            count in 1..40_usize,
+            moment in 0..200_usize,
+        ) {
+            let (mut line, mut writes, mut first, mut time_ms) = (Timeline::default(), Vec::new(), 1, 1 << 40);
+            for (operations, later_ms) in steps {
+                time_ms = u64::saturating_add_signed(time_ms, later_ms);
+                line.mark(SeqNo(first), time_ms);
+                writes.extend([(SeqNo(first), time_ms), (SeqNo(first + operations), time_ms + 999)]);
+                first += operations + 1;
+            }
+            line.end_at(SeqNo(first - 1));
+            line.thin(count);
+            prop_assert!(line.stretches().len() <= count && line.period_of(SeqNo(first)).is_none());
+            let mut bytes = Vec::new();
+            line.encode(&mut bytes);
+            prop_assert_eq!(Timeline::decode(&bytes), Some(line.clone()));
+            let moment = writes[moment % writes.len()].1;
+            let (certainly, possibly) = line.last_at(moment);
+            for (seqno, time_ms) in writes {
+                let Period { from_ms, to_ms } = line.period_of(seqno).unwrap();
+                prop_assert!((from_ms..=to_ms).contains(&time_ms));
+                let is_right = if time_ms <= moment { seqno <= possibly } else { seqno > certainly };
+                prop_assert!(is_right);
+            }
+        }
+    }
+
+    /// A write each second for ten days.
+    #[test]
+    fn a_time_is_known_to_a_few_hundredths_of_its_age() {
+        let (mut line, seconds) = (Timeline::default(), 10 * 86_400);
+        (1..=seconds).for_each(|second| line.mark(SeqNo(second), second * 1000));
+        assert!(line.stretches().len() < 2 * STRETCHES_KEPT);
+        for age in [1, 60, 3600, 86_400, seconds - 1] {
+            let Period { from_ms, to_ms } = line.period_of(SeqNo(seconds - age)).unwrap();
+            assert!(to_ms - from_ms < 1000 + age * 30, "{age} s ago: {} ms", to_ms - from_ms);
+        }
+    }
+
+    #[test]
+    fn what_is_known_better_takes_the_place_of_a_part() {
+        let stretch = |first, last, time_ms| Stretch {
+            first: SeqNo(first),
+            last: SeqNo(last),
+            period: Period::of_mark(time_ms),
+        };
+        let mut line = Timeline::default();
+        line.add(&[stretch(1, 9, 0), stretch(10, 20, 5000), stretch(8, 12, 3000)]);
+        assert_eq!(line.0, [stretch(1, 7, 0), stretch(8, 12, 3000), stretch(13, 20, 5000)]);
+        assert_eq!(line.last_at(3500), (SeqNo(7), SeqNo(12)));
+        assert_eq!(line.period_over(SeqNo(7), SeqNo(21)), None);
+    }
+}
