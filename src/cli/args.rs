@@ -390,7 +390,7 @@ mod tests {
         for line in [&["--help"][..], &["-h"], &["--version"], &["put", "--help"]] {
             assert_eq!(refused(line), 0, "{line:?}");
         }
-        assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 2"));
+        assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 3"));
     }
 
     /// A wrong argument names itself and the place in it.

@@ -242,7 +242,7 @@ mod tests {
             Header::decode(&bytes, FileKind::Manifest),
             Err(HeaderError::NotOurs(*b"BEACHWAL"))
         );
-        assert_eq!(decode(&resealed(|bytes| bytes[8] = 3)), Err(HeaderError::Newer(3)));
+        assert_eq!(decode(&resealed(|bytes| bytes[8] = 4)), Err(HeaderError::Newer(4)));
         for damaged in [
             resealed(|bytes| bytes[8] = 0),
             resealed(|bytes| bytes[10] = 1),

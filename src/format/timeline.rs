@@ -62,7 +62,7 @@ impl Serialize for Period {
 
 /// Consecutive operations, and when they were written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct TimedRun {
     /// The first of them.
     pub first: SeqNo,
     /// The last of them.
@@ -73,12 +73,12 @@ pub struct Stretch {
 
 /// When operations were written, as far as that is known: stretches that ascend and do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Timeline(Vec<Stretch>);
+pub struct Timeline(Vec<TimedRun>);
 
 impl Timeline {
     /// The stretches, by their sequence numbers.
     #[must_use]
-    pub fn stretches(&self) -> &[Stretch] {
+    pub fn stretches(&self) -> &[TimedRun] {
         &self.0
     }
 
@@ -109,23 +109,23 @@ impl Timeline {
     }
 
     /// Records a stretch, in place of what was known about its operations.
-    pub fn set(&mut self, new: Stretch) {
+    pub fn set(&mut self, new: TimedRun) {
         let touched = self.touching(new.first, new.last);
         let old = &self.0[touched.clone()];
         let before = old.first().filter(|it| it.first < new.first);
-        let before = before.map(|it| Stretch { last: SeqNo(new.first.0 - 1), ..*it });
+        let before = before.map(|it| TimedRun { last: SeqNo(new.first.0 - 1), ..*it });
         let after = old.last().filter(|it| it.last > new.last);
-        let after = after.map(|it| Stretch { first: new.last.plus(1), ..*it });
+        let after = after.map(|it| TimedRun { first: new.last.plus(1), ..*it });
         self.0.splice(touched, [before, Some(new), after].into_iter().flatten());
     }
 
     /// Records a mark of the time, which holds until the next one.
     pub fn mark(&mut self, first: SeqNo, time_ms: u64) {
-        self.add(&[Stretch { first, last: SeqNo::MAX, period: Period::of_mark(time_ms) }]);
+        self.add(&[TimedRun { first, last: SeqNo::MAX, period: Period::of_mark(time_ms) }]);
     }
 
     /// Records stretches, and stays small: the older ones are, the more of them become one.
-    pub fn add(&mut self, stretches: &[Stretch]) {
+    pub fn add(&mut self, stretches: &[TimedRun]) {
         stretches.iter().for_each(|it| self.set(*it));
         if self.0.len() >= 2 * STRETCHES_KEPT {
             self.thin(STRETCHES_KEPT);
@@ -168,7 +168,7 @@ impl Timeline {
     /// Appends four varints for each stretch, each relative to what comes before it.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let (mut seqno, mut time_ms) = (0, 0_u64);
-        for Stretch { first, last, period: Period { from_ms, to_ms } } in &self.0 {
+        for TimedRun { first, last, period: Period { from_ms, to_ms } } in &self.0 {
             let later_ms = from_ms.wrapping_sub(time_ms);
             for number in [first.0 - seqno, last.0 - first.0, later_ms, to_ms - from_ms] {
                 put_varint(out, number);
@@ -186,7 +186,7 @@ impl Timeline {
             seqno = first.checked_add(more).filter(|last| *last <= SeqNo::MAX.0)?;
             from_ms = from_ms.wrapping_add(later_ms);
             let period = Period { from_ms, to_ms: from_ms.checked_add(length_ms)? };
-            Some(Stretch { first: SeqNo(first), last: SeqNo(seqno), period })
+            Some(TimedRun { first: SeqNo(first), last: SeqNo(seqno), period })
         };
         stretches.iter().map(stretch).collect::<Option<_>>().map(Timeline)
     }
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn what_is_known_better_takes_the_place_of_a_part() {
-        let stretch = |first, last, time_ms| Stretch {
+        let stretch = |first, last, time_ms| TimedRun {
             first: SeqNo(first),
             last: SeqNo(last),
             period: Period::of_mark(time_ms),

@@ -25,11 +25,14 @@ use super::directory;
 use super::finding::{Code, Finding, Severity};
 use super::frames::Expect;
 use super::manifest::summed_up;
+use super::past;
 use super::store::{self, manifest_numbers};
 use super::view::View;
+use super::wal::read_log;
 use crate::error::{Corruption, Error, Result};
 use crate::format::names;
 use crate::format::state::State;
+use crate::record;
 use crate::types::FileNumber;
 use crate::vfs::{Vfs, open_if_there};
 
@@ -128,6 +131,8 @@ fn check_one<E: From<Error>>(
     let inversions = order::inversions(&view, &facts);
     check.readable(inversions)?;
     check.history(vfs, &view)?;
+    let old_logs = check.old_logs(vfs, &view);
+    check.readable(old_logs)?;
     check.directory(vfs, &view)
 }
 
@@ -193,6 +198,20 @@ impl<E: From<Error>> Check<'_, E> {
             self.readable(read.map(|(_, findings)| findings))?;
         }
         Ok(())
+    }
+
+    /// Reads the old logs, which the store does not need: a notice for each that is damaged.
+    fn old_logs(&mut self, vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
+        let mut found = Vec::new();
+        for log in past::old_logs(vfs, view)? {
+            self.report.file(log.file.size()?);
+            let read = record::readable(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
+            if read.is_none_or(|totals| totals.damaged > 0) {
+                let what = "an old log is damaged; the store does not need it";
+                found.push(Finding::new(Code::OldLogDamaged, log.file.path(), what));
+            }
+        }
+        Ok(found)
     }
 
     /// Checks the manifest against the directory. For files that it names, only new problems are reported.

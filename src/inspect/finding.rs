@@ -265,6 +265,7 @@ codes! {
     LogGap = "BW012", Notice, Nothing, "a gap left by a salvage";
     LogMissing = "BW013", Damage, Repair, "a log is missing";
     LogsGap = "BW014", Damage, Repair, "operations are missing between two logs";
+    OldLogDamaged = "BW015", Notice, Nothing, "an old log is damaged";
 
     TablesOverlap = "BS001", Damage, Repair, "two tables of a level overlap";
     SeqnoBeyond = "BS002", Damage, Repair, "sequence numbers beyond what the manifest says";

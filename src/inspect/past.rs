@@ -11,7 +11,7 @@ use super::wal::{LogItem, LogRecord, read_log};
 use crate::error::{Error, Result};
 use crate::format::header::FileKind;
 use crate::format::names::FileName;
-use crate::format::timeline::{Stretch, Timeline};
+use crate::format::timeline::{TimedRun, Timeline};
 use crate::record;
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
@@ -53,7 +53,7 @@ impl Past {
     }
 
     fn read(&mut self, log: &StoreLog) -> Result<Option<(Option<RangeInclusive<SeqNo>>, bool)>> {
-        let mut stretches: Vec<Stretch> = Vec::new();
+        let mut stretches: Vec<TimedRun> = Vec::new();
         let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
             if let LogItem::Frame(frame) = item
                 && let (LogRecord::Batch(batch, count @ 1..), Some(period)) =
@@ -62,7 +62,7 @@ impl Past {
                 let (first, last) = (batch.first, batch.first.plus(count - 1));
                 match stretches.last_mut().filter(|it| it.period == period && it.last < last) {
                     Some(stretch) => stretch.last = last,
-                    None => stretches.push(Stretch { first, last, period }),
+                    None => stretches.push(TimedRun { first, last, period }),
                 }
             }
             Ok(())

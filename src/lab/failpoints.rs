@@ -50,6 +50,7 @@ pub const FAILPOINTS: &[&str] = &[
     "compaction_write_table",
     "flush_create_table",
     "flush_remove_log",
+    "flush_rename_log",
     "flush_rename_table",
     "flush_sync_dir",
     "flush_sync_manifest",
@@ -132,7 +133,7 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         "CHECKPOINT.tmp" => "mark",
         name if name.starts_with("CURRENT") => "current",
         name if name.starts_with("MANIFEST") => "manifest",
-        name if name.ends_with(".wal") => "log",
+        name if name.contains(".wal") => "log",
         name if name.ends_with(".sst.old") => "old_table",
         name if name.contains(".sst") => "table",
         _ => "dir",
@@ -149,7 +150,7 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
     // Calls that several threads make alike share a failpoint, or each would hardly ever be hit.
     let who = match (who, does, what) {
         ("checkpoint", ..) => who,
-        ("open", "remove", _) | ("open", "rename", "old_table") => {
+        ("open", "remove", _) | ("open", "rename", "old_table" | "log") => {
             return Some("open_remove_left_over".to_owned());
         }
         ("open", ..) => who,

@@ -105,7 +105,7 @@ pub fn sweep(
 /// # Errors
 /// The first wrong answer.
 pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
-    let mut run = FaultyRun::new(setup);
+    let mut run = FaultyRun { hears_everything: true, ..FaultyRun::new(setup) };
     run.vfs.add(fault.clone());
     run.play()?;
     let mut counts = run.counts;
@@ -173,6 +173,8 @@ struct FaultyRun<'s> {
     /// The handle dropped last must not have marked its log as cleanly closed.
     unclean_due: bool,
     was_unclean: bool,
+    /// No old logs are kept, whose space would make up for a full disk without a word.
+    hears_everything: bool,
 }
 
 impl<'s> FaultyRun<'s> {
@@ -192,6 +194,7 @@ impl<'s> FaultyRun<'s> {
             logs: StoreFiles::new(),
             unclean_due: false,
             was_unclean: false,
+            hears_everything: false,
         }
     }
 
@@ -210,7 +213,10 @@ impl<'s> FaultyRun<'s> {
 
     /// Opens the store and records its state; false if it cannot be opened.
     fn open(&mut self) -> Result<bool, Broken> {
-        let options = self.setup.shape.on(self.vfs.clone(), &self.runtime);
+        let mut options = self.setup.shape.on(self.vfs.clone(), &self.runtime);
+        if self.hears_everything {
+            options = options.old_logs_size(0);
+        }
         let db = match options.open(DIR) {
             Ok(db) => db,
             Err(error) => return self.io(&error).map(|()| false),

@@ -31,7 +31,8 @@ pub type StoreFiles = BTreeMap<PathBuf, Vec<u8>>;
 #[must_use]
 pub fn store_files(disk: &SimVfs) -> StoreFiles {
     let mut files = disk.dump();
-    files.retain(|path, _| !path.ends_with("LOCK"));
+    files
+        .retain(|path, _| !path.ends_with("LOCK") && !path.to_string_lossy().ends_with(".wal.old"));
     files
 }
 

@@ -7,6 +7,7 @@ mod tails;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use beachdb::crash::player::store_files;
 use beachdb::format::header::FileKind;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
@@ -73,13 +74,6 @@ fn recovered_store(seed: u64) -> (SimVfs, Content) {
     db.close().expect("close");
     let last = (b"last".to_vec(), b"one".to_vec());
     (vfs.crash(&CrashPlan::KEEP_ALL), content.into_iter().chain([last]).collect())
-}
-
-/// All files of the store except LOCK, whose content is only informative.
-fn store_files(vfs: &SimVfs) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut files = vfs.dump();
-    files.retain(|path, _| !path.ends_with("LOCK"));
-    files
 }
 
 fn is_table(path: &Path) -> bool {

@@ -486,10 +486,7 @@ fn no_flipped_bit_of_any_file_goes_unnoticed() {
     let vfs = fixed();
     assert_eq!(damaged(&vfs).expect("a reading"), 0);
     let mut flips = 0;
-    for (path, bytes) in vfs.dump() {
-        if path.ends_with("LOCK") {
-            continue;
-        }
+    for (path, bytes) in beachdb::crash::player::store_files(&vfs) {
         for bit in (0..bytes.len() * 8).step_by(if bytes.len() > 2000 { 13 } else { 3 }) {
             let image = vfs.kill();
             image.corrupt(&path, |bytes| bytes[bit / 8] ^= 1 << (bit % 8)).expect("a file");
@@ -506,10 +503,7 @@ fn no_flipped_bit_of_any_file_goes_unnoticed() {
 #[test]
 fn no_cut_of_any_file_goes_unnoticed() {
     let vfs = fixed();
-    for (path, bytes) in vfs.dump() {
-        if path.ends_with("LOCK") {
-            continue;
-        }
+    for (path, bytes) in beachdb::crash::player::store_files(&vfs) {
         for size in (0..bytes.len()).step_by(8) {
             let image = vfs.kill();
             image.corrupt(&path, |bytes| bytes.truncate(size)).expect("a file");

@@ -15,9 +15,10 @@ use beachdb::{Attributes, Db, Durability, Error, Keyspace, Options, Strategy, Wr
 use crate::history::DIR;
 
 /// The stores of each version.
-const KEPT: [(&str, &[&str]); 2] = [
+const KEPT: [(&str, &[&str]); 3] = [
     ("v1", &["fresh", "levels", "crashed", "checkpoint", "reserved", "keyspaces"]),
     ("v2", &["fresh", "levels", "crashed", "checkpoint", "keyspaces"]),
+    ("v3", &["fresh", "crashed", "checkpoint"]),
 ];
 
 fn stores() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -26,6 +26,7 @@ mod mutants;
 mod neighbours;
 mod orderings;
 mod outside;
+mod past;
 mod ranges;
 mod readme;
 mod schedules;

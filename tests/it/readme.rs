@@ -15,6 +15,7 @@ use super::tidy::Tree;
 /// Checksums are included, since they cover the random id of their file.
 const VARYING: &[&str] = &[
     "####-##-##T##:##:##.###Z",
+    "####-##-##T##:##:##Z",
     "####-##-##T##-##-##Z",
     " id ################",
     " store ################",

@@ -17,6 +17,7 @@ mod keyspaces;
 mod kv;
 mod locks;
 mod pages;
+mod past;
 mod people;
 mod prompt;
 mod scan;

@@ -250,12 +250,15 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
     // Only what a new store consists of: somebody may have put a file there meanwhile.
     let gone = std::fs::read_dir(dir).map(|files| {
         let is_ours = |name: &str| {
-            name.ends_with(".wal")
+            name.trim_end_matches(".old").ends_with(".wal")
                 || name.starts_with("MANIFEST-")
                 || ["CURRENT", "LOCK"].contains(&name)
         };
         let ours = files.flatten().filter(|file| file.file_name().to_str().is_some_and(is_ours));
-        ours.for_each(|file| drop(std::fs::remove_file(file.path())));
+        let mut ours: Vec<_> = ours.map(|file| file.path()).collect();
+        // Logs first: who finds one without CURRENT takes that for damage, and does not wait for the lock.
+        ours.sort();
+        ours.iter().for_each(|path| drop(std::fs::remove_file(path)));
     });
     let gone = gone.and_then(|()| if was_there { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);

@@ -46,7 +46,7 @@ use crate::format::{FORMAT_VERSION, names};
 use crate::record;
 use crate::runtime::{Priority, Step};
 use crate::types::{FileNumber, SeqNo, StoreId};
-use crate::vfs::{self, Access, Fill, Lock, Vfs};
+use crate::vfs::{Access, Fill, Lock, Vfs};
 use image::{Image, Vacancy};
 use orphans::remove_left_over;
 
@@ -54,7 +54,9 @@ use orphans::remove_left_over;
 pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let dir = or_here(dir);
     match open_once(dir, options.clone()) {
-        Err(error) if vfs::is_refusal(&error) && old_logs::remove_all(&*options.vfs, dir) => {
+        Err(error)
+            if old_logs::wants_only_space(&error) && old_logs::remove_all(&*options.vfs, dir) =>
+        {
             open_once(dir, options)
         }
         opened => opened,

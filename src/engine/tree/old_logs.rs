@@ -51,18 +51,20 @@ impl OldLogs {
         let vfs = &*files.vfs;
         for log in logs {
             // If this fails, the next open does it.
-            let _ = vfs.rename(&files.log_path(*log), &files.path(names::old_log(*log)));
+            match self.size_max {
+                0 => self.remove(vfs, &files.log_path(*log)),
+                _ => drop(vfs.rename(&files.log_path(*log), &files.path(names::old_log(*log)))),
+            }
         }
         let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_PART);
         let mut kept = 0;
         let fits = |(index, path): &(usize, &PathBuf)| {
             let size = vfs.open(path, Access::Read).and_then(|file| file.size());
             kept = size.unwrap_or(u64::MAX).saturating_add(kept);
-            let is_latest = *index < logs.len() && self.size_max > 0;
-            (is_latest || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
+            (*index < logs.len() || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
         };
         let all = newest_first(vfs, &files.dir);
-        let count = all.iter().enumerate().take_while(fits).count();
+        let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
         // The oldest first, so that those that are left follow each other.
         all[count..].iter().rev().for_each(|path| self.remove(vfs, path));
     }
@@ -94,7 +96,7 @@ impl OldLogs {
 
     /// Frees them all if this failure was for lack of space; returns whether it is worth trying again.
     pub(crate) fn give_way(&self, files: &Files, error: &Error) -> bool {
-        vfs::is_refusal(error) && self.remove_all(files)
+        vfs::is_refusal(error) && self.remove_all(files) && wants_only_space(error)
     }
 
     /// Frees them all at once, and returns whether there were any.
@@ -103,6 +105,11 @@ impl OldLogs {
         let removed = std::mem::take(&mut *self.removed.lock());
         remove_all(&*files.vfs, &files.dir) || !removed.is_empty()
     }
+}
+
+/// Whether what failed like this can be tried again once there is space. A failed sync is always told.
+pub(crate) fn wants_only_space(error: &Error) -> bool {
+    vfs::is_refusal(error) && !matches!(error, Error::Io { action: "sync", .. })
 }
 
 /// Removes the old logs in a store's directory, and returns whether there were any.

@@ -275,7 +275,7 @@ fn append(
         wal.push_time(TimePayload { first, time_ms });
         memtable.memtable().times.lock().mark(first, time_ms);
     }
-    let offset = wal.size_bytes() + wal.pending_size() as u64;
+    let offset = wal.size_bytes();
     let mut next = first;
     for request in group {
         wal.push_batch(next, request.batch.as_bytes());

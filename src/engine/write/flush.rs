@@ -62,7 +62,7 @@ impl StoreWriter {
             self.counters.background_errors.add(1);
             self.report(&Event::JobFailed { error: error.to_string() });
             // With the space of the old logs the next try may succeed, and then no write has to fail.
-            if !self.old_logs.give_way(&self.files, &error) {
+            if self.poison.is_set() || !self.old_logs.give_way(&self.files, &error) {
                 *self.background_error.lock() = Some(error);
             }
         }

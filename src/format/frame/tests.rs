@@ -192,7 +192,7 @@ fn hostile_headers_are_refused() {
         (sealed([0xbe, 0xad], 1, 0, 0), "format 1"),
         (sealed(MAGIC, 1, 1, 0), "format 1"),
         (sealed(MAGIC, 0, 0, 0), "unknown frame kind 0"),
-        (sealed(MAGIC, 7, 0, 0), "unknown frame kind 7"),
+        (sealed(MAGIC, 8, 0, 0), "unknown frame kind 8"),
         (sealed(MAGIC, 1, 0, (1 << 30) + 1), "limit is 1073741824"),
         (sealed(MAGIC, 1, 0, u32::MAX), "limit is 1073741824"),
     ];

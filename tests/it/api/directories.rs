@@ -94,7 +94,7 @@ fn a_directory_of_other_files_is_left_alone() {
 /// not, changes nothing.
 #[test]
 fn a_missing_current_is_damage_beside_a_table_or_a_used_log() -> Result<()> {
-    for beside in [".sst", ".wal"] {
+    for beside in [".sst", ".wal", ".wal.old"] {
         let (_dir, sand) = sand();
         let db = Db::open(&sand)?;
         db.put("a", "1")?;
@@ -102,7 +102,7 @@ fn a_missing_current_is_damage_beside_a_table_or_a_used_log() -> Result<()> {
         db.put("b", "2")?;
         db.close()?;
         assert_eq!(remove_where(&sand, |name| name == "CURRENT" || name.starts_with("MANI")), 2);
-        assert_eq!(remove_where(&sand, |name| name.contains('.') && !name.ends_with(beside)), 1);
+        assert_eq!(remove_where(&sand, |name| name.contains('.') && !name.ends_with(beside)), 2);
         let before = files(&sand);
         for refused in [Db::open(&sand), Db::open_read_only(&sand)] {
             match refused {

@@ -50,7 +50,8 @@ impl Attempt {
         let sim = killed.kill();
         // A different seed from the store's first process, since file ids are random.
         let (vfs, runtime) = (FaultVfs::over_sim(sim.clone()), InlineRuntime::new(2));
-        let db = TREE.on(vfs.clone(), &runtime).open(DIR).expect("open");
+        // Old logs would give way to a full disk, and nobody would hear of it.
+        let db = TREE.on(vfs.clone(), &runtime).old_logs_size(0).open(DIR).expect("open");
         // One more table, which wakes the worker.
         db.put([200], "more").expect("put");
         db.flush().expect("flush");

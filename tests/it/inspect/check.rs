@@ -10,6 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use beachdb::crash::player::store_files as files;
 use beachdb::inspect::check::{CheckOptions, CheckReport, check};
 use beachdb::inspect::{Code, Finding};
 use beachdb::runtime::inline::InlineRuntime;
@@ -131,13 +132,6 @@ fn write_tail(db: &Db, seed: u64) {
     batch.delete("key003").put("new", "x".repeat(60)).put(b"\xff\x00", "");
     db.write(batch, Durability::Buffered).expect("a batch");
     db.delete("key005").expect("delete");
-}
-
-/// All files of a store except LOCK, whose content is only informative.
-fn files(vfs: &SimVfs) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut files = vfs.dump();
-    files.retain(|path, _| !path.ends_with("LOCK"));
-    files
 }
 
 fn is_log(path: &Path) -> bool {

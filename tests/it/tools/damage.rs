@@ -100,8 +100,10 @@ fn a_flipped_bit_in_a_log_refuses_and_changes_nothing() {
 fn a_missing_file_is_missed() {
     for extension in [".wal", ".sst", "MANIFEST", "CURRENT"] {
         let (place, _) = with_table();
-        let lost =
-            place.picture().into_keys().find(|path| path.display().to_string().contains(extension));
+        let lost = place
+            .picture()
+            .into_keys()
+            .rfind(|path| path.display().to_string().contains(extension));
         let lost = lost.expect("such a file");
         std::fs::remove_file(&lost).expect("it is there");
         let name = lost.file_name().expect("a name").to_str().expect("a plain name").to_owned();

@@ -163,7 +163,7 @@ fn a_foreign_file_in_the_place_of_ours_is_damage() {
         place.run(["flush"]).expect(0);
         place.run(["put", "c", "3"]).expect(0);
         let ours = place.picture();
-        let path = ours.keys().find(|path| path.display().to_string().contains(extension));
+        let path = ours.keys().rfind(|path| path.display().to_string().contains(extension));
         let path = path.expect("such a file");
         std::fs::write(path, &picture_bytes).expect("a foreign file");
         let name = path.file_name().expect("a name").to_str().expect("a plain name");

@@ -57,7 +57,7 @@ fn of_a_batch_only_the_operations_on_the_key_are_listed() {
 #[test]
 fn the_manifest_says_what_was_lost_at_the_beginning() {
     let beach = Beach::log_of(9);
-    beach.damage(&beach.names(".wal")[0], |bytes| bytes[0x70 + 30] ^= 0x11);
+    beach.damage(&beach.names(".wal")[0], |bytes| bytes[0xa0 + 30] ^= 0x11);
     let ran = beach.run(WAL, &["--json", "sand"]);
     let hole = ran.of_kind("hole").remove(0);
     assert_eq!((&hole["seqno_before"], &hole["ops_missing"]), (&0.into(), &1.into()), "{hole}");
@@ -71,15 +71,15 @@ fn the_manifest_says_what_was_lost_at_the_beginning() {
 fn a_byte_is_explained() {
     let beach = Beach::log_of(9);
     let log = log(&beach);
-    let key = beach.run(WAL, &["at", &log, "0x98"]);
+    let key = beach.run(WAL, &["at", &log, "0xc8"]);
     assert_eq!(key.code, 0, "{}", key.err);
     assert_eq!(
         key.out,
         format!(
-            "{log}@0x98: batch frame at 0x70: key of #1 = \"key00000\" (field, 8 bytes from 0x97)\n"
+            "{log}@0xc8: batch frame at 0xa0: key of #1 = \"key00000\" (field, 8 bytes from 0xc7)\n"
         )
     );
-    let json = beach.run(WAL, &["at", &log, "152", "--json"]);
+    let json = beach.run(WAL, &["at", &log, "200", "--json"]);
     json.is_valid("at");
     assert_eq!(json.of_kind("region")[0]["name"], "key of #1");
 
@@ -88,8 +88,8 @@ fn a_byte_is_explained() {
     behind.is_valid("at");
     assert!(behind.err.contains("bytes"), "{}", behind.err);
 
-    beach.damage(&beach.names(".wal")[0], |bytes| bytes[0x98] ^= 0x11);
-    let damaged = beach.run(WAL, &["at", &log, "0x98"]);
+    beach.damage(&beach.names(".wal")[0], |bytes| bytes[0xc8] ^= 0x11);
+    let damaged = beach.run(WAL, &["at", &log, "0xc8"]);
     assert_eq!(damaged.code, 3);
     assert!(damaged.out.contains("unexplained"), "{}", damaged.out);
     assert_eq!(beach.run(WAL, &["at", &log, "here"]).code, 2);

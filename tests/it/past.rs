@@ -1,0 +1,191 @@
+//! Marks of the time and old logs: what a store knows of when it was written, whatever happens to it afterwards.
+
+use std::path::Path;
+
+use beachdb::inspect::past::Past;
+use beachdb::inspect::view::View;
+use beachdb::inspect::wal::{LogItem, LogRecord, read_log};
+use beachdb::runtime::Runtime;
+use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
+use beachdb::vfs::Vfs;
+use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
+use beachdb::vfs::sim::{CrashPlan, SimVfs};
+use beachdb::{Db, Durability, Error, Result, SeqNo, WriteBatch};
+
+use crate::history::{DIR, tiny};
+
+fn past(sim: &SimVfs, dir: &str) -> Result<Past> {
+    Past::of(sim, &View::take(sim, Path::new(dir))?)
+}
+
+/// The sizes of the old logs, the oldest first.
+fn old_logs(sim: &SimVfs) -> Vec<usize> {
+    let is_old = |path: &Path| path.to_string_lossy().ends_with(".wal.old");
+    sim.dump().iter().filter(|(path, _)| is_old(path)).map(|(_, bytes)| bytes.len()).collect()
+}
+
+/// Writes at random times, with flushes, merges, ingests, new manifests, kills and power cuts between them. Each write's period
+/// has the time that the test saw, in the store and in a checkpoint; and logs claim only numbers whose operation they have.
+#[test]
+fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
+    for seed in 0..30 {
+        let (mut sim, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
+        let open = |sim: &SimVfs| tiny(sim.clone(), &runtime).old_logs_size(40 << 10).open(DIR);
+        let (mut db, mut dice) = (open(&sim)?, SplitMix64::new(seed));
+        let mut writes: Vec<(SeqNo, u64, u64)> = Vec::new();
+        for step in 0..300 {
+            let (before, key) = (runtime.now_ms(), format!("{step:03}"));
+            match dice.below(40) {
+                0 => db.flush()?,
+                1 => db.wait_for_compactions()?,
+                2 => {
+                    let mut writer = db.ingest_writer()?;
+                    writer.put(key, "loaded")?;
+                    writes.push((writer.commit()?, before, runtime.now_ms()));
+                }
+                end @ 3..=5 => {
+                    let plan = CrashPlan::all(seed).nth(dice.below(8) as usize).expect("a plan");
+                    sim = if end == 3 { sim.kill() } else { sim.crash(&plan) };
+                    drop(db);
+                    db = open(&sim)?;
+                    writes.retain(|(seqno, ..)| *seqno <= db.snapshot().seqno());
+                }
+                6..=15 => runtime.sleep_us(dice.below(5_000_000)),
+                kind => {
+                    let durability =
+                        if kind < 20 { Durability::Sync } else { Durability::Buffered };
+                    let seqno =
+                        db.write(WriteBatch::new().put(key, [b'v'; 90]).clone(), durability)?;
+                    writes.push((seqno, before, runtime.now_ms()));
+                }
+            }
+        }
+        db.checkpoint("/copy")?;
+        for dir in [DIR, "/copy"] {
+            let timeline = past(&sim, dir)?.timeline;
+            for (seqno, before, after) in &writes {
+                let period =
+                    timeline.period_of(*seqno).unwrap_or_else(|| panic!("{seed}: {seqno}"));
+                let fits = period.from_ms <= *after && *before <= period.to_ms;
+                assert!(fits && period.to_ms - period.from_ms < 1000, "{seed}: {seqno} {period:?}");
+            }
+        }
+        for log in past(&sim, DIR)?.logs {
+            let Some(seqnos) = log.seqnos else { continue };
+            read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
+                let LogItem::Frame(frame) = item else { return Ok(()) };
+                for (seqno, op) in frame.content.ops().filter(|(it, _)| seqnos.contains(it)) {
+                    assert_eq!(db.get(op.key())?.as_deref(), Some(op.value()), "{seed}: {seqno}");
+                }
+                Ok(())
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Also across processes that write once each, and when the store is only opened.
+#[test]
+fn a_log_has_one_mark_a_second_at_most_and_none_without_writes() -> Result<()> {
+    let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
+    let open = || tiny(sim.clone(), &runtime).memtable_size(1 << 20).open(DIR);
+    let begun = runtime.now_ms();
+    for _ in 0..50 {
+        open()?.put("tide", "low")?;
+        runtime.sleep_us(100_000);
+    }
+    let (ended, db) = (runtime.now_ms(), open()?);
+    runtime.sleep_us(10_000_000);
+    db.sync()?;
+    runtime.run_until_idle();
+    db.close()?;
+    let mut marks = Vec::new();
+    for log in past(&sim, DIR)?.logs {
+        read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
+            if let LogItem::Frame(frame) = item
+                && let LogRecord::Time(mark) = frame.content
+            {
+                marks.push(mark.time_ms);
+            }
+            Ok(())
+        })?;
+    }
+    assert!(marks.len() >= 5 && marks.iter().all(|at| (begun..ended).contains(at)), "{marks:?}");
+    assert!(marks.windows(2).all(|pair| pair[1] - pair[0] >= 1000), "{marks:?}");
+    Ok(())
+}
+
+fn flushes(db: &Db, count: usize) -> Result<()> {
+    (0..count).try_for_each(|_| db.put("tide", "low").and_then(|_| db.flush()))
+}
+
+/// The latest ones, without a gap; the very latest even if it is too large; none if none are wanted, or after a whole compaction.
+#[test]
+fn old_logs_stay_within_their_limit() -> Result<()> {
+    for (limit, kept) in [(0, 0), (1, 1), (3 * 8192 + 1, 3), (1 << 30, 32)] {
+        let sim = SimVfs::new();
+        let options = tiny(sim.clone(), &InlineRuntime::new(1)).log_size(8192);
+        let db = options.old_logs_size(limit).open(DIR)?;
+        flushes(&db, 40)?;
+        let held = past(&sim, DIR)?.logs.into_iter().filter_map(|log| log.seqnos);
+        let held: Vec<u64> = held.map(|seqnos| seqnos.start().0).collect();
+        assert_eq!(held, (41 - kept..=40).collect::<Vec<_>>());
+        db.compact("a".."z")?;
+        assert_eq!(old_logs(&sim).len() as u64, kept);
+        db.compact_all()?;
+        assert_eq!(old_logs(&sim), [0; 0]);
+    }
+    Ok(())
+}
+
+/// A kill between the edit of a flush and the new name: the next open gives it.
+#[test]
+fn a_log_that_was_dropped_right_before_a_crash_is_kept_too() -> Result<()> {
+    let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
+    let vfs = FaultVfs::over_sim(sim.clone());
+    let db = tiny(vfs.clone(), &runtime).open(DIR)?;
+    vfs.add(once(OpKind::Rename, ".wal", FaultError::Eio));
+    flushes(&db, 1)?;
+    let sim = sim.kill();
+    assert_eq!((vfs.injected(), old_logs(&sim).len()), (1, 0));
+    tiny(sim.clone(), &runtime).open(DIR)?.close()?;
+    assert_eq!(old_logs(&sim).len(), 1);
+    Ok(())
+}
+
+fn once(op: OpKind, path: &str, error: FaultError) -> Fault {
+    Fault { op, path_contains: path.to_owned(), after: 0, times: Times::Once, error }
+}
+
+/// Wherever the disk turns out to be full, nobody hears of it if the old logs make room.
+#[test]
+fn old_logs_go_first_when_the_disk_is_full() -> Result<()> {
+    type Work = fn(&Db) -> Result<()>;
+    let cases: [(OpKind, &str, Work); 5] = [
+        (OpKind::Allocate, ".wal", |db| db.put("large", vec![0; 100_000]).map(drop)),
+        (OpKind::Write, ".wal", |db| db.put("tide", "high").map(drop)),
+        (OpKind::Create, ".wal", |db| flushes(db, 1)),
+        (OpKind::Write, ".sst", |db| flushes(db, 1)),
+        (OpKind::Write, ".sst", |db| db.compact("a".."z")),
+    ];
+    for (op, path, work) in cases {
+        let sim = SimVfs::new();
+        let vfs = FaultVfs::over_sim(sim.clone());
+        let db = tiny(vfs.clone(), &InlineRuntime::new(1)).old_logs_size(1 << 20).open(DIR)?;
+        flushes(&db, 3)?;
+        // A log that cannot grow as much as it likes tries with less.
+        let count = if op == OpKind::Allocate { 2 } else { 1 };
+        (0..count).for_each(|after| vfs.add(Fault { after, ..once(op, path, FaultError::Enospc) }));
+        work(&db)?;
+        assert!(vfs.injected() == count && old_logs(&sim).len() <= 1, "{op:?} {path}");
+    }
+    let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
+    let db = tiny(sim.clone(), &runtime).open(DIR)?;
+    flushes(&db, 1)?;
+    let sim = sim.kill();
+    let vfs = FaultVfs::over_sim(sim.clone());
+    vfs.add(once(OpKind::Allocate, ".wal", FaultError::Enospc));
+    tiny(vfs.clone(), &runtime).open(DIR)?;
+    assert!(vfs.injected() == 1 && !sim.list(Path::new(DIR))?.concat().contains(".old"));
+    Ok(())
+}
