@@ -46,6 +46,7 @@ use crate::format::ranges::RangeTombstone;
 use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;
+pub use older::LostKey;
 use survey::Surveyed;
 
 /// What a repair would do.
@@ -156,6 +157,8 @@ pub struct Repaired {
 struct Recipe {
     units: Vec<MergeUnit>,
     lost: Vec<older::LostKeys>,
+    /// Where to look for the names of lost keys.
+    view: Option<super::view::View>,
     logs: Vec<logs::LogPart>,
     /// All operations up to this one are in tables.
     in_tables: SeqNo,
@@ -246,6 +249,7 @@ pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Resul
     for path in stock.strays {
         plan.step(RepairAction::LeaveOut, &path, None, "it does not count");
     }
+    plan.recipe.view = Some(plan.as_repaired(stock.view));
     Ok(plan)
 }
 
@@ -279,7 +283,7 @@ impl RepairPlan {
         } else {
             self.arrange(surveyed, stock);
         }
-        self.recipe.lost = self.lost_keys(state);
+        self.recipe.lost = self.lost_keys(state, &stock.view.tables);
         for unit in &self.recipe.units {
             for Surveyed { table, meta, is_sound, is_mended, .. } in &unit.tables {
                 self.recipe.in_tables = self.recipe.in_tables.max(meta.max_seqno);

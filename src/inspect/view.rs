@@ -22,7 +22,7 @@ use crate::types::{FileNumber, Level};
 use crate::vfs::{File, Vfs, open_if_there};
 
 /// The open files of a store that count, and the manifest's state.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct View {
     /// The store's directory.
     pub dir: PathBuf,

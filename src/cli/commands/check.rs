@@ -25,7 +25,15 @@ pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outco
         true => Some(cover(dir, &mut report, out)?),
         false => None,
     };
-    end(&report, covered, out)
+    let status = end(&report, covered, out)?;
+    if report.damaged > 0 && !out.is_json() {
+        out.finish()?;
+        out.hint(format_args!(
+            "to see what is lost, without writing anything: beach --db {} repair",
+            dir.display()
+        ));
+    }
+    Ok(status)
 }
 
 /// Reports what the bytes of each file are for.

@@ -4,7 +4,7 @@ use super::keyspaces;
 use crate::Db;
 use crate::cli::args::RepairArgs;
 use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural};
-use crate::inspect::repair::{self, Loss, RepairAction, RepairPlan, RepairStep, Repaired};
+use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired};
 use crate::inspect::store;
 use crate::inspect::versions::KeyVersion;
 use crate::runtime::threads::ThreadRuntime;
@@ -33,6 +33,19 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
         target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut tell));
     let made = made.transpose()?.map(|made| (made, older));
     target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
+    plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
+        LostKey::Older(_) if made.is_some() => Ok(()),
+        LostKey::Older(version) => report_older(version, leaves_out, out),
+        LostKey::Missing { key, seqno, path } => {
+            out.report(
+                fields!("missing", ..key: out.key_fields(key), seqno, path: ByteString::of(path)),
+            )?;
+            let (key, path) = (out.key(key), path.display());
+            out.line(format_args!(
+                "missing   {key}#{seqno}: its last value may be lost; {path} knows the key"
+            ))
+        }
+    })?;
     conclude(args, wanted, &plan, made.as_ref(), out)?;
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
 }

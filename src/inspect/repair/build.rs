@@ -175,7 +175,9 @@ impl Build<'_> {
             tables.push(StoreTable { level: Some(*level), meta: Some(meta.clone()), ..table });
         }
         let mut writer = None;
-        older::find(tables, lost, &mut |version| {
+        let open = |range| Versions::of_tables(tables, range);
+        older::find(open, &|_| true, lost, &mut |key| {
+            let older::LostKey::Older(version) = key else { return Ok(()) };
             if let Some(seqno) = delete_at {
                 let table = self.table(&mut writer, (Level(0), &[]), true)?;
                 table.add(version.key, Trailer::new(seqno, ValueKind::Delete), &[])?;

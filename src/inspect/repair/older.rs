@@ -1,16 +1,40 @@
 //! Finds the keys whose newest version may be lost, while an older one is left: it may have been overwritten or
-//! deleted since, and shows again.
+//! deleted since, and shows again. And those of which no value is left, as far as anything knows them.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::RepairPlan;
+use super::lenient::Lenient;
 use crate::error::{Error, Result};
+use crate::format::filter::{self, Filter};
 use crate::format::keyspace::Keyspace;
 use crate::format::state::State;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::past::old_logs;
 use crate::inspect::store::number_of;
-use crate::inspect::versions::{KeyRange, KeyVersion, LastKey, Versions};
-use crate::inspect::view::StoreTable;
+use crate::inspect::table::filter_of;
+use crate::inspect::versions::{Dead, KeyRange, KeyVersion, LastKey, VersionQuery, Versions};
+use crate::inspect::view::{StoreTable, View};
 use crate::types::{Level, SeqNo};
+use crate::vfs::Vfs;
+
+/// A key whose last change may be in what a table lost.
+#[derive(Debug)]
+pub enum LostKey<'a> {
+    /// This older value is left.
+    Older(&'a KeyVersion<'a>),
+    /// No value is left. The key is known from an older tombstone, or from a file that the store no longer reads.
+    Missing {
+        /// The key as it is stored.
+        key: &'a [u8],
+        /// The sequence number of that version.
+        seqno: SeqNo,
+        /// Its file.
+        path: &'a Path,
+    },
+}
 
 /// Keys of which a table may have lost versions.
 #[derive(Debug)]
@@ -22,24 +46,73 @@ pub(super) struct LostKeys {
     newest: SeqNo,
     /// The level it was in: versions above are newer.
     level: Level,
+    /// The table's filter, which knows the lost keys too: most keys of a wide range never were in it.
+    filter: Option<Arc<Filter>>,
 }
 
 impl LostKeys {
+    /// Whether the table may have had this key of the range.
+    fn may_hold(&self, key: &[u8]) -> bool {
+        self.filter.as_ref().is_none_or(|it| it.may_contain(filter::hash(key)))
+    }
+
     /// Whether a newer version than this one may be lost.
     fn may_hide(&self, version: &KeyVersion<'_>) -> bool {
         let is_above = version.place.level() < Some(self.level);
-        !is_above && version.seqno < self.newest
+        let last_change = version.deleted_by.unwrap_or(version.seqno);
+        !is_above && last_change < self.newest && self.may_hold(version.key)
     }
 }
 
 impl RepairPlan {
+    /// Visits the keys whose last change may be in what tables lost, as far as other tables and logs know them.
+    ///
+    /// # Errors
+    /// [`Error::Io`], and those of `visit`.
+    pub fn name_lost_keys<E: From<Error>>(
+        &self,
+        vfs: &dyn Vfs,
+        visit: &mut dyn FnMut(LostKey<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let (recipe, vfs) = (&self.recipe, Lenient { vfs, mends: false });
+        let Some(view) = &recipe.view else { return Ok(()) };
+        let open = |range| {
+            let wanted = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
+            let logs = [old_logs(&vfs, view)?, view.logs.clone()].concat();
+            Versions::of_store(&vfs, &View { logs, ..view.clone() }, wanted)
+        };
+        let counts = |version: &KeyVersion<'_>| match version.place.table {
+            Some((table, _)) => table.is_live,
+            None => recipe.logs.iter().any(|part| {
+                part.log.file.path() == version.place.path
+                    && part.counts(version.seqno, recipe.in_tables)
+                    && version.dead != Some(Dead::BehindEnd)
+            }),
+        };
+        find(open, &counts, &recipe.lost, visit)
+    }
+
+    /// The damaged store with the tables and logs that the new one is made of.
+    pub(super) fn as_repaired(&self, view: View) -> View {
+        let tables = self.recipe.units.iter().flat_map(|unit| {
+            unit.tables.iter().map(|it| StoreTable {
+                level: Some(unit.level),
+                meta: Some(it.meta.clone()),
+                is_live: true,
+                ..it.table.clone()
+            })
+        });
+        let logs = self.recipe.logs.iter().map(|part| part.log.clone());
+        View { tables: tables.collect(), logs: logs.collect(), ..view }
+    }
+
     /// The keys that tables lost, as far as they are known, by their first key.
-    pub(super) fn lost_keys(&self, state: Option<&State>) -> Vec<LostKeys> {
+    pub(super) fn lost_keys(&self, state: Option<&State>, files: &[StoreTable]) -> Vec<LostKeys> {
         let units = self.recipe.units.iter();
         let left = units.flat_map(|unit| unit.tables.iter().map(|it| (unit.level, &it.meta)));
         let tables = state.into_iter().flat_map(State::tables).chain(left);
         let tables: BTreeMap<_, _> = tables.map(|(level, it)| (it.number, (level, it))).collect();
-        let mut lost = Vec::new();
+        let (mut lost, mut filters) = (Vec::new(), BTreeMap::new());
         for loss in &self.losses {
             let table = tables.get(&number_of(&loss.path));
             let (Some((level, meta)), Some((first, last))) = (table, &loss.keys) else { continue };
@@ -50,39 +123,67 @@ impl RepairPlan {
                 (None, _) => meta.smallest.user.clone(),
             };
             let (last, newest, level) = (last.clone(), meta.max_seqno, *level);
-            lost.push(LostKeys { first, last, newest, level });
+            let filter = filters.entry(meta.number).or_insert_with(|| {
+                // With damage beyond its data blocks, nothing is left out for the filter's sake.
+                let is_worse = |it: &Finding| it.path == loss.path && it.code != Code::BlockDamaged;
+                let table = files.iter().find(|table| table.number == meta.number)?;
+                let filter = filter_of(&*table.file, meta.id)?;
+                (!self.findings.iter().any(is_worse)).then(|| Arc::new(filter))
+            });
+            lost.push(LostKeys { first, last, newest, level, filter: filter.clone() });
         }
         lost.sort_by(|a, b| a.first.cmp(&b.first));
         lost
     }
 }
 
-/// Visits the value of each key in these tables that may have had a newer version in what is lost.
+/// Visits each key that may have had a newer version in what is lost. `open` gives the versions in a range; `counts` says
+/// whether the new store has one.
 pub(super) fn find<E: From<Error>>(
-    tables: Vec<StoreTable>,
+    open: impl FnOnce(KeyRange) -> Result<Versions>,
+    counts: &dyn Fn(&KeyVersion<'_>) -> bool,
     lost: &[LostKeys],
-    visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
+    visit: &mut dyn FnMut(LostKey<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let Some(first) = lost.first() else { return Ok(()) };
     let last = lost.iter().map(|lost| &lost.last).max();
     let to = last.map(|last| [last, &[0][..]].concat());
     let range = KeyRange { from: Some(first.first.clone()), to };
-    let mut versions = Versions::of_tables(tables, range)?;
+    let mut versions = open(range)?;
     let mut later = lost.iter().peekable();
     let mut around: Vec<&LostKeys> = Vec::new();
     let mut key = LastKey::default();
-    while let Some(version) = versions.next()? {
-        if !key.move_to(version.key) {
+    // The current key is missing, unless a version of it counts; whether one did.
+    let (mut missing, mut is_decided) = (None::<(Vec<u8>, SeqNo, PathBuf)>, false);
+    loop {
+        let version = versions.next()?;
+        let is_new = version.is_none_or(|version| key.move_to(version.key));
+        if let Some((key, seqno, path)) = missing.take_if(|_| is_new) {
+            visit(LostKey::Missing { key: &key, seqno, path: &path })?;
+        }
+        let Some(version) = version else { return Ok(()) };
+        is_decided &= !is_new;
+        if is_decided || Keyspace::split(version.key).0 == Keyspace::SYSTEM {
             continue;
         }
         while let Some(begun) = later.next_if(|lost| *lost.first <= *version.key) {
             around.push(begun);
         }
         around.retain(|lost| *version.key <= *lost.last);
-        let is_users = Keyspace::split(version.key).0 != Keyspace::SYSTEM;
-        if is_users && version.is_value() && around.iter().any(|lost| lost.may_hide(&version)) {
-            visit(&version)?;
+        let known = || Some((version.key.to_vec(), version.seqno, version.place.path.to_owned()));
+        is_decided = counts(&version);
+        if !is_decided {
+            let had = |lost: &&LostKeys| version.seqno <= lost.newest && lost.may_hold(version.key);
+            if is_new && version.is_value() && around.iter().any(had) {
+                missing = known();
+            }
+        } else if !around.iter().any(|lost| lost.may_hide(&version)) {
+            missing = None;
+        } else if version.is_value() {
+            missing = None;
+            visit(LostKey::Older(&version))?;
+        } else {
+            missing = missing.or_else(known);
         }
     }
-    Ok(())
 }

@@ -11,6 +11,7 @@ use crate::format::key::Trailer;
 use crate::format::table::Handle;
 use crate::inspect::finding::Finding;
 use crate::table::Index;
+use crate::types::FileId;
 use crate::vfs::File;
 
 /// One step of a lookup.
@@ -83,6 +84,12 @@ pub fn get<E: From<Error>>(
     let passed = answer == FilterAnswer::Passes;
     totals.false_positive = passed && totals.versions == 0 && totals.damaged == 0;
     Ok(totals)
+}
+
+/// The filter of a table, if it has one that is intact and the file is the one with this id.
+pub(in crate::inspect) fn filter_of(file: &dyn File, id: FileId) -> Option<filter::Filter> {
+    let parts = Parts::read(file).ok().filter(|parts| parts.report.id == Some(id))?;
+    parts.filter.value.filter(|filter| filter.line_count() > 0)
 }
 
 fn answer(parts: &Parts<'_>, user: &[u8]) -> FilterAnswer {

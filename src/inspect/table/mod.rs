@@ -30,6 +30,7 @@ use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
 
 pub use footer::FooterReport;
+pub(super) use get::filter_of;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};
 pub use histogram::{Histogram, Sizes};
 pub use layout::{BytePlace, PartBytes, at, layout, part};

@@ -42,8 +42,8 @@ fn damaged() -> Beach {
     beach
 }
 
-/// Exactly the keys that have an older value and lie in the lost block's range are listed, as text and as JSON, and are
-/// there; what was written later is not among them, nor what is outside.
+/// Exactly the keys that have an older value and were in the lost block are listed, as text and as JSON, and are there; what
+/// was written later is not among them, nor what is outside, nor `eve`, which is only within its range.
 #[test]
 fn keys_that_may_be_outdated_are_listed() {
     let beach = damaged();
@@ -51,16 +51,44 @@ fn keys_that_may_be_outdated_are_listed() {
     ran.is_valid("repair");
     let older = ran.of_kind("older");
     let keys: Vec<_> = older.iter().map(|it| it["key"].as_str().expect("a key")).collect();
-    assert_eq!((ran.code, keys), (6, vec!["ada", "bob", "dan", "eve"]), "{}", ran.out);
-    assert_eq!((&older[0]["seqno"], &ran.of_kind("summary")[0]["older"]), (&1.into(), &4.into()));
+    assert_eq!((ran.code, keys), (6, vec!["ada", "bob", "dan"]), "{}", ran.out);
+    assert_eq!((&older[0]["seqno"], &ran.of_kind("summary")[0]["older"]), (&1.into(), &3.into()));
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
     assert!(text.out.contains("\nolder     ada#1: "), "{}", text.out);
-    assert!(text.out.trim_end().ends_with("1 loss; 4 keys may be outdated"), "{}", text.out);
+    assert!(text.out.trim_end().ends_with("1 loss; 3 keys may be outdated"), "{}", text.out);
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "ada\told\nbob\told\ndan\told\neve\told\nkate\tnewest\nzoe\told\n");
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
-    assert!(text.out.trim_end().ends_with("1 loss; 4 keys left out"), "{}", text.out);
-    assert_eq!(beach.run(BEACH, &["--db", "lean", "scan"]).out, "kate\tnewest\nzoe\told\n");
+    assert!(text.out.trim_end().ends_with("1 loss; 3 keys left out"), "{}", text.out);
+    assert_eq!(
+        beach.run(BEACH, &["--db", "lean", "scan"]).out,
+        "eve\told\nkate\tnewest\nzoe\told\n"
+    );
+}
+
+/// The plan names keys too: one with an older value, one that only a tombstone knows, and one that only an old log knows.
+/// Without the table's filter, it names all of the range.
+#[test]
+fn a_plan_names_the_lost_keys_that_anything_knows() {
+    let beach = Beach::new();
+    let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
+    db.put("ada", "old").and(db.delete("bob")).and(db.put("cy", "kept")).expect("writes");
+    db.flush().expect("flush");
+    db.put("ada", "new").and(db.put("bob", "new")).and(db.put("dan", "new")).expect("writes");
+    db.flush().and(db.close()).expect("flush");
+    let newest = beach.names(".sst").pop().expect("a table");
+    beach.damage(&newest, |bytes| bytes[8..16].fill(b'x'));
+    let check = beach.run(BEACH, &["--db", "sand", "check"]);
+    assert!(check.err.contains("beach --db sand repair"), "{}", check.err);
+    let named = || {
+        let ran = beach.run(BEACH, &["--db", "sand", "repair", "--json"]);
+        ran.is_valid("repair");
+        let keys = |kind| ran.of_kind(kind).iter().map(|it| it["key"].to_string()).collect();
+        ["older", "missing"].map(keys).map(|keys: String| keys.replace('"', ""))
+    };
+    assert_eq!(named(), ["ada", "bobdan"]);
+    fs::remove_file(beach.path(&newest)).expect("it is there");
+    assert_eq!(named(), ["adacy", "bobdan"]);
 }
 
 /// The same repair without those keys: what may have been deleted is gone, and the new store is sound.
@@ -74,9 +102,9 @@ fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
         Ok::<(), Error>(())
     };
     plan.apply_with(&OsVfs, &new, &ThreadRuntime::default(), true, &mut count)?;
-    assert_eq!(older, 4);
+    assert_eq!(older, 3);
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
-    assert_eq!(scan.out, "kate\tnewest\nzoe\told\n");
+    assert_eq!(scan.out, "eve\told\nkate\tnewest\nzoe\told\n");
     let check = beach.run(BEACH, &["--db", "new", "check", "--coverage"]);
     assert_eq!(check.code, 0, "{}", check.out);
     let db = Db::open(&new)?;
