@@ -29,6 +29,9 @@ const WIDTHS: &[u64] = &[
 /// The most time buckets to show.
 const BUCKETS_MAX: usize = 24;
 
+/// The most buckets from the first edit to the last, with the empty ones: a few edits far apart do not get steps of 1 ms.
+const SPAN_MAX: u64 = 100;
+
 /// The traffic of a history. Pass it the events in order.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
@@ -116,7 +119,10 @@ impl Summary {
         bucket.traffic.add(&traffic);
         bucket.tables = applied.state.tables().count() as u64;
         bucket.bytes = sizes(applied.state.tables().map(|(_, table)| table.size));
-        while self.by_time.len() > BUCKETS_MAX && self.width + 1 < WIDTHS.len() {
+        let span_ms = last.max(time) - first.min(time);
+        while (self.by_time.len() > BUCKETS_MAX || span_ms / self.width_ms() > SPAN_MAX)
+            && self.width + 1 < WIDTHS.len()
+        {
             self.widen();
         }
     }

@@ -205,6 +205,18 @@ fn the_traffic_adds_up() {
     assert!(text.out.contains("write amplification"), "{}", text.out);
 }
 
+/// A few edits, most of them close together, are summed up in steps that suit the whole history.
+#[test]
+fn the_steps_of_a_summary_suit_its_length() {
+    let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
+    let options = Options::new().vfs(Arc::new(vfs.clone())).runtime(Arc::new(runtime.clone()));
+    let db = options.open("db").expect("open");
+    beachdb::runtime::Runtime::sleep_us(&runtime, 53_000_000);
+    db.put("a", "1").and_then(|_| db.flush()).and(db.close()).expect("a table");
+    let ran = on_disk(&vfs).run(MANIFEST, &["summarize", "sand", "--json"]);
+    assert_eq!(ran.of_kind("summary")[0]["bucket_ms"], 1000);
+}
+
 /// Without the oldest manifests, and without one in the middle: every command reports which edits
 /// are missing, and shows the same as before for the rest.
 #[test]

@@ -4,14 +4,57 @@ use std::path::Path;
 
 use super::print;
 use crate::cli::dump::verdict;
-use crate::cli::{Dump, Outcome, Status, fields, plural};
-use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem};
-use crate::vfs::{Access, Vfs};
+use crate::cli::{ByteString, Dump, Outcome, Status, fields, plural};
+use crate::inspect::store::{self, Live};
+use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
+use crate::vfs::{Access, File, Vfs};
 
-/// Looks a key up in one table.
+/// Looks a key up in one table, or in those of a store.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
-    let file = dump.vfs.open(path, Access::Read)?;
-    let totals = table::get(&*file, user, &mut |item| print(&mut dump, &item))?;
+    let totals = match store::is_dir(&dump.vfs, path) {
+        true => in_store(&mut dump, path, user)?,
+        false => {
+            let file = dump.vfs.open(path, Access::Read)?;
+            in_table(&mut dump, &*file, user)?
+        }
+    };
+    let found = if totals.versions > 0 { Status::Done } else { Status::Negative };
+    let damage = if totals.damaged > 0 { Status::Damage } else { Status::Done };
+    if !dump.is_cut {
+        dump.out.summary(totals)?;
+    }
+    Ok(dump.status.combine(found).combine(damage))
+}
+
+fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> Outcome<GetTotals> {
+    let may_hold = |Live { tables, state, .. }| {
+        let Some(state) = state else { return tables };
+        let around = state
+            .tables()
+            .filter(|(_, it)| (&*it.smallest.user..=&*it.largest.user).contains(&user));
+        around.map(|(level, it)| (dir.join(format!("{}.sst", it.number)), Some(level))).collect()
+    };
+    let mut all = GetTotals::default();
+    dump.all(&[dir.to_owned()], may_hold, |dump, file, level| {
+        dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
+        let level = level.map_or(String::new(), |level| format!(" {level}"));
+        dump.out.line(format_args!("{}{level}", file.path().display()))?;
+        let totals = in_table(dump, file, user)?;
+        all.versions += totals.versions;
+        all.blocks += totals.blocks;
+        all.damaged += totals.damaged;
+        all.false_positive |= totals.false_positive;
+        Ok(true)
+    })?;
+    if all.versions == 0 && !dump.is_cut {
+        dump.out.finish()?;
+        dump.out.hint("no table has the key; `beach find` looks into the logs too");
+    }
+    Ok(all)
+}
+
+fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> Outcome<GetTotals> {
+    let totals = table::get(file, user, &mut |item| print(dump, &item))?;
     if totals.false_positive {
         dump.out.line("the filter let the key pass: a false positive")?;
     }
@@ -20,9 +63,7 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
         let key = dump.quoted_key(user);
         dump.out.line(format!("{key} is not in the table; searched {blocks}"))?;
     }
-    let found = if totals.versions > 0 { Status::Done } else { Status::Negative };
-    let damage = if totals.damaged > 0 { Status::Damage } else { Status::Done };
-    dump.out.end(found.combine(damage), totals)
+    Ok(totals)
 }
 
 fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> Outcome<()> {

@@ -58,7 +58,8 @@ pub(crate) enum TableVerb {
     },
     /// Look up a key: what the filter says, which block may hold it, and every version
     Get {
-        /// The table
+        /// The table, or a store's directory for all its tables that may hold the key
+        #[arg(value_name = "FILE|DIR")]
         file: PathBuf,
         /// The key
         key: OsString,

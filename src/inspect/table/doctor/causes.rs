@@ -123,7 +123,12 @@ fn displaced(
         let is_late = position == 0 || index.compare(position - 1, &user, Trailer::LAST).is_lt();
         is_late && index.compare(position, &user, Trailer::FIRST).is_ge()
     });
-    (!is_ours).then_some(DamageCause::Foreign)
+    // What all its keys begin with is stored once. If that was overwritten, the sequence numbers are still this table's.
+    let table = parts.properties.value.as_ref()?;
+    let is_strange = (0..block.count()).map(|entry| block.trailer(entry)).all(|trailer| {
+        trailer.kind().is_some() && !(table.min_seqno..=table.max_seqno).contains(&trailer.seqno())
+    });
+    (is_strange && !is_ours).then_some(DamageCause::Foreign)
 }
 
 /// Searches for the sectors of unexplained parts, in this file and in others.

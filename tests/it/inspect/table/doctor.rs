@@ -255,22 +255,25 @@ fn bytes_from_elsewhere_are_traced() {
     assert_eq!(examined(&damaged)[0].causes, [DamageCause::Unknown]);
 }
 
-/// A few bytes of a block are overwritten, at many places after what all its keys begin with: that is never taken for a
+/// A few bytes of a block are overwritten, in what all its keys begin with and at many other places: that is never taken for a
 /// block from another file.
 #[test]
 fn a_block_overwritten_in_part_is_no_stranger() {
     let bytes = large(9, 0);
     let hit = part(&bytes, "data block 1");
-    for at in (hit.offset as usize + 24..hit.end as usize - 4).step_by(31) {
+    let (start, end) = (hit.offset as usize, hit.end as usize);
+    for at in (start..start + 24).chain((start + 24..end - 4).step_by(31)) {
         let mut damaged = bytes.clone();
         damaged[at..at + 4].copy_from_slice(b"XXXX");
         let diagnoses = examined(&damaged);
         assert!(diagnoses.iter().all(|it| !it.causes.contains(&DamageCause::Foreign)), "{at}");
     }
     let one = [(b"a".to_vec(), 1, Some(b"f7Kq9ZxL2m".to_vec()))];
-    let mut damaged = table(9, 4096, Compression::None, one.to_vec());
-    damaged[9..13].copy_from_slice(b"XXXX");
-    assert_eq!(examined(&damaged)[0].causes, [DamageCause::Unknown]);
+    for (at, bytes) in [(9, b"XXXX"), (8, b"zzzz")] {
+        let mut damaged = table(9, 4096, Compression::None, one.to_vec());
+        damaged[at..at + 4].copy_from_slice(bytes);
+        assert_eq!(examined(&damaged)[0].causes, [DamageCause::Unknown]);
+    }
 }
 
 /// A filter that lacks a key but has a correct checksum was written that way: no fix is made up.
