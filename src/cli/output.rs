@@ -234,11 +234,18 @@ impl Output {
         fields!(kind, ..key, value, ..attributes, to)
     }
 
-    /// A stored key in text output: `users:ada`, or `ada` in the default keyspace.
+    /// A stored key in text output: `[users] ada`, or `ada` in the default keyspace. Brackets of a key or a name that could
+    /// be taken for these are escaped.
     pub(crate) fn key(&self, stored: &[u8]) -> String {
         let KeyFields { keyspace, key } = self.key_fields(stored);
         let key = self.user_key(key.0);
-        keyspace.map_or_else(|| key.clone(), |keyspace| format!("{keyspace}:{key}"))
+        match (keyspace, key.strip_prefix('[')) {
+            (Some(name), _) => {
+                format!("[{}] {key}", name.replace('\\', r"\\").replace(']', r"\x5d"))
+            }
+            (None, Some(rest)) if rest.contains("] ") => format!(r"\x5b{rest}"),
+            (None, _) => key,
+        }
     }
 
     /// Writes bytes unchanged.

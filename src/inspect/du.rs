@@ -28,6 +28,85 @@ pub struct PrefixSum {
     pub tombstones: Sum,
 }
 
+impl PrefixSum {
+    /// Bytes of all its versions.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.live.bytes + self.shadowed.bytes + self.tombstones.bytes
+    }
+}
+
+/// Where the prefix of a key ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PrefixCut {
+    /// After this many bytes. Prefixes are reported in key order.
+    Bytes(usize),
+    /// After this many occurrences of a separator, or after the last one if there are fewer; a key without one has the empty
+    /// prefix. A prefix is reported after the longer ones that begin with it.
+    Separator(Vec<u8>, usize),
+}
+
+impl PrefixCut {
+    /// The prefix of a stored key, with its keyspace.
+    fn of<'k>(&self, stored: &'k [u8]) -> &'k [u8] {
+        let size = match self {
+            PrefixCut::Bytes(size) => *size,
+            PrefixCut::Separator(separator, depth) => {
+                let key = Keyspace::split(stored).1;
+                let next = |end: &usize| {
+                    let at = (*end..key.len()).find(|at| key[*at..].starts_with(separator))?;
+                    Some(at + separator.len())
+                };
+                std::iter::successors(next(&0), next).take(*depth).last().unwrap_or(0)
+            }
+        };
+        Keyspace::first_bytes(stored, size)
+    }
+}
+
+/// The largest of any number of prefixes, and the sum of the others.
+#[derive(Debug)]
+pub struct LargestPrefixes {
+    limit: usize,
+    /// At most twice the limit.
+    largest: Vec<PrefixSum>,
+    others: (u64, PrefixSum),
+}
+
+impl LargestPrefixes {
+    /// Keeps this many.
+    #[must_use]
+    pub fn new(limit: usize) -> LargestPrefixes {
+        LargestPrefixes { limit, largest: Vec::new(), others: Default::default() }
+    }
+
+    /// Takes one more.
+    pub fn add(&mut self, sum: &PrefixSum) {
+        self.largest.push(sum.clone());
+        if self.largest.len() / 2 >= self.limit {
+            self.trim();
+        }
+    }
+
+    /// The largest first; then how many others there are, and their sum.
+    #[must_use]
+    pub fn finish(mut self) -> (Vec<PrefixSum>, (u64, PrefixSum)) {
+        self.trim();
+        (self.largest, self.others)
+    }
+
+    fn trim(&mut self) {
+        self.largest.sort_by(|a, b| b.bytes().cmp(&a.bytes()).then(a.prefix.cmp(&b.prefix)));
+        let (count, others) = &mut self.others;
+        for sum in self.largest.drain(self.limit.min(self.largest.len())..) {
+            *count += 1;
+            others.live.add(sum.live.bytes, sum.live.count);
+            others.shadowed.add(sum.shadowed.bytes, sum.shadowed.count);
+            others.tombstones.add(sum.tombstones.bytes, sum.tombstones.count);
+        }
+    }
+}
+
 /// Something to report during the count.
 #[derive(Debug)]
 pub enum DuItem<'a> {
@@ -51,11 +130,11 @@ pub struct Du {
 }
 
 /// Counts every byte in a store's directory, but not in subdirectories. With `by_prefix`, also sums
-/// up keys by their first bytes, as many as that, in key order and by keyspace.
+/// up keys by their keyspace and prefix.
 pub fn du<E: From<Error>>(
     vfs: &dyn Vfs,
     view: &View,
-    by_prefix: Option<usize>,
+    by_prefix: Option<PrefixCut>,
     wanted: VersionQuery,
     visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
 ) -> Result<Du, E> {
@@ -63,7 +142,7 @@ pub fn du<E: From<Error>>(
     let mut count = DuCounter {
         du: Du::default(),
         by_prefix,
-        prefix: None,
+        prefixes: Vec::new(),
         key: LastKey::default(),
         decided: false,
     };
@@ -72,8 +151,11 @@ pub fn du<E: From<Error>>(
     while more {
         let version = versions.next()?;
         more = version.is_some();
-        if let Some(done) = version.and_then(|version| count.version(&version)) {
-            visit(DuItem::Prefix(&done))?;
+        if let Some(version) = version {
+            while let Some(done) = count.turn_to(version.key) {
+                visit(DuItem::Prefix(&done))?;
+            }
+            count.version(&version);
         }
         for finding in versions.take_findings() {
             count.du.damaged += u64::from(finding.is_damage());
@@ -83,7 +165,7 @@ pub fn du<E: From<Error>>(
             visit(DuItem::Progress(progress))?;
         }
     }
-    if let Some(last) = &count.prefix {
+    for last in count.prefixes.iter().rev() {
         visit(DuItem::Prefix(last))?;
     }
     count.du.sums.add_all(versions.overhead());
@@ -92,18 +174,17 @@ pub fn du<E: From<Error>>(
 
 struct DuCounter {
     du: Du,
-    by_prefix: Option<usize>,
-    prefix: Option<PrefixSum>,
+    by_prefix: Option<PrefixCut>,
+    /// Prefixes that may get more keys, each the beginning of the next; the last is the current key's.
+    prefixes: Vec<PrefixSum>,
     /// The last version's key, and whether the version that a read returns was already seen.
     key: LastKey,
     decided: bool,
 }
 
 impl DuCounter {
-    /// Counts a version; returns the previous prefix if it is complete.
-    fn version(&mut self, version: &KeyVersion<'_>) -> Option<PrefixSum> {
+    fn version(&mut self, version: &KeyVersion<'_>) {
         self.decided &= !self.key.move_to(version.key);
-        let done = self.turn_to(version.key);
         let in_log = version.place.table.is_none();
         if version.dead.is_some() {
             // Operations past the end that recovery found are counted with the log.
@@ -111,7 +192,7 @@ impl DuCounter {
             if version.dead != Some(Dead::BehindEnd) {
                 self.du.sums.add(reason, version.bytes, 1);
             }
-            return done;
+            return;
         }
         let is_first = !std::mem::replace(&mut self.decided, true);
         let (reason, in_prefix) = match (version.kind, is_first) {
@@ -124,20 +205,27 @@ impl DuCounter {
             }
         };
         self.du.sums.add(reason[usize::from(in_log)], version.bytes, 1);
-        if let Some(prefix) = &mut self.prefix {
+        if let Some(prefix) = self.prefixes.last_mut() {
             let sums = [&mut prefix.live, &mut prefix.shadowed, &mut prefix.tombstones];
             sums[in_prefix].add(version.bytes, 1);
         }
-        done
     }
 
-    /// Starts a new prefix if `key` has another; returns the previous one.
+    /// Returns the prefixes that are complete before `key`, one a call; then starts the key's own, if it is new.
     fn turn_to(&mut self, key: &[u8]) -> Option<PrefixSum> {
-        let prefix = Keyspace::first_bytes(key, self.by_prefix?);
-        if self.prefix.as_ref().is_some_and(|sum| sum.prefix == prefix) {
-            return None;
+        let cut = self.by_prefix.as_ref()?;
+        let prefix = cut.of(key);
+        match self.prefixes.last() {
+            Some(last) if last.prefix == prefix => return None,
+            // Keys with fewer separators come before and after those with more.
+            Some(last)
+                if matches!(cut, PrefixCut::Bytes(_)) || !prefix.starts_with(&last.prefix) =>
+            {
+                return self.prefixes.pop();
+            }
+            _ => self.prefixes.push(PrefixSum { prefix: prefix.to_vec(), ..PrefixSum::default() }),
         }
-        self.prefix.replace(PrefixSum { prefix: prefix.to_vec(), ..PrefixSum::default() })
+        None
     }
 
     /// Counts files that are not broken down further.

@@ -23,7 +23,7 @@ use super::player::{StoreFiles, store_files};
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::coverage::coverage;
 use crate::inspect::diff;
-use crate::inspect::du::du;
+use crate::inspect::du::{PrefixCut, du};
 use crate::inspect::find::{Sought, find};
 use crate::inspect::frames::Expect;
 use crate::inspect::manifest::history::ManifestHistory;
@@ -162,7 +162,9 @@ fn inspect(vfs: &SimVfs) -> Result<()> {
         assert!(ended.is_err() || totals.is_equal(), "a store differs from itself");
     }
     let view = View::take(vfs, dir)?;
-    let _ = du(vfs, &view, Some(1), VersionQuery::default(), &mut |_| Ok::<(), Error>(()));
+    let _ = du(vfs, &view, Some(PrefixCut::Bytes(1)), VersionQuery::default(), &mut |_| {
+        Ok::<(), Error>(())
+    });
     let _ = find(vfs, &view, Sought::Key(b"key005"), 0, &mut |_| Ok::<(), Error>(()));
     let _ = find(vfs, &view, Sought::Prefix(b""), 1 << 41, &mut |_| Ok::<(), Error>(()));
     Ok(())

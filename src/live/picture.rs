@@ -393,7 +393,8 @@ pub(crate) fn traced(
         let (seq, size, deleted) = (found.map(|it| it.0), found.map(|it| it.1), found.map(|it| it.2));
         let from = step.block.map(|block| if block.cached { "cache" } else { "disk" });
         let block = step.block.map(|block| block.position);
-        fields!(place, n, level, outcome, seq, size, deleted, block, from, opened: step.was_opened.then_some(true), us: step.ns as f64 / 1000.0)
+        let more = answer.map(|_| in_detail(step));
+        fields!(place, n, level, outcome, seq, size, deleted, block, from, opened: step.was_opened.then_some(true), us: step.ns as f64 / 1000.0, ..more)
     }).collect();
     let last = trace.steps.last().map(|step| step.outcome);
     let is_there = matches!(last, Some(TraceOutcome::Found { kind, .. }) if !kind.is_some_and(ValueKind::is_tombstone));
@@ -405,10 +406,26 @@ pub(crate) fn traced(
         p: place,
         value: answer.flatten().map(shown),
         expired: is_expired.then_some(true),
+        deleted_by: trace.deleted_by.filter(|_| answer.is_some()),
         seq: trace.seqno.0,
         us: trace.ns as f64 / 1000.0,
         steps,
     ))
+}
+
+/// What else `beach explain get` shows of a step.
+fn in_detail(step: &crate::TraceStep) -> impl Serialize {
+    let (immutable, tables) = match step.place {
+        TracePlace::Immutable(number) => (Some(number), None),
+        TracePlace::Level(_, count) => (None, Some(count)),
+        TracePlace::Memtable | TracePlace::Table { .. } => (None, None),
+    };
+    let kind = match step.outcome {
+        TraceOutcome::Found { kind, .. } => kind,
+        _ => None,
+    };
+    let block = step.block.map(|block| fields!(block_offset: block.offset, block_size: block.size));
+    fields!(immutable, tables, kind, ..block, bytes_read: step.bytes_read)
 }
 
 fn written(seq: u64, op: Op<'_>, (log, at, size): (u64, u64, u64)) -> Vec<u8> {

@@ -89,6 +89,13 @@ impl Caller {
         }
     }
 
+    /// The same with a timeout for replies; whether the server is alive shows at the first request.
+    pub(crate) fn beside_with_patience(dir: &Path, patience: Duration) -> Option<Caller> {
+        let stream = UnixStream::connect(&SocketPlace::taken(dir)?.path).ok()?;
+        stream.set_read_timeout(Some(patience)).ok()?;
+        Some(Caller::over(stream))
+    }
+
     fn over(stream: impl Read + Write + Send + 'static) -> Caller {
         Caller { reader: BufReader::new(Box::new(stream)), requests: Vec::new() }
     }

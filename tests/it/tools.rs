@@ -24,6 +24,7 @@ mod signals;
 mod stores;
 mod terminal;
 mod tour;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,6 +1,7 @@
 //! The verbs of `beach` and their arguments.
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -95,9 +96,11 @@ pub(crate) enum Verb {
     /// such keys are listed, with an estimate of the bytes those keys take up. The column `of raw` is the
     /// file size divided by the size of its keys and values: well below 1, they compress well.
     Lsm(RangeArgs),
-    /// Show statistics about the store
-    Stats,
+    /// Show statistics about the store; with --watch, whether it is keeping up, like `top`
+    Stats(StatsArgs),
     /// Verify all checksums and invariants of the store and report every problem
+    ///
+    /// To see which keys the damage has cost, run `beach repair`: without -o it writes nothing.
     Check {
         /// Also account for every byte of every file
         #[arg(long)]
@@ -107,17 +110,17 @@ pub(crate) enum Verb {
     Find(FindArgs),
     /// Explain how a get runs, or what a finding's code means
     Explain(ExplainArgs),
-    /// Show what takes up space in the store
-    Du {
-        /// Group by the first N bytes of the keys; 0 groups by keyspace
-        #[arg(long, value_name = "N")]
-        by_prefix: Option<usize>,
-    },
+    /// Show what takes up space in the store, or which prefixes do
+    Du(DuArgs),
     /// Show how two stores, checkpoints or tables differ; exit with 1 if they do
     ///
     /// Keyspaces are matched by name, or by number where names are not available, as in tables.
     Diff(DiffArgs),
-    /// Show how to repair a damaged store; with -o, write a repaired copy
+    /// Show which keys a damaged store has lost and how to repair it; with -o, write a repaired copy
+    ///
+    /// A `lost` line has the range of keys that a damaged place held. The keys in it that other tables or logs know are
+    /// named: `older` if an older value is left, `missing` if none is. Only a backup knows the rest: compare it with the
+    /// repaired copy by `beach diff`.
     Repair(RepairArgs),
     /// Benchmark a store or a server: throughput, latency and resource use
     Bench(Box<BenchArgs>),
@@ -141,6 +144,9 @@ pub(crate) enum Verb {
         /// Build the store here and keep it [default: a temporary directory]
         #[arg(long)]
         dir: Option<PathBuf>,
+        /// Wait for Enter between the steps, to talk about them or to look into the store of --dir
+        #[arg(long)]
+        pause: bool,
     },
     /// Print a completion script for a shell
     Completions {
@@ -209,6 +215,9 @@ pub(crate) struct DelArgs {
     /// The keys; they are deleted atomically
     #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to"])]
     pub keys: Vec<OsString>,
+    /// Delete the one KEY only if this is its current value, as to release a lock; otherwise exit with 1
+    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to", "no_sync"])]
+    pub if_equals: Option<OsString>,
     /// Delete all keys with this prefix
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
@@ -326,10 +335,48 @@ pub(crate) struct ExplainArgs {
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ExplainVerb {
     /// Run a get and show every table, filter and block that it looks at
+    ///
+    /// If a server has the store open, the get runs there, with the server's cache; in a cluster, on the leader. Otherwise it
+    /// runs in this process, which has nothing cached. How long a server's clients wait is shown by `beach stats --watch`.
     Get {
         /// The key
         key: OsString,
     },
+}
+
+/// `stats`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct StatsArgs {
+    /// Show writes and reads a second, compaction debt and its trend, and stalls, every SECS seconds [default: 1]
+    ///
+    /// Asks the server that has the store open, or else reads the files, which do not show reads and stalls. On a terminal
+    /// the screen is redrawn; otherwise each step is a line.
+    #[arg(long, value_name = "SECS", num_args = 0..=1, default_missing_value = "1", value_parser = parse_step)]
+    pub watch: Option<Duration>,
+    /// With --watch, end after N steps
+    #[arg(long, value_name = "N", requires = "watch")]
+    pub count: Option<u64>,
+}
+
+fn parse_step(text: &str) -> Result<Duration, String> {
+    let step = Some(parse_duration(text)?).filter(|step| step.as_millis() >= 10);
+    step.ok_or_else(|| "a step takes at least 0.01 seconds".to_owned())
+}
+
+/// `du`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DuArgs {
+    /// Group keys by what they have up to a separator, like `:`, the largest first; or by their first N bytes
+    ///
+    /// With a number, every prefix has a line of plain numbers, in key order; 0 groups by keyspace.
+    #[arg(long, value_name = "SEPARATOR|N")]
+    pub by_prefix: Option<OsString>,
+    /// Cut at the Nth separator instead of the first
+    #[arg(long, value_name = "N", requires = "by_prefix")]
+    pub depth: Option<NonZeroUsize>,
+    /// Show the N largest prefixes, and the others as one [default with a separator: 20]
+    #[arg(long, value_name = "N", requires = "by_prefix")]
+    pub limit: Option<usize>,
 }
 
 /// `diff`.
@@ -342,6 +389,9 @@ pub(crate) struct DiffArgs {
     /// Print the operations that turn A into B, for `beach apply`
     #[arg(long)]
     pub as_ops: bool,
+    /// Compare only keys with this prefix; like --from and --to, in the keyspace of --in
+    #[arg(long, allow_hyphen_values = true)]
+    pub prefix: Option<OsString>,
     #[command(flatten)]
     pub range: RangeArgs,
 }

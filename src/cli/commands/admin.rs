@@ -2,6 +2,7 @@
 
 mod compact;
 mod lsm;
+mod watch;
 
 use std::path::Path;
 
@@ -9,6 +10,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::session;
+use crate::cli::args::StatsArgs;
 use crate::cli::{Args, Nullable, Outcome, Output, Status, TextTable, fields, plural, size};
 use crate::vfs::os::OsVfs;
 use crate::{Db, Level, Stats};
@@ -44,7 +46,10 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcom
 ///
 /// Counters of a single process (syncs, stalls, cache hits) are left out: they are zero in a process that
 /// has just opened the store.
-pub(super) fn stats(args: &Args, out: &mut Output) -> Outcome {
+pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcome {
+    if let Some(every) = wanted.watch {
+        return watch::watch(args, every, wanted.count, out);
+    }
     let db = session::open_reader(args, out)?;
     let (figures, stats) = (figures(&db), db.stats());
     let mut table = TextTable::new("figure\tvalue");

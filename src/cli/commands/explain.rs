@@ -1,5 +1,8 @@
 //! `explain`: traces a get, and prints the pages about findings.
 
+#[cfg(feature = "server")]
+mod served;
+
 use std::ffi::OsStr;
 
 use crate::cli::args::{ExplainArgs, ExplainVerb};
@@ -45,16 +48,31 @@ fn codes(out: &mut Output) -> Outcome {
 
 fn get(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
     let key = args.common.decode("KEY", key)?;
-    let (trace, value) = session::read(args, out, |db| {
-        match db.get_traced(session::keyspace(args, &db)?.key(&key)) {
-            (_, Err(error @ crate::Error::Moved { .. })) => Err(error),
-            (trace, value) => Ok((trace, value.map(|value| value.map(|value| value.len())))),
-        }
-    })?;
+    #[cfg(feature = "server")]
+    let served = served::trace(args, &key, out)?;
+    #[cfg(not(feature = "server"))]
+    let served = None;
+    let is_served = served.is_some();
+    let (trace, value) = match served {
+        Some((trace, value)) => (trace, Ok(value)),
+        None => session::read(args, out, |db| {
+            match db.get_traced(session::keyspace(args, &db)?.key(&key)) {
+                (_, Err(error @ crate::Error::Moved { .. })) => Err(error),
+                (trace, value) => Ok((trace, value.map(|value| value.map(|value| value.len())))),
+            }
+        })?,
+    };
     print_steps(&trace, out)?;
     // An error is reported after the steps that led to it.
     let value = value?;
-    out.line(out.drawn(&verdict(&trace, value)))?;
+    out.line(out.drawn(&verdict(&trace, value)) + if is_served { " in the server" } else { "" })?;
+    if is_served && !out.is_json() {
+        out.finish()?;
+        let dir = args.store.dir()?.display();
+        out.hint(format_args!(
+            "how long its clients wait: beach --db {dir} stats --watch; its slow commands: redis-cli -s {dir}/SOCKET slowlog get"
+        ));
+    }
     out.end(
         if value.is_some() { Status::Done } else { Status::Negative },
         fields!(
@@ -66,6 +84,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
             expired: is_expired(&trace, value).then_some(true),
             bytes_read: bytes_read(&trace),
             us: trace.ns as f64 / 1000.0,
+            served: is_served.then_some(true),
         ),
     )
 }

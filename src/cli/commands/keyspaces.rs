@@ -27,7 +27,9 @@ pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> Outcome {
     let db = session::open_writer(args, false, out)?;
     let keyspace = db.snapshot().keyspace(name)?;
     if db.prefix(keyspace).next().transpose()?.is_none() {
-        out.hint(format_args!("not found: {name}"));
+        let nearest = session::nearest(name, db.keyspaces()?.into_iter().map(|(name, _)| name));
+        let nearest = nearest.map_or(String::new(), |it| format!("; the nearest name is {it}"));
+        out.hint(format_args!("not found: {name}{nearest}"));
         return out.end(Status::Negative, fields!());
     }
     let seq = db.delete_prefix(keyspace)?;

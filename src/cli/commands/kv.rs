@@ -34,8 +34,11 @@ pub(super) fn put(args: &Args, wanted: &PutArgs, out: &mut Output) -> Outcome {
         let old_value = old.as_deref();
         let written = server.put((&key, &value), wanted.ttl, wanted.if_absent, old_value)?;
         let seq = server.last_seqno()?;
+        if !written {
+            server.tell_if_unknown(args, out);
+        }
         return match is_conditional {
-            true => end_put_if(&key, old.is_some(), written, seq, out),
+            true => end_conditional(&key, old.is_some(), written, seq, out),
             false => out.end(Status::Done, fields!(seq)),
         };
     }
@@ -72,12 +75,19 @@ fn put_if(
         }
         Ok(is_old)
     })?;
+    session::tell_if_unknown(args, &db, out);
     let seq = db.stats().last_seqno.0;
     session::close(db, false)?;
-    end_put_if(key, had_value, written, seq, out)
+    end_conditional(key, had_value, written, seq, out)
 }
 
-fn end_put_if(key: &[u8], had_value: bool, written: bool, seq: u64, out: &mut Output) -> Outcome {
+fn end_conditional(
+    key: &[u8],
+    had_value: bool,
+    written: bool,
+    seq: u64,
+    out: &mut Output,
+) -> Outcome {
     if !written {
         let why = if had_value { "does not have that value" } else { "already exists" };
         out.hint(format_args!("nothing changed: {} {why}", out.user_key(key)));
@@ -127,6 +137,9 @@ pub(super) fn del(args: &Args, wanted: &DelArgs, out: &mut Output) -> Outcome {
         bulk::check_sizes(&key, b"").map_err(CommandError::Usage)?;
         keys.push(key);
     }
+    if let Some(old) = &wanted.if_equals {
+        return del_if(args, &keys, &args.common.decode("OLD", old)?, out);
+    }
     let ends = [&wanted.prefix, &wanted.range.from, &wanted.range.to];
     if ends.into_iter().flatten().any(|end| end.is_empty()) {
         let what = "--prefix, --from or --to is empty, which would select every key or none";
@@ -137,6 +150,7 @@ pub(super) fn del(args: &Args, wanted: &DelArgs, out: &mut Output) -> Outcome {
     if let Some(mut server) = ServedStore::of(args)? {
         let ends = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
         server.delete(&keys, (range != KeyRange::default()).then_some((ends[0], ends[1])))?;
+        server.tell_if_unknown(args, out);
         return out.end(Status::Done, fields!(seq: server.last_seqno()?));
     }
     write(args, false, wanted.no_sync, out, |db, batch| {
@@ -154,6 +168,26 @@ pub(super) fn del(args: &Args, wanted: &DelArgs, out: &mut Output) -> Outcome {
     })
 }
 
+/// Removes a key if it has the old value.
+fn del_if(args: &Args, keys: &[Vec<u8>], old: &[u8], out: &mut Output) -> Outcome {
+    let [key] = keys else {
+        return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
+    };
+    #[cfg(feature = "server")]
+    if let Some(mut server) = ServedStore::of(args)? {
+        let written = server.delete_if(key, old)?;
+        server.tell_if_unknown(args, out);
+        return end_conditional(key, true, written, server.last_seqno()?, out);
+    }
+    let db = session::open_writer(args, false, out)?;
+    let place = session::keyspace_there(args, &db)?.key(key);
+    let written = db.compare_and_set(place, Some(old), None)?;
+    session::tell_if_unknown(args, &db, out);
+    let seq = db.stats().last_seqno.0;
+    session::close(db, false)?;
+    end_conditional(key, true, written, seq, out)
+}
+
 fn write(
     args: &Args,
     create: bool,
@@ -164,6 +198,7 @@ fn write(
     let db = session::open_writer(args, create, out)?;
     let mut batch = WriteBatch::new();
     fill(&db, &mut batch)?;
+    session::tell_if_unknown(args, &db, out);
     let seqno = db.write(batch, session::durability(no_sync))?;
     session::close(db, no_sync)?;
     out.end(Status::Done, fields!(seq: seqno))
@@ -218,7 +253,10 @@ type FoundValue = Option<(Vec<u8>, Attributes)>;
 fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> Outcome<(Vec<FoundValue>, u64)> {
     #[cfg(feature = "server")]
     if let Some(mut server) = ServedStore::of(args)? {
-        let values = keys.iter().map(|key| server.get(key)).collect::<Outcome<_>>()?;
+        let values = keys.iter().map(|key| server.get(key)).collect::<Outcome<Vec<_>>>()?;
+        if values.iter().all(Option::is_none) {
+            server.tell_if_unknown(args, out);
+        }
         return Ok((values, server.now_ms()?));
     }
     let options = Options::new().filters(keys.len() > FEW_KEYS);

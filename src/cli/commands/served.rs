@@ -4,8 +4,9 @@
 use std::io;
 use std::time::Duration;
 
+use super::session;
 use crate::Attributes;
-use crate::cli::{Args, CommandError, Outcome};
+use crate::cli::{Args, CommandError, Outcome, Output};
 use crate::server::{Answer, Caller};
 
 /// A connection to the server that has the store open.
@@ -20,6 +21,33 @@ impl ServedStore {
         let name = args.store.keyspace.as_deref().unwrap_or("default");
         server.ask(&[b"KEYSPACE", name.as_bytes()])?;
         Ok(Some(server))
+    }
+
+    /// As [`session::tell_if_unknown`].
+    pub(super) fn tell_if_unknown(&mut self, args: &Args, out: &mut Output) {
+        // An older server does not know the command.
+        if args.store.keyspace.is_some()
+            && let Ok(Answer::List(Some(names))) = self.0.ask(&["KEYSPACES"])
+        {
+            let names = names.into_iter().filter_map(|name| match name {
+                Answer::Bytes(name) => String::from_utf8(name?).ok(),
+                _ => None,
+            });
+            session::tell_if_not_among(args, "the store", names, out);
+        }
+    }
+
+    /// How a get goes in the server, as JSON; none if it fails there.
+    pub(super) fn explain(&mut self, key: &[u8]) -> Outcome<Option<Vec<u8>>> {
+        match self.0.ask(&[b"EXPLAIN", key]).map_err(lost())? {
+            Answer::Bytes(steps) => Ok(steps),
+            _ => Ok(None),
+        }
+    }
+
+    /// Deletes a key if it has the `old` value; returns whether it did.
+    pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> Outcome<bool> {
+        Ok(self.ask(&[b"DELIFEQ", key, old])? == Answer::Number(1))
     }
 
     /// Stores a value, optionally only if the key has the `old` one or is absent; returns whether it did.

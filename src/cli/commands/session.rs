@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -37,16 +38,17 @@ pub(super) fn read_with<T>(
 ) -> Outcome<T> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
+        tell_if_unknown(args, &db, out);
         return Ok(read(db)?);
     }
     let found = waiting::while_moved(|| {
-        let db = options.clone().open_read_only(dir)?;
-        let recovery = db.recovery().clone();
-        Ok((read(Rc::new(db))?, recovery))
+        let db = Rc::new(options.clone().open_read_only(dir)?);
+        Ok((read(Rc::clone(&db))?, db))
     });
-    let (found, recovery) = found?;
+    let (found, db) = found?;
+    tell_if_unknown(args, &db, out);
     // A torn tail may be a record that is just being written, so it only deserves a hint.
-    report_dropped(&recovery, |text| out.hint(text));
+    report_dropped(db.recovery(), |text| out.hint(text));
     Ok(found)
 }
 
@@ -58,6 +60,39 @@ pub(super) fn keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
 /// The keyspace of `--in` for a command that writes no keys: it is never created, since the name may be misspelt.
 pub(super) fn keyspace_there(args: &Args, db: &Db) -> Result<Keyspace> {
     args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
+}
+
+/// Says so if the store has no keyspace of the name in `--in`. That is no error: scripts read before their first write.
+pub(super) fn tell_if_unknown(args: &Args, db: &Db, out: &mut Output) {
+    if keyspace_there(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NOWHERE)
+        && let Ok(names) = db.snapshot().keyspace_names()
+    {
+        tell_if_not_among(args, "the store", names.into_values(), out);
+    }
+}
+
+/// The same for a store whose keyspaces have these names.
+pub(super) fn tell_if_not_among(
+    args: &Args,
+    store: impl Display,
+    names: impl IntoIterator<Item = String>,
+    out: &mut Output,
+) {
+    let wanted = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
+    let Some(wanted) = wanted else { return };
+    if let Some(nearest) = nearest(wanted, names).filter(|nearest| nearest != wanted) {
+        out.hint(format_args!("{store} has no keyspace {wanted}; the nearest name is {nearest}"));
+    }
+}
+
+/// The name that is most like the wanted one.
+pub(super) fn nearest(wanted: &str, names: impl IntoIterator<Item = String>) -> Option<String> {
+    let lower = wanted.to_lowercase();
+    names.into_iter().min_by_key(|name| {
+        // Edits in proportion to the length: `ord` is nearer to `orders` than to `log`.
+        let edits = strsim::osa_distance(&lower, &name.to_lowercase());
+        (edits * 1000 / name.len().max(wanted.len()).max(1), name != wanted)
+    })
 }
 
 /// What a command that reads the files directly needs to know from the store.
@@ -91,6 +126,11 @@ impl Catalog {
         }
     }
 
+    /// As [`tell_if_unknown`], if the names could be read.
+    pub(super) fn tell_if_unknown(&self, args: &Args, store: impl Display, out: &mut Output) {
+        tell_if_not_among(args, store, self.keyspaces.iter().flatten().map(|it| it.0.clone()), out);
+    }
+
     /// The number of a keyspace. If the names cannot be read, only a number like `#2` is accepted.
     pub(super) fn keyspace(&self, name: &str) -> Outcome<Keyspace> {
         match (&self.keyspaces, name.parse()) {
@@ -108,6 +148,7 @@ impl Catalog {
 /// keyspaces' names.
 pub(super) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> Outcome<(Keyspace, u64)> {
     let catalog = Catalog::by(dir)?;
+    catalog.tell_if_unknown(args, "the store", out);
     let keyspace = args.store.keyspace.as_ref().map(|name| catalog.keyspace(name)).transpose()?;
     out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
     Ok((keyspace.unwrap_or_default(), catalog.now_ms))

@@ -3,42 +3,49 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use serde::Serialize;
+
 use super::range;
 use super::session::{self, Catalog};
 use crate::Keyspace;
-use crate::cli::args::{DiffArgs, FindArgs};
+use crate::cli::args::{DiffArgs, DuArgs, FindArgs};
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::{
     Args, ByteString, CommandError, KeyFields, Outcome, Output, ProgressBar, Status, TextTable,
-    fields, finding, size, waiting,
+    fields, finding, plural, size, waiting,
 };
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
-use crate::inspect::du::{Du, DuItem, PrefixSum, du as count};
+use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count};
 use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find as search};
-use crate::inspect::versions::{self, KeyVersion, VersionPlace, VersionQuery};
+use crate::inspect::versions::{self, KeyRange, KeyVersion, VersionPlace, VersionQuery};
 use crate::inspect::{Finding, utc};
 use crate::text::deadlines;
 use crate::vfs::os::OsVfs;
 
-/// How many keyspaces are named when one is not found.
-const NAMES_MAX: usize = 10;
+/// How many of the largest prefixes `du` shows by default.
+const PREFIXES_SHOWN: usize = 20;
 
 pub(super) fn diff(args: &Args, wanted: &DiffArgs, out: &mut Output) -> Outcome {
     if wanted.as_ops && out.is_json() {
         return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
     }
-    let range = range::of(args, &wanted.range, None)?;
+    let range = range::of(args, &wanted.range, wanted.prefix.as_ref())?;
     let catalogs = [Catalog::by(&wanted.a)?, Catalog::by(&wanted.b)?];
+    catalogs[0].tell_if_unknown(args, wanted.a.display(), out);
+    catalogs[1].tell_if_unknown(args, wanted.b.display(), out);
+    // A range is in one keyspace, however the stores number theirs.
+    let default = (range != KeyRange::default()).then(|| "default".to_owned());
+    let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
     let mut inspection = Inspection::begin("diff", true, out);
     let mut totals = DiffTotals::default();
-    for Pass { keyspaces, names } in passes(args.store.keyspace.as_ref(), &catalogs)? {
+    for Pass { keyspaces, names } in passes(keyspace.as_ref(), &catalogs)? {
         out.keyspaces = names;
         let side = |at: usize, path: &Path| {
             let range = match keyspaces {
                 Some(keyspaces) => range::in_keyspace(keyspaces[at], range.clone()),
-                None => range::within(args, Keyspace::DEFAULT, range.clone()),
+                None => range.clone(),
             };
             waiting::while_moved(|| side(&OsVfs, path, &range, now_ms))
         };
@@ -194,17 +201,8 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
         }
     })?;
     out.summary(totals)?;
-    match &args.store.keyspace {
-        Some(name) if keyspace == Keyspace::NOWHERE => {
-            let names = out.keyspaces.values().take(NAMES_MAX).map(String::as_str);
-            let names = names.collect::<Vec<_>>().join(", ");
-            let others = if names.is_empty() { "none".to_owned() } else { names };
-            out.hint(format_args!("no keyspace is called {name}; there are: {others}"));
-        }
-        _ if totals.versions == 0 && !out.is_json() => {
-            out.hint(format_args!("no version of {} in any file", out.key(&key)));
-        }
-        _ => {}
+    if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NOWHERE {
+        out.hint(format_args!("no version of {} in any file", out.key(&key)));
     }
     let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };
     Ok(inspection.end().combine(answer))
@@ -265,23 +263,35 @@ fn report_version(
     ))
 }
 
-pub(super) fn du(args: &Args, by_prefix: Option<usize>, out: &mut Output) -> Outcome {
+pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
+    let cut = prefix_cut(args, wanted)?;
+    let by_separator = matches!(cut, Some(PrefixCut::Separator(..)));
+    let limit = wanted.limit.or(by_separator.then_some(PREFIXES_SHOWN));
+    let mut largest = limit.map(LargestPrefixes::new);
+    let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
     let (_, now_ms) = session::catalog(args, dir, out)?;
     let view = session::view(dir)?;
     let wanted = VersionQuery { now_ms, ..VersionQuery::default() };
-    let mut inspection = Inspection::begin("du", by_prefix.is_some(), out);
-    if by_prefix.is_some() {
+    let mut inspection = Inspection::begin("du", streams, out);
+    if streams {
         out.line("live\tbytes\tshadowed\tbytes\ttombstones\tbytes\tprefix")?;
     }
-    let total = count(&OsVfs, &view, by_prefix, wanted, &mut |item| match item {
+    let total = count(&OsVfs, &view, cut, wanted, &mut |item| match item {
         DuItem::Progress(progress) => inspection.progress(progress),
         DuItem::Finding(finding) => inspection.finding(finding, out),
         // The store's own keys, such as the names of keyspaces.
         DuItem::Prefix(sum) if Keyspace::split(&sum.prefix).0 == Keyspace::SYSTEM => Ok(()),
-        DuItem::Prefix(sum) => print_prefix(sum, out),
+        DuItem::Prefix(sum) if streams => print_prefix(sum, out),
+        DuItem::Prefix(sum) => {
+            largest.iter_mut().for_each(|largest| largest.add(sum));
+            Ok(())
+        }
     })?;
     let status = inspection.end();
+    if let Some(largest) = largest {
+        print_largest(largest, by_separator, out)?;
+    }
     for &reason in ByteUse::ALL {
         out.report(fields!("use", reason, ..sum: total.sums.of(reason)))?;
     }
@@ -292,10 +302,48 @@ pub(super) fn du(args: &Args, by_prefix: Option<usize>, out: &mut Output) -> Out
         damaged: total.damaged,
     ))?;
     // The lines for prefixes are meant for `sort` and similar tools, so nothing else is printed.
-    if by_prefix.is_none() {
+    if !streams && limit.is_none() {
         print_uses(&total, out)?;
     }
     Ok(status)
+}
+
+/// Digits are a number of bytes, anything else is a separator.
+fn prefix_cut(args: &Args, wanted: &DuArgs) -> Outcome<Option<PrefixCut>> {
+    let Some(said) = &wanted.by_prefix else { return Ok(None) };
+    let wrong = |what: &str| Err(CommandError::Usage(what.to_owned()));
+    match (said.to_str().and_then(|said| said.parse().ok()), wanted.depth) {
+        _ if said.is_empty() => wrong("--by-prefix takes a separator, like :, or a number"),
+        (Some(_), Some(_)) => wrong("--depth needs a separator, not a number, in --by-prefix"),
+        (Some(size), None) => Ok(Some(PrefixCut::Bytes(size))),
+        (None, depth) => {
+            let separator = args.common.decode("--by-prefix", said)?;
+            Ok(Some(PrefixCut::Separator(separator, depth.map_or(1, usize::from))))
+        }
+    }
+}
+
+fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output) -> Outcome<()> {
+    let (largest, (prefixes, others)) = largest.finish();
+    let mut table = TextTable::new("size\tkeys\tlive\tdead\t% dead\tprefix");
+    let mut row = |sum: &PrefixSum, name: String| {
+        let (all, live) = (sum.bytes(), sum.live.bytes);
+        let percent = (all - live) as f64 * 100.0 / all.max(1) as f64;
+        let [all, live, dead] = [all, live, all - live].map(size);
+        table.row(format_args!("{all}\t{}\t{live}\t{dead}\t{percent:.0}\t{name}", sum.live.count));
+    };
+    for sum in &largest {
+        let is_whole = by_separator && Keyspace::split(&sum.prefix).1.is_empty();
+        row(sum, out.key(&sum.prefix) + if is_whole { "(no separator)" } else { "" });
+        if out.is_json() {
+            print_prefix(sum, out)?;
+        }
+    }
+    if prefixes > 0 {
+        row(&others, format!("({}; --limit shows more)", plural(prefixes, "other")));
+        out.report(fields!("others", prefixes, ..sums: prefix_sums(&others)))?;
+    }
+    out.table(&table)
 }
 
 fn print_uses(total: &Du, out: &mut Output) -> Outcome<()> {
@@ -329,15 +377,16 @@ fn print_prefix(sum: &PrefixSum, out: &mut Output) -> Outcome<()> {
         return out.line(format_args!("{}\t{}", counts.join("\t"), out.key(prefix)));
     }
     let KeyFields { keyspace, key: prefix } = out.key_fields(prefix);
-    out.report(fields!(
-        "prefix",
-        keyspace,
-        prefix,
+    out.report(fields!("prefix", keyspace, prefix, ..sums: prefix_sums(sum)))
+}
+
+fn prefix_sums(PrefixSum { live, shadowed, tombstones, .. }: &PrefixSum) -> impl Serialize {
+    fields!(
         live: live.count,
         live_bytes: live.bytes,
         shadowed: shadowed.count,
         shadowed_bytes: shadowed.bytes,
         tombstones: tombstones.count,
         tombstone_bytes: tombstones.bytes,
-    ))
+    )
 }

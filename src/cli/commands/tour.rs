@@ -10,12 +10,16 @@
 mod writer;
 
 use std::fs;
+use std::io::{self, Read as _};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use super::admin;
+use super::{admin, session};
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{CommandError, Encoding, Orderly, Outcome, Output, Status, fields, size};
+use crate::runtime::streams::is_ready;
 use crate::{Db, Durability, Error, WriteBatch};
 
 /// The Unicode character database, keyed by code point. It is embedded in the program, so the tour
@@ -26,9 +30,15 @@ const DATA: &str = include_str!("../../../fixtures/data/UnicodeData.txt");
 const ACKED: u64 = 100;
 
 /// Builds a store, uses it, breaks it, and explains what happens.
-pub(super) fn tour(dir: Option<&Path>, out: &mut Output) -> Outcome {
+pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> Outcome {
+    if pauses && session::STDIN_IS_SCRIPT.get() {
+        let what = "standard input is the script itself, so --pause cannot wait for it";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+    let keyboard = pauses.then(|| io::stdin().as_fd().try_clone_to_owned().map(fs::File::from));
+    let keyboard = keyboard.transpose().map_err(CommandError::trying("read standard input"))?;
     let place = TourDir::choose(dir)?;
-    let mut guide = Guide { out, orderly: Orderly::begin(), step: 0 };
+    let mut guide = Guide { out, orderly: Orderly::begin(), step: 0, keyboard };
     let status = guide.all(&place)?;
     out.end(status, fields!(verdict: if status == Status::Done { "kept" } else { "lost" }))
 }
@@ -38,6 +48,8 @@ struct Guide<'a> {
     out: &'a mut Output,
     orderly: Orderly,
     step: u64,
+    /// Standard input, without a buffer, as long as the tour pauses for it.
+    keyboard: Option<fs::File>,
 }
 
 impl Guide<'_> {
@@ -58,8 +70,30 @@ impl Guide<'_> {
         Ok(kept.combine(told))
     }
 
+    /// With `--pause`, waits for the end of a line; after the end of the input, the tour goes on by itself.
+    fn pause(&mut self) -> Outcome<()> {
+        if self.keyboard.is_some() {
+            self.out.finish()?;
+            self.out.hint("   [Enter goes on]");
+        }
+        let mut byte = [0];
+        while let Some(keyboard) = self.keyboard.as_mut().filter(|_| byte != *b"\n") {
+            // A read that blocks would not notice Ctrl-C.
+            self.orderly.check()?;
+            if !is_ready(keyboard) {
+                self.out.pause(Duration::from_millis(20))?;
+            } else if keyboard.read_exact(&mut byte).is_err() {
+                self.keyboard = None;
+            }
+        }
+        Ok(())
+    }
+
     fn title(&mut self, text: &str) -> Outcome<()> {
         self.orderly.check()?;
+        if self.step > 0 {
+            self.pause()?;
+        }
         self.step += 1;
         let gap = if self.step == 1 { "" } else { "\n" };
         self.out.line(format_args!("{gap}{}. {text}", self.step))?;
@@ -176,6 +210,7 @@ impl Guide<'_> {
             db,
             "newer tables lie above older ones, so a get may have to look into three tables:",
         )?;
+        self.pause()?;
         let (before, began) = (bytes(db), db.stats());
         db.compact::<&[u8], _>(..)?;
         let stats = db.stats();

@@ -22,6 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     CONNECTION.command(HANDSHAKE, ("auth", "[username] password"), authenticate, "Authenticates the connection"),
     CONNECTION.command(LOADING | STALE | FAST, ("select", "index"), select, "Chooses one of the 16 databases"),
     CONNECTION.command(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Chooses a keyspace by its name, as `beach --in` does"),
+    CONNECTION.command(READ | ORDERED, ("keyspaces", ""), list_keyspaces, "Returns the names of the keyspaces that have been written to, and the default one"),
     CONNECTION.command(HANDSHAKE | AT_ONCE | HERE, ("quit", ""), quit, "Ends the connection"),
     CONNECTION.command(HANDSHAKE | AT_ONCE | HERE, ("reset", ""), reset, "Resets the connection to its initial state"),
     Command::group_of("connection", "client", "What the server knows about its clients", &[
@@ -151,6 +152,12 @@ fn choose_keyspace(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let _ = call.server().databases.write().named(&name, may_add);
     call.session.database = call.data.databases.named(&name, may_add).map_err(Refusal::plain)?;
     call.reply.ok().finish()
+}
+
+fn list_keyspaces(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let all = call.data.databases.names.iter().zip(&*call.data.databases.known);
+    let names: Vec<_> = all.filter(|(_, known)| known.is_some()).map(|(name, _)| name).collect();
+    call.reply.bulks(&names).finish()
 }
 
 fn quit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {

@@ -18,6 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     STRING.command(WRITE | GROWS, ("psetex", "key milliseconds value"), |call| set_for(call, MS), "Stores a value for a time in milliseconds"),
     STRING.command(WRITE | GROWS | FAST | VALUES, ("getset", "key value"), get_and_set, "Stores a value and returns the old one"),
     STRING.command(WRITE | FAST | VALUES, ("getdel", "key"), get_and_delete, "Returns a value and deletes the key"),
+    STRING.command(WRITE | FAST, ("delifeq", "key value"), delete_if_equal, "Deletes a key if it has this value, and returns whether it did"),
     STRING.command(WRITE | FAST | VALUES, ("getex", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"), get_and_expire, "Returns a value and changes when it expires"),
     STRING.on(ALL_KEYS).command(READ | FAST | VALUES, ("mget", "key [key ...]"), get_many, "Returns the values of several keys, as of one moment"),
     STRING.on(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
@@ -139,6 +140,14 @@ fn get_and_delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         call.delete(1);
     }
     call.reply.bulk_or_null(old).finish()
+}
+
+fn delete_if_equal(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let is_equal = call.found(1)?.as_deref() == Some(call.arg(2));
+    if is_equal {
+        call.delete(1);
+    }
+    call.reply.flag(is_equal).finish()
 }
 
 fn get_and_expire(call: &mut Call<'_, '_>) -> Result<(), Refusal> {

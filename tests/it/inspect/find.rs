@@ -322,8 +322,8 @@ fn a_keyspace_that_does_not_exist_is_told() {
     }
     let ran = beach.run(BEACH, &["--db", "sand", "--in", "audti", "find", "a"]);
     assert_eq!((ran.code, ran.out.as_str()), (1, ""));
-    assert_eq!(ran.err, "no keyspace is called audti; there are: default, audit, prices\n");
+    assert_eq!(ran.err, "the store has no keyspace audti; the nearest name is audit\n");
     let ran = beach.run(BEACH, &["--db", "sand", "du", "--by-prefix", "5"]);
     let rows = ran.out.lines().skip(1).filter_map(|line| line.split('\t').next_back());
-    assert_eq!(rows.collect::<Vec<_>>(), ["audit:a", "prices:a"], "{}", ran.out);
+    assert_eq!(rows.collect::<Vec<_>>(), ["[audit] a", "[prices] a"], "{}", ran.out);
 }

@@ -73,7 +73,8 @@ type Field = (String, String, String);
 
 /// Commands that need unusual stores or several servers to print everything; `inspect` and
 /// `cluster` check their output against the schemas.
-const INSPECTING: [&str; 7] = ["check", "cluster", "diff", "du", "explain get", "find", "repair"];
+const INSPECTING: [&str; 8] =
+    ["check", "cluster", "diff", "du", "explain get", "find", "repair", "stats --watch"];
 
 /// The fields that the page documents for `beach`: the rows of the tables under each `### `beach VERB``.
 fn documented() -> BTreeSet<Field> {
@@ -152,6 +153,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["keyspaces", "--drop", "users"], "");
     run(&["lsm", "--from", "b"], "");
     run(&["del", "a"], "");
+    run(&["del", "a", "--if-equals", "1"], "");
     run(&["checkpoint", place.path("copy").to_str().expect("text")], "");
     let [backups, restored] = ["backups", "restored"].map(|name| place.path(name));
     let backups = backups.to_str().expect("text");

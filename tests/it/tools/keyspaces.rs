@@ -16,11 +16,11 @@ fn every_verb_knows_the_keyspace_it_is_told() {
     users(&["get", "ada"]).expect(0).prints("5\n");
     place.run(["scan"]).expect(0).prints("ada\tplain\n");
     place.run(["flush"]).expect(0);
-    assert!(users(&["find", "ada"]).expect(0).text().starts_with("users:ada\t#"));
+    assert!(users(&["find", "ada"]).expect(0).text().starts_with("[users] ada\t#"));
     assert_eq!(place.run(["find", "ada"]).expect(0).text().lines().count(), 1);
     users(&["explain", "get", "ada"]).expect(0);
-    assert!(place.run(["du", "--by-prefix", "0"]).expect(0).text().contains("\tusers:\n"));
-    assert!(place.run(["lsm"]).expect(0).text().contains("ada .. users:ada"));
+    assert!(place.run(["du", "--by-prefix", "0"]).expect(0).text().contains("\t[users] \n"));
+    assert!(place.run(["lsm"]).expect(0).text().contains("ada .. [users] ada"));
     place.run(["keyspaces"]).expect(0).prints("default\nusers\n");
     users(&["del", "--from", "a"]).expect(0);
     users(&["scan", "--keys-only"]).expect(0).prints("\n");
@@ -110,6 +110,12 @@ fn the_dump_tools_name_keyspaces_by_number() {
     let table = table.expect("a table");
     assert!(tool("beach-sstDump", &["get", &table, "ada"]).contains("is not in the table"));
     assert!(tool("beach-sstDump", &["get", "--in", "#2", &table, "ada"]).contains("PUTWITH"));
+    // Of a store, only the tables that may hold the key.
+    place.run(["put", "other", "1"]).expect(0);
+    place.run(["flush"]).expect(0);
+    let found = tool("beach-sstDump", &["get", "--in", "#2", ".", "ada", "--json"]);
+    crate::inspect::schema::assert_valid("sstDump-get", &found);
+    assert!(found.matches(".sst").count() == 1 && found.contains("put_with"), "{found}");
 }
 
 /// A range with no start, or an empty one, begins at the start of the keyspace, however that is named.
@@ -166,11 +172,11 @@ fn stores_are_compared_by_the_names_of_keyspaces() {
     one.run(["diff", a, b]).expect(0).prints("");
     other.run(["--in", "orders", "put", "k", "new"]).expect(0);
     other.run(["--in", "fresh", "put", "f", "1"]).expect(0);
-    let differences = "+ fresh:f\t1\n~ orders:k\torders -> new\n";
+    let differences = "+ [fresh] f\t1\n~ [orders] k\torders -> new\n";
     one.run(["diff", a, b]).expect(1).prints(differences);
     one.run(["--in", "users", "diff", a, b]).expect(0).prints("");
-    one.run(["--in", "fresh", "diff", a, b]).expect(1).prints("+ fresh:f\t1\n");
-    one.run(["--in", "fresh", "diff", b, a]).expect(1).prints("- fresh:f\t1\n");
+    one.run(["--in", "fresh", "diff", a, b]).expect(1).prints("+ [fresh] f\t1\n");
+    one.run(["--in", "fresh", "diff", b, a]).expect(1).prints("- [fresh] f\t1\n");
     let operations = one.run(["diff", a, b, "--as-ops"]).expect(1).out;
     one.feed(&["apply"], &operations).expect(0);
     one.run(["diff", a, b]).expect(0).prints("");
@@ -202,4 +208,74 @@ fn a_counter_keeps_its_deadline() {
     assert!(place.run(["ttl", "visits"]).expect(0).text().starts_with("7"));
     place.run(["put", "for ever", "1", "--ttl", "213503982335d"]).expect(0);
     place.run(["ttl", "for ever"]).expect(0).prints("never\n");
+}
+
+/// A key is never printed like one of another keyspace, whatever the names.
+#[test]
+fn text_tells_keyspaces_from_keys() {
+    let (place, empty) =
+        (Place::with(&[("[p] a", "1"), ("[x]", "1"), ("p:a", "1")]), Place::with(&[]));
+    for (name, key) in [("p", "a"), ("p", "q] a"), ("p] q", "a")] {
+        place.run(["--in", name, "put", key, "1"]).expect(0);
+    }
+    let keys = [r"\x5bp] a", "[x]", "p:a", "[p] a", "[p] q] a", r"[p\x5d q] a"];
+    let lines = keys.map(|key| format!("+ {key}\t1\n")).concat();
+    place.run(["diff".into(), empty.db(), place.db()]).expect(1).prints(lines);
+}
+
+/// A prefix is one of the default keyspace or of `--in`, also where the stores number their keyspaces differently; the
+/// operations change nothing else.
+#[test]
+fn a_prefix_is_compared_in_one_keyspace() {
+    let one = Place::with(&[("a", "1"), ("o:1", "1"), ("o:2", "1"), ("o;", "1")]);
+    let other = Place::with(&[("o:1", "2"), ("o:3", "2")]);
+    other.run(["--in", "first", "put", "o:8", "2"]).expect(0);
+    other.run(["--in", "users", "put", "o:9", "2"]).expect(0);
+    one.run(["--in", "users", "put", "p", "1"]).expect(0);
+    let [a, b] = [&one, &other].map(|place| place.db().display().to_string());
+    let diff = |more: &[&str]| one.run([&["diff", &a, &b, "--prefix", "o:"], more].concat());
+    diff(&[]).expect(1).prints("~ o:1\t1 -> 2\n- o:2\t1\n+ o:3\t2\n");
+    diff(&["--from", "o:3"]).expect(1).prints("+ o:3\t2\n");
+    diff(&["--in", "users"]).expect(1).prints("+ [users] o:9\t2\n");
+    for keyspace in ["default", "users"] {
+        one.feed(&["apply"], diff(&["--as-ops", "--in", keyspace]).expect(1).out).expect(0);
+        diff(&["--in", keyspace]).expect(0).prints("");
+    }
+    one.run(["scan", "--keys-only"]).expect(0).prints("a\no:1\no:3\no;\n");
+    one.run(["--in", "users", "scan", "--keys-only"]).expect(0).prints("o:9\np\n");
+}
+
+/// Keys without a separator, or with fewer, lie between the others and are summed up all the same.
+#[test]
+fn prefixes_end_at_a_separator_and_the_largest_come_first() {
+    let (long, longer) = ("x".repeat(100), "x".repeat(1000));
+    let pairs =
+        [("a", "1"), ("b:1:x", "1"), ("b:2", "1"), ("b:3:x", "1"), ("b:4", "1"), ("c", "1")];
+    let place = Place::with(&[&pairs[..], &[("d:1", &longer), ("d:1", "1"), ("e", "1")]].concat());
+    place.run(["--in", "users", "put", "b:1", &long]).expect(0);
+    let rows = |more: &[&str]| {
+        let ran = place.run([&["du", "--json", "--by-prefix"], more].concat()).expect(0);
+        crate::inspect::schema::assert_valid("du", ran.text());
+        let rows = ran.objects().into_iter().filter(|it| !it["live"].is_null());
+        let row = |it: serde_json::Value| {
+            let name = ["keyspace", "prefix"].map(|name| it[name].as_str().unwrap_or_default());
+            format!(
+                "{}{}={}",
+                name.concat(),
+                it["prefixes"].as_u64().map_or(String::new(), |it| it.to_string()),
+                it["live"]
+            )
+        };
+        rows.map(row).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(rows(&[":"]), "d:=1 usersb:=1 b:=4 =3");
+    assert_eq!(rows(&[":", "--depth", "2"]), "d:=1 usersb:=1 b:=2 =3 b:1:=1 b:3:=1");
+    assert_eq!(rows(&[":", "--limit", "1"]), "d:=1 3=8");
+    assert_eq!(rows(&["1", "--limit", "2"]), "d=1 usersb=1 4=7");
+    let ran = place.run(["du", "--by-prefix", ":"]).expect(0);
+    let lines: Vec<&str> = ran.text().lines().collect();
+    assert!(lines[1].split_whitespace().eq("1007 B 1 4 B 1003 B 100 d:".split(' ')), "{lines:?}");
+    assert!(lines[2].ends_with("[users] b:") && lines[4].ends_with("(no separator)"), "{lines:?}");
+    place.run(["du", "--by-prefix", ""]).expect(2).says("takes a separator");
+    place.run(["du", "--by-prefix", "2", "--depth", "2"]).expect(2).says("needs a separator");
 }

@@ -66,6 +66,17 @@ fn colors_are_where_the_terminal_has_them_and_its_user_wants_them() {
     }
 }
 
+/// Each step redraws the screen, with the steps before it, unless the terminal cannot.
+#[test]
+fn a_watch_redraws_the_screen() {
+    let (_place, db) = store();
+    let words = ["--db", &db, "stats", "--watch", "0.01", "--count", "3"];
+    let text = shown(&words, &[]);
+    let screens: Vec<&str> = text.split("\x1b[H\x1b[J").skip(1).collect();
+    assert_eq!((screens.len(), screens[2].matches(" 0 B ").count()), (3, 3), "{text}");
+    assert!(!shown(&words, &[("TERM", "dumb")]).contains('\x1b'));
+}
+
 #[test]
 fn text_is_as_wide_as_one_prefers() {
     for (columns, widest) in [("50", 30..=50), ("", 80..=100)] {

@@ -61,3 +61,15 @@ fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
     tour(false).expect(2).prints("").says("is not empty");
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 1);
 }
+
+/// It waits after a step until it gets a line, and a signal ends it there.
+#[test]
+fn the_tour_pauses_between_its_steps() {
+    let place = Place::new();
+    let mut tour = place.start(&["tour", "--pause"]);
+    tour.write("\n");
+    assert!((0..20).any(|_| tour.read_line().contains("1F602: 1F602")));
+    tour.signal(rustix::process::Signal::TERM);
+    let _still_open = tour.child().stdin.take();
+    assert_eq!(tour.wait().expect(143).prints("").err.matches("Enter goes on").count(), 2);
+}

@@ -21,6 +21,7 @@ pub(in crate::cli::commands) fn compact(
 ) -> Outcome {
     let range = range::of(args, wanted, None)?;
     let db = session::open_writer(args, false, out)?;
+    session::tell_if_unknown(args, &db, out);
     let range = range::within(args, session::keyspace_there(args, &db)?, range);
     // From here on, a signal cancels the running merge and closes the store cleanly.
     let orderly = Orderly::begin();

@@ -1,0 +1,296 @@
+//! `stats --watch`: what a store does, step by step.
+//!
+//! Each step asks the server that has the store open; without one, or while it does not answer, it reads what is new in
+//! the files. What a source cannot know stays unknown: it is a dash or null, never 0.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::cli::output::BOLD;
+use crate::cli::{Args, Nullable, Outcome, Output, Status, fields, plural, size, waiting};
+use crate::inspect::utc;
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
+use crate::{Db, Options};
+
+/// The trend of the debt looks back this far: from step to step, every flush and merge turns it round.
+const TREND_SPAN: Duration = Duration::from_secs(60);
+
+/// Steps on a terminal; with the lines around them they fit 24 rows.
+const ROWS_MAX: usize = 16;
+
+/// Stands for every answer beyond the last bound of the server's histogram, 5 seconds.
+const SLOWEST_MAX_US: u64 = 10_000_000;
+
+const HEADER: &str = "time\twrites/s\treads/s\tslowest\tdebt\ttrend/s\tstalled\tflushes\tmerges";
+const WIDTHS: [usize; 9] = [8, 8, 7, 7, 10, 11, 7, 7, 6];
+
+const FILES_ONLY: &str = "no server answers: the files do not show reads and stalls";
+
+/// A store's counters at one moment.
+#[derive(Debug, Default)]
+struct StoreSample {
+    /// When the server started that gave them; none if the files did. Counters of two sources do not compare.
+    server: Option<u64>,
+    last_seq: u64,
+    debt_bytes: u64,
+    table_bytes: u64,
+    flushes: u64,
+    compactions: u64,
+    reads: Option<u64>,
+    stalls: Option<u64>,
+    stalled_us: Option<u64>,
+    /// For each kind of command and each bound, in microseconds: how many answers took at most that long.
+    answers: Vec<(u64, u64)>,
+}
+
+/// What happened between two samples.
+#[derive(Debug, Serialize)]
+struct WatchStep {
+    time_ms: u64,
+    seconds: f64,
+    source: &'static str,
+    last_seq: u64,
+    writes_per_s: Nullable<f64>,
+    reads_per_s: Nullable<f64>,
+    slowest_us: Nullable<u64>,
+    debt_bytes: u64,
+    debt_trend_bytes_per_s: Nullable<i64>,
+    stalls: Nullable<u64>,
+    stalled_us: Nullable<u64>,
+    flushes: Nullable<u64>,
+    compactions: Nullable<u64>,
+    table_bytes: u64,
+}
+
+pub(super) fn watch(args: &Args, every: Duration, count: Option<u64>, out: &mut Output) -> Outcome {
+    let dir = args.store.dir()?;
+    let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
+    let redraws = out.is_terminal() && !out.is_json() && !is_dumb;
+    let mut files = None;
+    let mut before = sample(dir, &mut files)?;
+    let mut then = waiting::now();
+    let mut debts = VecDeque::from([(then, before.debt_bytes)]);
+    let mut rows = VecDeque::new();
+    if before.server.is_none() && !redraws {
+        out.hint(FILES_ONLY);
+    }
+    out.line(aligned(HEADER))?;
+    let mut steps = 0;
+    while count.is_none_or(|count| steps < count) {
+        out.finish()?;
+        out.pause(every)?;
+        let (after, now) = (sample(dir, &mut files)?, waiting::now());
+        if after.server != before.server {
+            debts.clear();
+            if !redraws {
+                out.hint(after.server.map_or(FILES_ONLY, |_| "a server answers now"));
+            }
+        }
+        while debts.get(1).is_some_and(|(at, _)| now - *at >= TREND_SPAN) {
+            debts.pop_front();
+        }
+        let trend = debts.front().map(|(at, debt)| {
+            ((after.debt_bytes as f64 - *debt as f64) / (now - *at).as_secs_f64()) as i64
+        });
+        debts.push_back((now, after.debt_bytes));
+        let step = WatchStep::between(&before, &after, now - then, trend);
+        out.report(fields!("step", ..step: &step))?;
+        if redraws {
+            rows.truncate(ROWS_MAX - 1);
+            rows.push_front(step.row());
+            draw(dir, &after, &rows, out)?;
+        } else {
+            out.line(step.row())?;
+        }
+        (before, then, steps) = (after, now, steps + 1);
+    }
+    out.end(Status::Done, fields!(steps))
+}
+
+/// Asks the server, or else the files; their handle stays open, so that the next look reads only what is new.
+fn sample(dir: &Path, files: &mut Option<Db>) -> Outcome<StoreSample> {
+    #[cfg(feature = "server")]
+    if let Some(sample) = ask_server(dir) {
+        *files = None;
+        return Ok(sample);
+    }
+    // After a restore it is another store, which has to be opened.
+    let db = match files.take().filter(|db| db.refresh().is_ok()) {
+        Some(db) => db,
+        None => waiting::while_moved(|| Options::new().filters(false).open_read_only(dir))?,
+    };
+    let stats = files.insert(db).stats();
+    Ok(StoreSample {
+        last_seq: stats.last_seqno.0,
+        debt_bytes: stats.debt_bytes,
+        table_bytes: stats.levels.iter().map(|level| level.bytes).sum(),
+        flushes: stats.lifetime.flushes,
+        compactions: stats.lifetime.compactions,
+        ..StoreSample::default()
+    })
+}
+
+/// None if there is no server, or it does not answer in time.
+#[cfg(feature = "server")]
+fn ask_server(dir: &Path) -> Option<StoreSample> {
+    use crate::server::{Answer, Caller};
+
+    let mut server = Caller::beside_with_patience(dir, Duration::from_secs(2))?;
+    let mut text = |words: &[&str]| match server.ask(words) {
+        Ok(Answer::Bytes(Some(text))) => String::from_utf8(text).ok(),
+        _ => None,
+    };
+    let (info, metrics) = (text(&["INFO", "stats"])?, text(&["METRICS"])?);
+    // The labels and the value of each line of a metric.
+    let lines = |name: &'static str| {
+        metrics.lines().filter_map(move |line| {
+            let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
+            Some((labels, value.parse::<f64>().ok()?))
+        })
+    };
+    let sum = |name| lines(name).map(|(_, value)| value).reduce(|a, b| a + b);
+    let count = |name| sum(name).map(|sum| sum as u64);
+    let us = |seconds: f64| (seconds * 1e6).round() as u64;
+    let bucket = |(labels, count): (&str, f64)| {
+        // The questions asked here are not the store's work.
+        let is_own = labels.contains("\"info\"") || labels.contains("\"metrics\"");
+        let bound = labels.strip_suffix("\"}")?.rsplit_once('"')?.1.parse().ok()?;
+        (!is_own).then_some((us(bound), count as u64))
+    };
+    Some(StoreSample {
+        server: Some(us(sum("process_start_time_seconds")?)),
+        last_seq: info.lines().find_map(|line| line.strip_prefix("last_seqno:"))?.parse().ok()?,
+        debt_bytes: count("beachdb_compaction_debt_bytes")?,
+        table_bytes: count("beachdb_table_bytes")?,
+        flushes: count("beachdb_flushes_total")?,
+        compactions: count("beachdb_compactions_total")?,
+        reads: count("beachdb_key_reads_total"),
+        stalls: count("beachdb_write_stalls_total"),
+        stalled_us: sum("beachdb_write_stall_seconds_total").map(us),
+        answers: lines("beachdb_command_duration_seconds_bucket").filter_map(bucket).collect(),
+    })
+}
+
+impl StoreSample {
+    /// How many answers took at most this long.
+    fn answered_within(&self, us: u64) -> u64 {
+        self.answers.iter().filter(|(bound, _)| *bound == us).map(|(_, count)| count).sum()
+    }
+
+    /// The least bound that all answers since `before` kept, or [`SLOWEST_MAX_US`]; none without answers.
+    fn slowest_since(&self, before: &StoreSample) -> Option<u64> {
+        let since = |us| self.answered_within(us).checked_sub(before.answered_within(us));
+        let all = since(u64::MAX).filter(|all| *all > 0)?;
+        let bound = self.answers.iter().map(|(bound, _)| *bound).find(|us| since(*us) == Some(all));
+        bound.map(|us| us.min(SLOWEST_MAX_US))
+    }
+}
+
+impl WatchStep {
+    fn between(a: &StoreSample, b: &StoreSample, took: Duration, trend: Option<i64>) -> WatchStep {
+        let is_same = a.server == b.server;
+        // A counter that went back was reset.
+        let since =
+            |of: fn(&StoreSample) -> Option<u64>| of(b)?.checked_sub(of(a)?).filter(|_| is_same);
+        let rate = |count: u64| (count as f64 / took.as_secs_f64() * 100.0).round() / 100.0;
+        WatchStep {
+            time_ms: ThreadRuntime::default().now_ms(),
+            seconds: took.as_micros() as f64 / 1e6,
+            source: if b.server.is_some() { "server" } else { "files" },
+            last_seq: b.last_seq,
+            writes_per_s: Nullable(b.last_seq.checked_sub(a.last_seq).map(rate)),
+            reads_per_s: Nullable(since(|it| it.reads).map(rate)),
+            slowest_us: Nullable(b.slowest_since(a).filter(|_| is_same)),
+            debt_bytes: b.debt_bytes,
+            debt_trend_bytes_per_s: Nullable(trend),
+            stalls: Nullable(since(|it| it.stalls)),
+            stalled_us: Nullable(since(|it| it.stalled_us)),
+            flushes: Nullable(since(|it| Some(it.flushes))),
+            compactions: Nullable(since(|it| Some(it.compactions))),
+            table_bytes: b.table_bytes,
+        }
+    }
+
+    fn row(&self) -> String {
+        // One write in a long step is not none.
+        let rate = |it: f64| format!("{it:.*}", if it > 0.0 && it < 1.0 { 2 } else { 0 });
+        let slowest = |us: u64| match us {
+            ..1_000_000 => format!("<{}ms", us as f64 / 1e3),
+            SLOWEST_MAX_US.. => ">5s".to_owned(),
+            _ => format!("<{}s", us as f64 / 1e6),
+        };
+        let trend = |it: i64| match it.signum() {
+            0 => "0".to_owned(),
+            sign => format!("{}{}", if sign > 0 { '+' } else { '-' }, size(it.unsigned_abs())),
+        };
+        let cells = [
+            utc(self.time_ms).get(11..19).map(str::to_owned),
+            self.writes_per_s.0.map(rate),
+            self.reads_per_s.0.map(rate),
+            self.slowest_us.0.map(slowest),
+            Some(size(self.debt_bytes)),
+            self.debt_trend_bytes_per_s.0.map(trend),
+            self.stalled_us.0.map(|us| format!("{}ms", us.div_ceil(1000))),
+            self.flushes.0.map(|it| it.to_string()),
+            self.compactions.0.map(|it| it.to_string()),
+        ];
+        aligned(&cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).join("\t"))
+    }
+}
+
+/// Cells in columns whose widths do not depend on later rows.
+fn aligned(cells: &str) -> String {
+    let cells = cells.split('\t').zip(WIDTHS).map(|(cell, width)| format!("{cell:>width$}"));
+    cells.collect::<Vec<_>>().join(" ")
+}
+
+/// Replaces what the terminal shows; the newest step is first.
+fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> Outcome<()> {
+    let (tables, operations) = (size(now.table_bytes), plural(now.last_seq, "operation"));
+    out.line(format_args!("\x1b[H\x1b[J{}: {tables} of tables, {operations}", dir.display()))?;
+    out.line(now.server.map_or(FILES_ONLY, |_| "as its server tells it"))?;
+    out.line("It keeps up unless the debt keeps rising or writes are stalled. Ctrl-C ends.\n")?;
+    out.line(out.painted(BOLD, aligned(HEADER)))?;
+    rows.iter().try_for_each(|row| out.line(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn served(started: u64, count: u64) -> StoreSample {
+        let some = Some(count);
+        StoreSample {
+            server: Some(started),
+            last_seq: count,
+            reads: some,
+            stalls: some,
+            stalled_us: some,
+            // Two kinds of commands.
+            answers: [(100, 1), (2500, count), (u64::MAX, count)].repeat(2),
+            ..StoreSample::default()
+        }
+    }
+
+    /// Without the time, which is the clock's.
+    fn cells(a: &StoreSample, b: &StoreSample, trend: Option<i64>) -> String {
+        let row = WatchStep::between(a, b, Duration::from_secs(2), trend).row();
+        row.split_whitespace().skip(1).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Two samples of one server, of two, of one whose counters were reset, and an answer beyond all bounds.
+    #[test]
+    fn only_counters_of_one_source_are_compared() {
+        let (first, later) = (served(1, 1000), served(1, 5000));
+        assert_eq!(cells(&first, &later, Some(2048)), "2000 2000 <2.5ms 0 B +2.0 KiB 4ms 0 0");
+        assert_eq!(cells(&first, &served(2, 5000), None), "2000 - - 0 B - - - -");
+        assert_eq!(cells(&later, &first, Some(-1)), "- - - 0 B -1 B - 0 0");
+        let mut slow = served(1, 1001);
+        slow.answers[2].1 += 1;
+        assert_eq!(cells(&first, &slow, Some(0)), "0.50 0.50 >5s 0 B 0 1ms 0 0");
+    }
+}

@@ -1,0 +1,85 @@
+//! The trace of a get that ran in the server, from its answer to `EXPLAIN`.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::cli::commands::served::ServedStore;
+use crate::cli::{Args, Outcome, Output};
+use crate::{
+    FileNumber, Level, SeqNo, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, ValueKind,
+};
+
+/// The trace, and the size of the value. None without a server, or if the get fails there: one in this process shows where.
+pub(super) fn trace(
+    args: &Args,
+    key: &[u8],
+    out: &mut Output,
+) -> Outcome<Option<(Trace, Option<usize>)>> {
+    let Some(mut server) = ServedStore::of(args)? else { return Ok(None) };
+    let dir = args.store.dir()?;
+    let traced = server.explain(key)?.and_then(|json| parse(dir, &json));
+    match traced {
+        Some(_) => server.tell_if_unknown(args, out),
+        None => {
+            out.hint("the server could not explain it; this get runs here, with nothing cached")
+        }
+    }
+    Ok(traced)
+}
+
+fn parse(dir: &Path, json: &[u8]) -> Option<(Trace, Option<usize>)> {
+    let get: Value = serde_json::from_slice(json).ok()?;
+    let steps = get["steps"].as_array()?;
+    let last = steps.last().filter(|last| last["deleted"] == false && get["expired"] != true);
+    let trace = Trace {
+        seqno: SeqNo(get["seq"].as_u64()?),
+        steps: steps.iter().map(|it| step(dir, it)).collect::<Option<_>>()?,
+        deleted_by: get["deleted_by"].as_u64().map(SeqNo),
+        ns: ns(&get)?,
+    };
+    Some((trace, last.and_then(|last| last["size"].as_u64()).map(|size| size as usize)))
+}
+
+fn step(dir: &Path, step: &Value) -> Option<TraceStep> {
+    let number = |name: &str| step[name].as_u64();
+    let level = || Some(Level(number("level")? as u8));
+    let place = match step["place"].as_str()? {
+        "memtable" => TracePlace::Memtable,
+        "immutable" => TracePlace::Immutable(number("immutable")? as usize),
+        "level" => TracePlace::Level(level()?, number("tables")? as usize),
+        _ => {
+            let number = FileNumber(number("n")?);
+            TracePlace::Table { level: level()?, number, path: dir.join(format!("{number}.sst")) }
+        }
+    };
+    let outcome = match step["outcome"].as_str()? {
+        "range" => TraceOutcome::OutOfRange,
+        "new" => TraceOutcome::TooNew,
+        "filter" => TraceOutcome::FilterNegative,
+        "maybe" => TraceOutcome::FalsePositive,
+        "absent" => TraceOutcome::Absent,
+        "found" => {
+            let kinds =
+                [ValueKind::Put, ValueKind::PutWith, ValueKind::Delete, ValueKind::DeleteRange];
+            let kind = kinds.into_iter().find(|kind| serde_json::json!(kind) == step["kind"]);
+            TraceOutcome::Found { seqno: SeqNo(number("seq")?), kind, value_size: number("size")? }
+        }
+        _ => TraceOutcome::Failed,
+    };
+    let block = number("block").and_then(|position| {
+        let (offset, size) = (number("block_offset")?, number("block_size")?);
+        Some(TraceBlock {
+            position: position as usize,
+            offset,
+            size,
+            cached: step["from"] == "cache",
+        })
+    });
+    let (bytes_read, was_opened) = (number("bytes_read")?, step["opened"] == true);
+    Some(TraceStep { place, outcome, block, bytes_read, was_opened, ns: ns(step)? })
+}
+
+fn ns(timed: &Value) -> Option<u64> {
+    Some((timed["us"].as_f64()? * 1000.0).round() as u64)
+}

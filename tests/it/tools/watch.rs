@@ -1,0 +1,158 @@
+//! `stats --watch`, and what else is asked of a store with or without its server.
+
+use std::time::Instant;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use super::{MINUTE, Place, Running};
+use crate::inspect::schema::assert_valid;
+use crate::server::ServerProcess;
+
+/// Reads steps until one is as wanted; `meanwhile` runs before each.
+#[track_caller]
+fn step(watch: &mut Running, mut meanwhile: impl FnMut(), is: impl Fn(&Value) -> bool) -> Value {
+    let began = Instant::now();
+    loop {
+        meanwhile();
+        let line = watch.read_line();
+        let step = serde_json::from_str(&line).expect("JSON");
+        if is(&step) {
+            assert_valid("stats-watch", &line);
+            return step;
+        }
+        assert!(began.elapsed() < MINUTE, "{line}");
+    }
+}
+
+/// One watch sees the files, a server, the files while that hangs and after it was killed, and the next server.
+#[test]
+fn a_watch_goes_on_whoever_has_the_store() {
+    let place = Place::with(&[("a", "1")]);
+    let watch = &mut place.start(&["stats", "--watch", "0.05", "--json"]);
+    let idle = step(watch, || (), |_| true);
+    assert_eq!((&idle["source"], &idle["writes_per_s"]), (&"files".into(), &0.0.into()));
+    assert!(["reads_per_s", "stalls", "stalled_us"].iter().all(|it| idle[it].is_null()), "{idle}");
+    place.run(["del", "x", "y", "z"]).expect(0);
+    let written = step(watch, || (), |it| it["last_seq"] == 4);
+    let number = |name: &str| written[name].as_f64().expect("a number");
+    assert_eq!((number("writes_per_s") * number("seconds")).round(), 3.0);
+    place.run(["flush"]).expect(0);
+    step(watch, || (), |it| it["flushes"] == 1);
+    for hangs in [true, false] {
+        let server = ServerProcess::start(&place.db(), &[]);
+        let mut client = server.connect();
+        let is_reading = |it: &Value| it["reads_per_s"].as_f64().is_some_and(|rate| rate > 0.0);
+        let read = step(watch, || drop(client.ask(&["GET", "a"])), is_reading);
+        assert_eq!((&read["source"], &read["stalls"]), (&"server".into(), &0.into()));
+        // Its own questions are not counted.
+        step(watch, || (), |it| it["reads_per_s"] == 0.0 && it["slowest_us"].is_null());
+        step(watch, || drop(client.ask(&["SET", "a", "2"])), |it| it["slowest_us"].is_u64());
+        let signal = if hangs { Signal::STOP } else { Signal::KILL };
+        kill_process(Pid::from_child(&server.process), signal).expect("it is alive");
+        step(watch, || (), |it| it["source"] == "files" && it["reads_per_s"].is_null());
+    }
+}
+
+/// In a pipe there is a header and a line a step, with dashes for what is unknown; nothing is written.
+#[test]
+fn a_watch_ends_after_so_many_steps() {
+    let place = Place::with(&[("a", "1")]);
+    let before = place.picture();
+    let words = ["stats", "--watch", "10ms", "--count", "2"];
+    let ran = place.run(words).expect(0).says("do not show reads and stalls");
+    let lines: Vec<Vec<&str>> =
+        ran.text().lines().map(|it| it.split_whitespace().collect()).collect();
+    assert_eq!((lines.len(), lines[0][1]), (3, "writes/s"));
+    assert_eq!(lines[2][1..], ["0", "-", "-", "0", "B", "0", "-", "0", "0"]);
+    let ran = place.run(words.into_iter().chain(["--json"])).expect(0);
+    assert_valid("stats-watch", ran.text());
+    assert_eq!(ran.objects()[2]["steps"], 2);
+    assert_eq!(place.picture(), before);
+    place.run(["stats", "--watch", "0"]).expect(2).says("at least");
+    place.run(["stats", "--count", "1"]).expect(2).says("--watch");
+    Place::new().run(["stats", "--watch"]).expect(5).prints("");
+}
+
+/// Only the holder of a lock releases it.
+#[test]
+fn a_delete_on_condition_is_the_same_beside_a_server() {
+    for is_served in [false, true] {
+        let place = Place::with(&[("lock", "ada")]);
+        let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
+        place.run(["del", "lock", "--if-equals", "bob"]).expect(1).says("nothing changed");
+        place.run(["del", "lock", "other", "--if-equals", "ada"]).expect(2).says("one key");
+        place.run(["del", "--prefix", "l", "--if-equals", "ada"]).expect(2);
+        place.run(["get", "lock"]).expect(0).prints("ada\n");
+        let ran = place.run(["del", "lock", "--if-equals", "ada", "--json"]).expect(0).quietly();
+        assert_eq!(ran.objects()[0]["written"], true);
+        place.run(["get", "lock"]).expect(1);
+        place.run(["del", "lock", "--if-equals", ""]).expect(1);
+    }
+}
+
+/// Every command that takes `--in` and creates no keyspace says it once, with the status that an empty keyspace has.
+#[test]
+fn a_keyspace_that_does_not_exist_is_told() {
+    let place = Place::new();
+    for name in ["audio", "audit", "prices"] {
+        place.run(["--in", name, "put", "a", "1"]).expect(0);
+    }
+    let told = |name: &str, line: &str, code| {
+        let ran = place.run(["--in", name].into_iter().chain(line.split(' '))).expect(code);
+        ran.err.matches(&format!("has no keyspace {name}; the nearest name is audit\n")).count()
+    };
+    assert_eq!(told("audti", "compact", 0), 1);
+    let db = place.db().display().to_string();
+    assert_eq!(told("AUDIT", &format!("diff {db} {db}"), 0), 2);
+    place.run(["keyspaces", "--drop", "price"]).expect(1).says("the nearest name is prices");
+    for is_served in [false, true] {
+        let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
+        for line in ["scan", "dump", "lsm", "del a"] {
+            assert_eq!(told("audti", line, 0), 1, "{line}");
+        }
+        let conditional = ["del a --if-equals 1", "put a 2 --if-equals 1"];
+        for line in
+            ["get a", "exists a", "ttl a", "find a", "explain get a"].iter().chain(&conditional)
+        {
+            assert_eq!(told("audti", line, 1), 1, "{line}");
+        }
+        place.run(["--in", "audti", "get", "a", "-q"]).expect(1).quietly();
+        for name in ["audit", "default", "#2"] {
+            place.run(["--in", name, "get", "none", "--json"]).expect(1).quietly();
+        }
+    }
+}
+
+/// The server takes the same steps as another process, but its second get finds the block in its cache.
+#[test]
+fn a_get_is_explained_by_the_server() {
+    let place = Place::with(&[("a", "1"), ("b", "22"), ("c", "3"), ("d", "4")]);
+    place.run(["put", "e", "5", "--ttl", "0s"]).expect(0);
+    place.run(["flush"]).expect(0);
+    place.run(["del", "c", "--prefix", "d"]).expect(0);
+    let explain = |key: &str| {
+        let ran = place.run(["explain", "get", key, "--json"]);
+        assert_valid("explain-get", ran.text());
+        (ran.code, ran.objects())
+    };
+    let steady = |key: &str| {
+        let (code, mut objects) = explain(key);
+        for object in objects.iter_mut().filter_map(Value::as_object_mut) {
+            // A get that sees an expired value makes the server note the time.
+            let is_summary = object["t"] == "summary";
+            object.retain(|name, _| {
+                let varies = ["us", "bytes_read", "opened", "cached", "served"].contains(&&**name);
+                !(varies || is_summary && name == "seqno")
+            });
+        }
+        (code, objects)
+    };
+    let keys = ["b", "bb", "c", "d", "e", "z"];
+    let alone = keys.map(steady);
+    let _server = ServerProcess::start(&place.db(), &[]);
+    assert_eq!(keys.map(steady), alone);
+    let (_, again) = explain("b");
+    assert_eq!((&again[1]["cached"], &again[2]["served"]), (&true.into(), &true.into()));
+    place.run(["explain", "get", "b"]).expect(0).says("stats --watch");
+}
