@@ -5,7 +5,6 @@ mod campaign;
 mod exchanged;
 mod forged;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
