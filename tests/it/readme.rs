@@ -12,11 +12,12 @@ use super::tidy::Tree;
 
 /// Random or time-dependent output, with `#` for a digit, decimal or hexadecimal.
 ///
-/// Checksums are included, since they cover the random id of their file.
+/// Checksums are included, since they cover the random id of their file; and so is the size of a store, whose manifest has times.
 const VARYING: &[&str] = &[
     "####-##-##T##:##:##.###Z",
     "####-##-##T##:##:##Z",
     "####-##-##T##-##-##Z",
+    " files, ###.# KiB",
     " id ################",
     " store ################",
     "checksum is ########, expected ########",
