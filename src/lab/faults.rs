@@ -11,7 +11,7 @@ use super::counts::counts;
 use super::damage::{is_log, used};
 use super::dice::SeededDice;
 use super::history::{HistoryStep, KeyChange, Setup};
-use super::oracle::{Broken, Oracle, ensure, get_past_errors, scan_to_error};
+use super::oracle::{Broken, Oracle, ensure, get_past_errors, guarded, scan_to_error};
 use super::player::{DIR, StoreFiles, compact, durability, store_files, write_batch};
 use super::power::{self, PowerCounts};
 use crate::format::header::HEADER_SIZE;
@@ -91,7 +91,7 @@ pub fn sweep(
     let mut all = FaultCounts::default();
     for after in 0.. {
         let fault = Fault { op, path_contains: path.to_owned(), after, times, error };
-        match run(setup, &fault) {
+        match guarded(|| run(setup, &fault), |broken| broken) {
             Ok(counts) if counts.injected == 0 => break,
             Ok(counts) => all += counts,
             Err(broken) => return Err(Trial::Faults { fault }.failed(setup, broken)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -56,6 +57,18 @@ pub(super) fn ensure(
     found: impl Display,
 ) -> Result<(), Broken> {
     if holds { Ok(()) } else { Err(Broken::new(expected.to_string(), found.to_string())) }
+}
+
+/// Runs a task; a panic in the engine counts as a broken promise.
+pub(super) fn guarded<T, F>(
+    task: impl FnOnce() -> Result<T, F>,
+    failure: impl FnOnce(Broken) -> F,
+) -> Result<T, F> {
+    catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
+        Err(failure(Broken::new("no panic", text)))
+    })
 }
 
 /// Every batch ever issued, and what is known about its outcome.

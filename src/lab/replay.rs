@@ -1,7 +1,7 @@
 //! Repeats a recorded failure, with the campaign that found it.
 
 use super::artifact::{Artifact, Trial};
-use super::oracle::Broken;
+use super::oracle::{Broken, guarded};
 use super::{damage, faults, metamorphic, mixed, power, repair};
 
 impl Artifact {
@@ -13,7 +13,7 @@ impl Artifact {
         let setup = &self.setup;
         match &self.cause {
             Trial::Power { crashes } => power::crash_once(setup, crashes).map_err(|now| now.broken),
-            Trial::Faults { fault } => faults::run(setup, fault).map(drop),
+            Trial::Faults { fault } => guarded(|| faults::run(setup, fault), |it| it).map(drop),
             Trial::Damage { case } => damage::run(setup, *case),
             Trial::Repair { case } => repair::run(setup, *case),
             Trial::Metamorphic { variant } => metamorphic::run(setup, *variant).map(drop),

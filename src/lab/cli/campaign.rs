@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::ops::AddAssign;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use super::run::Profile;
 use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::artifact::{Artifact, Trial};
 use crate::lab::history::Setup;
-use crate::lab::oracle::Broken;
+use crate::lab::oracle::guarded;
 use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
@@ -152,18 +151,6 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     let played = done + failures.len() as u64;
     let failure = failures.into_iter().min_by_key(|(number, _)| *number);
     Ok(Ended { sum: sum.into_inner(), failure, played, is_complete: done == count })
-}
-
-/// Runs a task; a panic in the engine counts as a broken promise.
-pub(super) fn guarded<T, F>(
-    task: impl FnOnce() -> Result<T, F>,
-    failure: impl FnOnce(Broken) -> F,
-) -> Result<T, F> {
-    catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
-        Err(failure(Broken::new("no panic", text)))
-    })
 }
 
 /// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A campaign of many

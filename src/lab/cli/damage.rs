@@ -8,6 +8,7 @@ use crate::lab::artifact::Trial;
 use crate::lab::crowd::{self, CrowdCounts};
 use crate::lab::damage::{self, DamageAnswers, DamageCounts};
 use crate::lab::history::Setup;
+use crate::lab::oracle::guarded;
 use crate::lab::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -87,7 +88,7 @@ pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> Outcome {
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     // One after the other: each has threads of its own.
     let Ended { sum, failure, .. } = campaign::run(wanted, out, ("crowds", cycles), 1, |number| {
-        campaign::guarded(|| crowd::run(seed, number, &runtime), |broken| broken)
+        guarded(|| crowd::run(seed, number, &runtime), |broken| broken)
     })?;
     let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;
     out.line(format_args!(

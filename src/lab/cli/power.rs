@@ -11,6 +11,7 @@ use crate::lab::history::Setup;
 use crate::lab::metamorphic;
 use crate::lab::mixed::{self, MixedCounts};
 use crate::lab::power::{self, CheckedImages, PowerCounts};
+use crate::runtime::limits::processors;
 
 /// The cause of a panic, whose place is unknown.
 const NO_CRASH: Trial = Trial::Power { crashes: Vec::new() };
@@ -111,15 +112,15 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     let cycles = wanted.extent.cycles(4, 100);
     // A task for each place, so that the threads share the work of one history.
     let places = faults::PLACES.len() as u64;
-    let setup = |number| Setup::seeded(wanted.extent.seed + number / places);
-    let sweep = |setup: &Setup, number| {
+    let sweep = |number: u64| {
+        let setup = &Setup::seeded(wanted.extent.seed + number / places);
         let (mut all, place) = (ByPlace::default(), (number % places) as usize);
         for way in faults::WAYS {
             all.0[place] += faults::sweep(setup, faults::PLACES[place], way)?;
         }
         Ok(all)
     };
-    let ended = campaign::play(wanted, out, ("places", cycles * places), &NO_CRASH, setup, sweep)?;
+    let ended = campaign::run(&wanted.extent, out, ("places", cycles * places), processors(), sweep)?;
     let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);
