@@ -16,6 +16,8 @@ pub mod sockets;
 pub mod streams;
 pub mod threads;
 #[cfg(target_os = "linux")]
+mod trace;
+#[cfg(target_os = "linux")]
 mod turns;
 pub mod usage;
 

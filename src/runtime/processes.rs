@@ -1,9 +1,17 @@
 //! Starts, pauses, resumes and ends other processes.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::sync::mpsc;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
+
+use super::Runtime;
+use super::threads::ThreadRuntime;
+#[cfg(target_os = "linux")]
+use super::trace;
 
 /// A signal to a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,4 +106,121 @@ impl Drop for ChildProcess {
         // Nothing more can be done.
         let _ = self.kill();
     }
+}
+
+/// A system call that changes a file or a name, or tells somebody something.
+#[derive(Clone, Debug)]
+pub struct SystemCall {
+    /// As the kernel calls it.
+    pub name: &'static str,
+    /// Its file, if that can be told; `pipe:[7]` and the like for what has no name.
+    pub file: Option<PathBuf>,
+}
+
+impl SystemCall {
+    /// The names that there are on this system.
+    #[must_use]
+    pub fn names() -> Vec<&'static str> {
+        cfg_select! {
+            target_os = "linux" => trace::call_names().collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Runs programs that may start others, and leaves none of them behind. For a process that starts no other children
+/// meanwhile.
+#[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux adopts"))]
+pub struct Supervisor {
+    /// Whether it sees their system calls.
+    pub is_tracing: bool,
+    /// Whether processes that lose their parent become children of this one.
+    adopts: bool,
+}
+
+impl Supervisor {
+    /// One that traces if it can trace `probe`, a command that writes something.
+    #[must_use]
+    pub fn new(probe: Option<Command>) -> Supervisor {
+        let adopts = cfg_select! {
+            target_os = "linux" => trace::adopt_orphans(),
+            _ => false,
+        };
+        let mut has_seen = false;
+        if let Some(probe) = probe.filter(|_| cfg!(target_os = "linux")) {
+            let at_call = |call: Option<SystemCall>| {
+                has_seen |= call.is_some();
+                !has_seen
+            };
+            let pause = || {
+                ThreadRuntime::default().sleep_us(1000);
+                true
+            };
+            // Whatever is in the way, the answer is no.
+            let _ = Supervisor { is_tracing: true, adopts }.run(probe, at_call, pause);
+        }
+        Supervisor { is_tracing: has_seen, adopts }
+    }
+
+    /// The same without tracing, unless only that can find all descendants.
+    #[must_use]
+    pub fn untraced(self) -> Supervisor {
+        Supervisor { is_tracing: self.is_tracing && !self.adopts, ..self }
+    }
+
+    /// Runs a command until its process ends or one of the two functions returns false. Then everything that it has
+    /// started gets SIGKILL, and is gone when this returns. Without tracing or Linux, that is only its process group.
+    ///
+    /// `at_call` is called before each [`SystemCall`], which is not made if it returns false, and with `None` after
+    /// every call of any kind; the calling thread stands still meanwhile. `meanwhile` is called again and again,
+    /// and should wait a little.
+    ///
+    /// # Errors
+    /// The system's, if the command cannot be started.
+    pub fn run(
+        self,
+        mut command: Command,
+        at_call: impl FnMut(Option<SystemCall>) -> bool + Send,
+        mut meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        command.process_group(0);
+        let (tell, started) = mpsc::channel();
+        let follow = move || {
+            #[cfg(target_os = "linux")]
+            if self.is_tracing {
+                trace::prepare(&mut command);
+            }
+            let child = command.spawn()?;
+            let root = Pid::from_child(&child);
+            tell.send(root).map_err(io::Error::other)?;
+            #[cfg(target_os = "linux")]
+            if self.is_tracing {
+                return trace::follow(root, at_call);
+            }
+            drop(at_call);
+            ChildProcess::from(child).wait()
+        };
+        let (group, ended) = std::thread::scope(|scope| {
+            let follower = scope.spawn(follow);
+            let group = started.recv().ok();
+            while !follower.is_finished() && meanwhile() {}
+            group.map(kill_group);
+            (group, follower.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        #[cfg(target_os = "linux")]
+        if self.adopts {
+            trace::end_orphans();
+        }
+        // Dead processes stay in their group until somebody waits for them, which may be never.
+        for _ in (0..1000).take_while(|_| group.is_some_and(kill_group)) {
+            ThreadRuntime::default().sleep_us(1000);
+        }
+        ended
+    }
+}
+
+/// Returns whether there was anybody in the group.
+fn kill_group(leader: Pid) -> bool {
+    kill_process_group(leader, Signal::KILL).is_ok()
 }

@@ -1,6 +1,8 @@
 //! Whether the process's standard streams can be read or written, without doing it.
 
+use std::io::{self, PipeReader, PipeWriter};
 use std::os::fd::AsFd;
+use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -18,4 +20,21 @@ pub fn is_deserted(output: &impl AsFd) -> bool {
     let mut polled = [PollFd::new(output, PollFlags::RDBAND)];
     poll(&mut polled, Some(&Timespec::default())).is_ok()
         && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+/// A pipe whose reader never waits.
+///
+/// # Errors
+/// The system's.
+pub fn impatient_pipe() -> io::Result<(PipeReader, PipeWriter)> {
+    let (reader, writer) = io::pipe()?;
+    rustix::io::ioctl_fionbio(&reader, true)?;
+    Ok((reader, writer))
+}
+
+/// Waits until one of the streams can be read, a signal arrives, or the time is over.
+pub fn await_any(inputs: &[impl AsFd], longest: Duration) {
+    let mut polled: Vec<_> = inputs.iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
+    // The caller looks for itself.
+    let _ = poll(&mut polled, Some(&longest.try_into().unwrap_or_default()));
 }

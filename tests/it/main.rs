@@ -27,6 +27,7 @@ mod neighbours;
 mod orderings;
 mod outside;
 mod past;
+mod programs;
 mod ranges;
 mod readme;
 mod schedules;

@@ -8,6 +8,7 @@ mod cluster;
 mod damage;
 mod mutants;
 mod power;
+mod program;
 mod run;
 #[cfg(feature = "server")]
 mod server;
@@ -22,7 +23,7 @@ use crate::cli::{Common, args, run_parsed};
 use artifacts::ArtifactArgs;
 use campaign::{CampaignArgs, ExtentArgs};
 use mutants::MutantsArgs;
-use run::{KillArgs, RunArgs};
+use run::{BankArgs, RunArgs};
 
 /// Crash, damage and repair stores on purpose, and check that no promise is broken
 #[derive(Clone, Debug, Parser)]
@@ -37,7 +38,16 @@ pub(crate) struct CrashArgs {
 /// What `beach-crash` can do.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum CrashVerb {
-    /// Kill writers with SIGKILL, reopen the store, compare; exit 7 if anything is lost, torn or invented
+    /// Kill writers, or your own program, with SIGKILL, reopen the store, compare; exit 7 if anything is lost, torn or invented
+    ///
+    /// With --dir, the writers are built in. After `--` stands a program of yours, in any language, that writes to the store
+    /// of --db, or to any database that --dump can print. On its standard output, unbuffered, it prints each operation
+    /// before it asks for it, as `beach apply` reads them, and a line `ok` once it was told that all so far are safe:
+    ///
+    ///     echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'; beach put a $BEACH_SEED && echo ok
+    ///
+    /// It is killed, with all that it has started, at system calls and at random moments, and started again on the same
+    /// store; BEACH_SEED is another number each time. Power loss is not tested. See docs/your-program.md.
     Run(RunArgs),
     /// Cut the power at every operation of a simulated disk, in every legal way; exit 7 if a promise
     /// is broken
@@ -84,7 +94,7 @@ pub(crate) enum CrashVerb {
         paths: Vec<PathBuf>,
     },
     /// Kill a process that transfers money between accounts; exit 7 if the total changes
-    Bank(KillArgs),
+    Bank(BankArgs),
     /// Kill a server under load, restart it, and check all it had acknowledged; exit 7 if anything is gone
     #[cfg(feature = "server")]
     Server(server::ServerKillArgs),

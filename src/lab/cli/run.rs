@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 
+use super::program::{self, ProgramArgs};
 use super::{artifacts, campaign};
 use crate::cli::{ByteString, CommandError, Orderly, Outcome, Output, Status, fields, plural};
 use crate::lab::{self, Config, Duty, FAILPOINTS, Report, StreamKind};
@@ -39,19 +40,31 @@ impl Profile {
 /// `run`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
+    /// The directory for the test of the built-in writers: absent, empty, or left by an earlier test
+    #[arg(long, required_unless_present = "program")]
+    pub dir: Option<PathBuf>,
     #[command(flatten)]
     pub kills: KillArgs,
     /// Also kill at the engine's failpoints, one after the other (needs a build with failpoints)
-    #[arg(long)]
+    #[arg(long, conflicts_with = "program")]
     pub failpoints: bool,
+    #[command(flatten)]
+    pub own: ProgramArgs,
+}
+
+/// `bank`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct BankArgs {
+    /// The directory for the test: absent, empty, or left by an earlier test
+    #[arg(long)]
+    pub dir: PathBuf,
+    #[command(flatten)]
+    pub kills: KillArgs,
 }
 
 /// What `run` and `bank` take.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// The directory for the test: absent, empty, or left by an earlier test
-    #[arg(long)]
-    pub dir: PathBuf,
     /// How many workers to run; most are killed [default: enough for the kills of the profile, or no
     /// limit with --duration]
     #[arg(long, value_name = "N")]
@@ -81,21 +94,27 @@ pub(super) fn work(dir: &Path, bank: bool) -> Outcome {
 
 /// `run`: runs the cycles and prints the result.
 pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> Outcome {
+    let Some(dir) = &wanted.dir else { return program::run(&wanted.own, &wanted.kills, out) };
+    if !wanted.own.program.is_empty() {
+        let what = "--dir is for the built-in writers; name your program's store with --db DIR";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
     if wanted.failpoints && !cfg!(any(feature = "failpoints", debug_assertions)) {
         let how = "cargo build --release --features failpoints";
         return Err(CommandError::Usage(format!(
             "this build has no failpoints; build one that has: {how}"
         )));
     }
-    kill_and_verify(&wanted.kills, StreamKind::Workload, wanted.failpoints, out)
+    kill_and_verify(dir, &wanted.kills, StreamKind::Workload, wanted.failpoints, out)
 }
 
 /// `bank`: the same with transfers.
-pub(super) fn bank(wanted: &KillArgs, out: &mut Output) -> Outcome {
-    kill_and_verify(wanted, StreamKind::Bank, false, out)
+pub(super) fn bank(wanted: &BankArgs, out: &mut Output) -> Outcome {
+    kill_and_verify(&wanted.dir, &wanted.kills, StreamKind::Bank, false, out)
 }
 
 fn kill_and_verify(
+    dir: &Path,
     wanted: &KillArgs,
     kind: StreamKind,
     failpoints: bool,
@@ -108,14 +127,14 @@ fn kill_and_verify(
     let by_profile = kills + kills / 8;
     let cycles = wanted.cycles.or(wanted.duration.is_none().then_some(by_profile));
     let config = Config {
-        dir: wanted.dir.clone(),
+        dir: dir.to_owned(),
         kind,
         seed,
         cycles,
         duration_ms: wanted.duration.map(|seconds| seconds.saturating_mul(1000)),
         failpoints,
         remove_dir: |dir| std::fs::remove_dir(dir),
-        worker: worker_words(wanted, kind)?,
+        worker: worker_words(dir, kind)?,
     };
     let orderly = Orderly::begin();
     let mut progress = out.count_bar("cycles", cycles);
@@ -138,7 +157,7 @@ fn kill_and_verify(
     printed?;
     orderly.check()?;
     let violation = artifacts::violation(ended, "run the worker")?;
-    let artifact = wanted.dir.join("artifact.json");
+    let artifact = dir.join("artifact.json");
     if let Some((cycle, broken)) = &violation {
         let artifact = ByteString::of(&artifact);
         out.report(fields!("violation", cycle, seed, ..broken, artifact))?;
@@ -162,9 +181,8 @@ fn kill_and_verify(
 }
 
 /// The command line that runs this program as the worker.
-fn worker_words(wanted: &KillArgs, kind: StreamKind) -> Outcome<Vec<OsString>> {
+fn worker_words(dir: &Path, kind: StreamKind) -> Outcome<Vec<OsString>> {
     let program = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
-    let dir = wanted.dir.clone();
     let mut words = vec![program.into(), "worker".into(), "--dir".into(), dir.into()];
     words.extend((kind == StreamKind::Bank).then(|| "--bank".into()));
     Ok(words)

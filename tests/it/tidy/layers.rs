@@ -56,6 +56,7 @@ const FILE_USERS: &[&str] = &[
     "src/lab/cli/",
     "src/server/",
     "src/backup.rs",
+    "src/runtime/trace.rs",
     "src/runtime/usage.rs",
 ];
 
@@ -81,6 +82,7 @@ const UNSAFE: &[&str] = &[
     "src/engine/memtable/",
     "src/runtime/heap.rs",
     "src/runtime/signals.rs",
+    "src/runtime/trace.rs",
     "src/runtime/turns.rs",
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",

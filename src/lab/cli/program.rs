@@ -1,0 +1,358 @@
+//! `beach-crash run -- PROGRAM`: kills the user's own program, and holds what is left against what it has printed.
+//!
+//! The store is only ever read: recovering it is the program's business, in its next life.
+
+mod life;
+mod transcript;
+
+use std::ffi::OsString;
+use std::io::Cursor;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::campaign;
+use super::run::KillArgs;
+use crate::cli::bulk::{DumpReader, Problem, SheetArgs};
+use crate::cli::{
+    CommandError, Orderly, Outcome, Output, deadlines, fields, parse_duration, plural, waiting,
+};
+use crate::lab::SeededDice;
+use crate::runtime::Runtime;
+use crate::runtime::processes::Supervisor;
+use crate::runtime::threads::ThreadRuntime;
+use crate::{Error, Options};
+use life::{CommandPipes, KillPlanner, KillPoint, KillSite, KillTrigger, ProgramLife};
+use transcript::{Holdings, NamedKey, ValueDigest, WrongKey};
+
+/// How many wrong keys are listed for people.
+const LISTED_MAX: usize = 10;
+
+const HOW_TO_PRINT: &str = "the program must print each operation before it asks for it, then a line `ok`, and flush each line (python3 -u, stdbuf -oL)";
+
+/// The options of `run` for a program of the user's.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Your own program")]
+pub(crate) struct ProgramArgs {
+    /// The store that the program writes to; it is only read, and the program gets it as BEACH_DB [default: $BEACH_DB]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "dump"])]
+    db: Option<PathBuf>,
+    /// For another database: a shell command that prints all keys and values in it, as `beach load` reads them
+    #[arg(long, value_name = "COMMAND", conflicts_with = "dir")]
+    dump: Option<String>,
+    /// Always kill here, in 10 cycles by default: 12:fsync:2 is the second fsync after the 12th `ok`, 12:350us a time after it
+    #[arg(long, value_name = "POINT", conflicts_with = "dir")]
+    kill_at: Option<KillPoint>,
+    /// Do not follow system calls (with ptrace); kill only at random moments
+    #[arg(long, conflicts_with = "dir")]
+    no_trace: bool,
+    /// How long to wait for the next `ok`
+    #[arg(long, value_name = "SECS", default_value = "10", value_parser = parse_duration, conflicts_with = "dir")]
+    wait: Duration,
+    /// The program to kill, and its arguments
+    #[arg(last = true, value_name = "PROGRAM")]
+    pub program: Vec<OsString>,
+}
+
+/// Who says what is there.
+enum Witness {
+    Store(PathBuf),
+    Command(String),
+}
+
+/// The totals of a run.
+#[derive(Debug, Default, Serialize)]
+struct ProgramCounts {
+    cycles: u64,
+    kills: u64,
+    kills_at_calls: u64,
+    operations: u64,
+    /// Keys that confirmed operations have changed in lives that ended by a kill.
+    changed: u64,
+    /// Keys to which they gave the value that they had.
+    unchanged: u64,
+}
+
+/// Why a run ends before its last cycle.
+enum ProgramFailure {
+    /// The store has what it must not have.
+    Wrong(Vec<WrongKey>, String),
+    /// There is no verdict.
+    Undecided(String),
+}
+
+struct ProgramTrial<'a> {
+    wanted: &'a ProgramArgs,
+    witness: Witness,
+    supervisor: Supervisor,
+    orderly: Orderly,
+    counts: ProgramCounts,
+    /// What was there after the last life.
+    held: Holdings,
+}
+
+/// Runs the cycles and prints the result.
+pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> Outcome {
+    let mut trial = ProgramTrial::begin(wanted, out)?;
+    let first_seed = campaign::seed_or_random(extent.seed);
+    let usual = if wanted.kill_at.is_some() { 10 } else { extent.profile.pick(100, 2000) };
+    let cycles = extent.cycles.or(extent.duration.is_none().then_some(usual));
+    let (began, mut progress) = (waiting::now(), out.count_bar("cycles", cycles));
+    let (mut planner, mut failure) = (KillPlanner::default(), None);
+    for cycle in 1..=cycles.unwrap_or(u64::MAX) {
+        let seed = first_seed.wrapping_add(cycle - 1);
+        let planned = planner.plan(cycle, &mut SeededDice::new(seed, 0), trial.supervisor.is_tracing);
+        let life = trial.live(seed, planned)?;
+        planner.learn(&life);
+        progress.set(cycle);
+        let site = life.site.as_ref();
+        out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged: life.transcript.confirmed, ..site: site.map(site_fields)))?;
+        out.finish()?;
+        failure = trial.judge(&life)?.map(|failure| (failure, life, seed));
+        if failure.is_some() || extent.duration.is_some_and(|it| began.elapsed().as_secs() >= it) {
+            break;
+        }
+    }
+    drop(progress);
+    let cycle = trial.counts.cycles;
+    let ending = |life: &ProgramLife| match &life.site {
+        Some(site) => format!("cycle {cycle}, killed {site}"),
+        None => format!("cycle {cycle}, which the program ended by itself"),
+    };
+    match failure {
+        None => trial.conclude(first_seed, out),
+        Some((ProgramFailure::Undecided(why), life, _)) => {
+            Err(CommandError::Vacuous(format!("no verdict: {}: {why}", ending(&life))))
+        }
+        Some((ProgramFailure::Wrong(keys, what), life, seed)) => {
+            list(&keys, out)?;
+            let (site, again) = (life.site.as_ref(), trial.again(seed, &life));
+            out.report(fields!("violation", cycle, seed, what: &what, ..site: site.map(site_fields), again: &again))?;
+            trial.summarize(first_seed, 1, out)?;
+            campaign::verdict(Some(format!("{}: {what}; to do the same again: {again}", ending(&life))), out)
+        }
+    }
+}
+
+fn site_fields(site: &KillSite) -> impl Serialize + use<> {
+    let call = site.call.as_ref().map(|call| call.name);
+    fields!(kill_at: site.point.to_string(), call, file: site.file())
+}
+
+fn list(keys: &[WrongKey], out: &mut Output) -> Outcome<()> {
+    keys.iter().try_for_each(|key| out.report(key.fields()))?;
+    keys.iter().take(LISTED_MAX).try_for_each(|key| out.line(key))?;
+    match keys.len().saturating_sub(LISTED_MAX) {
+        0 => Ok(()),
+        more => out.line(format_args!("and {more} more, which --json lists")),
+    }
+}
+
+impl ProgramTrial<'_> {
+    fn begin<'a>(wanted: &'a ProgramArgs, out: &mut Output) -> Outcome<ProgramTrial<'a>> {
+        let named = wanted.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
+        let witness = match (&wanted.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
+            (Some(command), _) => Witness::Command(command.clone()),
+            (None, Some(dir)) => Witness::Store(dir),
+            (None, None) => {
+                let what = "no store named; give --db DIR or set BEACH_DB=DIR, or for another database --dump COMMAND";
+                return Err(CommandError::Usage(what.to_owned()));
+            }
+        };
+        let this = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
+        let mut probe = Command::new(this);
+        probe.arg("--version").stdout(Stdio::piped());
+        let supervisor = Supervisor::new((!wanted.no_trace).then_some(probe));
+        if !supervisor.is_tracing {
+            if let Some(KillPoint { trigger: KillTrigger::Call(..), .. }) = wanted.kill_at {
+                return Err(CommandError::Usage("--kill-at names a system call, but those cannot be followed without ptrace".to_owned()));
+            } else if !wanted.no_trace {
+                out.warn("system calls cannot be followed here (that needs ptrace, on Linux 5.3 or later): kills come only at random moments");
+            }
+        }
+        let (orderly, counts, held) = (Orderly::begin(), ProgramCounts::default(), Holdings::default());
+        let mut trial = ProgramTrial { wanted, witness, supervisor, orderly, counts, held };
+        match trial.read() {
+            Ok(held) => trial.held = held.unwrap_or_default(),
+            Err(CommandError::Vacuous(why)) => out.hint(format_args!("the database is taken to be empty at first, since {why}")),
+            Err(other) => return Err(other),
+        }
+        Ok(trial)
+    }
+
+    fn live(&mut self, seed: u64, planned: KillPoint) -> Outcome<ProgramLife> {
+        let ProgramArgs { program, kill_at, wait, .. } = self.wanted;
+        let mut command = Command::new(&program[0]);
+        command.args(&program[1..]).env("BEACH_SEED", seed.to_string());
+        if let Witness::Store(dir) = &self.witness {
+            command.env("BEACH_DB", dir);
+        }
+        let point = (kill_at.unwrap_or(planned), kill_at.is_some());
+        let life = ProgramLife::run((self.supervisor, &self.orderly), command, point, *wait)?;
+        self.counts.cycles += 1;
+        self.counts.kills += u64::from(life.site.is_some());
+        self.counts.kills_at_calls += u64::from(life.site.as_ref().is_some_and(KillSite::is_at_call));
+        self.counts.operations += life.transcript.confirmed;
+        Ok(life)
+    }
+
+    /// Reads what a life has left, and finds out whether the run can go on.
+    fn judge(&mut self, life: &ProgramLife) -> Outcome<Option<ProgramFailure>> {
+        let ProgramLife { transcript, site, status, errors, point, .. } = life;
+        let undecided = |why| Ok(Some(ProgramFailure::Undecided(why)));
+        let found = match self.read() {
+            Ok(found) => found,
+            // The database may not have been made yet.
+            Err(CommandError::Vacuous(_)) if self.held.pairs.is_empty() && transcript.oks == 0 => None,
+            Err(CommandError::Vacuous(why)) => return undecided(why),
+            Err(CommandError::Engine(error @ Error::Corruption(_))) => {
+                return Ok(Some(ProgramFailure::Wrong(Vec::new(), error.to_string())));
+            }
+            Err(other) => return Err(other),
+        };
+        let is_missing = found.is_none();
+        let found = found.unwrap_or_else(|| Holdings { now_ms: now_ms(), ..Holdings::default() });
+        let judgement = transcript.judge(&self.held, &found);
+        self.held = found;
+        if !judgement.wrong.is_empty() {
+            let unprinted = judgement.wrong.iter().find(|key| key.kind == "unprinted");
+            if let Some(key) = unprinted.filter(|_| transcript.seems_buffered()) {
+                return undecided(format!("{key}; {HOW_TO_PRINT}"));
+            }
+            let mut what = format!("{} wrong", plural(judgement.wrong.len() as u64, "key"));
+            what.extend(unprinted.map(|_| format!(", unless lines are missing: {HOW_TO_PRINT}")));
+            if let (Witness::Store(dir), true) = (&self.witness, is_missing) {
+                what += &format!("; there is no store in {} (if the program writes elsewhere, see --db and --dump)", dir.display());
+            }
+            return Ok(Some(ProgramFailure::Wrong(judgement.wrong, what)));
+        }
+        if site.is_some() {
+            self.counts.changed += judgement.changed;
+            self.counts.unchanged += judgement.unchanged;
+        }
+        match site {
+            None if !status.success() => undecided(format!("it failed ({status}){errors}")),
+            Some(_) if transcript.oks == 0 && point.oks > 0 => {
+                let printed = plural(transcript.printed(), "operation");
+                undecided(format!("{printed} and no `ok` came within --wait; {HOW_TO_PRINT}{errors}"))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// What is there; `None` if there is no store. A command that fails is [`CommandError::Vacuous`].
+    fn read(&self) -> Outcome<Option<Holdings>> {
+        match &self.witness {
+            Witness::Command(command) => self.ask(command).map(Some),
+            Witness::Store(dir) => match waiting::while_moved(|| read_store(dir)) {
+                Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => Ok(None),
+                Err(error @ Error::NoStore { .. }) => Err(CommandError::during("--db (for another database, see --dump)")(error)),
+                read => Ok(Some(read?)),
+            },
+        }
+    }
+
+    /// Runs the user's command. A server that it has started ends with it.
+    fn ask(&self, text: &str) -> Outcome<Holdings> {
+        let (mut command, failed) = (Command::new("sh"), CommandError::trying("run --dump"));
+        let pipes = CommandPipes::of(command.args(["-c", text])).map_err(&failed)?;
+        let mut printed = Vec::new();
+        let mut listen = || {
+            pipes.wait(Duration::MAX);
+            pipes.take(|bytes| printed.extend_from_slice(bytes));
+            self.orderly.check().is_ok()
+        };
+        let status = self.supervisor.untraced().run(command, |_| true, &mut listen).map_err(&failed)?;
+        listen();
+        self.orderly.check()?;
+        if !status.success() {
+            return Err(CommandError::Vacuous(format!("--dump failed ({status}){}", pipes.errors())));
+        }
+        let mut found = Holdings { now_ms: now_ms(), ..Holdings::default() };
+        if printed.trim_ascii().is_empty() {
+            return Ok(found);
+        }
+        let refused = |why: Problem| {
+            let how = r#"it should print KEY<TAB>VALUE or {"key":"a","value":"1"} on each line"#;
+            let why = why.to_string();
+            CommandError::Usage(format!("the output of --dump: {}; {how}", why.split("; ").next().unwrap_or_default()))
+        };
+        for record in DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default()).map_err(refused)? {
+            let record = record.map_err(refused)?;
+            let key = NamedKey::new(record.keyspace.as_deref(), &record.key);
+            found.pairs.insert(key, ValueDigest::new(&record.value, record.attributes));
+        }
+        Ok(found)
+    }
+
+    /// The command line that repeats a life, on the store as it is now.
+    fn again(&self, seed: u64, life: &ProgramLife) -> String {
+        let ProgramArgs { no_trace, wait, program, .. } = self.wanted;
+        let witness = match &self.witness {
+            Witness::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
+            Witness::Command(command) => format!("--dump {}", quoted(command)),
+        };
+        let point = life.site.as_ref().map_or(life.point, |site| site.point);
+        let mut line = format!("beach-crash run {witness} --seed {seed} --kill-at {point}");
+        line.extend(no_trace.then_some(" --no-trace"));
+        line.extend((wait.as_secs() > 10).then(|| format!(" --wait {}", wait.as_secs())));
+        program.iter().fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
+    }
+
+    fn summarize(&self, seed: u64, violations: u64, out: &mut Output) -> Outcome<()> {
+        let ProgramCounts { cycles, kills, kills_at_calls, operations, .. } = self.counts;
+        let traced = self.supervisor.is_tracing;
+        out.summary(fields!(seed, ..counts: &self.counts, states: cycles, traced, power_loss_tested: false, violations))?;
+        out.line(format_args!(
+            "{}, {} ({kills_at_calls} at system calls), {}, {}, seed {seed}",
+            plural(cycles, "cycle"),
+            plural(kills, "kill"),
+            plural(operations, "confirmed operation"),
+            plural(violations, "violation"),
+        ))?;
+        out.line("power loss was not tested: a kill keeps what was written but not synced")
+    }
+
+    /// Ends a run that has found nothing, which means something only if it could have.
+    fn conclude(&self, seed: u64, out: &mut Output) -> Outcome {
+        const VARY: &str = "let the program put $BEACH_SEED into its values";
+        let ProgramCounts { kills, operations, changed, unchanged, .. } = self.counts;
+        let why = match (operations, kills, changed) {
+            (0, ..) => format!("nothing was confirmed; {HOW_TO_PRINT}"),
+            (_, 0, _) => "the program always ended before it was killed; let it write for longer".to_owned(),
+            (.., 0) => format!("what was confirmed before a kill changed nothing, so no loss could show; {VARY}"),
+            _ => {
+                if unchanged > changed {
+                    out.warn(format_args!("most writes gave a key the value that it had, where no loss can show; {VARY}"));
+                }
+                self.summarize(seed, 0, out)?;
+                return campaign::verdict(None, out);
+            }
+        };
+        Err(CommandError::Vacuous(format!("the run proves nothing: {why}")))
+    }
+}
+
+fn read_store(dir: &Path) -> crate::Result<Holdings> {
+    let db = Options::new().filters(false).open_read_only(dir)?;
+    let (snapshot, ahead_ms, mut pairs) = (db.snapshot(), db.ahead_ms(), Vec::new());
+    for (name, keyspace) in snapshot.keyspaces()? {
+        for pair in snapshot.prefix(keyspace) {
+            let (key, value) = pair?;
+            let attributes = deadlines::told(value.attributes(), ahead_ms);
+            pairs.push((NamedKey::new(Some(&name), &key), ValueDigest::new(&value, attributes)));
+        }
+    }
+    Ok(Holdings { pairs: pairs.into_iter().collect(), now_ms: now_ms(), has_attributes: true })
+}
+
+fn now_ms() -> u64 {
+    ThreadRuntime::default().now_ms()
+}
+
+/// A word as a shell reads it.
+fn quoted(word: &str) -> String {
+    shlex::try_quote(word).map_or_else(|_| word.to_owned(), Into::into)
+}

@@ -1,0 +1,457 @@
+//! What a program has printed in one life, and what a store may hold after it.
+//!
+//! A key may have what any operation gave it that is not known to be replaced. An operation is replaced by a confirmed one
+//! that its writer printed later, or that anybody printed after it was confirmed. What the store held before counts as
+//! confirmed before the first line. Of a batch that was not confirmed, all is there or nothing.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+
+use serde::Serialize;
+use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::Attributes;
+use crate::cli::bulk::{Operation, parse_operation};
+use crate::cli::{ByteString, Encoding, fields};
+use crate::format::keyspace::DEFAULT_NAME;
+
+/// How many bytes of a value are kept to be shown.
+const HEAD_SIZE: usize = 40;
+/// How many bytes of a line are kept if it cannot be an operation.
+const OTHER_LINE_SIZE: usize = 1024;
+/// In place of the line of an operation's `ok`.
+const UNCONFIRMED: u64 = u64::MAX;
+
+/// A key after the name of its keyspace and a zero, which no name has.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct NamedKey(Box<[u8]>);
+
+impl NamedKey {
+    pub(super) fn new(keyspace: Option<&str>, key: &[u8]) -> NamedKey {
+        NamedKey::joined(keyspace, 0, key)
+    }
+
+    fn joined(keyspace: Option<&str>, separator: u8, key: &[u8]) -> NamedKey {
+        let name = keyspace.filter(|name| *name != DEFAULT_NAME).unwrap_or_default();
+        NamedKey([name.as_bytes(), &[separator], key].concat().into())
+    }
+
+    fn parts(&self) -> (Option<&str>, &[u8]) {
+        let mut parts = self.0.splitn(2, |byte| *byte == 0);
+        let name = parts.next().and_then(|name| str::from_utf8(name).ok());
+        (name.filter(|name| !name.is_empty()), parts.next().unwrap_or_default())
+    }
+}
+
+impl fmt::Display for NamedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (keyspace, key) = self.parts();
+        write!(f, "\"{}\"", Encoding::Escape.encode(key))?;
+        keyspace.map_or(Ok(()), |name| write!(f, " in {name}"))
+    }
+}
+
+/// Enough of a value to know it again and to show it.
+#[derive(Clone, Debug)]
+pub(super) struct ValueDigest {
+    head: Box<[u8]>,
+    size: usize,
+    hash: u64,
+    attributes: Attributes,
+}
+
+impl ValueDigest {
+    pub(super) fn new(value: &[u8], attributes: Attributes) -> ValueDigest {
+        let head = value[..value.len().min(HEAD_SIZE)].into();
+        ValueDigest { head, size: value.len(), hash: xxh3_64(value), attributes }
+    }
+}
+
+/// A value or its absence, for people.
+fn shown(value: Option<&ValueDigest>) -> String {
+    let Some(ValueDigest { head, size, hash, attributes }) = value else { return "nothing".to_owned() };
+    let mut text = format!("\"{}\"", Encoding::Escape.encode(head));
+    text.extend((*size > head.len()).then(|| format!("... ({size} bytes, hash {:08x})", *hash as u32)));
+    text.extend(attributes.expires_ms.map(|at| format!(" until {at}")));
+    text.extend((attributes.tag > 0).then(|| format!(" with tag {}", attributes.tag)));
+    text
+}
+
+/// What a store held when it was read.
+#[derive(Debug, Default)]
+pub(super) struct Holdings {
+    pub(super) pairs: BTreeMap<NamedKey, ValueDigest>,
+    /// When the reading had ended, in milliseconds since 1970.
+    pub(super) now_ms: u64,
+    /// Whether the reading tells deadlines and tags.
+    pub(super) has_attributes: bool,
+}
+
+impl Holdings {
+    /// Whether `found` is what is left of `written` by now. A deadline may be later than it was printed, since the store
+    /// may have begun to count later.
+    fn fits(&self, written: Option<&ValueDigest>, found: Option<&ValueDigest>) -> bool {
+        let Some(written) = written else { return found.is_none() };
+        let Some(found) = found else { return written.attributes.is_expired(self.now_ms) };
+        let (asked, kept) = (written.attributes, found.attributes);
+        let is_same = asked.tag == kept.tag
+            && asked.expires_ms.is_some() == kept.expires_ms.is_some()
+            && asked.expires_ms <= kept.expires_ms;
+        (written.hash, written.size) == (found.hash, found.size) && (is_same || !self.has_attributes)
+    }
+}
+
+/// An operation: it gives each key from `from` up to `to` this value, or none.
+#[derive(Debug)]
+struct Announcement {
+    from: NamedKey,
+    to: NamedKey,
+    value: Option<ValueDigest>,
+    writer: usize,
+    /// The numbers of its line, of its batch's `commit` or else its own again, and of its `ok`.
+    line: u64,
+    batch: u64,
+    confirmed: u64,
+}
+
+/// A writer's operations that wait for their `ok`, and how many of them have had their `commit`.
+#[derive(Debug, Default)]
+struct OpenAnnouncements {
+    writer: usize,
+    indexes: Vec<usize>,
+    committed: usize,
+}
+
+/// The standard output of one life.
+#[derive(Debug, Default)]
+pub(super) struct Transcript {
+    operations: Vec<Announcement>,
+    writers: HashMap<String, OpenAnnouncements>,
+    /// The line that has not ended yet. The last one never counts: it may be half of anything.
+    partial: Vec<u8>,
+    lines: u64,
+    /// The lines `ok` that have confirmed something, and how many operations.
+    pub(super) oks: u64,
+    pub(super) confirmed: u64,
+    /// Whether an operation has ever arrived earlier than its `ok`.
+    has_announced: bool,
+}
+
+/// A key that has what it must not have.
+#[derive(Debug)]
+pub(super) struct WrongKey {
+    /// `lost`, `torn` or `unprinted`.
+    pub(super) kind: &'static str,
+    key: NamedKey,
+    /// The line that says what is expected, unless that was there before.
+    line: Option<u64>,
+    expected: String,
+    found: String,
+}
+
+impl WrongKey {
+    pub(super) fn fields(&self) -> impl Serialize {
+        let (WrongKey { kind, line, expected, found, .. }, (keyspace, key)) = (self, self.key.parts());
+        fields!("wrong", kind, keyspace, key: ByteString(key), line, expected, found)
+    }
+}
+
+impl fmt::Display for WrongKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let WrongKey { kind, key, line, expected, found } = self;
+        let source = match (line, *kind) {
+            (Some(line), "torn") => format!("line {line}, of a batch that is there in part"),
+            (Some(line), _) => format!("line {line}, confirmed"),
+            (None, _) => "as before this cycle".to_owned(),
+        };
+        write!(f, "{kind} {key}: expected {expected} ({source}), found {found}")
+    }
+}
+
+/// A store, held against a transcript.
+#[derive(Debug, Default)]
+pub(super) struct Judgement {
+    pub(super) wrong: Vec<WrongKey>,
+    /// Keys with a confirmed operation that have changed, and those that had this value before: no loss could show there.
+    pub(super) changed: u64,
+    pub(super) unchanged: u64,
+}
+
+impl Transcript {
+    /// Takes what has arrived at once. Fails for a line that is meant to be an operation, and is none.
+    pub(super) fn hear(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let earlier = self.operations.len();
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.partial.extend_from_slice(part);
+            if part.ends_with(b"\n") {
+                let line = std::mem::take(&mut self.partial);
+                self.lines += 1;
+                self.read(line.trim_ascii(), earlier).map_err(|why| {
+                    let head = String::from_utf8_lossy(&line[..line.len().min(200)]);
+                    format!("line {} of the program's output: {why}: {}", self.lines, head.trim())
+                })?;
+            } else if !self.partial.trim_ascii_start().starts_with(b"{") {
+                self.partial.truncate(OTHER_LINE_SIZE);
+            }
+        }
+        Ok(())
+    }
+
+    /// How many operations were printed.
+    pub(super) fn printed(&self) -> u64 {
+        self.operations.len() as u64
+    }
+
+    /// Whether the program seems to hold its lines back: none has come, or each together with its `ok`.
+    pub(super) fn seems_buffered(&self) -> bool {
+        self.operations.is_empty() || (self.oks > 0 && !self.has_announced)
+    }
+
+    fn read(&mut self, line: &[u8], earlier: usize) -> Result<(), String> {
+        let has = |word: &[u8]| line.windows(word.len()).any(|it| it == word);
+        if let [b'o', b'k', name @ ..] = line && name.first().is_none_or(u8::is_ascii_whitespace) {
+            self.confirm(&String::from_utf8_lossy(name.trim_ascii()), earlier);
+        } else if line.starts_with(b"{") && has(b"\"op\"") {
+            let fields = has(b"\"writer\"").then(|| serde_json::from_slice::<Value>(line).ok()).flatten();
+            let name = fields.as_ref().and_then(|fields| fields.get("writer"));
+            let name = name.map(|name| name.as_str().map_or_else(|| name.to_string(), str::to_owned));
+            self.announce(name.unwrap_or_default(), parse_operation(line)?);
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, name: &str, earlier: usize) {
+        let Some(open) = self.writers.get_mut(name).filter(|open| !open.indexes.is_empty()) else { return };
+        self.oks += 1;
+        self.confirmed += open.indexes.len() as u64;
+        open.committed = 0;
+        for index in open.indexes.drain(..) {
+            self.has_announced |= index < earlier;
+            self.operations[index].confirmed = self.lines;
+        }
+    }
+
+    fn announce(&mut self, name: String, operation: Operation) {
+        let (writer, line) = (self.writers.len(), self.lines);
+        let open = self.writers.entry(name).or_insert(OpenAnnouncements { writer, ..Default::default() });
+        let only = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
+        let (keyspace, (from, to), value) = match operation {
+            Operation::Put(it) => (it.keyspace, only(it.key), Some(ValueDigest::new(&it.value, it.attributes))),
+            Operation::Delete(keyspace, key) => (keyspace, only(key), None),
+            Operation::DeleteRange(keyspace, it) => (keyspace, (it.from.unwrap_or_default(), it.to), None),
+            Operation::Commit => {
+                let batch = &open.indexes[open.committed..];
+                batch.iter().for_each(|index| self.operations[*index].batch = line);
+                open.committed = open.indexes.len();
+                return;
+            }
+        };
+        let (keyspace, writer) = (keyspace.as_deref(), open.writer);
+        let from = NamedKey::new(keyspace, &from);
+        let to = to.map_or_else(|| NamedKey::joined(keyspace, 1, b""), |to| NamedKey::new(keyspace, &to));
+        open.indexes.push(self.operations.len());
+        self.operations.push(Announcement { from, to, value, writer, line, batch: line, confirmed: UNCONFIRMED });
+    }
+
+    /// Holds what is there `after` the life against its lines, and against what was there `before`.
+    pub(super) fn judge(&self, before: &Holdings, after: &Holdings) -> Judgement {
+        let puts = self.operations.iter().filter(|it| it.value.is_some()).map(|it| &it.from);
+        let keys: BTreeSet<&NamedKey> = before.pairs.keys().chain(after.pairs.keys()).chain(puts).collect();
+        let mut waiting: Vec<&Announcement> = self.operations.iter().filter(|it| it.from < it.to).collect();
+        waiting.sort_by(|one, other| other.from.cmp(&one.from));
+        // The operations that cover the key, in the order of their confirmation; and where they end.
+        let (mut covering, mut ends) = (BTreeMap::new(), BTreeSet::new());
+        let mut judge = KeyJudge::default();
+        for key in keys {
+            while let Some(it) = waiting.pop_if(|it| it.from <= *key) {
+                covering.insert((it.confirmed, it.line), it);
+                ends.insert((&it.to, (it.confirmed, it.line)));
+            }
+            while let Some((_, place)) = ends.first().filter(|(to, _)| *to <= key) {
+                covering.remove(place);
+                ends.pop_first();
+            }
+            judge.key(key, covering.values().rev().copied(), before.pairs.get(key), after);
+        }
+        let KeyJudge { mut judgement, present, absent } = judge;
+        let torn = absent.into_iter().filter(|(batch, _)| present.contains(batch));
+        judgement.wrong.extend(torn.map(|(_, wrong)| wrong));
+        judgement
+    }
+}
+
+/// Judges key after key.
+#[derive(Default)]
+struct KeyJudge {
+    judgement: Judgement,
+    /// The unconfirmed batches without which some key cannot be explained, and the keys that show a batch to be absent.
+    present: BTreeSet<u64>,
+    absent: Vec<(u64, WrongKey)>,
+}
+
+impl KeyJudge {
+    /// `covering` begins with the operations that are not confirmed, and goes on with those that were confirmed last.
+    fn key<'a>(
+        &mut self,
+        key: &NamedKey,
+        mut covering: impl Iterator<Item = &'a Announcement> + Clone,
+        old: Option<&ValueDigest>,
+        after: &Holdings,
+    ) {
+        let (standing, found) = (standing(covering.clone()), after.pairs.get(key));
+        let fits = |it: &&Announcement| after.fits(it.value.as_ref(), found);
+        let last = standing.iter().copied().find(|it| it.confirmed != UNCONFIRMED);
+        let is_old = after.fits(old, found);
+        let wrong = |kind, by: Option<&Announcement>| {
+            let expected = shown(by.map_or(old, |it| it.value.as_ref()));
+            WrongKey { kind, key: key.clone(), line: by.map(|it| it.line), expected, found: shown(found) }
+        };
+        self.judgement.changed += u64::from(last.is_some() && !is_old);
+        self.judgement.unchanged += u64::from(last.is_some() && is_old && found.is_some());
+        let fitting: Vec<&Announcement> = standing.iter().copied().filter(fits).collect();
+        if last.is_some() || !is_old {
+            let Some(first) = fitting.first() else {
+                let source = covering.find(fits);
+                return self.judgement.wrong.push(match source {
+                    Some(it) if it.confirmed == UNCONFIRMED => {
+                        wrong("torn", standing.iter().copied().find(|last| last.batch == it.batch))
+                    }
+                    None if found.is_some() && !is_old => wrong("unprinted", last),
+                    _ => wrong("lost", last),
+                });
+            };
+            if fitting.len() == 1 && first.confirmed == UNCONFIRMED {
+                self.present.insert(first.batch);
+            }
+        }
+        for it in standing.iter().filter(|it| it.confirmed == UNCONFIRMED && it.batch != it.line) {
+            let is_earlier = |other: &&Announcement| {
+                other.confirmed < it.line || (other.writer == it.writer && other.line < it.line)
+            };
+            if fitting.iter().all(is_earlier) {
+                self.absent.push((it.batch, wrong("torn", Some(it))));
+            }
+        }
+    }
+}
+
+/// The operations on a key that are not known to be replaced.
+fn standing<'a>(covering: impl Iterator<Item = &'a Announcement>) -> Vec<&'a Announcement> {
+    let (mut standing, mut newest_line) = (Vec::new(), 0);
+    let (mut writers, mut batches) = (BTreeSet::new(), BTreeSet::new());
+    for it in covering {
+        let is_last = match it.confirmed {
+            UNCONFIRMED => batches.insert(it.batch),
+            confirmed if confirmed < newest_line => break,
+            _ => {
+                newest_line = newest_line.max(it.line);
+                writers.insert(it.writer)
+            }
+        };
+        standing.extend(is_last.then_some(it));
+    }
+    standing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `a=1` puts, `-a` deletes, `a..c` deletes a range, `;` commits; `A:` before one of them names a writer, `ok:A` confirms.
+    fn line(word: &str) -> String {
+        let (writer, rest) = word.split_once(':').unwrap_or(("", word));
+        let fields = match (rest.split_once('='), rest.split_once(".."), rest.strip_prefix('-')) {
+            _ if writer == "ok" || rest == "ok" => return word.replace(':', " ") + "\n",
+            (Some((key, value)), ..) => format!(r#""put","key":"{key}","value":"{value}""#),
+            (_, Some((from, to)), _) => format!(r#""del_range","from":"{from}","to":"{to}""#),
+            (.., Some(key)) => format!(r#""del","key":"{key}""#),
+            _ => r#""commit""#.to_owned(),
+        };
+        format!("{{\"writer\":\"{writer}\",\"op\":{fields}}}\n")
+    }
+
+    fn holdings(pairs: &str) -> Holdings {
+        let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
+        let pairs = pairs.map(|(key, value)| {
+            (NamedKey::new(None, key.as_bytes()), ValueDigest::new(value.as_bytes(), Attributes::default()))
+        });
+        Holdings { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
+    }
+
+    fn wrong(before: &Holdings, text: &str, after: &Holdings) -> String {
+        let mut transcript = Transcript::default();
+        text.as_bytes().chunks(7).for_each(|part| transcript.hear(part).unwrap());
+        let wrong = transcript.judge(before, after).wrong;
+        wrong.iter().map(|it| format!("{} {}", it.kind, it.key).replace('"', "")).collect::<Vec<_>>().join(", ")
+    }
+
+    /// What was there, what was printed, what is there, and what is wrong with that.
+    #[test]
+    fn a_store_may_hold_only_what_the_lines_allow() {
+        for (before, words, after, expected) in [
+            ("", "a=1 b=1 ok", "a=1 b=1", ""),
+            ("", "a=1 b=1 ok", "a=1", "lost b"),
+            ("", "a=1 ok b=1 c=1", "a=1 c=1", ""),
+            ("a=0", "a=1 ok", "a=0", "lost a"),
+            ("a=0", "a=1 a=2 ok", "a=1", "lost a"),
+            ("a=0", "a=1 ok a=2 a=3", "a=2", ""),
+            ("a=0 z=0", "a=1", "a=0", "lost z"),
+            ("a=0", "", "a=7 b=7", "unprinted a, unprinted b"),
+            ("a=0", "-a ok", "a=0", "lost a"),
+            ("a=0", "-a", "", ""),
+            ("a=0 b=0 c=0", "a..c ok b=1 ok", "b=1 c=0", ""),
+            ("a=0 b=0 c=0", "b=1 ok a..c ok", "b=1", "lost b, lost c"),
+            ("b=0", "c..a ok", "b=0", ""),
+            // Batches.
+            ("", "a=1 b=1 ;", "", ""),
+            ("", "a=1 b=1 ;", "a=1 b=1", ""),
+            ("", "a=1 b=1 ;", "b=1", "torn a"),
+            ("", "a=1 a=2 ;", "a=1", "torn a"),
+            ("a=1", "a=1 b=1 ;", "a=1", ""),
+            ("", "a=1 b=1 ; a=2 ;", "a=2 b=1", ""),
+            ("", "a=1 ; a=2 b=2 ;", "a=1 b=2", "torn a"),
+            ("a=0 b=0", "a..c ;", "b=0", "torn b"),
+            // Writers: what overlaps may have happened in either order.
+            ("", "A:a=1 B:b=1 ok:B", "b=1", ""),
+            ("", "A:a=1 B:b=1 ok:B ok", "a=1", "lost b"),
+            ("", "A:a=1 B:a=2 ok:A ok:B", "a=1", ""),
+            ("", "A:a=1 B:a=2 ok:B ok:A", "a=2", ""),
+            ("", "A:a=1 ok:A B:a=2 ok:B", "a=1", "lost a"),
+            ("", "A:a=1 B:a=2 ok:B B:a=3 ok:B", "a=1", ""),
+            ("", "A:a=1 A:b=1 B:a=2 A:; ok:B", "a=2 b=1", ""),
+        ] {
+            let text: String = words.split_whitespace().map(line).collect();
+            let found = wrong(&holdings(before), &text, &holdings(after));
+            assert_eq!(found, expected, "{before} | {words} | {after}");
+        }
+    }
+
+    #[test]
+    fn other_lines_and_half_lines_say_nothing() {
+        let (empty, put) = (holdings(""), line("a=1"));
+        for rest in ["OK\n", "okay\n", "ok", "ok 7\n", "{\"t\":\"ack\"}\n", "{\"op\":\"pu"] {
+            assert_eq!(wrong(&empty, &format!("{put}{rest}"), &empty), "", "{rest}");
+        }
+        assert_eq!(wrong(&empty, &format!("hello\n{put}\nok\r\n"), &empty), "lost a");
+        let why = Transcript::default().hear(b"\n{\"op\":\"set\"}\n").unwrap_err();
+        assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
+    }
+
+    /// It is 100 o'clock.
+    #[test]
+    fn deadlines_and_keyspaces_count() {
+        let put = |more: &str| format!("{{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",{more}}}\nok\n");
+        let (empty, mut kept) = (holdings(""), holdings("a=1"));
+        assert_eq!(wrong(&empty, &put("\"keyspace\":\"default\""), &kept), "");
+        assert_eq!(wrong(&kept, &put("\"keyspace\":\"k\""), &kept), "lost a in k");
+        let all = "{\"op\":\"del_range\",\"keyspace\":\"k\",\"from\":\"\"}\nok\n";
+        assert_eq!(wrong(&kept, &(put("\"keyspace\":\"k\"") + all), &kept), "");
+        assert_eq!(wrong(&empty, &put("\"expires_ms\":100"), &empty), "");
+        assert_eq!(wrong(&empty, &put("\"expires_ms\":101"), &empty), "lost a");
+        kept.pairs.values_mut().for_each(|it| it.attributes = Attributes::expiring(200));
+        assert_eq!(wrong(&empty, &put("\"expires_ms\":190"), &kept), "");
+        assert_eq!(wrong(&kept, &put("\"expires_ms\":300"), &kept), "lost a");
+        assert_eq!(wrong(&kept, &put("\"expires_ms\":null"), &kept), "lost a");
+    }
+}

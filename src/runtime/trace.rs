@@ -1,0 +1,238 @@
+//! Follows a process and all that it starts from system call to system call, with Linux's `ptrace`.
+//!
+//! Invariants: the thread that starts the process is the one that follows it, and has no other children. Only processes
+//! that have not been waited for are signalled, so no id can have passed to another process. If the thread ends,
+//! in whatever way, the kernel kills them all.
+#![expect(unsafe_code, reason = "ptrace has no safe wrapper in the crates that we use")]
+#![allow(clippy::disallowed_methods, reason = "these files are the system's answers, on no disk")]
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, c_int, c_long};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
+use std::{fs, io};
+
+use rustix::process::{self, Pid, Signal, WaitOptions};
+
+use super::processes::SystemCall;
+
+/// `PTRACE_GET_SYSCALL_INFO`, since Linux 5.3.
+const GET_CALL: c_long = 0x420e;
+
+/// How a call names its file.
+#[derive(Clone, Copy)]
+enum Naming {
+    /// The argument with this index is a descriptor.
+    Descriptor(usize),
+    /// The first argument is a path.
+    #[cfg(target_arch = "x86_64")]
+    Path,
+    /// The first two are a directory's descriptor and a path.
+    PathAt,
+    /// Not at all.
+    Nothing,
+}
+
+/// The calls that change a file or a name, or tell somebody something. A kill at any other leaves what one at the next of
+/// these does, unless the process writes to a mapped file.
+const CALLS: &[(c_long, &str, Naming)] = &[
+    (libc::SYS_write, "write", Naming::Descriptor(0)),
+    (libc::SYS_writev, "writev", Naming::Descriptor(0)),
+    (libc::SYS_pwrite64, "pwrite64", Naming::Descriptor(0)),
+    (libc::SYS_pwritev, "pwritev", Naming::Descriptor(0)),
+    (libc::SYS_pwritev2, "pwritev2", Naming::Descriptor(0)),
+    (libc::SYS_sendto, "sendto", Naming::Descriptor(0)),
+    (libc::SYS_sendmsg, "sendmsg", Naming::Descriptor(0)),
+    (libc::SYS_fsync, "fsync", Naming::Descriptor(0)),
+    (libc::SYS_fdatasync, "fdatasync", Naming::Descriptor(0)),
+    (libc::SYS_fallocate, "fallocate", Naming::Descriptor(0)),
+    (libc::SYS_ftruncate, "ftruncate", Naming::Descriptor(0)),
+    (libc::SYS_copy_file_range, "copy_file_range", Naming::Descriptor(2)),
+    (libc::SYS_msync, "msync", Naming::Nothing),
+    (libc::SYS_io_uring_enter, "io_uring_enter", Naming::Nothing),
+    (libc::SYS_openat, "openat", Naming::PathAt),
+    (libc::SYS_mkdirat, "mkdirat", Naming::PathAt),
+    (libc::SYS_linkat, "linkat", Naming::PathAt),
+    (libc::SYS_unlinkat, "unlinkat", Naming::PathAt),
+    (libc::SYS_renameat2, "renameat2", Naming::PathAt),
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    (libc::SYS_renameat, "renameat", Naming::PathAt),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_open, "open", Naming::Path),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_mkdir, "mkdir", Naming::Path),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_link, "link", Naming::Path),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_unlink, "unlink", Naming::Path),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_rename, "rename", Naming::Path),
+];
+
+/// The names of the calls that [`follow`] reports.
+pub(super) fn call_names() -> impl Iterator<Item = &'static str> {
+    CALLS.iter().map(|(_, name, _)| *name)
+}
+
+/// Makes the command's process stop for the thread that starts it, before its first instruction.
+pub(super) fn prepare(command: &mut Command) {
+    // SAFETY: between fork and exec the closure makes one system call, which takes no pointer, and allocates nothing.
+    unsafe { command.pre_exec(|| request(libc::PTRACE_TRACEME as c_long, 0, 0, 0)) };
+}
+
+/// Lets the prepared process and its descendants run until it ends or `goes_on` says no, and then kills them all.
+/// `goes_on` is asked before each of [`CALLS`], which is not made if it says no, and without a call after any call.
+pub(super) fn follow(
+    root: Pid,
+    mut goes_on: impl FnMut(Option<SystemCall>) -> bool,
+) -> io::Result<ExitStatus> {
+    const OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
+        | libc::PTRACE_O_TRACEFORK
+        | libc::PTRACE_O_TRACEVFORK
+        | libc::PTRACE_O_TRACECLONE
+        | libc::PTRACE_O_TRACEEXEC
+        | libc::PTRACE_O_EXITKILL;
+    let all = WaitOptions::from_bits_retain((libc::__WALL | libc::__WNOTHREAD).cast_unsigned());
+    let (mut threads, mut ended, mut is_over) = (BTreeSet::new(), None, false);
+    loop {
+        let (thread, status) = match process::wait(all) {
+            Ok(Some(found)) => found,
+            Ok(None) | Err(rustix::io::Errno::INTR) => continue,
+            Err(error) => return ended.ok_or(error.into()),
+        };
+        let (id, was_over) = (thread.as_raw_pid(), is_over);
+        let mut signal = 0;
+        match status.stopping_signal() {
+            None => {
+                threads.remove(&id);
+                ended = ended.or((thread == root).then(|| ExitStatus::from_raw(status.as_raw())));
+                is_over |= ended.is_some();
+            }
+            // The first stop of a thread is the tracing's own. Its descendants inherit the options.
+            Some(_) if threads.insert(id) => drop(order(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS)),
+            Some(stop) if stop == libc::SIGTRAP | 0x80 => match call_of(id) {
+                CallStop::Other => {}
+                CallStop::Before(call) => is_over = is_over || !goes_on(Some(call)),
+                CallStop::After => is_over = is_over || !goes_on(None),
+            },
+            Some(_) if status.as_raw() >> 16 == libc::PTRACE_EVENT_EXEC => {
+                // A thread that starts another program takes its process's id, and its own is gone without a word.
+                threads.retain(|other| *other == id || fs::exists(format!("/proc/{other}")).unwrap_or(true));
+            }
+            Some(_) if status.as_raw() >> 16 != 0 => {}
+            Some(stop) => signal = stop,
+        }
+        // These fail only for a thread that has been killed meanwhile.
+        match (was_over, is_over) {
+            (false, true) => threads.iter().for_each(|id| kill(*id)),
+            _ if !status.stopped() => {}
+            (true, _) => kill(id),
+            (false, false) => drop(order(libc::PTRACE_SYSCALL as c_long, id, signal)),
+        }
+    }
+}
+
+/// Makes this process the parent of descendants that lose theirs, unless it was started with children: those are not
+/// its to end. Returns whether it is.
+pub(super) fn adopt_orphans() -> bool {
+    children().is_some_and(|children| children.is_empty())
+        && process::set_child_subreaper(Some(process::getpid())).is_ok()
+}
+
+/// Kills the children of this process, and those that it inherits from them, and waits for them.
+pub(super) fn end_orphans() {
+    while let Some(children) = children().filter(|children| !children.is_empty()) {
+        for child in children {
+            kill(child);
+            // After an interruption it is still in the list.
+            let _ = process::waitpid(Pid::from_raw(child), WaitOptions::empty());
+        }
+    }
+}
+
+/// The children of the main thread, which gets the orphans.
+fn children() -> Option<Vec<i32>> {
+    let text = fs::read_to_string(format!("/proc/self/task/{}/children", std::process::id()));
+    Some(text.ok()?.split_whitespace().filter_map(|id| id.parse().ok()).collect())
+}
+
+fn kill(id: i32) {
+    // This fails if it has ended.
+    let _ = Pid::from_raw(id).map(|process| process::kill_process(process, Signal::KILL));
+}
+
+/// Where a thread has stopped.
+enum CallStop {
+    Before(SystemCall),
+    After,
+    /// Before a call that changes nothing.
+    Other,
+}
+
+fn call_of(thread: i32) -> CallStop {
+    /// The kernel's `ptrace_syscall_info`, as it is before a call.
+    #[repr(C)]
+    #[derive(Default)]
+    struct Info {
+        stage: u8,
+        unused: [u8; 23],
+        number: u64,
+        arguments: [u64; 6],
+    }
+    let mut info = Info::default();
+    // SAFETY: the kernel writes at most the given number of bytes to `info`, which is valid whatever they are.
+    let asked = unsafe { request(GET_CALL, thread, size_of::<Info>(), (&raw mut info).expose_provenance()) };
+    if asked.is_err() || info.stage != 1 {
+        return CallStop::After;
+    }
+    let Some((_, name, naming)) = CALLS.iter().find(|call| call.0 as u64 == info.number) else {
+        return CallStop::Other;
+    };
+    let changes = |flags: u64| flags as c_int & (libc::O_CREAT | libc::O_TRUNC) != 0;
+    let [first, second, third, ..] = info.arguments;
+    if (*name == "open" && !changes(second)) || (*name == "openat" && !changes(third)) {
+        return CallStop::Other;
+    }
+    let target = |descriptor: u64| fs::read_link(format!("/proc/{thread}/fd/{}", descriptor as c_int)).ok();
+    let file = match naming {
+        Naming::Descriptor(index) => target(info.arguments[*index]),
+        #[cfg(target_arch = "x86_64")]
+        Naming::Path => path_at(thread, first),
+        Naming::PathAt => path_at(thread, second).map(|path| target(first).unwrap_or_default().join(path)),
+        Naming::Nothing => None,
+    };
+    // Threads wake each other through files without a name.
+    let is_idle = |file: &str| file == "/dev/null" || file.starts_with("anon_inode:[event");
+    match file.as_ref().and_then(|file| file.to_str()).is_some_and(is_idle) {
+        true => CallStop::Other,
+        false => CallStop::Before(SystemCall { name, file }),
+    }
+}
+
+/// The path at this address of a stopped thread.
+fn path_at(thread: i32, address: u64) -> Option<PathBuf> {
+    let mut bytes = [0; libc::PATH_MAX as usize];
+    fs::File::open(format!("/proc/{thread}/mem")).ok()?.read_at(&mut bytes, address).ok()?;
+    bytes.split(|byte| *byte == 0).next().map(|path| OsStr::from_bytes(path).into())
+}
+
+/// A request whose data is a number.
+fn order(what: c_long, thread: i32, data: c_int) -> io::Result<()> {
+    // SAFETY: it is only called with requests that take no pointer.
+    unsafe { request(what, thread, 0, data as usize) }
+}
+
+/// Calls `ptrace`.
+///
+/// # Safety
+/// If the request takes `data` for a pointer, it must be valid for what the request writes.
+unsafe fn request(what: c_long, thread: i32, address: usize, data: usize) -> io::Result<()> {
+    // SAFETY: the caller's.
+    match unsafe { libc::syscall(libc::SYS_ptrace, what, c_long::from(thread), address, data) } {
+        -1 => Err(io::Error::last_os_error()),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,181 @@
+//! `beach-crash run -- PROGRAM`: shell scripts that keep their word, and ones that do not.
+#![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::inspect::schema::assert_valid;
+
+/// Shell functions for the scripts: `say KEY VALUE` prints a put.
+const SAY: &str = r#"say() { printf '{"op":"put","key":"%s","value":"%s"%s}\n' "$1" "$2" "$3"; }"#;
+
+/// A directory in which shell commands run.
+struct Yard(TempDir);
+
+impl Yard {
+    fn new() -> Yard {
+        Yard(tempfile::tempdir().expect("a directory"))
+    }
+
+    fn shell(&self, text: &str) -> Command {
+        let tools = Path::new(env!("CARGO_BIN_EXE_beach")).parent().expect("a directory");
+        let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", text]).current_dir(&self.0).env("PATH", path).env_remove("BEACH_DB");
+        shell.stdin(Stdio::null());
+        shell
+    }
+
+    /// The standard output and standard error of a command, which must end with this status.
+    #[track_caller]
+    fn run(&self, text: &str, code: i32) -> (String, String) {
+        let output = self.shell(text).output().expect("a shell");
+        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
+        assert_eq!(output.status.code(), Some(code), "{text}\n{out}{err}");
+        (out, err)
+    }
+
+    fn script(&self, text: &str) {
+        fs::write(self.0.path().join("w.sh"), format!("{SAY}\n{text}\n")).expect("a file");
+    }
+
+    /// The objects and the messages of the lab for a script.
+    #[track_caller]
+    fn test(&self, options: &str, script: &str, code: i32) -> (Vec<Value>, String) {
+        self.script(script);
+        let (out, err) = self.run(&format!("beach-crash run --json --seed 1 {options} -- sh w.sh"), code);
+        assert_valid("crash-program", &out);
+        (out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect(), err)
+    }
+
+    /// Requires that none of the processes in the file `pids` is left.
+    fn assert_deserted(&self) {
+        self.run("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
+    }
+}
+
+/// A database for `--dump 'cat db'`: a line for each key, the last one counts.
+const FILE: &str = "--dump 'touch db; cat db'";
+const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s\t%s\n' $n $BEACH_SEED >> db; echo ok; done"#;
+
+/// Each block of the page ends as it says, and Redis loses what the page says that it does.
+#[test]
+fn the_page_can_be_carried_out() {
+    let (page, yard) = (include_str!("../../docs/your-program.md"), Yard::new());
+    let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks: Vec<&str> = blocks.collect();
+    let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
+    let (out, _) = yard.run(honest, 0);
+    assert!(out.starts_with("12 cycles, 12 kills") && out.contains("power loss was not tested"), "{out}");
+    let (out, err) = yard.run(hasty, 7);
+    assert!(out.starts_with("lost \"order:1\": expected"), "{out}");
+    let (first, again) = err.split_once("; to do the same again: ").expect("a command");
+    assert_eq!(yard.run(again, 7), (out, format!("{first}; to do the same again: {again}")));
+    let has = |probe: &str| yard.shell(probe).output().expect("a shell").status.success();
+    if has("python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
+        yard.run(sqlite, 0);
+    }
+    if has("redis-server --version && redis-cli -e --version") {
+        yard.run(redis, 0);
+        Yard::new().run(&redis.replace("--appendonly yes", ""), 7);
+    }
+}
+
+/// Three writers side by side, with batches, deletes and keyspaces, through a server that is killed with them; what was in
+/// the store before stays.
+#[cfg(feature = "server")]
+#[test]
+fn writers_beside_a_server_lose_nothing() {
+    let yard = Yard::new();
+    yard.run("beach --db db put old 1 && beach --db db --in users put old 2", 0);
+    let script = r#"
+        batch='{"op":"del_range","keyspace":"users","from":"p"}
+        {"op":"put","keyspace":"users","key":"p'$BEACH_SEED'","value":"1","expires_ms":9999999999999,"tag":7}
+        {"op":"put","key":"gone","value":"1","expires_ms":1}
+        {"op":"commit"}'
+        echo "$batch"; echo "$batch" | beach apply --batch 0 && echo ok
+        beach serve --listen 127.0.0.1:0 > said & echo $! >> pids
+        until [ -s said ]; do sleep 0.01; done
+        for w in a b c; do
+          while n=$((n+1)); say shared $w$n.$BEACH_SEED ',"writer":"'$w'"'; do
+            beach put shared $w$n.$BEACH_SEED || exit; echo ok $w
+          done &
+        done; wait"#;
+    let (objects, _) = yard.test("--db db --cycles 10 --wait 60", script, 0);
+    let summary = objects.last().expect("a summary");
+    assert!(summary["kills"] == 10 && summary["operations"].as_u64() > Some(30), "{summary}");
+    assert_eq!(yard.run("beach --db db get old", 0).0, "1\n");
+    yard.assert_deserted();
+}
+
+/// The file is emptied before it is written again: only a kill between these two calls shows it.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_call_at_which_something_is_lost_is_named() {
+    let script = r#"while n=$((n+1)); say k $n.$BEACH_SEED; do printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
+    let (objects, _) = Yard::new().test(FILE, script, 7);
+    assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
+    let (objects, err) = Yard::new().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
+    assert!(err.contains("killed at the system call write (db), after ok number 3"), "{err}");
+    assert_eq!((&objects[1]["line"], &objects[2]["file"]), (&5.into(), &"db".into()));
+    Yard::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
+}
+
+/// Under the lab itself, the lab may not trace.
+#[test]
+fn without_ptrace_kills_come_at_random_moments() {
+    let yard = Yard::new();
+    yard.script(&format!("{HONEST}; sleep 60"));
+    let inner = format!("beach-crash run {FILE} --cycles 6 -- sh w.sh > out 2>&1");
+    fs::write(yard.0.path().join("inner.sh"), inner).expect("a file");
+    yard.run("beach-crash run --dump true --cycles 1 --wait 60 -- sh inner.sh", 4);
+    let (out, _) = yard.run("cat out", 0);
+    assert!(out.contains("only at random moments") && out.contains("6 kills (0 at system calls)"), "{out}");
+    yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok; sleep 60", 7);
+}
+
+#[test]
+fn a_run_that_could_not_find_anything_does_not_pass() {
+    let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
+    let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
+    for (options, script, code, why) in [
+        ("--cycles 3", "echo hello", 4, "nothing was confirmed"),
+        ("--cycles 0", HONEST, 4, "nothing was confirmed"),
+        ("--wait 0.1", "sleep 60", 4, "no `ok` came"),
+        ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
+        ("--cycles 2", "say a 0; echo ok; sleep 60", 4, "changed nothing"),
+        ("", "echo no such thing >&2; exit 3", 4, "(exit status: 3); its last words:\nno such thing"),
+        ("--wait 0.3", buffered, 4, "flush each line"),
+        ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
+        ("--cycles 2", "echo nonsense > db", 2, "the output of --dump"),
+    ] {
+        let yard = Yard::new();
+        yard.run(r"printf 'a\t0\n' > db", 0);
+        let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
+        assert!(err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"), "{script}: {err}");
+    }
+    let yard = Yard::new();
+    assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
+    assert!(yard.run("beach-crash run --db db -- ./absent", 5).1.contains("could not start ./absent"));
+    assert!(yard.run("beach-crash run -- true", 2).1.contains("--db DIR"));
+    assert!(yard.run("beach-crash run --dir db -- true", 2).1.contains("--db DIR"));
+}
+
+/// Not even one that has left its session, whether the lab traces or not, and whether it ends by itself or by a signal.
+#[cfg(target_os = "linux")]
+#[test]
+fn no_process_survives_the_lab() {
+    let daemon = "rm -f up; (setsid sh -c 'echo $$ >> pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
+    for options in ["", "--no-trace"] {
+        let yard = Yard::new();
+        yard.test(&format!("{FILE} {options} --cycles 3"), &format!("{daemon}; {HONEST}; sleep 60"), 0);
+        yard.assert_deserted();
+        yard.script(&format!("{daemon}; echo $$ >> pids; kill -TERM $PPID; sleep 600"));
+        yard.run(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);
+        yard.assert_deserted();
+    }
+}
