@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
+};
 
 use super::Runtime;
 use super::threads::ThreadRuntime;
@@ -131,7 +133,6 @@ impl SystemCall {
 /// Runs programs that may start others, and leaves none of them behind. For a process that starts no other children
 /// meanwhile.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux adopts"))]
 pub struct Supervisor {
     /// Whether it sees their system calls.
     pub is_tracing: bool,

@@ -112,7 +112,9 @@ pub(super) fn follow(
                 is_over |= ended.is_some();
             }
             // The first stop of a thread is the tracing's own. Its descendants inherit the options.
-            Some(_) if threads.insert(id) => drop(order(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS)),
+            Some(_) if threads.insert(id) => {
+                drop(order(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS))
+            }
             Some(stop) if stop == libc::SIGTRAP | 0x80 => match call_of(id) {
                 CallStop::Other => {}
                 CallStop::Before(call) => is_over = is_over || !goes_on(Some(call)),
@@ -120,7 +122,9 @@ pub(super) fn follow(
             },
             Some(_) if status.as_raw() >> 16 == libc::PTRACE_EVENT_EXEC => {
                 // A thread that starts another program takes its process's id, and its own is gone without a word.
-                threads.retain(|other| *other == id || fs::exists(format!("/proc/{other}")).unwrap_or(true));
+                threads.retain(|other| {
+                    *other == id || fs::exists(format!("/proc/{other}")).unwrap_or(true)
+                });
             }
             Some(_) if status.as_raw() >> 16 != 0 => {}
             Some(stop) => signal = stop,
@@ -184,7 +188,9 @@ fn call_of(thread: i32) -> CallStop {
     }
     let mut info = Info::default();
     // SAFETY: the kernel writes at most the given number of bytes to `info`, which is valid whatever they are.
-    let asked = unsafe { request(GET_CALL, thread, size_of::<Info>(), (&raw mut info).expose_provenance()) };
+    let asked = unsafe {
+        request(GET_CALL, thread, size_of::<Info>(), (&raw mut info).expose_provenance())
+    };
     if asked.is_err() || info.stage != 1 {
         return CallStop::After;
     }
@@ -196,12 +202,15 @@ fn call_of(thread: i32) -> CallStop {
     if (*name == "open" && !changes(second)) || (*name == "openat" && !changes(third)) {
         return CallStop::Other;
     }
-    let target = |descriptor: u64| fs::read_link(format!("/proc/{thread}/fd/{}", descriptor as c_int)).ok();
+    let target =
+        |descriptor: u64| fs::read_link(format!("/proc/{thread}/fd/{}", descriptor as c_int)).ok();
     let file = match naming {
         Naming::Descriptor(index) => target(info.arguments[*index]),
         #[cfg(target_arch = "x86_64")]
         Naming::Path => path_at(thread, first),
-        Naming::PathAt => path_at(thread, second).map(|path| target(first).unwrap_or_default().join(path)),
+        Naming::PathAt => {
+            path_at(thread, second).map(|path| target(first).unwrap_or_default().join(path))
+        }
         Naming::Nothing => None,
     };
     // Threads wake each other through files without a name.

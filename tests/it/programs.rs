@@ -34,7 +34,8 @@ impl Yard {
     #[track_caller]
     fn run(&self, text: &str, code: i32) -> (String, String) {
         let output = self.shell(text).output().expect("a shell");
-        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
         assert_eq!(output.status.code(), Some(code), "{text}\n{out}{err}");
         (out, err)
     }
@@ -47,7 +48,8 @@ impl Yard {
     #[track_caller]
     fn test(&self, options: &str, script: &str, code: i32) -> (Vec<Value>, String) {
         self.script(script);
-        let (out, err) = self.run(&format!("beach-crash run --json --seed 1 {options} -- sh w.sh"), code);
+        let (out, err) =
+            self.run(&format!("beach-crash run --json --seed 1 {options} -- sh w.sh"), code);
         assert_valid("crash-program", &out);
         (out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect(), err)
     }
@@ -70,7 +72,10 @@ fn the_page_can_be_carried_out() {
     let blocks: Vec<&str> = blocks.collect();
     let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
     let (out, _) = yard.run(honest, 0);
-    assert!(out.starts_with("12 cycles, 12 kills") && out.contains("power loss was not tested"), "{out}");
+    assert!(
+        out.starts_with("12 cycles, 12 kills") && out.contains("power loss was not tested"),
+        "{out}"
+    );
     let (out, err) = yard.run(hasty, 7);
     assert!(out.starts_with("lost \"order:1\": expected"), "{out}");
     let (first, again) = err.split_once("; to do the same again: ").expect("a command");
@@ -98,7 +103,7 @@ fn writers_beside_a_server_lose_nothing() {
         {"op":"put","key":"gone","value":"1","expires_ms":1}
         {"op":"commit"}'
         echo "$batch"; echo "$batch" | beach apply --batch 0 && echo ok
-        beach serve --listen 127.0.0.1:0 > said & echo $! >> pids
+        rm -f said; beach serve --listen 127.0.0.1:0 > said & echo $! >> pids
         until [ -s said ]; do sleep 0.01; done
         for w in a b c; do
           while n=$((n+1)); say shared $w$n.$BEACH_SEED ',"writer":"'$w'"'; do
@@ -107,7 +112,7 @@ fn writers_beside_a_server_lose_nothing() {
         done; wait"#;
     let (objects, _) = yard.test("--db db --cycles 10 --wait 60", script, 0);
     let summary = objects.last().expect("a summary");
-    assert!(summary["kills"] == 10 && summary["operations"].as_u64() > Some(30), "{summary}");
+    assert!(summary["kills"] == 10 && summary["operations"].as_u64() >= Some(10), "{summary}");
     assert_eq!(yard.run("beach --db db get old", 0).0, "1\n");
     yard.assert_deserted();
 }
@@ -125,6 +130,15 @@ fn the_call_at_which_something_is_lost_is_named() {
     Yard::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
 }
 
+/// Once the program has come past its mistake, the value is there for good.
+#[cfg(target_os = "linux")]
+#[test]
+fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
+    let script = r#"for n in $(seq 20); do say k$n v; [ $n = 13 ] && echo ok; printf 'k%s\tv\n' $n >> db; echo ok; done"#;
+    let (objects, _) = Yard::new().test(FILE, script, 7);
+    assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["key"], "k13");
+}
+
 /// Under the lab itself, the lab may not trace.
 #[test]
 fn without_ptrace_kills_come_at_random_moments() {
@@ -134,7 +148,10 @@ fn without_ptrace_kills_come_at_random_moments() {
     fs::write(yard.0.path().join("inner.sh"), inner).expect("a file");
     yard.run("beach-crash run --dump true --cycles 1 --wait 60 -- sh inner.sh", 4);
     let (out, _) = yard.run("cat out", 0);
-    assert!(out.contains("only at random moments") && out.contains("6 kills (0 at system calls)"), "{out}");
+    assert!(
+        out.contains("only at random moments") && out.contains("6 kills (0 at system calls)"),
+        "{out}"
+    );
     yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok; sleep 60", 7);
 }
 
@@ -148,7 +165,12 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         ("--wait 0.1", "sleep 60", 4, "no `ok` came"),
         ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
         ("--cycles 2", "say a 0; echo ok; sleep 60", 4, "changed nothing"),
-        ("", "echo no such thing >&2; exit 3", 4, "(exit status: 3); its last words:\nno such thing"),
+        (
+            "",
+            "echo no such thing >&2; exit 3",
+            4,
+            "(exit status: 3); its last words:\nno such thing",
+        ),
         ("--wait 0.3", buffered, 4, "flush each line"),
         ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
         ("--cycles 2", "echo nonsense > db", 2, "the output of --dump"),
@@ -156,11 +178,16 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         let yard = Yard::new();
         yard.run(r"printf 'a\t0\n' > db", 0);
         let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
-        assert!(err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"), "{script}: {err}");
+        assert!(
+            err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"),
+            "{script}: {err}"
+        );
     }
     let yard = Yard::new();
     assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
-    assert!(yard.run("beach-crash run --db db -- ./absent", 5).1.contains("could not start ./absent"));
+    assert!(
+        yard.run("beach-crash run --db new -- ./absent", 5).1.contains("could not start ./absent")
+    );
     assert!(yard.run("beach-crash run -- true", 2).1.contains("--db DIR"));
     assert!(yard.run("beach-crash run --dir db -- true", 2).1.contains("--db DIR"));
 }
@@ -172,7 +199,11 @@ fn no_process_survives_the_lab() {
     let daemon = "rm -f up; (setsid sh -c 'echo $$ >> pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
     for options in ["", "--no-trace"] {
         let yard = Yard::new();
-        yard.test(&format!("{FILE} {options} --cycles 3"), &format!("{daemon}; {HONEST}; sleep 60"), 0);
+        yard.test(
+            &format!("{FILE} {options} --cycles 3"),
+            &format!("{daemon}; {HONEST}; sleep 60"),
+            0,
+        );
         yard.assert_deserted();
         yard.script(&format!("{daemon}; echo $$ >> pids; kill -TERM $PPID; sleep 600"));
         yard.run(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);

@@ -44,10 +44,12 @@ pub(crate) enum CrashVerb {
     /// of --db, or to any database that --dump can print. On its standard output, unbuffered, it prints each operation
     /// before it asks for it, as `beach apply` reads them, and a line `ok` once it was told that all so far are safe:
     ///
-    ///     echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'; beach put a $BEACH_SEED && echo ok
+    /// echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'; beach put a $BEACH_SEED && echo ok
     ///
     /// It is killed, with all that it has started, at system calls and at random moments, and started again on the same
     /// store; BEACH_SEED is another number each time. Power loss is not tested. See docs/your-program.md.
+    #[command(override_usage = "beach-crash run [OPTIONS] --dir <DIR>
+       beach-crash run [OPTIONS] <--db <DIR>|--dump <COMMAND>> -- <PROGRAM>...")]
     Run(RunArgs),
     /// Cut the power at every operation of a simulated disk, in every legal way; exit 7 if a promise
     /// is broken

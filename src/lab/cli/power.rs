@@ -120,7 +120,8 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         }
         Ok(all)
     };
-    let ended = campaign::run(&wanted.extent, out, ("places", cycles * places), processors(), sweep)?;
+    let ended =
+        campaign::run(&wanted.extent, out, ("places", cycles * places), processors(), sweep)?;
     let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);

@@ -57,7 +57,7 @@ pub(crate) struct ProgramArgs {
 }
 
 /// Who says what is there.
-enum Witness {
+enum ContentSource {
     Store(PathBuf),
     Command(String),
 }
@@ -85,7 +85,7 @@ enum ProgramFailure {
 
 struct ProgramTrial<'a> {
     wanted: &'a ProgramArgs,
-    witness: Witness,
+    source: ContentSource,
     supervisor: Supervisor,
     orderly: Orderly,
     counts: ProgramCounts,
@@ -103,14 +103,16 @@ pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> 
     let (mut planner, mut failure) = (KillPlanner::default(), None);
     for cycle in 1..=cycles.unwrap_or(u64::MAX) {
         let seed = first_seed.wrapping_add(cycle - 1);
-        let planned = planner.plan(cycle, &mut SeededDice::new(seed, 0), trial.supervisor.is_tracing);
+        let planned =
+            planner.plan(cycle, &mut SeededDice::new(seed, 0), trial.supervisor.is_tracing);
         let life = trial.live(seed, planned)?;
-        planner.learn(&life);
         progress.set(cycle);
         let site = life.site.as_ref();
         out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged: life.transcript.confirmed, ..site: site.map(site_fields)))?;
         out.finish()?;
-        failure = trial.judge(&life)?.map(|failure| (failure, life, seed));
+        let judged = trial.judge(&life)?;
+        planner.learn(&life, trial.counts.unchanged > trial.counts.changed / 4);
+        failure = judged.map(|failure| (failure, life, seed));
         if failure.is_some() || extent.duration.is_some_and(|it| began.elapsed().as_secs() >= it) {
             break;
         }
@@ -131,7 +133,10 @@ pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> 
             let (site, again) = (life.site.as_ref(), trial.again(seed, &life));
             out.report(fields!("violation", cycle, seed, what: &what, ..site: site.map(site_fields), again: &again))?;
             trial.summarize(first_seed, 1, out)?;
-            campaign::verdict(Some(format!("{}: {what}; to do the same again: {again}", ending(&life))), out)
+            campaign::verdict(
+                Some(format!("{}: {what}; to do the same again: {again}", ending(&life))),
+                out,
+            )
         }
     }
 }
@@ -153,9 +158,9 @@ fn list(keys: &[WrongKey], out: &mut Output) -> Outcome<()> {
 impl ProgramTrial<'_> {
     fn begin<'a>(wanted: &'a ProgramArgs, out: &mut Output) -> Outcome<ProgramTrial<'a>> {
         let named = wanted.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
-        let witness = match (&wanted.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
-            (Some(command), _) => Witness::Command(command.clone()),
-            (None, Some(dir)) => Witness::Store(dir),
+        let source = match (&wanted.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
+            (Some(command), _) => ContentSource::Command(command.clone()),
+            (None, Some(dir)) => ContentSource::Store(dir),
             (None, None) => {
                 let what = "no store named; give --db DIR or set BEACH_DB=DIR, or for another database --dump COMMAND";
                 return Err(CommandError::Usage(what.to_owned()));
@@ -167,16 +172,22 @@ impl ProgramTrial<'_> {
         let supervisor = Supervisor::new((!wanted.no_trace).then_some(probe));
         if !supervisor.is_tracing {
             if let Some(KillPoint { trigger: KillTrigger::Call(..), .. }) = wanted.kill_at {
-                return Err(CommandError::Usage("--kill-at names a system call, but those cannot be followed without ptrace".to_owned()));
+                return Err(CommandError::Usage(
+                    "--kill-at names a system call, but those cannot be followed without ptrace"
+                        .to_owned(),
+                ));
             } else if !wanted.no_trace {
                 out.warn("system calls cannot be followed here (that needs ptrace, on Linux 5.3 or later): kills come only at random moments");
             }
         }
-        let (orderly, counts, held) = (Orderly::begin(), ProgramCounts::default(), Holdings::default());
-        let mut trial = ProgramTrial { wanted, witness, supervisor, orderly, counts, held };
+        let (orderly, counts, held) =
+            (Orderly::begin(), ProgramCounts::default(), Holdings::default());
+        let mut trial = ProgramTrial { wanted, source, supervisor, orderly, counts, held };
         match trial.read() {
             Ok(held) => trial.held = held.unwrap_or_default(),
-            Err(CommandError::Vacuous(why)) => out.hint(format_args!("the database is taken to be empty at first, since {why}")),
+            Err(CommandError::Vacuous(why)) => {
+                out.hint(format_args!("the database is taken to be empty at first, since {why}"))
+            }
             Err(other) => return Err(other),
         }
         Ok(trial)
@@ -186,14 +197,15 @@ impl ProgramTrial<'_> {
         let ProgramArgs { program, kill_at, wait, .. } = self.wanted;
         let mut command = Command::new(&program[0]);
         command.args(&program[1..]).env("BEACH_SEED", seed.to_string());
-        if let Witness::Store(dir) = &self.witness {
+        if let ContentSource::Store(dir) = &self.source {
             command.env("BEACH_DB", dir);
         }
         let point = (kill_at.unwrap_or(planned), kill_at.is_some());
         let life = ProgramLife::run((self.supervisor, &self.orderly), command, point, *wait)?;
         self.counts.cycles += 1;
         self.counts.kills += u64::from(life.site.is_some());
-        self.counts.kills_at_calls += u64::from(life.site.as_ref().is_some_and(KillSite::is_at_call));
+        self.counts.kills_at_calls +=
+            u64::from(life.site.as_ref().is_some_and(KillSite::is_at_call));
         self.counts.operations += life.transcript.confirmed;
         Ok(life)
     }
@@ -205,7 +217,9 @@ impl ProgramTrial<'_> {
         let found = match self.read() {
             Ok(found) => found,
             // The database may not have been made yet.
-            Err(CommandError::Vacuous(_)) if self.held.pairs.is_empty() && transcript.oks == 0 => None,
+            Err(CommandError::Vacuous(_)) if self.held.pairs.is_empty() && transcript.oks == 0 => {
+                None
+            }
             Err(CommandError::Vacuous(why)) => return undecided(why),
             Err(CommandError::Engine(error @ Error::Corruption(_))) => {
                 return Ok(Some(ProgramFailure::Wrong(Vec::new(), error.to_string())));
@@ -223,8 +237,14 @@ impl ProgramTrial<'_> {
             }
             let mut what = format!("{} wrong", plural(judgement.wrong.len() as u64, "key"));
             what.extend(unprinted.map(|_| format!(", unless lines are missing: {HOW_TO_PRINT}")));
-            if let (Witness::Store(dir), true) = (&self.witness, is_missing) {
-                what += &format!("; there is no store in {} (if the program writes elsewhere, see --db and --dump)", dir.display());
+            if transcript.may_mix_writers() {
+                what += r#" (if threads write side by side, each needs a "writer":"NAME" and its own `ok NAME`)"#;
+            }
+            if let (ContentSource::Store(dir), true) = (&self.source, is_missing) {
+                what += &format!(
+                    "; there is no store in {} (if the program writes elsewhere, see --db and --dump)",
+                    dir.display()
+                );
             }
             return Ok(Some(ProgramFailure::Wrong(judgement.wrong, what)));
         }
@@ -236,7 +256,9 @@ impl ProgramTrial<'_> {
             None if !status.success() => undecided(format!("it failed ({status}){errors}")),
             Some(_) if transcript.oks == 0 && point.oks > 0 => {
                 let printed = plural(transcript.printed(), "operation");
-                undecided(format!("{printed} and no `ok` came within --wait; {HOW_TO_PRINT}{errors}"))
+                undecided(format!(
+                    "{printed} and no `ok` came within --wait; {HOW_TO_PRINT}{errors}"
+                ))
             }
             _ => Ok(None),
         }
@@ -244,11 +266,15 @@ impl ProgramTrial<'_> {
 
     /// What is there; `None` if there is no store. A command that fails is [`CommandError::Vacuous`].
     fn read(&self) -> Outcome<Option<Holdings>> {
-        match &self.witness {
-            Witness::Command(command) => self.ask(command).map(Some),
-            Witness::Store(dir) => match waiting::while_moved(|| read_store(dir)) {
-                Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => Ok(None),
-                Err(error @ Error::NoStore { .. }) => Err(CommandError::during("--db (for another database, see --dump)")(error)),
+        match &self.source {
+            ContentSource::Command(command) => self.ask(command).map(Some),
+            ContentSource::Store(dir) => match waiting::while_moved(|| read_store(dir)) {
+                Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => {
+                    Ok(None)
+                }
+                Err(error @ Error::NoStore { .. }) => {
+                    Err(CommandError::during("--db (for another database, see --dump)")(error))
+                }
                 read => Ok(Some(read?)),
             },
         }
@@ -264,11 +290,15 @@ impl ProgramTrial<'_> {
             pipes.take(|bytes| printed.extend_from_slice(bytes));
             self.orderly.check().is_ok()
         };
-        let status = self.supervisor.untraced().run(command, |_| true, &mut listen).map_err(&failed)?;
+        let status =
+            self.supervisor.untraced().run(command, |_| true, &mut listen).map_err(&failed)?;
         listen();
         self.orderly.check()?;
         if !status.success() {
-            return Err(CommandError::Vacuous(format!("--dump failed ({status}){}", pipes.errors())));
+            return Err(CommandError::Vacuous(format!(
+                "--dump failed ({status}){}",
+                pipes.errors()
+            )));
         }
         let mut found = Holdings { now_ms: now_ms(), ..Holdings::default() };
         if printed.trim_ascii().is_empty() {
@@ -277,9 +307,14 @@ impl ProgramTrial<'_> {
         let refused = |why: Problem| {
             let how = r#"it should print KEY<TAB>VALUE or {"key":"a","value":"1"} on each line"#;
             let why = why.to_string();
-            CommandError::Usage(format!("the output of --dump: {}; {how}", why.split("; ").next().unwrap_or_default()))
+            CommandError::Usage(format!(
+                "the output of --dump: {}; {how}",
+                why.split("; ").next().unwrap_or_default()
+            ))
         };
-        for record in DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default()).map_err(refused)? {
+        for record in DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default())
+            .map_err(refused)?
+        {
             let record = record.map_err(refused)?;
             let key = NamedKey::new(record.keyspace.as_deref(), &record.key);
             found.pairs.insert(key, ValueDigest::new(&record.value, record.attributes));
@@ -290,15 +325,17 @@ impl ProgramTrial<'_> {
     /// The command line that repeats a life, on the store as it is now.
     fn again(&self, seed: u64, life: &ProgramLife) -> String {
         let ProgramArgs { no_trace, wait, program, .. } = self.wanted;
-        let witness = match &self.witness {
-            Witness::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
-            Witness::Command(command) => format!("--dump {}", quoted(command)),
+        let source = match &self.source {
+            ContentSource::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
+            ContentSource::Command(command) => format!("--dump {}", quoted(command)),
         };
         let point = life.site.as_ref().map_or(life.point, |site| site.point);
-        let mut line = format!("beach-crash run {witness} --seed {seed} --kill-at {point}");
+        let mut line = format!("beach-crash run {source} --seed {seed} --kill-at {point}");
         line.extend(no_trace.then_some(" --no-trace"));
         line.extend((wait.as_secs() > 10).then(|| format!(" --wait {}", wait.as_secs())));
-        program.iter().fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
+        program
+            .iter()
+            .fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
     }
 
     fn summarize(&self, seed: u64, violations: u64, out: &mut Output) -> Outcome<()> {
@@ -321,8 +358,12 @@ impl ProgramTrial<'_> {
         let ProgramCounts { kills, operations, changed, unchanged, .. } = self.counts;
         let why = match (operations, kills, changed) {
             (0, ..) => format!("nothing was confirmed; {HOW_TO_PRINT}"),
-            (_, 0, _) => "the program always ended before it was killed; let it write for longer".to_owned(),
-            (.., 0) => format!("what was confirmed before a kill changed nothing, so no loss could show; {VARY}"),
+            (_, 0, _) => {
+                "the program always ended before it was killed; let it write for longer".to_owned()
+            }
+            (.., 0) => format!(
+                "what was confirmed before a kill changed nothing, so no loss could show; {VARY}"
+            ),
             _ => {
                 if unchanged > changed {
                     out.warn(format_args!("most writes gave a key the value that it had, where no loss can show; {VARY}"));
@@ -354,5 +395,8 @@ fn now_ms() -> u64 {
 
 /// A word as a shell reads it.
 fn quoted(word: &str) -> String {
-    shlex::try_quote(word).map_or_else(|_| word.to_owned(), Into::into)
+    match shlex::try_quote(word).is_ok_and(|it| it == word) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
 }

@@ -20,6 +20,8 @@ use crate::runtime::streams::{await_any, impatient_pipe};
 const LOOK: Duration = Duration::from_millis(5);
 /// Lives get longer until they last this long from their first `ok`; and a call is awaited no longer.
 const LONG: Duration = Duration::from_millis(500);
+/// Up to this many lines `ok`, a program that repeats itself is killed after each.
+const STEPS: u64 = 40;
 /// The most that a pipe holds: one read empties it.
 const PIPE_SIZE: usize = 1 << 20;
 /// How much of the end of standard error is kept.
@@ -44,7 +46,9 @@ pub(super) enum KillTrigger {
 impl fmt::Display for KillPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.trigger {
-            KillTrigger::Call(name, number) => write!(f, "{}:{}:{number}", self.oks, name.unwrap_or("any")),
+            KillTrigger::Call(name, number) => {
+                write!(f, "{}:{}:{number}", self.oks, name.unwrap_or("any"))
+            }
             KillTrigger::Delay(delay) => write!(f, "{}:{}us", self.oks, delay.as_micros()),
         }
     }
@@ -54,14 +58,18 @@ impl FromStr for KillPoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<KillPoint, String> {
-        const FORMS: &str = "expected OKS:CALL:N, like 12:fdatasync:1, or OKS:MICROSECONDS, like 12:350us";
+        const FORMS: &str =
+            "expected OKS:CALL:N, like 12:fdatasync:1, or OKS:MICROSECONDS, like 12:350us";
         let (oks, rest) = text.split_once(':').ok_or(FORMS)?;
         let trigger = match rest.split_once(':') {
             Some((name, number)) => {
                 let names = SystemCall::names();
                 let known = names.iter().copied().find(|it| *it == name);
                 if known.is_none() && name != "any" {
-                    return Err(format!("unknown call {name:?}; there are any, {}", names.join(", ")));
+                    return Err(format!(
+                        "unknown call {name:?}; there are any, {}",
+                        names.join(", ")
+                    ));
                 }
                 KillTrigger::Call(known, number.parse().ok().filter(|it| *it > 0).ok_or(FORMS)?)
             }
@@ -94,14 +102,25 @@ impl OkGap {
 #[derive(Debug, Default)]
 pub(super) struct KillPlanner {
     furthest: u64,
-    is_far_enough: bool,
+    /// Whether a life has been long, and whether one has stopped short of its point.
+    was_long: bool,
+    has_end: bool,
+    /// Whether the program writes what is there already.
+    is_repeating: bool,
     /// The largest gaps so far: before the first `ok`, and after it.
     gaps: [OkGap; 2],
 }
 
 impl KillPlanner {
     pub(super) fn plan(&self, cycle: u64, dice: &mut SeededDice, is_tracing: bool) -> KillPoint {
-        let oks = match (cycle % 12, self.is_far_enough) {
+        // Such a program has each write for the first time only once: none of the first ones is skipped.
+        if self.is_repeating && !self.has_end && self.furthest < STEPS {
+            let at_once = KillTrigger::Delay(Duration::ZERO);
+            let trigger =
+                if is_tracing && cycle % 2 == 1 { KillTrigger::Call(None, 1) } else { at_once };
+            return KillPoint { oks: self.furthest + 1, trigger };
+        }
+        let oks = match (cycle % 12, self.was_long || self.has_end) {
             // While it starts, and recovers from the last kill.
             (0 | 5 | 11, _) => 0,
             (_, true) => 1 + dice.below(self.furthest.max(1)),
@@ -111,15 +130,18 @@ impl KillPlanner {
         let trigger = match cycle % 6 {
             1 | 3 | 5 if is_tracing => KillTrigger::Call(None, 1 + dice.below(calls.max(1))),
             1 | 2 => KillTrigger::Delay(Duration::ZERO),
-            _ => KillTrigger::Delay(Duration::from_micros(dice.below(length.min(LONG).as_micros() as u64 + 1))),
+            _ => KillTrigger::Delay(Duration::from_micros(
+                dice.below(length.min(LONG).as_micros() as u64 + 1),
+            )),
         };
         KillPoint { oks, trigger }
     }
 
-    pub(super) fn learn(&mut self, life: &ProgramLife) {
+    pub(super) fn learn(&mut self, life: &ProgramLife, is_repeating: bool) {
+        self.is_repeating = is_repeating;
         self.furthest = self.furthest.max(life.transcript.oks);
-        let is_long = life.first_ok.is_some_and(|first| life.last_ok - first > LONG);
-        self.is_far_enough |= is_long || life.transcript.oks < life.point.oks;
+        self.was_long |= life.first_ok.is_some_and(|first| life.last_ok - first > LONG);
+        self.has_end |= life.transcript.oks < life.point.oks;
         self.gaps.iter_mut().zip(life.gaps).for_each(|(known, seen)| known.widen(seen));
     }
 }
@@ -160,7 +182,9 @@ impl fmt::Display for KillSite {
         let file = self.file().map(|file| format!(" ({file})")).unwrap_or_default();
         let call = self.call.as_ref().map(|call| format!("{}{file}", call.name));
         match (self.point.trigger, call) {
-            (KillTrigger::Call(..), call) => write!(f, "at the system call {}, after {after}", call.unwrap_or_default()),
+            (KillTrigger::Call(..), call) => {
+                write!(f, "at the system call {}, after {after}", call.unwrap_or_default())
+            }
             (KillTrigger::Delay(delay), call) => {
                 write!(f, "{} us after {after}", delay.as_micros())?;
                 call.map_or(Ok(()), |call| write!(f, ", when its last system call was {call}"))
@@ -291,7 +315,8 @@ impl ProgramLife {
             self.end_gap(oks);
             (self.last_ok, self.calls) = (waiting::now(), BTreeMap::new());
             self.first_ok.get_or_insert(self.last_ok);
-            self.armed = self.armed.or((self.transcript.oks >= self.point.oks).then_some((self.last_ok, 0)));
+            self.armed =
+                self.armed.or((self.transcript.oks >= self.point.oks).then_some((self.last_ok, 0)));
         }
     }
 
@@ -318,7 +343,9 @@ impl ProgramLife {
         let trigger = match call {
             Some(call) => self.count(call),
             None if self.time_left().is_zero() => Some(match self.point.trigger {
-                KillTrigger::Delay(delay) if self.transcript.oks == self.point.oks => KillTrigger::Delay(delay),
+                KillTrigger::Delay(delay) if self.transcript.oks == self.point.oks => {
+                    KillTrigger::Delay(delay)
+                }
                 _ => KillTrigger::Delay(self.last_ok.elapsed()),
             }),
             None => None,
@@ -332,7 +359,9 @@ impl ProgramLife {
     fn count(&mut self, call: SystemCall) -> Option<KillTrigger> {
         let name = self.last_call.insert(call).name;
         *self.calls.entry(name).or_default() += 1;
-        let (KillTrigger::Call(wanted, number), Some((_, counted))) = (self.point.trigger, &mut self.armed) else {
+        let (KillTrigger::Call(wanted, number), Some((_, counted))) =
+            (self.point.trigger, &mut self.armed)
+        else {
             return None;
         };
         *counted += u64::from(wanted.is_none_or(|wanted| wanted == name));

@@ -70,9 +70,13 @@ impl ValueDigest {
 
 /// A value or its absence, for people.
 fn shown(value: Option<&ValueDigest>) -> String {
-    let Some(ValueDigest { head, size, hash, attributes }) = value else { return "nothing".to_owned() };
+    let Some(ValueDigest { head, size, hash, attributes }) = value else {
+        return "nothing".to_owned();
+    };
     let mut text = format!("\"{}\"", Encoding::Escape.encode(head));
-    text.extend((*size > head.len()).then(|| format!("... ({size} bytes, hash {:08x})", *hash as u32)));
+    text.extend(
+        (*size > head.len()).then(|| format!("... ({size} bytes, hash {:08x})", *hash as u32)),
+    );
     text.extend(attributes.expires_ms.map(|at| format!(" until {at}")));
     text.extend((attributes.tag > 0).then(|| format!(" with tag {}", attributes.tag)));
     text
@@ -98,7 +102,8 @@ impl Holdings {
         let is_same = asked.tag == kept.tag
             && asked.expires_ms.is_some() == kept.expires_ms.is_some()
             && asked.expires_ms <= kept.expires_ms;
-        (written.hash, written.size) == (found.hash, found.size) && (is_same || !self.has_attributes)
+        (written.hash, written.size) == (found.hash, found.size)
+            && (is_same || !self.has_attributes)
     }
 }
 
@@ -152,7 +157,8 @@ pub(super) struct WrongKey {
 
 impl WrongKey {
     pub(super) fn fields(&self) -> impl Serialize {
-        let (WrongKey { kind, line, expected, found, .. }, (keyspace, key)) = (self, self.key.parts());
+        let (WrongKey { kind, line, expected, found, .. }, (keyspace, key)) =
+            (self, self.key.parts());
         fields!("wrong", kind, keyspace, key: ByteString(key), line, expected, found)
     }
 }
@@ -208,21 +214,32 @@ impl Transcript {
         self.operations.is_empty() || (self.oks > 0 && !self.has_announced)
     }
 
+    /// Whether an `ok` may have been taken for another thread's.
+    pub(super) fn may_mix_writers(&self) -> bool {
+        self.writers.len() == 1 && self.confirmed > self.oks
+    }
+
     fn read(&mut self, line: &[u8], earlier: usize) -> Result<(), String> {
         let has = |word: &[u8]| line.windows(word.len()).any(|it| it == word);
-        if let [b'o', b'k', name @ ..] = line && name.first().is_none_or(u8::is_ascii_whitespace) {
+        if let [b'o', b'k', name @ ..] = line
+            && name.first().is_none_or(u8::is_ascii_whitespace)
+        {
             self.confirm(&String::from_utf8_lossy(name.trim_ascii()), earlier);
         } else if line.starts_with(b"{") && has(b"\"op\"") {
-            let fields = has(b"\"writer\"").then(|| serde_json::from_slice::<Value>(line).ok()).flatten();
+            let fields =
+                has(b"\"writer\"").then(|| serde_json::from_slice::<Value>(line).ok()).flatten();
             let name = fields.as_ref().and_then(|fields| fields.get("writer"));
-            let name = name.map(|name| name.as_str().map_or_else(|| name.to_string(), str::to_owned));
+            let name =
+                name.map(|name| name.as_str().map_or_else(|| name.to_string(), str::to_owned));
             self.announce(name.unwrap_or_default(), parse_operation(line)?);
         }
         Ok(())
     }
 
     fn confirm(&mut self, name: &str, earlier: usize) {
-        let Some(open) = self.writers.get_mut(name).filter(|open| !open.indexes.is_empty()) else { return };
+        let Some(open) = self.writers.get_mut(name).filter(|open| !open.indexes.is_empty()) else {
+            return;
+        };
         self.oks += 1;
         self.confirmed += open.indexes.len() as u64;
         open.committed = 0;
@@ -234,12 +251,17 @@ impl Transcript {
 
     fn announce(&mut self, name: String, operation: Operation) {
         let (writer, line) = (self.writers.len(), self.lines);
-        let open = self.writers.entry(name).or_insert(OpenAnnouncements { writer, ..Default::default() });
+        let open =
+            self.writers.entry(name).or_insert(OpenAnnouncements { writer, ..Default::default() });
         let only = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
         let (keyspace, (from, to), value) = match operation {
-            Operation::Put(it) => (it.keyspace, only(it.key), Some(ValueDigest::new(&it.value, it.attributes))),
+            Operation::Put(it) => {
+                (it.keyspace, only(it.key), Some(ValueDigest::new(&it.value, it.attributes)))
+            }
             Operation::Delete(keyspace, key) => (keyspace, only(key), None),
-            Operation::DeleteRange(keyspace, it) => (keyspace, (it.from.unwrap_or_default(), it.to), None),
+            Operation::DeleteRange(keyspace, it) => {
+                (keyspace, (it.from.unwrap_or_default(), it.to), None)
+            }
             Operation::Commit => {
                 let batch = &open.indexes[open.committed..];
                 batch.iter().for_each(|index| self.operations[*index].batch = line);
@@ -249,16 +271,27 @@ impl Transcript {
         };
         let (keyspace, writer) = (keyspace.as_deref(), open.writer);
         let from = NamedKey::new(keyspace, &from);
-        let to = to.map_or_else(|| NamedKey::joined(keyspace, 1, b""), |to| NamedKey::new(keyspace, &to));
+        let to = to
+            .map_or_else(|| NamedKey::joined(keyspace, 1, b""), |to| NamedKey::new(keyspace, &to));
         open.indexes.push(self.operations.len());
-        self.operations.push(Announcement { from, to, value, writer, line, batch: line, confirmed: UNCONFIRMED });
+        self.operations.push(Announcement {
+            from,
+            to,
+            value,
+            writer,
+            line,
+            batch: line,
+            confirmed: UNCONFIRMED,
+        });
     }
 
     /// Holds what is there `after` the life against its lines, and against what was there `before`.
     pub(super) fn judge(&self, before: &Holdings, after: &Holdings) -> Judgement {
         let puts = self.operations.iter().filter(|it| it.value.is_some()).map(|it| &it.from);
-        let keys: BTreeSet<&NamedKey> = before.pairs.keys().chain(after.pairs.keys()).chain(puts).collect();
-        let mut waiting: Vec<&Announcement> = self.operations.iter().filter(|it| it.from < it.to).collect();
+        let keys: BTreeSet<&NamedKey> =
+            before.pairs.keys().chain(after.pairs.keys()).chain(puts).collect();
+        let mut waiting: Vec<&Announcement> =
+            self.operations.iter().filter(|it| it.from < it.to).collect();
         waiting.sort_by(|one, other| other.from.cmp(&one.from));
         // The operations that cover the key, in the order of their confirmation; and where they end.
         let (mut covering, mut ends) = (BTreeMap::new(), BTreeSet::new());
@@ -305,7 +338,13 @@ impl KeyJudge {
         let is_old = after.fits(old, found);
         let wrong = |kind, by: Option<&Announcement>| {
             let expected = shown(by.map_or(old, |it| it.value.as_ref()));
-            WrongKey { kind, key: key.clone(), line: by.map(|it| it.line), expected, found: shown(found) }
+            WrongKey {
+                kind,
+                key: key.clone(),
+                line: by.map(|it| it.line),
+                expected,
+                found: shown(found),
+            }
         };
         self.judgement.changed += u64::from(last.is_some() && !is_old);
         self.judgement.unchanged += u64::from(last.is_some() && is_old && found.is_some());
@@ -374,7 +413,10 @@ mod tests {
     fn holdings(pairs: &str) -> Holdings {
         let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
         let pairs = pairs.map(|(key, value)| {
-            (NamedKey::new(None, key.as_bytes()), ValueDigest::new(value.as_bytes(), Attributes::default()))
+            (
+                NamedKey::new(None, key.as_bytes()),
+                ValueDigest::new(value.as_bytes(), Attributes::default()),
+            )
         });
         Holdings { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
     }
@@ -383,7 +425,11 @@ mod tests {
         let mut transcript = Transcript::default();
         text.as_bytes().chunks(7).for_each(|part| transcript.hear(part).unwrap());
         let wrong = transcript.judge(before, after).wrong;
-        wrong.iter().map(|it| format!("{} {}", it.kind, it.key).replace('"', "")).collect::<Vec<_>>().join(", ")
+        wrong
+            .iter()
+            .map(|it| format!("{} {}", it.kind, it.key).replace('"', ""))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// What was there, what was printed, what is there, and what is wrong with that.
@@ -441,7 +487,8 @@ mod tests {
     /// It is 100 o'clock.
     #[test]
     fn deadlines_and_keyspaces_count() {
-        let put = |more: &str| format!("{{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",{more}}}\nok\n");
+        let put =
+            |more: &str| format!("{{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",{more}}}\nok\n");
         let (empty, mut kept) = (holdings(""), holdings("a=1"));
         assert_eq!(wrong(&empty, &put("\"keyspace\":\"default\""), &kept), "");
         assert_eq!(wrong(&kept, &put("\"keyspace\":\"k\""), &kept), "lost a in k");
