@@ -82,7 +82,9 @@ fn the_page_can_be_carried_out() {
     assert_eq!(yard.run(again, 7), (out, format!("{first}; to do the same again: {again}")));
     let has = |probe: &str| yard.shell(probe).output().expect("a shell").status.success();
     if has("python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
-        yard.run(sqlite, 0);
+        // `python3` may be a script that makes more system calls than all the rest.
+        let (python, _) = yard.run("python3 -c 'import sys; print(sys.executable)'", 0);
+        yard.run(&sqlite.replace("python3", python.trim()), 0);
     }
     if has("redis-server --version && redis-cli -e --version") {
         yard.run(redis, 0);

@@ -49,7 +49,7 @@ pub(crate) struct ProgramArgs {
     #[arg(long, conflicts_with = "dir")]
     no_trace: bool,
     /// How long to wait for the next `ok`
-    #[arg(long, value_name = "SECS", default_value = "10", value_parser = parse_duration, conflicts_with = "dir")]
+    #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, conflicts_with = "dir")]
     wait: Duration,
     /// The program to kill, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
@@ -332,7 +332,7 @@ impl ProgramTrial<'_> {
         let point = life.site.as_ref().map_or(life.point, |site| site.point);
         let mut line = format!("beach-crash run {source} --seed {seed} --kill-at {point}");
         line.extend(no_trace.then_some(" --no-trace"));
-        line.extend((wait.as_secs() > 10).then(|| format!(" --wait {}", wait.as_secs())));
+        line.extend((wait.as_secs() > 30).then(|| format!(" --wait {}", wait.as_secs())));
         program
             .iter()
             .fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
