@@ -166,7 +166,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         ("--cycles 0", HONEST, 4, "nothing was confirmed"),
         ("--wait 0.1", "sleep 60", 4, "no `ok` came"),
         ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
-        ("--cycles 2", "say a 0; echo ok; sleep 60", 4, "changed nothing"),
+        ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed nothing"),
         (
             "",
             "echo no such thing >&2; exit 3",
