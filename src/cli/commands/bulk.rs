@@ -1,9 +1,12 @@
 //! `load`, `dump`, `apply`.
 
 use std::collections::HashMap;
+use std::io::BufRead;
 use std::ops::Bound;
 use std::path::Path;
 
+#[cfg(feature = "server")]
+use super::served::{ServedBatches, ServedStore};
 use super::session;
 use crate::cli::args::{ApplyArgs, LoadArgs};
 use crate::cli::bulk::{
@@ -84,6 +87,12 @@ fn refuse(file: &Path, problem: Problem) -> CommandError {
     }
 }
 
+/// The name of the keyspace for records that name this one. Numbers are only valid within their own store, so a number
+/// becomes a name.
+pub(super) fn stored_name(name: &str) -> String {
+    name.replacen('#', LOST, 1)
+}
+
 /// The keyspaces that records name.
 struct Keyspaces {
     /// The keyspace of records that name none.
@@ -97,8 +106,7 @@ impl Keyspaces {
         if let Some(keyspace) = self.known.get(&name) {
             return Ok(*keyspace);
         }
-        // Numbers are only valid within their own store, so a number becomes a name.
-        let keyspace = db.keyspace(&name.replacen('#', LOST, 1))?;
+        let keyspace = db.keyspace(&stored_name(&name))?;
         self.known.insert(name, keyspace);
         Ok(keyspace)
     }
@@ -254,21 +262,79 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
 /// Runs operations in atomic batches.
 pub(super) fn apply(args: &Args, wanted: &ApplyArgs, out: &mut Output) -> Outcome {
     let (input, _) = session::open_input(&wanted.file)?;
+    #[cfg(feature = "server")]
+    if let Some(server) = ServedStore::of(args)? {
+        let applied = Applied::all(&mut ServedBatches::new(server, args), input, wanted, out)?;
+        return applied.end(out);
+    }
     let db = session::open_writer(args, true, out)?;
-    let here = session::keyspace(args, &db)?;
-    let keyspaces = Keyspaces { here, known: HashMap::new() };
-    let mut applied = Applied { keyspaces, operations: 0, batches: 0, seqno: SeqNo::ZERO };
-    let lines = Lines::open(input, None).map_err(|why| refuse(&wanted.file, why));
-    let ended = lines.and_then(|lines| applied.all(&db, lines, wanted, out));
-    ended.and(session::close(db, wanted.no_sync))?;
-    let Applied { operations, batches, seqno, .. } = applied;
-    let (done, together) = (plural(operations, "operation"), plural(batches, "batch"));
-    out.hint(format_args!("applied {done} in {together}"));
-    out.end(Status::Done, fields!(operations, batches, seq: seqno))
+    let keyspaces = Keyspaces { here: session::keyspace(args, &db)?, known: HashMap::new() };
+    let (batch, durability) = (WriteBatch::new(), session::durability(wanted.no_sync));
+    let mut target = OwnBatches { db: &db, keyspaces, batch, durability, seqno: SeqNo::ZERO };
+    let applied = Applied::all(&mut target, input, wanted, out);
+    let closed = session::close(db, wanted.no_sync);
+    applied.and_then(|applied| closed.and_then(|()| applied.end(out)))
 }
 
-struct Applied {
+/// Where `apply` writes.
+pub(super) trait BatchTarget {
+    /// Adds an operation other than a commit to the batch.
+    fn add(&mut self, operation: Operation) -> Outcome<()>;
+    /// The operations in the batch.
+    fn count(&self) -> u64;
+    /// Writes the batch, which is not empty.
+    fn commit(&mut self) -> Outcome<()>;
+    /// A sequence number up to which all batches so far were written.
+    fn seqno(&mut self) -> Outcome<SeqNo>;
+}
+
+/// The batches for a store that this process has open.
+struct OwnBatches<'a> {
+    db: &'a Db,
     keyspaces: Keyspaces,
+    batch: WriteBatch,
+    durability: Durability,
+    seqno: SeqNo,
+}
+
+impl BatchTarget for OwnBatches<'_> {
+    fn add(&mut self, operation: Operation) -> Outcome<()> {
+        let OwnBatches { db, keyspaces, batch, .. } = self;
+        match operation {
+            Operation::Put(Record { keyspace, key, value, attributes }) => {
+                let key = keyspaces.of(db, keyspace)?.key(key);
+                batch.put_with(&key, &value, deadlines::stored(attributes, db.ahead_ms()));
+            }
+            Operation::Delete(keyspace, key) => {
+                batch.delete(keyspaces.of(db, keyspace)?.key(key));
+            }
+            Operation::DeleteRange(keyspace, KeyRange { from, to }) => {
+                let keyspace = keyspaces.of(db, keyspace)?;
+                let from = keyspace.key(from.unwrap_or_default());
+                let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
+                batch.delete_range((Bound::Included(from), to));
+            }
+            Operation::Commit => {}
+        }
+        Ok(())
+    }
+
+    fn count(&self) -> u64 {
+        self.batch.len() as u64
+    }
+
+    fn commit(&mut self) -> Outcome<()> {
+        self.seqno = self.db.write(std::mem::take(&mut self.batch), self.durability)?;
+        Ok(())
+    }
+
+    fn seqno(&mut self) -> Outcome<SeqNo> {
+        Ok(self.seqno)
+    }
+}
+
+#[derive(Default)]
+struct Applied {
     operations: u64,
     batches: u64,
     seqno: SeqNo,
@@ -276,66 +342,56 @@ struct Applied {
 
 impl Applied {
     fn all(
-        &mut self,
-        db: &Db,
-        mut lines: Lines,
+        target: &mut dyn BatchTarget,
+        input: Box<dyn BufRead>,
         wanted: &ApplyArgs,
         out: &mut Output,
-    ) -> Outcome<()> {
+    ) -> Outcome<Applied> {
         let refused = |why| refuse(&wanted.file, why);
+        let mut lines = Lines::open(input, None).map_err(refused)?;
         lines.expect("list of operations in NDJSON").map_err(refused)?;
-        let mut batch = WriteBatch::new();
+        let mut applied = Applied::default();
         loop {
             let operation = lines.next_parsed(parse_operation).transpose().map_err(refused)?;
             let is_over = operation.is_none();
             let is_due = match operation {
-                Some(Operation::Put(Record { keyspace, key, value, attributes })) => {
-                    let key = self.keyspaces.of(db, keyspace)?.key(key);
-                    batch.put_with(&key, &value, deadlines::stored(attributes, db.ahead_ms()));
-                    false
-                }
-                Some(Operation::Delete(keyspace, key)) => {
-                    batch.delete(self.keyspaces.of(db, keyspace)?.key(key));
-                    false
-                }
-                Some(Operation::DeleteRange(keyspace, KeyRange { from, to })) => {
-                    let keyspace = self.keyspaces.of(db, keyspace)?;
-                    let from = keyspace.key(from.unwrap_or_default());
-                    let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
-                    batch.delete_range((Bound::Included(from), to));
-                    false
-                }
                 Some(Operation::Commit) => true,
-                None => !batch.is_empty(),
+                Some(operation) => target.add(operation).map(|()| false)?,
+                None => target.count() > 0,
             };
-            if is_due || (wanted.batch > 0 && batch.len() as u64 >= wanted.batch) {
-                let batch = std::mem::take(&mut batch);
-                self.commit(db, batch, wanted.no_sync, lines.number())?;
+            if is_due || (wanted.batch > 0 && target.count() >= wanted.batch) {
+                applied.commit(target, lines.number())?;
                 if wanted.ack {
-                    out.ndjson(fields!("ack", line: lines.number(), seq: self.seqno))?;
+                    out.ndjson(fields!("ack", line: lines.number(), seq: target.seqno()?))?;
                     out.finish()?;
                 }
             }
             if is_over {
-                return Ok(());
+                return Ok(Applied { seqno: target.seqno()?, ..applied });
             }
         }
     }
 
     /// Writes a batch. An empty one writes nothing but is still acknowledged, since a client may wait for that.
-    fn commit(&mut self, db: &Db, batch: WriteBatch, no_sync: bool, line: u64) -> Outcome<()> {
-        if !batch.is_empty() {
-            let count = batch.len() as u64;
-            let written = db.write(batch, session::durability(no_sync));
-            self.seqno = written.map_err(|error| match error {
-                Error::InvalidArgument(why) => {
+    fn commit(&mut self, target: &mut dyn BatchTarget, line: u64) -> Outcome<()> {
+        let count = target.count();
+        if count > 0 {
+            target.commit().map_err(|error| match error {
+                CommandError::Engine(Error::InvalidArgument(why)) => {
                     CommandError::Usage(format!("the batch that ends at line {line}: {why}"))
                 }
-                other => other.into(),
+                other => other,
             })?;
             self.operations += count;
             self.batches += 1;
         }
         Ok(())
+    }
+
+    fn end(self, out: &mut Output) -> Outcome {
+        let Applied { operations, batches, seqno } = self;
+        let (done, together) = (plural(operations, "operation"), plural(batches, "batch"));
+        out.hint(format_args!("applied {done} in {together}"));
+        out.end(Status::Done, fields!(operations, batches, seq: seqno))
     }
 }

@@ -1,13 +1,15 @@
-//! Point operations on a store that a server has open: they go through its socket. The results are the same, except that
+//! Point operations and batches on a store that a server has open: they go through its socket. The results are the same, except that
 //! values' tags are not reported and `--no-sync` has no effect.
 
 use std::io;
 use std::time::Duration;
 
+use super::bulk::{BatchTarget, stored_name};
 use super::session;
-use crate::Attributes;
+use crate::cli::bulk::Operation;
 use crate::cli::{Args, CommandError, Outcome, Output};
-use crate::server::{Answer, Caller};
+use crate::server::{Answer, Caller, commands_of};
+use crate::{Attributes, Keyspace, SeqNo};
 
 /// A connection to the server that has the store open.
 pub(super) struct ServedStore(Caller);
@@ -145,6 +147,77 @@ impl ServedStore {
 
     fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Outcome<Answer> {
         accepted(self.0.ask(words).map_err(lost())?)
+    }
+}
+
+/// The batches of `apply`, each a transaction of the server.
+pub(super) struct ServedBatches {
+    server: ServedStore,
+    /// The keyspace of operations that name none, and the one that is chosen.
+    here: String,
+    chosen: String,
+    /// The operations in the transaction, and how many of its requests are not answered yet.
+    count: u64,
+    unanswered: usize,
+}
+
+impl ServedBatches {
+    /// Requests that are sent at once.
+    const PIECE: usize = 256;
+
+    pub(super) fn new(server: ServedStore, args: &Args) -> ServedBatches {
+        let here = args.store.keyspace.clone().unwrap_or_else(|| "default".to_owned());
+        ServedBatches { server, chosen: here.clone(), here, count: 0, unanswered: 0 }
+    }
+
+    fn queue<W: AsRef<[u8]>>(&mut self, words: &[W]) {
+        self.server.0.add(words);
+        self.unanswered += 1;
+    }
+
+    fn send(&mut self) -> Outcome<()> {
+        self.server.0.send().map_err(lost())?;
+        for _ in 0..std::mem::take(&mut self.unanswered) {
+            if let Answer::List(Some(answers)) = accepted(self.server.0.answer().map_err(lost())?)?
+            {
+                answers.into_iter().try_for_each(|answer| accepted(answer).map(drop))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl BatchTarget for ServedBatches {
+    fn add(&mut self, operation: Operation) -> Outcome<()> {
+        let refused = |why| CommandError::Usage(format!("a server has the store open: {why}"));
+        let (keyspace, words) = commands_of(operation).map_err(refused)?;
+        self.count += 1;
+        if self.count == 1 {
+            self.queue(&["MULTI"]);
+        }
+        let keyspace = keyspace.map_or_else(|| self.here.clone(), |name| stored_name(&name));
+        if keyspace != self.chosen {
+            // Within the transaction it would be noticed too late.
+            Keyspace::check_name(&keyspace).map_err(CommandError::Usage)?;
+            self.queue(&["KEYSPACE", &keyspace]);
+            self.chosen = keyspace;
+        }
+        self.queue(&words);
+        if self.unanswered >= Self::PIECE { self.send() } else { Ok(()) }
+    }
+
+    fn count(&self) -> u64 {
+        self.count
+    }
+
+    fn commit(&mut self) -> Outcome<()> {
+        self.count = 0;
+        self.queue(&["EXEC"]);
+        self.send()
+    }
+
+    fn seqno(&mut self) -> Outcome<SeqNo> {
+        self.server.last_seqno().map(SeqNo)
     }
 }
 

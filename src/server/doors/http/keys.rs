@@ -18,13 +18,12 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::answers::{HttpPage, HttpRefusal, empty, object, streamed, text};
 use super::{Answer, Asker, HttpClient, Introduced, Query, accepted, find, keyspace_in, query_of};
-use crate::Attributes;
 use crate::format::ranges;
-use crate::server::caller::{AnswerHead, write_request, write_word};
-use crate::server::dataset::{NAME_SIZE_MAX, PAIR_SIZE, STRING_SIZE_MAX};
+use crate::server::caller::{AnswerHead, commands_of, write_request, write_word};
+use crate::server::dataset::{PAIR_SIZE, STRING_SIZE_MAX};
 use crate::server::doors::{DoorState, SHARES, SILENCE_MAX};
 use crate::text::json::line;
-use crate::text::operation::{Operation, Record, parse_known_operation};
+use crate::text::operation::parse_known_operation;
 use crate::text::{ByteString, fields, parse_duration};
 
 /// The largest body without a `Content-Length`, and the largest batch.
@@ -408,43 +407,6 @@ async fn next_piece(body: &mut Incoming) -> Result<Option<Bytes>, HttpRefusal> {
     let frame = frame.map_err(|_| HttpRefusal::wrong("the body did not arrive".to_owned()))?;
     let frame = frame.transpose().map_err(|error| HttpRefusal::wrong(error.to_string()))?;
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
-}
-
-/// The commands for an operation, and the keyspace that it names.
-fn commands_of(operation: Operation) -> Result<(Option<String>, Vec<Vec<u8>>), String> {
-    let words = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Vec<_>>();
-    Ok(match operation {
-        Operation::Put(record) if record.attributes.tag != 0 => {
-            return Err("only strings can be stored here, and they have no tag".to_owned());
-        }
-        Operation::Put(Record { attributes: Attributes { expires_ms: Some(ms), .. }, .. })
-            if ms == 0 || ms > i64::MAX as u64 / 2 =>
-        {
-            return Err(format!("{ms} is not a valid expiry time"));
-        }
-        Operation::Put(Record { key, .. }) | Operation::Delete(_, key)
-            if key.len() > NAME_SIZE_MAX =>
-        {
-            return Err(format!("a key has at most {NAME_SIZE_MAX} bytes here"));
-        }
-        Operation::Put(record) => {
-            let mut put = words(&[b"SET", &record.key, &record.value]);
-            let expires_ms = record.attributes.expires_ms.map(|ms| ms.to_string());
-            put.extend(expires_ms.into_iter().flat_map(|ms| [b"PXAT".to_vec(), ms.into_bytes()]));
-            (record.keyspace, put)
-        }
-        Operation::Delete(keyspace, key) => (keyspace, words(&[b"DEL", &key])),
-        Operation::DeleteRange(keyspace, range) => {
-            let (from, to) = (range.from.unwrap_or_default(), range.to.unwrap_or_default());
-            if from.is_empty() && to.is_empty() {
-                return Err("a range without ends is everything; use FLUSHDB for that".to_owned());
-            }
-            (keyspace, words(&[b"DELRANGE", &from, &to]))
-        }
-        Operation::Commit => {
-            return Err("the whole request is one batch: it takes no commit".to_owned());
-        }
-    })
 }
 
 /// A page of a range while it is sent.
