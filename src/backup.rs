@@ -214,11 +214,16 @@ pub struct Restored {
 /// # Errors
 /// [`Error::NotOurs`] if there is none.
 pub fn newest(path: &Path) -> Result<PathBuf> {
+    Ok(all(path)?.pop().unwrap_or_default())
+}
+
+/// The backups that a path refers to, oldest first: this one, or those in this directory. Fails if there is none.
+pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
     if path.join(names::CURRENT).exists() {
-        return Ok(path.to_owned());
+        return Ok(vec![path.to_owned()]);
     }
-    let found = if path.is_dir() { complete(path)?.pop() } else { None };
-    found.ok_or_else(|| {
+    let found = if path.is_dir() { complete(path)? } else { Vec::new() };
+    Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
         let detail = if path.is_dir() { "there is none in it" } else { "no such directory" };
         Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
     })

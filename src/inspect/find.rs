@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::finding::{Code, Finding};
+use super::past::Past;
 use super::versions::{
     Dead, KeyRange, KeyVersion, LastKey, Progress, VersionPlace, VersionQuery, Versions,
 };
@@ -18,7 +19,7 @@ use crate::error::{Error, Result};
 use crate::format::filter;
 use crate::format::keyspace::Keyspace;
 use crate::format::table::{Origin, Properties};
-use crate::types::ValueKind;
+use crate::types::{SeqNo, ValueKind};
 use crate::vfs::Vfs;
 
 /// The keys to look for.
@@ -96,13 +97,25 @@ pub struct FindTotals {
 
 /// Finds every version of the given keys, by key, newest first.
 ///
-/// Values with a deadline up to `now_ms` have expired. Filters are ignored: each table whose key range fits is
+/// Values with a deadline up to `now_ms` have expired. Of old logs, only versions that no table has are listed.
+/// Filters are ignored: each table whose key range fits is
 /// searched. For a single key the filter is checked as well, since a read relies on it.
 pub fn find<E: From<Error>>(
     vfs: &dyn Vfs,
     view: &View,
     sought: Sought<'_>,
     now_ms: u64,
+    visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
+) -> Result<FindTotals, E> {
+    find_in(vfs, (view, &Past::of(vfs, view)?), sought, (now_ms, false), visit)
+}
+
+/// The same for a store whose past was read already; with `values`, versions in logs come with theirs.
+pub fn find_in<E: From<Error>>(
+    vfs: &dyn Vfs,
+    (view, past): (&View, &Past),
+    sought: Sought<'_>,
+    (now_ms, values): (u64, bool),
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
     let range = match sought {
@@ -112,8 +125,9 @@ pub fn find<E: From<Error>>(
             KeyRange { to: range.to.filter(|to| *to < end).or(Some(end)), ..range }
         }
     };
-    let wanted = VersionQuery { range, values: false, dead_files: true, now_ms };
-    let mut versions = Versions::of_store(vfs, view, wanted)?;
+    let wanted = VersionQuery { range, values, dead_files: true, now_ms };
+    let logs = past.logs.iter().map(|it| it.log.clone()).collect();
+    let mut versions = Versions::of_store(vfs, view, wanted)?.with_old_logs(logs);
     let mut search = Search::default();
     for table in versions.tables() {
         search.meet(table, sought)?;
@@ -121,6 +135,7 @@ pub fn find<E: From<Error>>(
     loop {
         let mut found = std::mem::take(&mut search.early);
         let more = match versions.next()? {
+            Some(version) if search.is_repeated(&version) => true,
             Some(version) => {
                 let (fate, maker) = search.judge(&version, &mut found);
                 visit(FindItem::Version(&version, fate, maker.as_ref()))?;
@@ -158,6 +173,8 @@ struct Search {
     tables: BTreeMap<PathBuf, TableNotes>,
     totals: FindTotals,
     key: LastKey,
+    /// The sequence number and kind of the version before.
+    last: Option<(SeqNo, ValueKind)>,
     /// The read rank of the version that a read returns.
     decider: Option<(u8, usize)>,
     /// Findings from before the first version.
@@ -179,12 +196,20 @@ impl Search {
         Ok(())
     }
 
+    /// Whether it is in an old log, and the version before was the same.
+    fn is_repeated(&self, version: &KeyVersion<'_>) -> bool {
+        version.dead == Some(Dead::OldLog)
+            && self.last == Some((version.seqno, version.kind))
+            && self.key.is(version.key)
+    }
+
     fn judge(
         &mut self,
         version: &KeyVersion<'_>,
         found: &mut Vec<Finding>,
     ) -> (VersionFate, Option<Maker>) {
         self.totals.versions += 1;
+        self.last = Some((version.seqno, version.kind));
         if self.key.move_to(version.key) {
             self.totals.keys += 1;
             self.decider = None;

@@ -29,6 +29,7 @@ pub mod manifest;
 pub mod past;
 pub mod region;
 pub mod repair;
+pub mod rewind;
 pub mod salvage;
 pub mod store;
 pub mod table;

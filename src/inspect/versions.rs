@@ -109,8 +109,7 @@ impl Versions {
     }
 
     /// The versions in these logs, with their values.
-    pub(super) fn of_logs(logs: Vec<StoreLog>) -> Result<Versions> {
-        let range = KeyRange::default();
+    pub(super) fn of_logs(logs: Vec<StoreLog>, range: KeyRange) -> Result<Versions> {
         let logs = Logs::new(logs, range.clone(), true, SeqNo::ZERO, log::BUDGET);
         Versions::new(Vec::new(), logs, range)
     }
@@ -130,6 +129,12 @@ impl Versions {
             now_ms: 0,
             progress: Progress { done: 0, total },
         })
+    }
+
+    /// Adds the operations in old logs, oldest first. One that a table has too comes right after the table's.
+    pub(super) fn with_old_logs(mut self, logs: Vec<StoreLog>) -> Versions {
+        self.logs.add(logs);
+        self
     }
 
     /// The progress, if it has changed since the last call.
@@ -175,9 +180,11 @@ impl Versions {
             Some(run) => run.walk.as_ref().map(|walk| table_version(walk, self.is_ruled)),
             None => log_version(&self.logs, self.is_ruled),
         };
-        let (ranges, now_ms) = (&self.search.ranges, self.now_ms);
+        let (search, now_ms) = (&self.search, self.now_ms);
         Ok(version.map(|version| {
-            let newest = ranges.over(version.key, SeqNo::MAX).map(|newest| newest.seqno);
+            let over = |ranges: &RangeTombstones| Some(ranges.over(version.key, SeqNo::MAX)?.seqno);
+            let old = (version.dead == Some(Dead::OldLog)).then(|| over(&search.old_ranges));
+            let newest = over(&search.ranges).max(old.flatten());
             KeyVersion {
                 deleted_by: newest.filter(|newest| *newest > version.seqno),
                 is_expired: version.attributes.is_expired(now_ms),
@@ -192,9 +199,13 @@ impl Versions {
 pub(super) struct LastKey(Option<Vec<u8>>);
 
 impl LastKey {
+    pub(super) fn is(&self, key: &[u8]) -> bool {
+        self.0.as_deref() == Some(key)
+    }
+
     /// Moves to this key, and returns whether it is another one.
     pub(super) fn move_to(&mut self, key: &[u8]) -> bool {
-        let is_new = self.0.as_deref() != Some(key);
+        let is_new = !self.is(key);
         if is_new {
             key.clone_into(self.0.get_or_insert_default());
         }

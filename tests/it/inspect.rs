@@ -14,6 +14,7 @@ mod manifest;
 mod older;
 mod ranges;
 mod repair;
+mod rewind;
 mod salvage;
 pub(crate) mod schema;
 mod stores;

@@ -20,6 +20,7 @@ mod pages;
 mod past;
 mod people;
 mod prompt;
+mod rewind;
 mod scan;
 mod signals;
 mod stores;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::bench::Settings;
 use crate::cli::bulk::{Format, SheetArgs};
-use crate::text::parse_duration;
+use crate::text::{moment, parse_duration};
 
 /// What `beach` can do.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -106,8 +106,18 @@ pub(crate) enum Verb {
         #[arg(long)]
         coverage: bool,
     },
-    /// Show every surviving version of a key and where it is stored
+    /// Show every surviving version of a key, when it was written and where it is stored
     Find(FindArgs),
+    /// Undo deletes and overwrites: print operations that bring keys back to a time
+    ///
+    /// Changes nothing itself: `beach apply` runs the operations, also beside a server. Everything that was written to
+    /// these keys since is undone, and keys that were created since are deleted. Deadlines stay what they were.
+    ///
+    /// It prints only what logs, tables and the copies of --with prove. Keys of which a merge may have dropped the value,
+    /// and ranges in which keys may have vanished, are named as unknown, and the exit status is 6. Be quick, and do not
+    /// run `compact` first: merges remove old values, and only the latest logs are kept.
+    #[command(visible_alias = "undo")]
+    Rewind(RewindArgs),
     /// Explain how a get runs, or what a finding's code means
     Explain(ExplainArgs),
     /// Show what takes up space in the store, or which prefixes do
@@ -319,6 +329,32 @@ pub(crate) struct FindArgs {
     /// Find all keys that start with KEY
     #[arg(long)]
     pub prefix: bool,
+    /// Print the values in place of their sizes; `beach rewind` brings them back
+    #[arg(long)]
+    pub values: bool,
+}
+
+/// `rewind`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("moment").required(true))]
+pub(crate) struct RewindArgs {
+    /// The key; without it and --prefix, the whole keyspace of --in
+    pub key: Option<OsString>,
+    /// All keys with this prefix
+    #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]
+    pub prefix: Option<OsString>,
+    /// Back to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time), 2026-03-01T13:30:05Z
+    #[arg(long, value_name = "TIME", group = "moment", value_parser = moment::parse)]
+    pub to: Option<u64>,
+    /// Back to right after this operation; `beach find` shows the numbers, so one less than the mistake's
+    #[arg(long, value_name = "N", group = "moment")]
+    pub to_seq: Option<u64>,
+    /// Also read this checkpoint, backup, or directory of backups; may be repeated
+    #[arg(long, value_name = "DIR")]
+    pub with: Vec<PathBuf>,
+    /// For unknown keys, put back the last value known before then; never deletes
+    #[arg(long)]
+    pub guess: bool,
 }
 
 /// `explain`.

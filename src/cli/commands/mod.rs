@@ -18,6 +18,7 @@ pub(crate) mod play;
 mod prompt;
 mod range;
 mod repair;
+mod rewind;
 #[cfg(feature = "server")]
 pub(crate) mod serve;
 #[cfg(feature = "server")]
@@ -55,7 +56,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
 
 /// Whether this command of a script uses the store that earlier ones have open.
 fn shares_store(verb: &Verb) -> bool {
-    goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Apply(_) | Verb::Load(_))
+    goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Load(_))
 }
 
 /// Whether a server that has the store open runs this command on a client's behalf.
@@ -68,6 +69,7 @@ fn goes_through_server(verb: &Verb) -> bool {
             | Verb::Exists { .. }
             | Verb::Ttl { .. }
             | Verb::Del(_)
+            | Verb::Apply(_)
     )
 }
 
@@ -94,6 +96,7 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::Stats(wanted) => admin::stats(args, wanted, out),
         Verb::Check { coverage } => check::check(args, *coverage, out),
         Verb::Find(wanted) => tables::find(args, wanted, out),
+        Verb::Rewind(wanted) => rewind::rewind(args, wanted, out),
         Verb::Explain(wanted) => explain::explain(args, wanted, out),
         Verb::Du(wanted) => tables::du(args, wanted, out),
         Verb::Diff(wanted) => tables::diff(args, wanted, out),
@@ -120,6 +123,7 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
 fn takes_keyspace(verb: &Verb) -> bool {
     match verb {
         Verb::Dump { .. } | Verb::Compact(_) | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
+        Verb::Rewind(_) => true,
         Verb::Explain(explain) => explain.verb.is_some(),
         _ => shares_store(verb),
     }

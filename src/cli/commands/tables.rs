@@ -17,9 +17,10 @@ use crate::cli::{
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count};
-use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find as search};
-use crate::inspect::versions::{self, KeyRange, KeyVersion, VersionPlace, VersionQuery};
-use crate::inspect::{Finding, utc};
+use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_in as search};
+use crate::inspect::past::Past;
+use crate::inspect::versions::{self, Dead, KeyRange, KeyVersion, VersionPlace, VersionQuery};
+use crate::inspect::{Finding, Period, Timeline, utc};
 use crate::text::deadlines;
 use crate::vfs::os::OsVfs;
 
@@ -143,30 +144,30 @@ fn show_difference(
 
 /// The progress and the exit status of a command that reads many tables.
 #[derive(Debug)]
-struct Inspection {
+pub(super) struct Inspection {
     bar: ProgressBar,
     status: Status,
 }
 
 impl Inspection {
     /// Starts the progress bar, unless the output `streams` to the same terminal.
-    fn begin(label: &'static str, streams: bool, out: &Output) -> Inspection {
+    pub(super) fn begin(label: &'static str, streams: bool, out: &Output) -> Inspection {
         let bar = if streams { out.reading_bar(label, None) } else { out.bytes_bar(label, None) };
         Inspection { bar, status: Status::Done }
     }
 
-    fn progress(&mut self, progress: versions::Progress) -> Outcome<()> {
+    pub(super) fn progress(&mut self, progress: versions::Progress) -> Outcome<()> {
         self.bar.reach(progress.done, Some(progress.total));
         Ok(())
     }
 
     /// Removes the progress bar and returns the status.
-    fn end(self) -> Status {
+    pub(super) fn end(self) -> Status {
         self.status
     }
 
     /// Reports a finding; as text on standard error, since it is not the command's output.
-    fn finding(&mut self, found: &Finding, out: &mut Output) -> Outcome<()> {
+    pub(super) fn finding(&mut self, found: &Finding, out: &mut Output) -> Outcome<()> {
         self.status = self.status.combine(finding::status(found));
         if out.is_json() {
             return finding::report(out, found);
@@ -190,14 +191,16 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     let view = session::view(dir)?;
     let sought = if wanted.prefix { Sought::Prefix(&key) } else { Sought::Key(&key) };
     let mut inspection = Inspection::begin("find", true, out);
-    let totals = search(&OsVfs, &view, sought, now_ms, &mut |item| match item {
+    let past = Past::of(&OsVfs, &view)?;
+    let (how, shown) = ((now_ms, wanted.values), (&past.timeline, wanted.values));
+    let totals = search(&OsVfs, (&view, &past), sought, how, &mut |item| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
         FindItem::Finding(finding) => inspection.finding(finding, out),
         FindItem::Version(version, fate, maker) if out.is_json() => {
-            report_version(version, fate, maker, out)
+            report_version(version, fate, maker, shown, out)
         }
         FindItem::Version(version, fate, maker) => {
-            out.line(version_line(out, version, fate, maker))
+            out.line(version_line(out, version, fate, maker, shown))
         }
     })?;
     out.summary(totals)?;
@@ -208,15 +211,21 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     Ok(inspection.end().combine(answer))
 }
 
-/// `apple #14 PUT 3 bytes returned sand/000013.sst L1 block 7 at 0x1271 entry 3 compaction, job 5, …`.
+/// `apple #14 PUT 3 bytes returned sand/000013.sst L1 block 7 at 0x1271 entry 3 compaction, job 5, … written …`; with `values`,
+/// the value in place of its size.
 fn version_line(
     out: &Output,
     version: &KeyVersion<'_>,
     fate: VersionFate,
     maker: Option<&Maker>,
+    (timeline, values): (&Timeline, bool),
 ) -> String {
     let key = out.key(version.key);
-    let (seqno, kind, size) = (version.seqno, version.kind, version.value_size);
+    let (seqno, kind) = (version.seqno, version.kind);
+    let value = match values && !kind.is_tombstone() {
+        true => out.value(version.value),
+        false => format!("{} bytes", version.value_size),
+    };
     let path = version.place.path.display();
     let VersionPlace { offset, position, table, .. } = version.place;
     let place = match table {
@@ -226,21 +235,37 @@ fn version_line(
             format!("{path}{level} block {block} at {offset:#x} entry {position}")
         }
     };
-    let by = version.deleted_by.filter(|_| fate == VersionFate::Shadowed);
-    let by = by.map_or(String::new(), |seqno| format!(" by range delete #{seqno}"));
-    let mut line = format!("{key}\t#{seqno}\t{kind}\t{size} bytes\t{fate}{by}\t{place}");
+    let is_gone = matches!(fate, VersionFate::Shadowed | VersionFate::Dead(Dead::OldLog));
+    let by = version.deleted_by.filter(|_| is_gone);
+    let by = by.map_or(String::new(), |seqno| {
+        let hidden = if fate == VersionFate::Shadowed { "" } else { ", shadowed" };
+        let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
+        format!("{hidden} by range delete #{seqno}{}", time.unwrap_or_default())
+    });
+    let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{fate}{by}\t{place}");
     if let Some(Maker { origin, job, created_ms }) = maker {
         line += &format!("\t{origin}, job {job}, {}", utc(*created_ms));
     }
+    if let Some(period) = written(version, timeline) {
+        line += &format!("\twritten {period}");
+    }
     line
+}
+
+/// When a version was written. The number of one that never counted may have been used again.
+fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
+    let has_counted = matches!(version.dead, None | Some(Dead::OldLog | Dead::Flushed));
+    timeline.period_of(version.seqno).filter(|_| has_counted)
 }
 
 fn report_version(
     version: &KeyVersion<'_>,
     fate: VersionFate,
     maker: Option<&Maker>,
+    (timeline, values): (&Timeline, bool),
     out: &mut Output,
 ) -> Outcome<()> {
+    let value = (values && !version.kind.is_tombstone()).then_some(version.value);
     let VersionPlace { offset, size, position, table, .. } = version.place;
     let op = table.is_none().then_some(position);
     let in_table = table.map(|(_, block)| fields!(block, entry: position));
@@ -250,8 +275,11 @@ fn report_version(
         seqno: version.seqno,
         kind: version.kind,
         value_size: version.value_size,
+        value: value.map(ByteString),
+        decoded: value.and_then(|value| out.decoded(value)),
         ..attributes: version.attributes,
         ..fate,
+        written: written(version, timeline),
         deleted_by: version.deleted_by,
         path: ByteString::of(version.place.path),
         level: version.place.level(),

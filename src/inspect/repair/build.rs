@@ -146,7 +146,8 @@ impl Build<'_> {
     fn logs(&mut self, recipe: &Recipe) -> Result<SeqNo> {
         let logs = recipe.logs.iter().map(|part| part.log.clone()).collect();
         let mut last = SeqNo::ZERO;
-        let (mut versions, place) = (Versions::of_logs(logs)?, (Level(0), Vec::new()));
+        let (mut versions, place) =
+            (Versions::of_logs(logs, KeyRange::default())?, (Level(0), Vec::new()));
         self.write_run(&mut versions, place, Vec::new(), &mut |version| {
             let is_in = |part: &&LogPart| part.log.file.path() == version.place.path;
             let part = recipe.logs.iter().find(is_in);

@@ -58,6 +58,9 @@ pub enum Dead {
     /// The manifest does not name its log.
     #[strum(to_string = "the manifest does not name the log")]
     DroppedLog,
+    /// It is in a log that was flushed; a table has it only if it is still needed.
+    #[strum(to_string = "only in an old log")]
+    OldLog,
     /// It follows a torn tail, so recovery drops it.
     #[strum(to_string = "after a torn tail")]
     BehindTail,

@@ -15,10 +15,12 @@ use crate::format::batch::Op;
 use crate::format::frame::{BatchPayload, FrameKind};
 use crate::format::header::HEADER_SIZE;
 use crate::format::key::Trailer;
+use crate::format::names::FileName;
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FrameReport;
+use crate::inspect::store::name_of;
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{Item, Scanner};
@@ -86,6 +88,12 @@ impl Logs {
         Logs { logs, range, with_values, in_tables, budget, window, size, current, floor, limit }
     }
 
+    /// Adds the logs that are not among them yet, before the first is read.
+    pub(super) fn add(&mut self, mut more: Vec<StoreLog>) {
+        more.retain(|log| self.logs.iter().all(|known| known.number != log.number));
+        self.logs.append(&mut more);
+    }
+
     pub(super) fn first(&mut self, search: &mut VersionSearch) -> Result<()> {
         self.read(search)?;
         self.advance()
@@ -122,7 +130,11 @@ impl Logs {
         let mut broken_off = None;
         let logs = std::mem::take(&mut self.logs);
         for (log, source) in logs.iter().enumerate() {
-            let dead = if source.is_live { broken_off } else { Some(Dead::DroppedLog) };
+            let dead = match name_of(source.file.path()) {
+                _ if source.is_live => broken_off,
+                FileName::OldLog(_) => Some(Dead::OldLog),
+                _ => Some(Dead::DroppedLog),
+            };
             let ends_with = self.log_of(log, source, dead, search)?;
             if source.is_live {
                 broken_off = ends_with;
@@ -166,8 +178,12 @@ impl Logs {
                         dead.get_or_insert(Dead::BehindDamage);
                     }
                     let records = self.ops(&frame.content, frame.extent(), (log, dead));
-                    if dead.is_none() {
-                        self.ranges(&frame.content, &mut search.ranges);
+                    match dead {
+                        None => ranges(&frame.content, self.in_tables, &mut search.ranges),
+                        Some(Dead::OldLog) => {
+                            ranges(&frame.content, SeqNo::ZERO, &mut search.old_ranges);
+                        }
+                        Some(_) => {}
                     }
                     match frame.content {
                         LogRecord::Nonsense => bytes.add(ByteUse::Damaged, frame.size, 0),
@@ -226,16 +242,6 @@ impl Logs {
         Ok(given_up)
     }
 
-    /// Collects the range tombstones of a record that counts.
-    fn ranges(&self, record: &LogRecord<'_>, ranges: &mut RangeTombstones) {
-        for (seqno, op) in record.ops().filter(|(seqno, _)| *seqno > self.in_tables) {
-            if let Op::DeleteRange { from, to } = op {
-                let (from, to) = (from.to_vec(), to.to_vec());
-                super::delete_range(ranges, &RangeTombstone { from, to, seqno });
-            }
-        }
-    }
-
     /// Keeps the operations of a record, whose frame has this offset and size; returns the total
     /// size of their keys and values.
     fn ops(
@@ -282,6 +288,16 @@ impl Logs {
                 self.size = self.size.saturating_sub(weight(&key, &op));
                 self.limit = Some(key);
             }
+        }
+    }
+}
+
+/// Collects the range tombstones of a record that come after a sequence number.
+fn ranges(record: &LogRecord<'_>, after: SeqNo, ranges: &mut RangeTombstones) {
+    for (seqno, op) in record.ops().filter(|(seqno, _)| *seqno > after) {
+        if let Op::DeleteRange { from, to } = op {
+            let (from, to) = (from.to_vec(), to.to_vec());
+            super::delete_range(ranges, &RangeTombstone { from, to, seqno });
         }
     }
 }

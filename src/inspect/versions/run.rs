@@ -29,6 +29,8 @@ pub(super) struct VersionSearch {
     pub(super) read: u64,
     /// The range tombstones that count; those of logs are added once the logs are read.
     pub(super) ranges: RangeTombstones,
+    /// Those of old logs.
+    pub(super) old_ranges: RangeTombstones,
 }
 
 impl VersionSearch {

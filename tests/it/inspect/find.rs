@@ -16,7 +16,8 @@ use serde_json::Value;
 use super::histories::{History, KEYS, bytes, key};
 use super::stores::{BEACH, Beach};
 
-/// Every version in a directory's files, read file by file: key, sequence number, file.
+/// Every version in a directory's files, read file by file: key, sequence number, file. Of old logs, those
+/// that no table has.
 fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
     let mut versions = BTreeSet::new();
     let open = |name: &str| OsVfs.open(&beach.path(name), Access::Read).expect("open");
@@ -29,10 +30,11 @@ fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
         })
         .expect("the table");
     }
-    for name in beach.names(".wal") {
+    let in_tables: BTreeSet<_> = versions.iter().map(|(_, seqno, _)| *seqno).collect();
+    for name in [beach.names(".wal"), beach.names(".wal.old")].concat() {
         read_log::<Error>(&*open(&name), &Default::default(), &mut |item| {
             if let LogItem::Frame(frame) = item {
-                for (seqno, op) in frame.content.ops() {
+                for (seqno, op) in frame.content.ops().filter(|it| !in_tables.contains(&it.0.0)) {
                     versions.insert((op.key().to_vec(), seqno.0, name.clone()));
                 }
             }
@@ -120,7 +122,7 @@ fn a_line_tells_where_a_version_is() {
         lines[0].starts_with("tide\t#") && lines[0].contains("\tPUT\t3 bytes\treturned\tsand/")
     );
     assert!(
-        lines[1].contains("\tshadowed\t") && lines[1].ends_with(" operation 0"),
+        lines[1].contains("\tshadowed\t") && lines[1].contains(" operation 0\twritten 20"),
         "{}",
         lines[1]
     );
@@ -145,7 +147,9 @@ fn a_damaged_block_is_told_and_the_rest_is_found() {
     assert_eq!((&findings[0]["code"], &findings[0]["offset"]), (&"BT005".into(), &0.into()));
     let (first, last) = (bytes(&findings[0], "first"), bytes(&findings[0], "last"));
     let (found, all) = (ran.of_kind("found"), whole.of_kind("found"));
-    assert!(found.len() < all.len() && !found.is_empty());
+    // An old log may have what the block had.
+    let counted = |all: &[Value]| all.iter().filter(|it| it["dead"] != "old_log").count();
+    assert!(counted(&found) < counted(&all) && !found.is_empty());
     for version in all.iter().filter(|version| !places(&found).contains(&place(version))) {
         let key = bytes(version, "key");
         assert!(file_name(version) == table && first <= key && key <= last, "{version}");

@@ -390,3 +390,36 @@ fn a_server_merges_what_was_left() {
     assert!(is_merged_soon, "{}", beach(&dir, &["stats"]).1);
     drop(server);
 }
+
+/// `rewind` reads the files beside the server, and `apply` writes through it: in batches, each whole or not at all.
+#[test]
+fn a_deleted_range_is_brought_back_while_the_server_runs() {
+    let (home, server) = served(&[]);
+    let (dir, file) = (home.path().join("sand"), home.path().join("operations"));
+    let apply = |lines: &str, words: &[&str]| {
+        std::fs::write(&file, lines).expect("write");
+        beach(&dir, &[&["apply", file.to_str().expect("text")], words].concat())
+    };
+    let put = |n| {
+        format!(
+            r#"{{"op":"put","keyspace":"u","key":"k{n}","value":"v","expires_ms":9999999999999}}"#
+        )
+    };
+    let puts: Vec<String> = (0..700).map(put).collect();
+    let (code, ack, err) = apply(&puts.join("\n"), &["--batch", "0", "--ack"]);
+    assert_eq!(code, 0, "{err}");
+    let seqno = serde_json::from_str::<serde_json::Value>(&ack).expect("an ack")["seq"].to_string();
+    let before = beach(&dir, &["dump"]).1;
+    let mistake =
+        "{\"op\":\"del_range\",\"from\":\"k1\"}\n{\"op\":\"put\",\"key\":\"new\",\"value\":\"\"}";
+    assert_eq!(apply(mistake, &["--in", "u"]).0, 0);
+
+    let (code, operations, err) = beach(&dir, &["--in", "u", "rewind", "--to-seq", &seqno]);
+    assert_eq!((code, operations.lines().count()), (0, 700), "{err}");
+    let tagged = operations.clone() + r#"{"op":"put","key":"a","value":"","tag":1}"#;
+    assert_eq!(apply(&tagged, &["--batch", "0"]).0, 2);
+    assert_eq!(beach(&dir, &["--in", "u", "scan", "--count"]).1, "2\n");
+    assert_eq!(apply(&operations, &["--batch", "300"]).2, "applied 700 operations in 3 batches\n");
+    assert_eq!(beach(&dir, &["dump"]).1, before);
+    assert_eq!(server.connect().ask(&["EXISTS", "new", "k1"]), ":0\r\n");
+}

@@ -73,8 +73,8 @@ type Field = (String, String, String);
 
 /// Commands that need unusual stores or several servers to print everything; `inspect` and
 /// `cluster` check their output against the schemas.
-const INSPECTING: [&str; 8] =
-    ["check", "cluster", "diff", "du", "explain get", "find", "repair", "stats --watch"];
+const INSPECTING: [&str; 9] =
+    ["check", "cluster", "diff", "du", "explain get", "find", "repair", "rewind", "stats --watch"];
 
 /// The fields that the page documents for `beach`: the rows of the tables under each `### `beach VERB``.
 fn documented() -> BTreeSet<Field> {

@@ -1,0 +1,181 @@
+//! `rewind`: prints the operations that bring keys back to what they held.
+
+use std::path::PathBuf;
+
+use super::range;
+use super::session::{self, Catalog};
+use super::tables::Inspection;
+use crate::cli::args::RewindArgs;
+use crate::cli::{
+    Args, ByteString, CommandError, Outcome, Output, Status, fields, plural, waiting,
+};
+use crate::inspect::past::Past;
+use crate::inspect::rewind::{Kinship, RewindItem, RewindQuery, RewindTotals, rewind as search};
+use crate::inspect::versions::KeyRange;
+use crate::inspect::view::View;
+use crate::text::deadlines;
+use crate::vfs::os::OsVfs;
+use crate::{Attributes, Error, Keyspace, SeqNo, backup};
+
+/// How many unknown keys, and how many unknown ranges, are named on standard error.
+const TOLD_MAX: u64 = 10;
+
+pub(super) fn rewind(args: &Args, wanted: &RewindArgs, out: &mut Output) -> Outcome {
+    let keys = keys(args, wanted)?;
+    let dir = args.store.dir()?;
+    // First of all: an `apply` further down the pipe is opening the store, and may merge away what is needed.
+    let (view, past) = waiting::while_moved(|| {
+        let view = View::take(&OsVfs, dir)?;
+        Past::of(&OsVfs, &view).map(|past| (view, past))
+    })?;
+    let catalog = Catalog::by(dir)?;
+    let name = args.store.keyspace.as_deref().unwrap_or("default");
+    let keyspace = catalog.keyspace(name)?;
+    out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
+    if keyspace == Keyspace::NOWHERE {
+        let nearest = session::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
+        let what = format!("no keyspace was ever called {name}; the nearest name is {nearest}");
+        return Err(CommandError::Usage(what));
+    }
+    let seq = SeqNo(wanted.to_seq.unwrap_or_default());
+    let upto = wanted.to.map_or((seq, seq), |time_ms| past.timeline.last_at(time_ms));
+    let range = range::in_keyspace(keyspace, keys);
+    let query = RewindQuery { range, upto, now_ms: catalog.now_ms };
+    let copies = copies(&wanted.with)?;
+
+    let inspection = Inspection::begin("rewind", true, out);
+    let mut printer =
+        RewindPrinter { wanted, ahead_ms: catalog.ahead_ms, inspection, told: [0; 2] };
+    let totals = search(&OsVfs, (&view, &past), &copies, &query, &mut |it| printer.print(it, out))?;
+    let status = printer.inspection.end();
+    out.summary(totals)?;
+    out.finish()?;
+    if !out.is_json() {
+        conclude(&totals, wanted, out);
+    }
+    let is_known = totals.unknown + totals.unknown_ranges == 0;
+    Ok(status.combine(if is_known { Status::Done } else { Status::Losses }))
+}
+
+/// The keys within their keyspace.
+fn keys(args: &Args, wanted: &RewindArgs) -> Outcome<KeyRange> {
+    match (&wanted.key, &wanted.prefix) {
+        (Some(key), _) => Ok(KeyRange::key(&args.common.decode("KEY", key)?)),
+        (_, Some(prefix)) => Ok(KeyRange::prefix(&args.common.decode("--prefix", prefix)?)),
+        _ if args.store.keyspace.is_some() => Ok(KeyRange::default()),
+        _ => {
+            let what = "name a KEY, a --prefix, or a whole keyspace, like --in default";
+            Err(CommandError::Usage(what.to_owned()))
+        }
+    }
+}
+
+/// Opens checkpoints and backups, and all backups in a directory of them.
+fn copies(paths: &[PathBuf]) -> Outcome<Vec<View>> {
+    let dirs = paths.iter().map(|path| backup::all(path)).collect::<Result<Vec<_>, Error>>()?;
+    dirs.iter().flatten().map(|dir| session::view(dir)).collect()
+}
+
+struct RewindPrinter<'a> {
+    wanted: &'a RewindArgs,
+    ahead_ms: u64,
+    inspection: Inspection,
+    /// The unknown keys and ranges so far.
+    told: [u64; 2],
+}
+
+impl RewindPrinter<'_> {
+    fn print(&mut self, item: RewindItem<'_>, out: &mut Output) -> Outcome<()> {
+        match item {
+            RewindItem::Progress(progress) => self.inspection.progress(progress),
+            RewindItem::Finding(finding) => self.inspection.finding(finding, out),
+            RewindItem::Copy(path, kinship) => {
+                let what = match kinship {
+                    Kinship::Refuted => "is left out: it has writes that this store never had",
+                    _ => "serves only for --guess: nothing shows that it is this store's past",
+                };
+                out.warn(format_args!("{} {what}", path.display()));
+                Ok(())
+            }
+            RewindItem::Change(key, value) => self.operation(key, value, false, out),
+            RewindItem::UnknownKey(key, why, guess) => {
+                out.report(fields!("unknown", ..key: out.key_fields(key), why))?;
+                if self.is_told(0, out) {
+                    out.hint(format_args!("unknown: {}: {why}", out.key(key)));
+                }
+                let guess = guess.filter(|_| self.wanted.guess);
+                guess.map_or(Ok(()), |value| self.operation(key, Some(value), true, out))
+            }
+            RewindItem::UnknownRange(from, to, why) => {
+                let (first, to) = (out.key_fields(from), Keyspace::split_end(from, to));
+                let ends =
+                    fields!(keyspace: first.keyspace, from: first.key, to: to.map(ByteString));
+                out.report(fields!("unknown_range", ..ends, why))?;
+                if self.is_told(1, out) {
+                    let from = out.user_key(Keyspace::split(from).1);
+                    let to = to.map(|to| format!(" and before \"{}\"", out.user_key(to)));
+                    let to = to.unwrap_or_default();
+                    out.hint(format_args!("unknown: other keys from \"{from}\" on{to}: {why}"));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn is_told(&mut self, kind: usize, out: &Output) -> bool {
+        self.told[kind] += 1;
+        self.told[kind] <= TOLD_MAX && !out.is_json()
+    }
+
+    /// Prints an operation as `apply` reads it.
+    fn operation(
+        &self,
+        key: &[u8],
+        value: Option<(&[u8], Attributes)>,
+        is_guess: bool,
+        out: &mut Output,
+    ) -> Outcome<()> {
+        let op = if value.is_some() { "put" } else { "del" };
+        let (value, attributes) = value.unzip();
+        let attributes = attributes.map(|it| deadlines::told(it, self.ahead_ms));
+        let (key, value) = (out.key_fields(key), value.map(ByteString));
+        let (t, guess) = (out.is_json().then_some("op"), is_guess.then_some(true));
+        out.ndjson(fields!(t, op, ..key, value, ..attributes, guess))
+    }
+}
+
+/// Says what was printed, what is not known, and what may help.
+fn conclude(totals: &RewindTotals, wanted: &RewindArgs, out: &mut Output) {
+    let RewindTotals { seq, seq_max, puts, deletes, unchanged, expired, guesses, .. } = *totals;
+    let (puts, deletes) = (plural(puts, "put"), plural(deletes, "delete"));
+    let unchanged = plural(unchanged, "key");
+    out.hint(format_args!("back to seqno {seq}: {puts}, {deletes}; {unchanged} unchanged"));
+    if expired > 0 {
+        let expired = plural(expired, "value");
+        out.hint(format_args!("left out {expired} past the deadline; see: beach find --values"));
+    }
+    if totals.unknown + totals.unknown_ranges == 0 {
+        return;
+    }
+    let keys = plural(totals.unknown, "key");
+    let others = match totals.unknown_ranges {
+        0 => String::new(),
+        ranges => format!(", and other keys in {}", plural(ranges, "range")),
+    };
+    out.warn(format_args!("not known: {keys}{others}; --json lists them all"));
+    if seq_max > seq {
+        out.hint(format_args!(
+            "that time is somewhere from seqno {seq} to {seq_max}; --to-seq says where exactly"
+        ));
+    } else if wanted.with.is_empty() {
+        out.hint("a checkpoint or backup may know more: --with DIR");
+    }
+    match (guesses, wanted.guess) {
+        (0, _) => {}
+        (_, true) => out.hint(format_args!("printed a guess for {}", plural(guesses, "key"))),
+        (_, false) => out.hint(format_args!(
+            "--guess also puts back the last value known before then, for {}",
+            plural(guesses, "key")
+        )),
+    }
+}

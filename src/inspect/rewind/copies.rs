@@ -1,0 +1,137 @@
+//! Decides whether a checkpoint or a backup shows the store's own past.
+//!
+//! It has an id of its own and does not name its origin. It may be of another store, or of a history that a restore has
+//! abandoned, or it may have been written to; then the same sequence numbers stand for other operations. But a true
+//! copy has exactly the tables that the store had at some time, and besides them only what was in memory then.
+
+use super::gaps::{Outline, fingerprint};
+use super::logs::TrustedLogs;
+use super::marks::after;
+use super::proof::TableSet;
+use super::reader::{KeyReader, SeenVersion};
+use super::{RewindItem, RewindVisitor};
+use crate::error::{Error, Result};
+use crate::format::timeline::Timeline;
+use crate::inspect::versions::{KeyRange, Versions};
+use crate::inspect::view::{StoreTable, View};
+use crate::types::SeqNo;
+
+/// What a copy has to do with the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kinship {
+    /// It is what the store was at some time.
+    Proven,
+    /// Nothing shows that: it serves for guesses only.
+    Unproven,
+    /// It has operations that the store never had: it is left out.
+    Refuted,
+}
+
+/// The store's tables, its earlier trees, its logs, and the times of its operations.
+type OwnFiles<'a> = (&'a TableSet, &'a Outline, &'a TrustedLogs, &'a Timeline);
+
+/// The copies that are worth reading: the nearest up to the moment and the nearest after it, proven ones if possible.
+pub(super) fn nearest<E: From<Error>>(
+    copies: &[View],
+    own: OwnFiles<'_>,
+    at: SeqNo,
+    visit: &mut RewindVisitor<'_, E>,
+) -> Result<Vec<TableSet>, E> {
+    let sets = copies.iter().map(|view| Ok((view, TableSet::of(view)?)));
+    let mut sets = sets.collect::<Result<Vec<_>>>()?;
+    sets.sort_by_key(|(_, set)| set.upto.0.abs_diff(at.0));
+    let mut sides: [Option<TableSet>; 2] = [None, None];
+    for (view, mut set) in sets {
+        let side = &mut sides[usize::from(set.upto > at)];
+        if side.as_ref().is_some_and(|chosen| chosen.is_kin) {
+            continue;
+        }
+        let kinship = place(view, &mut set, own)?;
+        set.is_kin = kinship == Kinship::Proven;
+        if !set.is_kin {
+            visit(RewindItem::Copy(&view.dir, kinship))?;
+        }
+        if set.is_kin || kinship == Kinship::Unproven && side.is_none() {
+            *side = Some(set);
+        }
+    }
+    Ok(sides.into_iter().flatten().collect())
+}
+
+/// Finds the place of a copy in the store's history.
+fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship> {
+    let (trees, all) = (&own.1.trees, fingerprint(copy.metas.iter()));
+    if let Some(tree) = trees.iter().find(|it| (it.tables, it.upto) == (all, copy.upto)) {
+        copy.edits = tree.edit;
+        return Ok(Kinship::Proven);
+    }
+    // Both know when the copy's last operation was written, if it is the same one.
+    let times = view.state.as_ref().and_then(|state| state.timeline.period_of(copy.upto));
+    let times = times.zip(own.3.period_of(copy.upto));
+    let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
+    if is_apart || copy.upto > own.2.last {
+        return Ok(Kinship::Refuted);
+    }
+    let id = view.state.as_ref().and_then(|state| state.store.as_ref()).map(|store| store.id);
+    let (mut from_memory, mut made_ms) = (Vec::new(), 0);
+    for table in &copy.tables {
+        if let Some(properties) = table.properties(&mut Vec::new())?
+            && (Some(properties.store), properties.job) == (id, 0)
+        {
+            made_ms = properties.created_ms;
+            from_memory.push(table.clone());
+        }
+    }
+    copy.from_memory = from_memory.iter().filter_map(|table| table.meta.clone()).collect();
+    let Some(first) = copy.from_memory.iter().map(|table| table.min_seqno).min() else {
+        return Ok(Kinship::Unproven);
+    };
+    let Some(agrees) = agreement(from_memory, (first, copy.upto), own)? else {
+        return Ok(Kinship::Refuted);
+    };
+    let shared = all ^ fingerprint(copy.from_memory.iter());
+    let is_whole = copy.from_memory.iter().any(|table| table.max_seqno == copy.upto);
+    let found = trees.iter().rposition(|it| it.tables == shared && it.upto < first);
+    let Some(index) = found.filter(|it| is_whole && trees[*it].time_ms <= made_ms) else {
+        return Ok(Kinship::Unproven);
+    };
+    copy.edits = trees[index].edit;
+    // Tables alone do not tell: every store begins without any, or with those of its origin.
+    let has_sign = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
+    let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);
+    Ok(if has_sign && is_in_time { Kinship::Proven } else { Kinship::Unproven })
+}
+
+/// Whether the store has one of the operations in these tables, which are from `first` to `last`; none if it has another
+/// in the place of one.
+fn agreement(
+    tables: Vec<StoreTable>,
+    (first, last): (SeqNo, SeqNo),
+    (store, _, logs, _): OwnFiles<'_>,
+) -> Result<Option<bool>> {
+    let metas = || tables.iter().filter_map(|table| table.meta.as_ref());
+    let from = metas().map(|it| it.smallest.user.clone()).min();
+    let range = KeyRange { from, to: metas().map(|it| after(&it.largest.user)).max() };
+    let mut own = store.tables.clone();
+    own.retain(|it| {
+        it.meta.as_ref().is_some_and(|it| it.min_seqno <= last && first <= it.max_seqno)
+    });
+    let sets = [tables, own].map(|tables| Versions::of_tables(tables, range.clone()));
+    let runs = logs.runs.iter().filter(|run| run.first <= last && first <= run.last);
+    let sets = sets.into_iter().collect::<Result<_>>()?;
+    let mut reader = KeyReader::new(sets, runs, range, (last, last))?;
+    let mut agrees = false;
+    while reader.next()? {
+        let Some(theirs) = reader.versions.first().filter(|it| it.set == Some(0)) else { continue };
+        let is_same_op = |it: &&SeenVersion| it.set != Some(0) && it.seqno == theirs.seqno;
+        // A merge turns a value that has expired into a tombstone.
+        let expires = theirs.value().is_some_and(|(_, it)| it.expires_ms.is_some());
+        match reader.versions.iter().rfind(is_same_op) {
+            Some(ours) if ours.value() == theirs.value() => agrees = true,
+            Some(ours) if expires && ours.value().is_none() => {}
+            None if logs.newest_missing(theirs.seqno, theirs.seqno) > SeqNo::ZERO => {}
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(agrees))
+}

@@ -1,0 +1,272 @@
+//! What the manifests tell about operations that no log has any more: which keys they may have been about, and which of
+//! them a flush or a merge may have dropped.
+//!
+//! A job drops a version only for a newer one among its inputs, or for a newer range delete; and a tombstone only if
+//! reads find nothing without it, too. So the tables still show a moment as it was, except where one job had both what
+//! is older than the moment and what is newer, and wrote fewer entries than it read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::logs::{TrustedLogs, touches};
+use super::marks::{KeyMarks, after};
+use crate::error::{Error, Result};
+use crate::format::edit::Reason;
+use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::table::TableMeta;
+use crate::inspect::manifest::history::{AppliedEdit, ManifestHistory, Moment};
+use crate::inspect::versions::KeyRange;
+use crate::types::{FileId, FileNumber, SeqNo};
+
+/// The trees that a store has had.
+#[derive(Debug, Default)]
+pub(super) struct Outline {
+    /// Oldest first.
+    pub(super) trees: Vec<PastTree>,
+    /// What happened to the logs up to this one is not recorded any more.
+    pub(super) logs_forgotten: FileNumber,
+}
+
+/// The tables of a store after an edit that changed them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct PastTree {
+    /// The number of the edit, and its time in milliseconds since 1970.
+    pub(super) edit: u64,
+    pub(super) time_ms: u64,
+    /// As [`fingerprint`] has it.
+    pub(super) tables: u64,
+    /// The last operation in them.
+    pub(super) upto: SeqNo,
+}
+
+/// Tells one set of tables from another: their ids are random.
+pub(super) fn fingerprint<'a>(tables: impl Iterator<Item = &'a TableMeta>) -> u64 {
+    tables.fold(0, |sum, table| sum ^ table.id.0)
+}
+
+/// Visits the edits up to this number, each with whether those before it are missing. Fails if the last is.
+fn each_edit(
+    history: &ManifestHistory,
+    upto: u64,
+    mut visit: impl FnMut(&AppliedEdit<'_>, bool),
+) -> Result<()> {
+    let mut last = 0;
+    history.read::<Error>(&mut |moment| {
+        if let Moment::Edit(edit) = moment
+            && edit.number <= upto
+        {
+            visit(&edit, last == 0 || edit.number != last + 1);
+            last = edit.number;
+        }
+        Ok(())
+    })?;
+    let path = history.links.last().map(|link| link.file.path().to_owned()).unwrap_or_default();
+    if last == upto { Ok(()) } else { Err(Error::Moved { path }) }
+}
+
+impl Outline {
+    pub(super) fn read(history: &ManifestHistory, edits: u64) -> Result<Outline> {
+        let mut outline = Outline::default();
+        each_edit(history, edits, |edit, is_first| {
+            let upto = edit.state.last_seqno;
+            if is_first {
+                outline.logs_forgotten = edit.state.logs_dropped_upto;
+            }
+            let last = outline.trees.last().copied();
+            let changed = edit.change.added.iter().chain(&edit.change.removed);
+            let tables = last.unwrap_or_default().tables ^ fingerprint(changed.map(|it| &it.1));
+            if last.is_none_or(|last| (last.tables, last.upto) != (tables, upto)) {
+                let time_ms = edit.edit.time_ms;
+                outline.trees.push(PastTree { edit: edit.number, time_ms, tables, upto });
+            }
+        })?;
+        Ok(outline)
+    }
+}
+
+/// For one moment and each key, the newest operation up to it that no log has and that …
+#[derive(Debug, Default)]
+pub(super) struct Gaps {
+    /// … may have been about the key;
+    pub(super) unlogged: KeyMarks,
+    /// … may have been dropped for a version from after the moment;
+    pub(super) shadowed: KeyMarks,
+    /// … may have been dropped for a range delete from after the moment;
+    pub(super) buried: KeyMarks,
+    /// … may have been dropped for a version that is now in this table, or for one before that.
+    pub(super) by_table: BTreeMap<FileId, SeqNo>,
+    /// The newest version that may have been the reason to drop one.
+    pub(super) shadowed_by: KeyMarks,
+    /// Not 0 where an operation after the moment that no log has may have been about the key.
+    pub(super) unlogged_later: KeyMarks,
+    /// The newest version that may have gone without any operation, at a time that is not known: with a table that was
+    /// dropped for its age, or in a repair.
+    pub(super) void: KeyMarks,
+}
+
+/// Collects the [`Gaps`] of a moment.
+pub(super) struct GapSearch<'a> {
+    at: SeqNo,
+    logs: &'a TrustedLogs,
+    range: &'a KeyRange,
+    pub(super) gaps: Gaps,
+    /// The range tombstones in the tree, by table.
+    tombstones: BTreeMap<FileId, Arc<[RangeTombstone]>>,
+    /// The last operation in tables.
+    flushed: SeqNo,
+    merges: u64,
+}
+
+impl<'a> GapSearch<'a> {
+    /// Follows the edits up to this number.
+    pub(super) fn through(
+        (history, edits): (&ManifestHistory, u64),
+        at: SeqNo,
+        logs: &'a TrustedLogs,
+        range: &'a KeyRange,
+    ) -> Result<GapSearch<'a>> {
+        let (gaps, tombstones) = Default::default();
+        let mut search =
+            GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, merges: 0 };
+        each_edit(history, edits, |edit, is_first| search.edit(edit, is_first))?;
+        Ok(search)
+    }
+
+    fn edit(&mut self, edit: &AppliedEdit<'_>, is_first: bool) {
+        let (change, upto) = (edit.change, edit.state.last_seqno);
+        let added: Vec<&TableMeta> = change.added.iter().map(|it| &it.1).collect();
+        let removed: Vec<&TableMeta> = change.removed.iter().map(|it| &it.1).collect();
+        let merges = std::mem::replace(&mut self.merges, edit.state.counters.compactions);
+        match edit.edit.reason {
+            _ if is_first => self.unrecorded(edit),
+            Reason::Move => {}
+            Reason::Flush => added.iter().for_each(|table| self.flush(table, upto)),
+            Reason::Ingest => added.iter().for_each(|table| self.wrote(table, upto, upto)),
+            Reason::Compaction => {
+                self.merge(&removed, &added);
+                if merges == self.merges {
+                    self.drop_unread(&removed);
+                }
+            }
+            _ if added.is_empty() && removed.is_empty() => {}
+            _ => self.unrecorded(edit),
+        }
+        for table in removed {
+            self.tombstones.remove(&table.id);
+        }
+        for table in added.into_iter().filter(|it| !it.ranges.tombstones.is_empty()) {
+            self.tombstones.insert(table.id, Arc::clone(&table.ranges.tombstones));
+        }
+        self.flushed = upto;
+    }
+
+    /// The newest of these operations up to the moment that no log has.
+    fn missing(&self, first: SeqNo, last: SeqNo) -> SeqNo {
+        self.logs.newest_missing(first, last.min(self.at))
+    }
+
+    /// Anything may have happened before this edit.
+    fn unrecorded(&mut self, edit: &AppliedEdit<'_>) {
+        let upto = edit.state.last_seqno;
+        let missing = self.missing(SeqNo(1), upto);
+        self.gaps.unlogged.raise(&[], &[], missing);
+        if upto <= self.at {
+            return;
+        }
+        self.gaps.unlogged_later.raise(&[], &[], SeqNo::MAX);
+        self.gaps.shadowed.raise(&[], &[], missing);
+        for (_, table) in edit.state.tables() {
+            self.shadow(table, missing);
+        }
+        if edit.edit.reason == Reason::Recovery && edit.number == 1 {
+            self.gaps.void.raise(&[], &[], upto);
+        }
+    }
+
+    /// A table has got the operations from `first` to `last`.
+    fn wrote(&mut self, table: &TableMeta, first: SeqNo, last: SeqNo) {
+        let later = self.logs.newest_missing(first.max(self.at.plus(1)), last);
+        let marks = [(self.missing(first, last), &mut self.gaps.unlogged)];
+        for (seqno, marks) in marks.into_iter().chain([(later, &mut self.gaps.unlogged_later)]) {
+            marks.raise_table(table, seqno);
+            let near = table.ranges.tombstones.iter().filter(|it| touches(self.range, it));
+            near.for_each(|it| marks.raise(&it.from, &it.to, seqno));
+        }
+    }
+
+    /// A table was written from memory, with what follows the tables before, up to `last`.
+    pub(super) fn flush(&mut self, table: &TableMeta, last: SeqNo) {
+        let first = self.flushed.plus(1);
+        self.wrote(table, first, last);
+        // Range tombstones are cut and joined, so their count says nothing.
+        let count = last.0.saturating_sub(self.flushed.0);
+        let is_whole = table.ranges.tombstones.is_empty() && table.entries == count;
+        if last > self.at && !is_whole {
+            let missing = self.missing(first, last);
+            self.gaps.shadowed.raise_table(table, missing);
+            self.shadow(table, missing);
+        }
+    }
+
+    /// What is newer than the moment in this table may have made a job drop operations up to `missing`.
+    fn shadow(&mut self, table: &TableMeta, missing: SeqNo) {
+        if missing == SeqNo::ZERO {
+            return;
+        }
+        self.gaps.by_table.insert(table.id, missing);
+        self.gaps.shadowed_by.raise_table(table, table.max_seqno);
+        for later in table.ranges.tombstones.iter().filter(|it| it.seqno > self.at) {
+            self.gaps.buried.raise(&later.from, &later.to, missing);
+        }
+    }
+
+    fn merge(&mut self, inputs: &[&TableMeta], outputs: &[&TableMeta]) {
+        let entries =
+            |all: &[&TableMeta]| all.iter().map(|it| u128::from(it.entries)).sum::<u128>();
+        let is_whole = entries(inputs) == entries(outputs);
+        let is_across = !is_whole && inputs.iter().any(|it| it.max_seqno > self.at);
+        let (mut dropped, mut inherited) = (SeqNo::ZERO, SeqNo::ZERO);
+        for input in inputs {
+            let missing = self.missing(input.min_seqno, input.max_seqno);
+            let earlier = self.gaps.by_table.remove(&input.id).unwrap_or_default();
+            inherited = inherited.max(earlier);
+            if is_across {
+                self.gaps.shadowed.raise_table(input, missing);
+                dropped = dropped.max(missing);
+            }
+            // With the version that hid one, the last sign of that goes too.
+            if !is_whole {
+                self.bury(input, missing.max(earlier));
+            }
+        }
+        for input in inputs.iter().filter(|it| it.max_seqno > self.at && dropped > SeqNo::ZERO) {
+            self.gaps.shadowed_by.raise_table(input, input.max_seqno);
+        }
+        self.gaps.by_table.extend(outputs.iter().map(|it| (it.id, dropped.max(inherited))));
+    }
+
+    /// The range deletes from after the moment were applied to this table.
+    fn bury(&mut self, table: &TableMeta, missing: SeqNo) {
+        let (first, end) = (&table.smallest.user, after(&table.largest.user));
+        if missing == SeqNo::ZERO || !self.range.touches(first, &table.largest.user) {
+            return;
+        }
+        for later in self.tombstones.values().flat_map(|it| &**it).filter(|it| it.seqno > self.at) {
+            let to = if later.to.is_empty() { &end } else { (&later.to).min(&end) };
+            self.gaps.buried.raise(first.max(&later.from), to, missing);
+        }
+    }
+
+    /// Tables were dropped without a merge: for their age, unless nothing in them counted any more.
+    fn drop_unread(&mut self, tables: &[&TableMeta]) {
+        let mut deleted = RangeTombstones::default();
+        self.tombstones.values().flat_map(|it| &**it).for_each(|it| deleted.insert(it, None));
+        for table in tables.iter().filter(|it| it.min_seqno <= self.at) {
+            let (first, last) = (&table.smallest.user, &table.largest.user);
+            let has_values = table.entries > table.ranges.tombstones.len() as u64;
+            if has_values && !deleted.bury_all(first, last, table.max_seqno, SeqNo::MAX) {
+                self.gaps.void.raise_table(table, table.max_seqno);
+            }
+        }
+    }
+}

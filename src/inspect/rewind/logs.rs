@@ -1,0 +1,121 @@
+//! The operations in logs, old and live, that are known to have taken effect.
+//!
+//! A log may hold others: after the end that a recovery found, or because a recovery gave it up. Their sequence numbers
+//! were used again. So an old log counts only if the manifests tell how it ended.
+
+use std::sync::Arc;
+
+use super::gaps::Outline;
+use crate::error::{Error, Result};
+use crate::format::batch::Op;
+use crate::format::frame::LogRecord;
+use crate::format::ranges::RangeTombstone;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::frames::Expect;
+use crate::inspect::past::{Past, PastLog};
+use crate::inspect::versions::KeyRange;
+use crate::inspect::view::{StoreLog, View};
+use crate::inspect::wal::{LogItem, read_log};
+use crate::types::SeqNo;
+
+#[derive(Debug, Default)]
+pub(super) struct TrustedLogs {
+    /// Oldest first.
+    pub(super) runs: Vec<LoggedRun>,
+    /// Their range deletes that touch the keys in question.
+    pub(super) tombstones: Vec<RangeTombstone>,
+    /// The last operation in the store. What a writer adds meanwhile does not count.
+    pub(super) last: SeqNo,
+    /// What is wrong with live logs. Damage in an old one only ends it early.
+    pub(super) damage: Vec<Finding>,
+}
+
+/// A log that has every operation from `first` to `last`.
+#[derive(Debug)]
+pub(super) struct LoggedRun {
+    pub(super) log: StoreLog,
+    pub(super) first: SeqNo,
+    pub(super) last: SeqNo,
+}
+
+impl TrustedLogs {
+    pub(super) fn read(
+        view: &View,
+        past: &Past,
+        outline: &Outline,
+        range: &KeyRange,
+    ) -> Result<TrustedLogs> {
+        let last = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
+        let mut logs = TrustedLogs { last, ..TrustedLogs::default() };
+        logs.damage.extend(view.findings.iter().filter(|it| it.code == Code::LogMissing).cloned());
+        for PastLog { log, seqnos, .. } in &past.logs {
+            let upto = seqnos.as_ref().map_or(SeqNo::ZERO, |seqnos| *seqnos.end());
+            if !log.is_live && log.number > outline.logs_forgotten {
+                logs.add(log, upto.min(last), range)?;
+            } else if log.is_live && !logs.add(log, upto, range)? {
+                break;
+            }
+        }
+        logs.runs.sort_by_key(|run| run.first);
+        Ok(logs)
+    }
+
+    /// The newest of these sequence numbers that no log has; 0 if they have all.
+    pub(super) fn newest_missing(&self, first: SeqNo, mut last: SeqNo) -> SeqNo {
+        let before = self.runs.partition_point(|run| run.first <= last);
+        for run in self.runs[..before].iter().rev() {
+            if run.last < last || last < first {
+                break;
+            }
+            last = last.min(SeqNo(run.first.0.saturating_sub(1)));
+        }
+        if last < first { SeqNo::ZERO } else { last }
+    }
+
+    /// Takes the operations of a log up to `upto` and to its first flaw; returns whether the next log can continue it.
+    fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyRange) -> Result<bool> {
+        let (mut run, mut end, mut is_broken) = (None::<(SeqNo, SeqNo)>, 0, false);
+        let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
+            let damage = item.finding().filter(|it| it.is_damage());
+            self.damage.extend(damage.filter(|_| log.is_live).cloned());
+            is_broken |= item.finding().is_some();
+            let LogItem::Frame(frame) = item else { return Ok(()) };
+            if let LogRecord::Batch(payload, _) = frame.content {
+                // An ingest has come since the manifest was read.
+                is_broken |= log.is_live && payload.first > self.last.plus(1);
+            }
+            for (seqno, op) in frame.content.ops().filter(|it| !is_broken && it.0 <= upto) {
+                run = Some((run.map_or(seqno, |(first, _)| first), seqno));
+                end = frame.offset + frame.size;
+                self.last = self.last.max(seqno);
+                if let Op::DeleteRange { from, to } = op {
+                    let found = RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno };
+                    self.tombstones.extend(Some(found).filter(|it| touches(range, it)));
+                }
+            }
+            Ok(())
+        });
+        let totals = match read {
+            Err(Error::NotOurs { path, detail, .. }) => {
+                let found = Finding::new(Code::LogHeader, path, detail);
+                self.damage.extend(log.is_live.then_some(found));
+                return Ok(false);
+            }
+            read => read?,
+        };
+        if let Some((first, last)) = run {
+            let expect = Expect { id: log.expect.id, end: Some(end), ..Expect::default() };
+            let file = Arc::clone(&log.file);
+            let log = StoreLog { number: log.number, file, expect, is_live: true };
+            self.runs.push(LoggedRun { log, first, last });
+        }
+        Ok(!is_broken && totals.ending(&log.expect).is_whole())
+    }
+}
+
+/// Whether a range tombstone covers a key of the range.
+pub(super) fn touches(range: &KeyRange, tombstone: &RangeTombstone) -> bool {
+    let RangeTombstone { from, to, .. } = tombstone;
+    range.to.as_ref().is_none_or(|end| from < end)
+        && (to.is_empty() || range.from.as_ref().is_none_or(|start| start < to))
+}

@@ -1,0 +1,120 @@
+//! Reads several sets of tables and the logs side by side, key by key.
+
+use super::logs::LoggedRun;
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::table::TableMeta;
+use crate::inspect::finding::Finding;
+use crate::inspect::versions::{KeyRange, KeyVersion, Progress, Versions};
+use crate::types::{FileId, SeqNo, ValueKind};
+
+/// A value or a tombstone of a single key.
+#[derive(Debug)]
+pub(super) struct SeenVersion {
+    /// The set of tables that it is in, and the table; none in a log.
+    pub(super) set: Option<usize>,
+    pub(super) table: FileId,
+    pub(super) seqno: SeqNo,
+    value: Option<(Vec<u8>, Attributes)>,
+}
+
+impl SeenVersion {
+    pub(super) fn value(&self) -> Option<(&[u8], Attributes)> {
+        self.value.as_ref().map(|(value, attributes)| (&value[..], *attributes))
+    }
+}
+
+pub(super) struct KeyReader<'a> {
+    /// The sets of tables, then the logs; each with its next version, and the key of that.
+    sources: Vec<(Versions, Vec<u8>, Option<SeenVersion>)>,
+    runs: Vec<&'a LoggedRun>,
+    moments: (SeqNo, SeqNo),
+    pub(super) key: Vec<u8>,
+    /// Those of the key, source by source, the newest first. Of the logs' versions before, between and after the two
+    /// moments, only the newest and the oldest.
+    pub(super) versions: Vec<SeenVersion>,
+}
+
+impl<'a> KeyReader<'a> {
+    pub(super) fn new(
+        tables: Vec<Versions>,
+        runs: impl Iterator<Item = &'a LoggedRun>,
+        range: KeyRange,
+        moments: (SeqNo, SeqNo),
+    ) -> Result<KeyReader<'a>> {
+        let runs: Vec<_> = runs.collect();
+        let logs = Versions::of_logs(runs.iter().map(|run| run.log.clone()).collect(), range)?;
+        let sources = tables.into_iter().chain([logs]).map(|it| (it, Vec::new(), None)).collect();
+        let mut reader =
+            KeyReader { sources, runs, moments, key: Vec::new(), versions: Vec::new() };
+        (0..reader.sources.len()).try_for_each(|source| reader.advance(source).map(drop))?;
+        Ok(reader)
+    }
+
+    /// Moves to the next key, if there is one. All damage that may concern it has been found by then.
+    pub(super) fn next(&mut self) -> Result<bool> {
+        let heads = self.sources.iter().filter(|(_, _, next)| next.is_some());
+        let Some(key) = heads.map(|(_, key, _)| key).min() else { return Ok(false) };
+        self.key.clone_from(key);
+        self.versions.clear();
+        let (early, late) = self.moments;
+        let zone = |it: &SeenVersion| (it.set, it.seqno > early, it.seqno > late);
+        for source in 0..self.sources.len() {
+            while self.sources[source].1 == self.key
+                && let Some(version) = self.advance(source)?
+            {
+                let last_but_one = self.versions.iter().nth_back(1);
+                if version.set.is_none() && last_but_one.map(zone) == Some(zone(&version)) {
+                    self.versions.pop();
+                }
+                self.versions.push(version);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn take_findings(&mut self, set: usize) -> Vec<Finding> {
+        self.sources[set].0.take_findings()
+    }
+
+    /// The progress in the first set of tables, if it has changed.
+    pub(super) fn progress(&mut self) -> Option<Progress> {
+        self.sources[0].0.progress()
+    }
+
+    /// Reads a source's next version, and returns the one before.
+    fn advance(&mut self, source: usize) -> Result<Option<SeenVersion>> {
+        let set = (source + 1 < self.sources.len()).then_some(source);
+        let (versions, key, head) = &mut self.sources[source];
+        let before = head.take();
+        while let Some(version) = versions.next()? {
+            let table = version.place.table.and_then(|(table, _)| table.meta.as_ref());
+            let counts =
+                table.map_or_else(|| is_logged(&self.runs, &version), |it| fits(it, &version));
+            if counts && version.kind != ValueKind::DeleteRange {
+                let value = (!version.kind.is_tombstone())
+                    .then(|| (version.value.to_vec(), version.attributes));
+                let table = table.map(|table| table.id).unwrap_or_default();
+                *head = Some(SeenVersion { set, table, seqno: version.seqno, value });
+                version.key.clone_into(key);
+                break;
+            }
+        }
+        // What is read of the logs was sound a moment ago.
+        let found = if set.is_none() { versions.take_findings() } else { Vec::new() };
+        match found.into_iter().find(Finding::is_damage) {
+            Some(Finding { path, .. }) => Err(Error::Moved { path }),
+            None => Ok(before),
+        }
+    }
+}
+
+fn is_logged(runs: &[&LoggedRun], version: &KeyVersion<'_>) -> bool {
+    let run = runs.get(runs.partition_point(|run| run.last < version.seqno));
+    run.is_some_and(|run| run.log.file.path().as_os_str() == version.place.path.as_os_str())
+}
+
+/// Whether it is among the keys of the table that the manifest means. The damage is reported for those only.
+fn fits(table: &TableMeta, version: &KeyVersion<'_>) -> bool {
+    (&table.smallest.user[..]..=&table.largest.user[..]).contains(&version.key)
+}

@@ -1,0 +1,340 @@
+//! `beach rewind`, against a model that remembers everything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use beachdb::inspect::past::Past;
+use beachdb::inspect::rewind::{RewindItem, RewindQuery, RewindTotals, rewind};
+use beachdb::inspect::versions::KeyRange;
+use beachdb::inspect::view::View;
+use beachdb::runtime::Runtime;
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::vfs::Vfs;
+use beachdb::vfs::sim::{CrashPlan, SimVfs};
+use beachdb::{Attributes, Db, Durability, Error, Options, SeqNo, Snapshot, Strategy, WriteBatch};
+
+use crate::history::{Dice, STRATEGIES, tiny};
+
+const KEYS: u64 = 40;
+
+type Values = BTreeMap<Vec<u8>, (Vec<u8>, Attributes)>;
+
+fn key(number: u64) -> Vec<u8> {
+    format!("k{number:02}").into_bytes()
+}
+
+/// A store on a simulated disk, and what it has held after each operation.
+struct Remembered {
+    dice: Dice,
+    vfs: SimVfs,
+    runtime: InlineRuntime,
+    options: Options,
+    dir: PathBuf,
+    db: Option<Db>,
+    snapshots: Vec<Snapshot>,
+    held: BTreeMap<SeqNo, Values>,
+    /// Checkpoints, also those of histories that were abandoned.
+    copies: Vec<PathBuf>,
+}
+
+/// What a rewind has said.
+#[derive(Default)]
+struct Told {
+    changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Attributes)>>,
+    unknown: BTreeSet<Vec<u8>>,
+    ranges: Vec<(Vec<u8>, Vec<u8>)>,
+    totals: RewindTotals,
+}
+
+impl Remembered {
+    fn new(seed: u64, strategy: Strategy, old_logs_size: u64) -> Remembered {
+        let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
+        let options = tiny(vfs.clone(), &runtime).strategy(strategy).old_logs_size(old_logs_size);
+        let options = options.memtable_size(4 << 10).table_size(300);
+        let db = Some(options.clone().open("sand").expect("open"));
+        let (dice, held) = (Dice::new(seed, 0), [(SeqNo::ZERO, Values::new())].into());
+        let (dir, snapshots, copies) = ("sand".into(), Vec::new(), Vec::new());
+        Remembered { dice, vfs, runtime, options, dir, db, snapshots, held, copies }
+    }
+
+    fn db(&self) -> &Db {
+        self.db.as_ref().expect("open")
+    }
+
+    fn last(&self) -> (SeqNo, Values) {
+        self.held.last_key_value().map(|(seqno, it)| (*seqno, it.clone())).expect("a state")
+    }
+
+    fn write(&mut self, change: impl FnOnce(&mut WriteBatch, &mut Values)) {
+        let (mut batch, mut values) = (WriteBatch::new(), self.last().1);
+        change(&mut batch, &mut values);
+        let seqno = self.db().write(batch, Durability::Buffered).expect("write");
+        self.held.insert(seqno, values);
+    }
+
+    fn put(&mut self, number: u64, attributes: Attributes) {
+        let value = self.dice.below(1 << 40).to_string().into_bytes();
+        self.write(|batch, values| {
+            batch.put_with(key(number), &value, attributes);
+            values.insert(key(number), (value, attributes));
+        });
+    }
+
+    fn delete_range(&mut self, from: u64, to: u64) {
+        self.write(|batch, values| {
+            batch.delete_range(key(from)..key(to));
+            values.retain(|it, _| !(key(from)..key(to)).contains(it));
+        });
+    }
+
+    fn ingest(&mut self, from: u64) {
+        let mut values = self.last().1;
+        let mut writer = self.db().ingest_writer().expect("an ingest");
+        let value = format!("after {}", self.runtime.now_ms()).into_bytes();
+        writer.put(key(from), &value).expect("put");
+        writer.delete(key(from + 2)).expect("delete");
+        values.insert(key(from), (value, Attributes::default()));
+        values.remove(&key(from + 2));
+        let seqno = writer.commit().expect("commit");
+        self.held.insert(seqno, values);
+    }
+
+    /// Goes on with what a power failure leaves, or with a checkpoint of the latest checkpoint but one.
+    fn start_again(&mut self, restores: bool) {
+        self.snapshots.clear();
+        self.vfs =
+            self.vfs.crash(if restores { &CrashPlan::KEEP_ALL } else { &CrashPlan::LOSE_ALL });
+        self.db = None;
+        self.runtime.sleep_us(5_000_000);
+        self.options = self.options.clone().vfs(Arc::new(self.vfs.clone()));
+        if restores {
+            self.dir = self.dir.with_added_extension("restored");
+            let backup = &self.copies[self.copies.len() - 2];
+            let backup = self.options.clone().open_read_only(backup).expect("open");
+            backup.checkpoint(&self.dir).expect("restore");
+        }
+        self.db = Some(self.options.clone().open(&self.dir).expect("open"));
+        let last = self.db().stats().last_seqno;
+        self.held.retain(|seqno, _| *seqno <= last);
+    }
+
+    fn checkpoint(&mut self) {
+        self.copies.push(format!("copy{}", self.copies.len()).into());
+        self.db().checkpoint(&self.copies[self.copies.len() - 1]).expect("checkpoint");
+    }
+
+    /// A restore happens only while the backups are of the history that the model has.
+    fn step(&mut self, may_restore: &mut bool) {
+        self.runtime.sleep_us(100_000);
+        let (number, more) = (self.dice.below(KEYS), 1 + self.dice.below(8));
+        match self.dice.below(200) {
+            0..6 => self.db().flush().expect("flush"),
+            6 => self.db().compact(key(number)..key(number + 3 * more)).expect("compact"),
+            7..12 => self.runtime.run_until_idle(),
+            12..14 => self.checkpoint(),
+            14..16 => self.ingest(number),
+            16..19 => self.snapshots.push(self.db().snapshot()),
+            19..21 => self.snapshots.clear(),
+            21 => self.start_again(std::mem::take(may_restore) && self.copies.len() > 1),
+            22..32 => self.delete_range(number, number + more),
+            32..38 => self.put(number, Attributes::expiring(self.runtime.now_ms() + 3000 * more)),
+            38..65 => self.write(|batch, values| {
+                batch.delete(key(number));
+                values.remove(&key(number));
+            }),
+            _ => self.put(number, Attributes::default()),
+        }
+    }
+
+    fn rewind(&self, range: KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> Told {
+        let take = |dir: &PathBuf| View::take(&self.vfs, dir).expect("a view");
+        let (view, copies) = (take(&self.dir), copies.iter().map(take).collect::<Vec<_>>());
+        let past = Past::of(&self.vfs, &view).expect("the past");
+        let query = RewindQuery { range, upto, now_ms: self.db().now_ms() };
+        let mut told = Told::default();
+        let totals = rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &mut |item| {
+            match item {
+                RewindItem::Change(key, value) => {
+                    told.changes.insert(key.to_vec(), value.map(|it| (it.0.to_vec(), it.1)));
+                }
+                RewindItem::UnknownKey(key, ..) => drop(told.unknown.insert(key.to_vec())),
+                RewindItem::UnknownRange(from, to, _) => told.ranges.push((from.into(), to.into())),
+                _ => {}
+            }
+            Ok(())
+        });
+        Told { totals: totals.expect("a rewind"), ..told }
+    }
+
+    /// Checks a rewind against every state that the moment may mean. Returns how many keys differed from now at its
+    /// beginning, and how many of those were brought back.
+    fn check(&self, range: &KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> [usize; 2] {
+        let told = self.rewind(range.clone(), upto, copies);
+        let now_ms = self.db().now_ms();
+        let read = |value: Option<&(Vec<u8>, Attributes)>| {
+            value.filter(|(_, attributes)| !attributes.is_expired(now_ms)).cloned()
+        };
+        let first = *self.held.range(..=upto.0).next_back().expect("a state").0;
+        let mut counts = [0, 0];
+        for key in (0..KEYS + 2).map(key).filter(|key| range.contains(key)) {
+            let now = self.db().get(&key).map(|it| it.map(|it| (it.to_vec(), it.attributes())));
+            let change = told.changes.get(&key);
+            let after =
+                change.map_or_else(|| now.as_ref().ok().cloned(), |it| Some(read(it.as_ref())));
+            let is_in =
+                |(from, to): &(Vec<u8>, Vec<u8>)| *from <= key && (to.is_empty() || key < *to);
+            let may_be_gone = !matches!(now, Ok(Some(_))) && told.ranges.iter().any(is_in);
+            let is_excused = told.unknown.contains(&key) || change.is_none() && may_be_gone;
+            for (seqno, values) in self.held.range(first..=upto.1) {
+                let then = Some(read(values.get(&key)));
+                let name = key.escape_ascii();
+                assert!(
+                    is_excused || after == then,
+                    "{name} at {seqno} of {upto:?}: {after:?} {then:?}"
+                );
+            }
+            let differs = now.ok() != Some(read(self.held[&first].get(&key)));
+            counts[0] += usize::from(differs);
+            counts[1] += usize::from(differs && !is_excused);
+        }
+        counts
+    }
+
+    fn names(&self, end: &str) -> Vec<PathBuf> {
+        let names = self.vfs.list(&self.dir).expect("names").into_iter();
+        names.filter(|name| name.ends_with(end)).map(|name| Path::join(&self.dir, name)).collect()
+    }
+}
+
+fn all() -> KeyRange {
+    KeyRange::prefix(b"k")
+}
+
+/// Random histories with everything that drops or confuses versions: snapshots, expiry, ingests, power failures, restores,
+/// checkpoints of abandoned histories. Nothing that is said is wrong; and the more the files have, the more is said.
+#[test]
+fn what_is_not_listed_as_unknown_is_as_it_was() {
+    let seeds = std::env::var("REWIND_SEEDS").map_or(18, |it| it.parse().expect("a number"));
+    // Without old logs, with a few, with all; without and with checkpoints.
+    let mut counts = [[[0, 0]; 2]; 3];
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let (kept, strategy) = (seed as usize % 3, STRATEGIES[seed as usize / 3 % 3]);
+        let mut store = Remembered::new(seed, strategy, [0, 10 << 10, 1 << 20][kept]);
+        let mut may_restore = true;
+        for _ in 0..4 {
+            (0..90).for_each(|_| store.step(&mut may_restore));
+            let last = store.last().0.0;
+            for round in 0..6 {
+                let at = last - store.dice.below(last.min([20, 80, 400][round % 3]) + 1);
+                let unsure = if round == 4 { store.dice.below(9) } else { 0 };
+                let range = if round == 3 { KeyRange::prefix(b"k1") } else { all() };
+                for (with, copies) in [&[][..], &store.copies].into_iter().enumerate() {
+                    let found = store.check(&range, (SeqNo(at), SeqNo(at + unsure)), copies);
+                    (0..2).for_each(|it| counts[kept][with][it] += found[it]);
+                }
+            }
+        }
+    }
+    let percent = counts.map(|it| it.map(|[differ, known]| known * 100 / differ));
+    println!("{percent:?}");
+    assert!(percent[0][0] >= 25 && percent[1][0] >= 35 && percent[2][0] >= 50, "{percent:?}");
+    assert!(percent[0][1] > percent[0][0], "{percent:?}");
+}
+
+/// The logs have every operation, so merges take nothing away.
+#[test]
+fn with_all_logs_everything_is_known() {
+    let mut store = Remembered::new(1, Strategy::Hybrid, 1 << 20);
+    for round in 0..200 {
+        let number = store.dice.below(KEYS);
+        match round % 9 {
+            0 => store.delete_range(number, number + 9),
+            _ => store.put(number, Attributes::default()),
+        }
+        store.runtime.run_until_idle();
+    }
+    store.db().compact(key(0)..key(KEYS)).expect("compact");
+    for at in (0..200).step_by(7).map(SeqNo) {
+        let totals = store.rewind(all(), (at, at), &[]).totals;
+        assert_eq!((totals.unknown, totals.unknown_ranges), (0, 0), "{at}");
+        assert!(store.check(&all(), (at, at), &[])[1] > 0);
+    }
+}
+
+/// A flush drops the value of that moment, and its table is merged with newer ones. The older value beneath is no answer.
+#[test]
+fn a_doubt_outlives_the_table_that_raised_it() {
+    let mut store = Remembered::new(1, Strategy::SizeTiered, 0);
+    (0..KEYS).for_each(|number| store.put(number, Attributes::default()));
+    store.db().compact_all().expect("compact");
+    store.put(5, Attributes::default());
+    let at = store.last().0;
+    for _ in 0..4 {
+        store.put(5, Attributes::default());
+        store.db().flush().expect("flush");
+    }
+    store.db().wait_for_compactions().expect("merge");
+    let newer = store.db().tables().iter().filter(|(_, table)| table.min_seqno > at).count();
+    assert_eq!((newer, store.check(&all(), (at, at), &[])), (1, [1, 0]));
+}
+
+/// One byte of a table or an old log is wrong, in the store and in the checkpoints that share the file.
+#[test]
+fn damage_makes_keys_unknown_and_none_wrong() {
+    let mut damaged = 0;
+    for seed in 0..20 {
+        let mut store = Remembered::new(seed, Strategy::Hybrid, 20 << 10);
+        (0..150).for_each(|_| store.step(&mut false));
+        let files = store.names(if seed % 2 == 0 { ".sst" } else { ".old" });
+        let (file, place) = (store.dice.one_of(&files), store.dice.below(400) as usize);
+        let flip = |bytes: &mut Vec<u8>| {
+            let place = place / [6, 1][seed as usize % 2] % bytes.len();
+            bytes[place] ^= 0x55;
+        };
+        store.vfs.corrupt(file, flip).expect("damage");
+        for at in (0..store.last().0.0).step_by(13).map(SeqNo) {
+            store.check(&all(), (at, at), &store.copies);
+            damaged += store.rewind(all(), (at, at), &[]).totals.damaged;
+        }
+    }
+    assert!(damaged > 50, "{damaged}");
+}
+
+/// Such a store loses values without any operation: it must not be taken for one that never had them.
+#[test]
+fn tables_that_were_dropped_for_their_age_are_not_forgotten() {
+    let mut store = Remembered::new(1, Strategy::Fifo { size_max: 1000 }, 0);
+    for number in 0..KEYS {
+        store.put(number, Attributes::default());
+        store.db().flush().expect("flush");
+        store.runtime.run_until_idle();
+    }
+    assert_eq!(store.db().get(key(0)).expect("get"), None);
+    assert_eq!(store.check(&all(), (SeqNo(2), SeqNo(2)), &[])[0], 2 + store.db().iter().count());
+}
+
+/// No log is kept. The tables prove everything until a merge has applied the range delete; after that a checkpoint does,
+/// also one that was made later than the moment.
+#[test]
+fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
+    let mut store = Remembered::new(1, Strategy::Hybrid, 0);
+    (0..2 * KEYS).for_each(|number| store.put(number % KEYS, Attributes::default()));
+    store.db().compact_all().expect("compact");
+    let at = store.last().0;
+    store.put(3, Attributes::default());
+    store.put(KEYS, Attributes::default());
+    store.checkpoint();
+    store.delete_range(10, 30);
+    store.db().flush().expect("flush");
+    let sums = |store: &Remembered, copies: &[PathBuf]| {
+        store.check(&all(), (at, at), copies);
+        let totals = store.rewind(all(), (at, at), copies).totals;
+        [totals.puts, totals.deletes, totals.unchanged, totals.unknown, totals.unknown_ranges]
+    };
+    assert_eq!(sums(&store, &[]), [21, 1, 19, 0, 0]);
+    store.db().compact_all().expect("compact");
+    assert_eq!(sums(&store, &[]), [0, 1, 19, 1, 2]);
+    assert_eq!(sums(&store, &store.copies), [21, 1, 19, 0, 0]);
+}

@@ -1,0 +1,100 @@
+//! `rewind`, and the values and times in `find`.
+
+use super::Place;
+use crate::inspect::schema::assert_valid;
+
+fn last_seqno(place: &Place) -> String {
+    place.run(["put", "--in", "other", "mark", "", "--json"]).objects()[0]["seq"].to_string()
+}
+
+/// Binary keys, deadlines and tags in a keyspace that was dropped and written to again; the dumps are equal.
+#[test]
+fn a_dropped_keyspace_comes_back_through_apply() {
+    let place = Place::new();
+    let before = concat!(
+        r#"{"op":"put","key_b64":"/wA=","value_b64":"AP8="}"#,
+        "\n",
+        r#"{"op":"put","key":"seat","value":"ada","expires_ms":9999999999999,"tag":7}"#,
+    );
+    place.feed(&["--in", "users", "apply"], before).expect(0);
+    let (seqno, dump) = (last_seqno(&place), place.run(["dump"]).out);
+    place.run(["keyspaces", "--drop", "users"]).expect(0);
+    place.run(["--in", "users", "put", "new", "1"]).expect(0);
+    place.run(["flush"]).expect(0);
+
+    let (words, picture) = (["--in", "users", "rewind", "--to-seq", &seqno], place.picture());
+    let ran = place.run(words).expect(0);
+    assert_valid("rewind", place.run(words.iter().chain(&["--json"])).expect(0).text());
+    assert_eq!(place.picture(), picture);
+    place.feed(&["apply"], &ran.out).expect(0);
+    ran.says("2 puts, 1 delete");
+    assert_eq!(place.run(["dump"]).out, dump);
+    place.run(words).expect(0).prints("");
+    place.run(["--in", "users", "rewind", "new", "--to", "1d"]).expect(0).prints("");
+    let all = place.run(["--in", "users", "rewind", "seat", "--to", "1d"]).expect(0);
+    all.prints("{\"op\":\"del\",\"keyspace\":\"users\",\"key\":\"seat\"}\n");
+}
+
+/// `b` had a value between the backup and the moment, and no file has that any more.
+#[test]
+fn what_a_merge_has_dropped_is_unknown_and_never_deleted() {
+    let place = Place::with(&[("a", "1"), ("b", "1"), ("c", "1")]);
+    let backups = place.path("backups");
+    let backups = backups.to_str().expect("text");
+    place.run(["flush"]).expect(0);
+    place.run(["backup", backups]).expect(0);
+    place.run(["put", "b", "2"]).expect(0);
+    place.run(["flush"]).expect(0);
+    place.run(["put", "b", "3"]).expect(0);
+    place.run(["del", "c"]).expect(0);
+    place.run(["compact"]).expect(0);
+    let rewind =
+        |more: &[&str]| place.run([&["rewind", "--prefix", "", "--to-seq", "4"], more].concat());
+
+    rewind(&[]).expect(6).prints("").says("not known: 1 key, and other keys in 1 range");
+    let ran = rewind(&["--json"]).expect(6);
+    assert_valid("rewind", ran.text());
+    let objects = ran.objects();
+    assert_eq!([&objects[0]["key"], &objects[1]["from"], &objects[1]["to"]], ["b", "b", "c\0"]);
+    let c = "{\"op\":\"put\",\"key\":\"c\",\"value\":\"1\"}\n";
+    rewind(&["--with", backups]).expect(6).prints(c).says("unknown: b: a flush or a merge");
+    let b = "{\"op\":\"put\",\"key\":\"b\",\"value\":\"1\",\"guess\":true}\n";
+    rewind(&["--with", backups, "--guess"]).expect(6).prints([b, c].concat());
+
+    let other = Place::with(&[("a", "x"), ("b", "x"), ("c", "x")]);
+    other.run(["flush"]).expect(0);
+    let ran = rewind(&["--with", other.db().to_str().expect("text")]);
+    ran.expect(6).prints("").says(other.db().to_str().expect("text"));
+}
+
+#[test]
+fn what_cannot_be_meant_is_refused() {
+    let place = Place::with(&[("a", "1")]);
+    place.run(["rewind", "a"]).expect(2).says("--to-seq");
+    place.run(["rewind", "--to", "5m"]).expect(2).says("--in default");
+    place.run(["rewind", "a", "--to", "noon"]).expect(2).says("14:30");
+    place.run(["rewind", "a", "--to-seq", "2"]).expect(2).says("the last is 1");
+    place.run(["rewind", "--in", "usres", "--to", "5m"]).expect(2).says("ever called usres");
+    place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).says("nowhere");
+}
+
+/// The flush drops the first two values; the old log has them, and the range delete that explains one.
+#[test]
+fn find_shows_earlier_values_with_their_times() {
+    let place = Place::with(&[("k", "\u{1}"), ("k", "\u{2}")]);
+    place.run(["del", "--from", "a", "--to", "z"]).expect(0);
+    place.run(["put", "k", "\u{3}"]).expect(0);
+    place.run(["flush"]).expect(0);
+    let ran = place.run(["find", "k", "--values", "--decode", "uint-be"]).expect(0);
+    let lines: Vec<Vec<&str>> = ran.text().lines().map(|it| it.split('\t').collect()).collect();
+    let values: Vec<_> = lines.iter().map(|it| (it[1], it[3])).collect();
+    assert_eq!(values, [("#4", "3"), ("#2", "2"), ("#1", "1")]);
+    assert!(lines[1][4].contains("old log, shadowed by range delete #3 at 20"), "{lines:?}");
+    assert!(lines.iter().all(|it| it[it.len() - 1].starts_with("written 20")), "{lines:?}");
+
+    let ran = place.run(["find", "k", "--values", "--decode", "uint-be", "--json"]).expect(0);
+    assert_valid("find", ran.text());
+    let found = &ran.objects()[1];
+    assert_eq!((&found["value"], &found["decoded"]), (&"\u{2}".into(), &2.into()));
+    assert!(found["written"]["from_ms"].is_u64());
+}
