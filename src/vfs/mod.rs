@@ -90,6 +90,9 @@ pub trait File: Send + Sync + fmt::Debug {
         Ok(0)
     }
 
+    /// Cuts the file off at `size`, if nobody else has it open and it has no other name. Only to save space: it may do nothing.
+    fn trim_unshared(&self, _size: u64) {}
+
     /// Tells the system how the file will be read. Only a hint for speed, which may be ignored.
     fn advise(&self, _advice: Advice) {}
 

@@ -502,6 +502,11 @@ impl File for OsFile {
             .map_err(self.failed("cut"))
     }
 
+    #[cfg(target_os = "linux")]
+    fn trim_unshared(&self, size: u64) {
+        let _ = self.process.check().and_then(|()| shrink::cut(&self.file, size, 1));
+    }
+
     fn size(&self) -> Result<u64> {
         Ok(self.file.metadata().map_err(self.failed("read"))?.len())
     }

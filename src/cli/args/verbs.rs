@@ -46,7 +46,7 @@ pub(crate) enum Verb {
     Apply(ApplyArgs),
     /// Load a dump, a spreadsheet's CSV or TSV, or JSON, into the store
     Load(LoadArgs),
-    /// Write the whole store as text, with a checksum at the end
+    /// Write the whole store as text, or one keyspace with --in, with a checksum at the end
     Dump {
         /// The output format
         #[arg(long, default_value = "ndjson")]

@@ -157,12 +157,13 @@ fn conclude(totals: &RewindTotals, wanted: &RewindArgs, out: &mut Output) {
     if totals.unknown + totals.unknown_ranges == 0 {
         return;
     }
-    let keys = plural(totals.unknown, "key");
-    let others = match totals.unknown_ranges {
-        0 => String::new(),
-        ranges => format!(", and other keys in {}", plural(ranges, "range")),
+    let (keys, ranges) = (plural(totals.unknown, "key"), plural(totals.unknown_ranges, "range"));
+    let unknown = match (totals.unknown, totals.unknown_ranges) {
+        (_, 0) => keys,
+        (0, _) => format!("any number of keys in {ranges}"),
+        _ => format!("{keys}, and any number of others in {ranges}"),
     };
-    out.warn(format_args!("not known: {keys}{others}; --json lists them all"));
+    out.warn(format_args!("not everything is back; not known: {unknown}; --json lists them all"));
     if seq_max > seq {
         out.hint(format_args!(
             "that time is somewhere from seqno {seq} to {seq_max}; --to-seq says where exactly"

@@ -205,7 +205,10 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     })?;
     out.summary(totals)?;
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NOWHERE {
-        out.hint(format_args!("no version of {} in any file", out.key(&key)));
+        out.hint(format_args!(
+            "no version of {} in any file; merges drop deleted keys, and other keyspaces need --in",
+            out.key(&key)
+        ));
     }
     let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };
     Ok(inspection.end().combine(answer))

@@ -39,7 +39,7 @@ pub(crate) struct WalArgs {
     pub ops: bool,
     #[command(flatten)]
     pub window: LogWindow,
-    /// For a directory, show its old logs too, whose writes are in tables; --since, --until and --to-seq do so by themselves
+    /// For a directory, show its old logs too, whose writes are in tables; --since, --until, --from-seq and --to-seq do so by themselves
     #[arg(long)]
     pub old: bool,
     /// Show only records that put or delete this key, in any keyspace; damage is always shown
@@ -127,7 +127,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
 
 impl WalArgs {
     fn wants_old_logs(&self) -> bool {
-        self.old || LogWindow { from_seq: None, ..self.window } != LogWindow::default()
+        self.old || self.window != LogWindow::default()
     }
 }
 

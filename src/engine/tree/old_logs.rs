@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::files::Files;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::format::names::{self, FileName};
 use crate::runtime::Step;
 use crate::types::FileNumber;
@@ -20,6 +20,9 @@ const COUNT_MAX: usize = 32;
 
 /// They take at most one part in this many of the space that is free.
 const FREE_PART: u64 = 10;
+
+/// Unused space at the end of an old log is given back in pieces of this size.
+const TRIM_SIZE: u64 = 64 << 10;
 
 /// How much of a removed log is freed at a time, and the pause after that for other I/O.
 const PIECE_SIZE: u64 = 1 << 20;
@@ -59,9 +62,11 @@ impl OldLogs {
         let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_PART);
         let mut kept = 0;
         let fits = |(index, path): &(usize, &PathBuf)| {
-            let size = vfs.open(path, Access::Read).and_then(|file| file.size());
+            let is_latest = *index < logs.len();
+            // The latest are still open, and there is no point in reading one that cannot stay.
+            let size = size_of(vfs, path, !is_latest && kept < self.size_max);
             kept = size.unwrap_or(u64::MAX).saturating_add(kept);
-            (*index < logs.len() || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
+            (is_latest || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
         };
         let all = newest_first(vfs, &files.dir);
         let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
@@ -115,6 +120,24 @@ pub(crate) fn wants_only_space(error: &Error) -> bool {
 /// Removes the old logs in a store's directory, and returns whether there were any.
 pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
     newest_first(vfs, dir).iter().rev().filter(|path| vfs.remove(path).is_ok()).count() > 0
+}
+
+/// The size of an old log; if it `trims`, after giving back what was allocated for it and never used.
+fn size_of(vfs: &dyn Vfs, path: &Path, trims: bool) -> Result<u64> {
+    let file = vfs.open(path, if trims { Access::ReadWrite } else { Access::Read })?;
+    let (size, mut piece) = (file.size()?, vec![0; if trims { TRIM_SIZE as usize } else { 0 }]);
+    let mut used = size;
+    while trims && used > TRIM_SIZE {
+        let read = file.read_at(&mut piece, used - TRIM_SIZE)?;
+        if read < piece.len() || piece.iter().fold(0, |all, byte| all | byte) != 0 {
+            break;
+        }
+        used -= TRIM_SIZE;
+    }
+    if used < size {
+        file.trim_unshared(used);
+    }
+    file.size()
 }
 
 fn newest_first(vfs: &dyn Vfs, dir: &Path) -> Vec<PathBuf> {

@@ -17,19 +17,16 @@ const F_SETSIG: libc::c_int = 10;
 /// # Errors
 /// If the file is open elsewhere, and may still be read.
 pub(super) fn shrink(file: &File, size: u64) -> io::Result<u64> {
-    let found = file.metadata()?;
-    let left = found.len().saturating_sub(size);
-    if std::os::unix::fs::MetadataExt::nlink(&found) > 0 {
-        return Err(io::ErrorKind::ResourceBusy.into());
-    }
-    check_unshared(file)?;
-    file.set_len(left)?;
-    Ok(left)
+    let left = file.metadata()?.len().saturating_sub(size);
+    cut(file, left, 0).map(|()| left)
 }
 
-/// The system grants a write lease only if the file is open nowhere else. Since a removed file cannot be opened
-/// again, the lease need not be kept.
-fn check_unshared(file: &File) -> io::Result<()> {
+/// Truncates a file that has at most so many names and is open nowhere else: only then the system grants a write lease, and
+/// who opens it meanwhile waits.
+pub(super) fn cut(file: &File, size: u64, names: u64) -> io::Result<()> {
+    if std::os::unix::fs::MetadataExt::nlink(&file.metadata()?) > names {
+        return Err(io::ErrorKind::ResourceBusy.into());
+    }
     let control = |command, argument: libc::c_int| {
         // SAFETY: these commands take a number, and the descriptor is open.
         match unsafe { libc::fcntl(file.as_raw_fd(), command, argument) } {
@@ -37,8 +34,8 @@ fn check_unshared(file: &File) -> io::Result<()> {
             _ => Ok(()),
         }
     };
-    // If another process opens the file through /proc right now, that must not kill this one: this signal is ignored.
+    // If another process opens the file right now, that must not kill this one: this signal is ignored.
     control(F_SETSIG, libc::SIGURG)?;
     control(libc::F_SETLEASE, libc::F_WRLCK)?;
-    control(libc::F_SETLEASE, libc::F_UNLCK)
+    file.set_len(size).and(control(libc::F_SETLEASE, libc::F_UNLCK))
 }

@@ -91,6 +91,7 @@ fn only_what_was_cut_off_is_lost() {
     assert_eq!(losses[0]["ops"], 3000 - entries.len());
     for store in ["sand", "new"] {
         let found = beach.run(BEACH, &["--db", store, "--json", "find", "--prefix", "key"]);
-        assert_eq!(found.of_kind("found").len(), entries.len(), "{store}: {}", found.err);
+        let in_tables = found.of_kind("found").into_iter().filter(|it| it["dead"] != "old_log");
+        assert_eq!(in_tables.count(), entries.len(), "{store}: {}", found.err);
     }
 }

@@ -48,7 +48,7 @@ fn the_reasons_add_up_to_the_directory() {
         let both = |table: &str, log: &str| sum(&ran, table, "count") + sum(&ran, log, "count");
         assert_eq!(both("live", "log_live"), history.pairs.len() as u64, "seed {seed}");
         let count = |kept: &dyn Fn(&Value) -> bool| versions.iter().filter(|it| kept(it)).count();
-        let tombstones = count(&|it| it["kind"] == "del");
+        let tombstones = count(&|it| it["kind"] == "del" && it["dead"] != "old_log");
         assert_eq!(both("tombstones", "log_tombstones"), tombstones as u64);
         let shadowed = count(&|it| it["kind"] == "put" && it["fate"] == "shadowed");
         assert_eq!(both("shadowed", "log_shadowed"), shadowed as u64);

@@ -50,6 +50,7 @@ fn times_and_numbers_select_from_old_logs_and_live_ones() -> Result<()> {
         (&["--since", &at[1]], "bcdef"),
         (&["--since", &at[3], "--until", &at[5]], "de"),
         (&["--from-seq", "2", "--to-seq", "3"], "bc"),
+        (&["--from-seq", "4"], "def"),
         (&["--since", &at[0], "--key", "c"], "c"),
     ] {
         assert_eq!(keys(&dump(&place, words).quietly()), wanted, "{words:?}");
@@ -66,6 +67,48 @@ fn an_answer_that_does_not_go_back_far_enough_says_so() -> Result<()> {
     assert_eq!(keys(&dump(&place, &["--since", &at[2]]).quietly()), "cdef");
     let ran = dump(&place, &["--since", &at[1]]).says("everything after seqno 2, written by 20");
     assert_eq!(ran.objects().pop().expect("a summary")["missing_upto"], 2);
+    dump(&place, &["--to-seq", "1"]).says("everything after seqno 2,");
+    Ok(())
+}
+
+/// The time that is printed for a write, given back as the end, has that write.
+#[test]
+fn the_end_of_a_window_is_a_whole_second() -> Result<()> {
+    let place = Place::new();
+    six_minutes(&place, 1 << 20)?;
+    let objects = dump(&place, &["--from-seq", "3"]).objects();
+    let time = objects.iter().find_map(|it| it["written"]["from"].as_str()).expect("a time");
+    assert_eq!(keys(&dump(&place, &["--until", &format!("{}Z", &time[..19])])), "abc");
+    Ok(())
+}
+
+#[test]
+fn writes_without_a_time_are_not_left_out_silently() {
+    let place = Place::new();
+    let older = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v2/fresh");
+    Ran::of(Command::new("cp").args(["-r", older]).arg(place.db())).expect(0);
+    place.run(["put", "new", "1"]).expect(0);
+    let ran = dump(&place, &["--since", "1h"]).says("up to seqno 2 the logs do not know the time");
+    assert_eq!(keys(&ran), "new");
+}
+
+/// Each log is allocated for a megabyte and holds a few bytes; one is being read, and another has a second name.
+#[cfg(target_os = "linux")]
+#[test]
+fn an_old_log_counts_for_what_it_holds_unless_somebody_else_has_it() -> Result<()> {
+    let place = Place::new();
+    let db = Options::new().log_size(1 << 20).old_logs_size(4 << 20).open(place.db())?;
+    let flush = || db.put("tide", "low").and_then(|_| db.flush());
+    let _reader = std::fs::File::open(place.db().join("000001.wal")).expect("the first log");
+    flush()?;
+    std::fs::hard_link(place.db().join("000003.wal"), place.path("link")).expect("the second");
+    (0..9).try_for_each(|_| flush())?;
+    db.close()?;
+    let is_old = |path: &std::path::Path| path.extension().is_some_and(|it| it == "old");
+    let old = place.picture().into_iter().filter(|(path, _)| is_old(path));
+    let sizes: Vec<usize> = old.map(|(_, (bytes, ..))| bytes.len() >> 10).collect();
+    assert_eq!(sizes[..8], [1024, 1024, 64, 64, 64, 64, 64, 64]);
+    assert_eq!(keys(&dump(&place, &["--old"])), "tide".repeat(10));
     Ok(())
 }
 
@@ -78,7 +121,10 @@ fn what_a_crash_left_can_be_seen_after_the_next_write() -> Result<()> {
     Ran::of(Command::new("cp").arg("-r").args([killed.db(), place.db()])).expect(0);
     place.run(["put", "x", "1"]).expect(0);
     assert_eq!(keys(&dump(&place, &[])), "");
-    assert_eq!(keys(&dump(&place, &["--since", "1h"]).quietly()), "evidencex");
+    assert_eq!(
+        keys(&dump(&place, &["--since", "1h"]).says("a crash ended log 000001")),
+        "evidencex"
+    );
     place.run(["check"]).expect(0).quietly();
     let old = place.db().join("000001.wal.old");
     let mut bytes = std::fs::read(&old).expect("an old log");

@@ -51,7 +51,7 @@ fn what_a_merge_has_dropped_is_unknown_and_never_deleted() {
     let rewind =
         |more: &[&str]| place.run([&["rewind", "--prefix", "", "--to-seq", "4"], more].concat());
 
-    rewind(&[]).expect(6).prints("").says("not known: 1 key, and other keys in 1 range");
+    rewind(&[]).expect(6).prints("").says("not known: 1 key, and any number of others in 1 range");
     let ran = rewind(&["--json"]).expect(6);
     assert_valid("rewind", ran.text());
     let objects = ran.objects();

@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use crate::SeqNo;
-use crate::cli::{Dump, Outcome, finding, waiting};
+use crate::cli::{Dump, Outcome, Output, finding, waiting};
 use crate::inspect::past::{Past, PastLog};
 use crate::inspect::view::{StoreLog, View};
 use crate::inspect::{Period, utc};
+use crate::text::moment;
 use crate::vfs::os::OsVfs;
 
 /// Bounds for what is shown; both ends belong to it.
@@ -15,10 +16,10 @@ pub(crate) struct LogWindow {
     /// Show only what was written since then: 5m (ago), 14:30, '2026-03-01 14:30' (local time), 2026-03-01T13:30:00Z
     ///
     /// Logs know the time to the second. If they do not go back that far, a warning says from when on they do.
-    #[arg(long, value_name = "TIME", value_parser = crate::text::moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
     pub since: Option<u64>,
-    /// Show only what was written until then
-    #[arg(long, value_name = "TIME", value_parser = crate::text::moment::parse)]
+    /// Show only what was written until then, with all of that second
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| moment::parse(text).map(|ms| ms / 1000 * 1000 + 999))]
     pub until: Option<u64>,
     /// Show only records from this sequence number on; damage is always shown
     #[arg(long, value_name = "N")]
@@ -58,19 +59,11 @@ impl LogWindow {
         }
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let missing = self.last_missing(&past, in_tables);
-        if let Some(last) = missing {
-            let time =
-                past.timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
-            dump.out.warn(format_args!(
-                "not all of it is in logs: they have everything after seqno {last}{}; what came before was flushed or loaded, \
-                 and `beach find --prefix ''` lists what tables have of it",
-                time.unwrap_or_default()
-            ));
-        }
-        let last = past.timeline.stretches().last().map(|it| it.period);
-        if let Some(last) = last.filter(|last| self.since.is_some_and(|since| last.to_ms < since)) {
-            dump.out.hint(format_args!("the last write was at {last}"));
-        }
+        self.tell(
+            &past,
+            missing.and(LogWindow::default().last_missing(&past, in_tables)),
+            dump.out,
+        );
         let is_wanted = |PastLog { seqnos, is_whole, .. }: &PastLog| {
             let Some(seqnos) = seqnos.as_ref().filter(|_| *is_whole) else { return true };
             let (first, last) = (*seqnos.start(), *seqnos.end());
@@ -78,6 +71,40 @@ impl LogWindow {
         };
         let logs = past.logs.iter().filter(|log| is_wanted(log)).map(|it| it.log.clone()).collect();
         Ok((logs, missing))
+    }
+
+    /// Says from where on the logs have everything, if that is too late; and what helps to choose a time.
+    fn tell(&self, past: &Past, missing: Option<SeqNo>, out: &mut Output) {
+        let Past { timeline, logs } = past;
+        if let Some(last) = missing {
+            let time = timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
+            out.warn(format_args!(
+                "not all of it is in logs: they have everything after seqno {last}{}; of what came before, \
+                 `beach find` shows what tables have kept. `--old-logs SIZE` makes a writer keep more",
+                time.unwrap_or_default()
+            ));
+        }
+        let Some(since) = self.since else { return };
+        let ends =
+            || logs.iter().rev().filter_map(|it| Some((&it.log, *it.seqnos.as_ref()?.end())));
+        let earlier = timeline.last_at(since.saturating_sub(1)).0;
+        if let Some((_, last)) =
+            ends().find(|(_, last)| *last > earlier && timeline.period_of(*last).is_none())
+        {
+            out.warn(format_args!("up to seqno {last} the logs do not know the time, and are left out; --old shows them"));
+        }
+        let last = timeline.stretches().last().map(|it| it.period);
+        if let Some(last) = last.filter(|last| last.to_ms < since) {
+            out.hint(format_args!("the last write was at {last}"));
+        }
+        if let Some((log, last)) = ends().find(|(log, _)| log.expect.end.is_some())
+            && let Some(time) = timeline.period_of(last)
+        {
+            out.hint(format_args!(
+                "a crash ended log {}; the last write that it has for sure was at {time}",
+                log.number
+            ));
+        }
     }
 
     /// The last operation in tables that may be wanted and is in no log.
