@@ -231,6 +231,27 @@ mod tests {
         }
     }
 
+    proptest! {
+        /// Numbers at the ends of their range: what is decoded can be used in every way, and is written as it was read.
+        #[test]
+        fn no_numbers_are_too_odd(
+            all in prop::collection::vec(prop::collection::vec(prop_oneof![4 => 0..3_u64, 1 => Just(SeqNo::MAX.0 - 1), 1 => any::<u64>()], 0..13), 1..20),
+        ) {
+            let mut sum = Timeline::default();
+            for numbers in all {
+                let (mut bytes, mut again) = (Vec::new(), Vec::new());
+                numbers.iter().for_each(|number| put_varint(&mut bytes, *number));
+                let Some(line) = Timeline::decode(&bytes) else { continue };
+                line.encode(&mut again);
+                prop_assert_eq!(again, bytes);
+                sum.add(line.stretches());
+                sum.thin(2);
+                prop_assert!(sum.0.windows(2).all(|pair| pair[0].last < pair[1].first));
+                prop_assert!(sum.0.iter().all(|it| !it.period.to_string().is_empty()));
+            }
+        }
+    }
+
     /// A write each second for ten days.
     #[test]
     fn a_time_is_known_to_a_few_hundredths_of_its_age() {

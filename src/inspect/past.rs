@@ -60,9 +60,11 @@ impl Past {
                     (frame.content, frame.written)
             {
                 let (first, last) = (batch.first, batch.first.plus(count - 1));
-                match stretches.last_mut().filter(|it| it.period == period && it.last < last) {
-                    Some(stretch) => stretch.last = last,
-                    None => stretches.push(TimedRun { first, last, period }),
+                match stretches.last_mut() {
+                    // Out of order, which is damage.
+                    Some(before) if first <= before.last => {}
+                    Some(before) if before.period == period => before.last = last,
+                    _ => stretches.push(TimedRun { first, last, period }),
                 }
             }
             Ok(())
