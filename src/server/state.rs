@@ -421,9 +421,11 @@ impl ServerState {
         self.tallies.lock().refused(why);
     }
 
-    /// Checks whether there is more space than deletes need.
+    /// Checks whether there is more space than deletes need, if need be without the old logs.
     pub(crate) fn look_at_disk(&self) {
-        let is_full = self.db.disk_space().is_some_and(|(free, all)| free < DISK_KEPT.min(all / 4));
+        let is_full =
+            || self.db.disk_space().is_some_and(|(free, all)| free < DISK_KEPT.min(all / 4));
+        let is_full = is_full() && (!self.db.remove_old_logs() || is_full());
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
                 tracing::error!("the disk is nearly full: keys can only be read and deleted")

@@ -44,6 +44,11 @@ impl Db {
         self.reader.get_traced(&key.stored(), false, is_wanted)
     }
 
+    /// Frees the space of the old logs, and returns whether there were any.
+    pub(crate) fn remove_old_logs(&self) -> bool {
+        self.writer().is_ok_and(|writer| writer.old_logs.remove_all(&writer.files))
+    }
+
     /// Starts compactions that an earlier process left due; otherwise they wait for the next flush.
     pub(crate) fn begin_compactions(&self) {
         if let Ok(writer) = self.writer() {

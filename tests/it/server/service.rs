@@ -329,14 +329,17 @@ fn point_operations_are_the_same_beside_a_server() {
 /// The store is on a 64 MiB file system, which the shell creates in its own namespace.
 const FULL_DISK: &str = r#"
 mount -t tmpfs -o size=64m none "$DIR" || exit 77
+"$BEACH" --db "$DIR/db" -q put first 0; "$BEACH" --db "$DIR/db" -q flush >/dev/null
 "$BEACH" --db "$DIR/db" -q serve --listen 127.0.0.1:0 >"$DIR/address" &
 while ! [ -s "$DIR/address" ]; do sleep 0.05; done
 run() { said=$("$BEACH" --db "$DIR/db" "$@" </dev/null 2>&1 >/dev/null); echo "$? $1 $2"; }
 run put early 1
+ls "$DIR/db" | grep -c wal.old
 cat /dev/zero >"$DIR/filler" 2>/dev/null
 sleep 4
 run put late 2
 case "$said" in *"nearly full"*) echo "and why" ;; esac
+ls "$DIR/db" | grep -c wal.old
 run get early
 run del early
 run get early
@@ -346,7 +349,7 @@ run put late 3
 run get late
 "#;
 
-/// A disk fills up while the server runs: writes are refused, reads and deletes still work, and
+/// A disk fills up while the server runs: old logs go, writes are refused, reads and deletes still work, and
 /// once there is space again, so do writes, without intervention.
 #[test]
 fn a_full_disk_is_survived() {
@@ -362,7 +365,7 @@ fn a_full_disk_is_survived() {
     if said.is_empty() {
         return eprintln!("skipped: {}", String::from_utf8_lossy(&output.stderr));
     }
-    let wanted = "0 put early\n5 put late\nand why\n0 get early\n0 del early\n1 get early\n0 put late\n0 get late\n";
+    let wanted = "0 put early\n1\n5 put late\nand why\n0\n0 get early\n0 del early\n1 get early\n0 put late\n0 get late\n";
     assert_eq!(said, wanted, "{}", String::from_utf8_lossy(&output.stderr));
 }
 
