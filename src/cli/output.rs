@@ -71,6 +71,8 @@ pub(crate) struct Output {
     object: Vec<u8>,
     /// The names of keyspaces, if the command has looked them up.
     pub(crate) keyspaces: BTreeMap<Keyspace, String>,
+    /// The engine whose store the command reads, unless that is BeachDB.
+    pub(crate) engine: Option<&'static str>,
 }
 
 impl Output {
@@ -85,6 +87,7 @@ impl Output {
             is_terminal: stdout.is_terminal(),
             object: Vec::new(),
             keyspaces: BTreeMap::new(),
+engine: None,
             data: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
             notes: Box::new(stderr),
         }
@@ -101,7 +104,7 @@ impl Output {
         let [data_color, notes_color, is_terminal] = [false; 3];
         let options = Common { json, quiet, ..Common::default() };
         let (object, keyspaces) = (Vec::new(), BTreeMap::new());
-        Output { data, notes, options, data_color, notes_color, is_terminal, object, keyspaces }
+        Output { data, notes, options, data_color, notes_color, is_terminal, object, keyspaces, engine: None }
     }
 
     /// Whether output is NDJSON.
@@ -297,7 +300,7 @@ impl Output {
 
     /// Writes the summary object that ends JSON output.
     pub(crate) fn summary(&mut self, sums: impl Serialize) -> Outcome<()> {
-        self.report(fields!("summary", ..sums, complete: true))
+        self.report(fields!("summary", ..sums, engine: self.engine, complete: true))
     }
 
     /// Ends a command: writes the summary and returns the status.

@@ -202,19 +202,23 @@ impl FlippedBit {
 /// damage, the chance of a false result is `8 × size` in 2³².
 #[must_use]
 pub fn find_flipped_bit(stored: u32, computed: u32, size: usize) -> Option<FlippedBit> {
-    let syndrome = stored ^ computed;
+    flipped_bit_by(0xedb8_8320, stored ^ computed, size)
+}
+
+/// The same for any CRC of 32 bits, by its reversed polynomial and the difference of the two checksums.
+pub(crate) fn flipped_bit_by(polynomial: u32, syndrome: u32, size: usize) -> Option<FlippedBit> {
     if syndrome.count_ones() == 1 {
         return Some(FlippedBit::Checksum { bit: syndrome.trailing_zeros() as u8 });
     }
     // The change in the CRC from flipping the last byte's highest bit. For each bit before it, the
     // change is advanced by one step of the shift register.
-    let mut change = 0xedb8_8320u32;
+    let mut change = polynomial;
     for back in 0..size {
         for bit in (0..8).rev() {
             if change == syndrome {
                 return Some(FlippedBit::Data { byte: size - 1 - back, bit });
             }
-            change = change >> 1 ^ if change & 1 == 1 { 0xedb8_8320 } else { 0 };
+            change = change >> 1 ^ if change & 1 == 1 { polynomial } else { 0 };
         }
     }
     None

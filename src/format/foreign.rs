@@ -1,4 +1,11 @@
-//! Recognizes files of other programs by their first bytes.
+//! Recognizes files of other programs by their first bytes, and decodes those of LevelDB.
+
+#[cfg(feature = "cli")]
+pub mod content;
+#[cfg(feature = "cli")]
+pub mod record;
+#[cfg(feature = "cli")]
+pub mod table;
 
 /// Number of bytes of a file that are examined.
 pub const HEAD_SIZE: u64 = 64;
@@ -75,7 +82,7 @@ pub fn recognise(head: &[u8]) -> Option<&'static str> {
 }
 
 /// Whether this is a `CURRENT` of LevelDB or one of its relatives; ours has a checksum.
-fn is_plain_current(bytes: &[u8]) -> bool {
+pub(crate) fn is_plain_current(bytes: &[u8]) -> bool {
     let number = bytes.strip_prefix(b"MANIFEST-").and_then(|rest| rest.strip_suffix(b"\n"));
     number.is_some_and(|digits| digits.len() >= 6 && digits.iter().all(u8::is_ascii_digit))
 }

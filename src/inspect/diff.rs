@@ -9,7 +9,9 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::finding::Finding;
-use super::versions::{KeyRange, Progress, VersionQuery, Versions};
+#[cfg(feature = "cli")]
+use super::foreign::{ForeignStore, is_leveldb};
+use super::versions::{Dead, KeyRange, Progress, VersionQuery, Versions};
 use super::view::View;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -71,6 +73,8 @@ pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result
     let range = range.clone();
     if super::store::is_dir(vfs, path) {
         let wanted = VersionQuery { range, values: true, dead_files: false, now_ms };
+#[cfg(feature = "cli")]
+if is_leveldb(vfs, path) { return Versions::of_foreign(&ForeignStore::open(vfs, path)?, wanted); }
         return Versions::of_store(vfs, &View::take(vfs, path)?, wanted);
     }
     Versions::of_table(vfs.open(path, Access::Read)?, range)
@@ -122,19 +126,19 @@ pub fn diff<E: From<Error>>(
 }
 
 /// The pairs that a read of one side returns.
-struct Latest {
-    versions: Versions,
+pub(crate) struct Latest {
+    pub(crate) versions: Versions,
     /// The key of the current pair; without one, the last key seen, if any.
-    key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     has_met: bool,
-    value: Vec<u8>,
+    pub(crate) value: Vec<u8>,
     attributes: Attributes,
     is_there: bool,
     read: Progress,
 }
 
 impl Latest {
-    fn new(versions: Versions) -> Latest {
+    pub(crate) fn new(versions: Versions) -> Latest {
         let (key, value, read) = (Vec::new(), Vec::new(), Progress::default());
         let attributes = Attributes::default();
         Latest { versions, key, has_met: false, value, attributes, is_there: false, read }
@@ -160,9 +164,13 @@ impl Latest {
         Ok(())
     }
 
-    fn seek(&mut self) -> Result<bool> {
+    /// Moves to the next pair, and returns whether there is one.
+    pub(crate) fn seek(&mut self) -> Result<bool> {
+        // Another engine's store cannot be repaired, so all that is intact is read.
+        let is_foreign = self.versions.is_foreign();
+        let counts = |dead| is_foreign && matches!(dead, Dead::NoManifest | Dead::BehindDamage);
         while let Some(version) = self.versions.next()? {
-            if version.dead.is_some() || self.has_met && self.key == version.key {
+            if !version.dead.is_none_or(counts) || self.has_met && self.key == version.key {
                 continue;
             }
             self.has_met = true;

@@ -138,15 +138,36 @@ pub fn du<E: From<Error>>(
     wanted: VersionQuery,
     visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
 ) -> Result<Du, E> {
-    let mut versions = Versions::of_store(vfs, view, wanted)?;
+    let (versions, mut files) = (Versions::of_store(vfs, view, wanted)?, Du::default());
+    files.add_files(vfs, view)?;
+    with_versions(files, versions, by_prefix, visit)
+}
+
+/// The same for another engine's store.
+#[cfg(feature = "cli")]
+pub fn du_foreign<E: From<Error>>(
+    store: &super::foreign::ForeignStore,
+    by_prefix: Option<PrefixCut>,
+    visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
+) -> Result<Du, E> {
+    let versions = Versions::of_foreign(store, VersionQuery::default())?;
+    with_versions(store.files()?, versions, by_prefix, visit)
+}
+
+/// Adds the bytes of tables and logs to those of the other files.
+fn with_versions<E: From<Error>>(
+    du: Du,
+    mut versions: Versions,
+    by_prefix: Option<PrefixCut>,
+    visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
+) -> Result<Du, E> {
     let mut count = DuCounter {
-        du: Du::default(),
+        du,
         by_prefix,
         prefixes: Vec::new(),
         key: LastKey::default(),
         decided: false,
     };
-    count.files(vfs, view)?;
     let mut more = true;
     while more {
         let version = versions.next()?;
@@ -227,13 +248,15 @@ impl DuCounter {
         }
         None
     }
+}
 
+impl Du {
     /// Counts files that are not broken down further.
-    fn files(&mut self, vfs: &dyn Vfs, view: &View) -> Result<()> {
-        self.du.files = (view.tables.len() + view.logs.len()) as u64;
+    fn add_files(&mut self, vfs: &dyn Vfs, view: &View) -> Result<()> {
+        self.files = (view.tables.len() + view.logs.len()) as u64;
         if let Some(manifest) = &view.manifest {
-            self.du.sums.add(ByteUse::Manifest, manifest.size()?, 1);
-            self.du.files += 1;
+            self.sums.add(ByteUse::Manifest, manifest.size()?, 1);
+            self.files += 1;
         }
         for (name, path) in view.others() {
             let what = match name {
@@ -249,8 +272,8 @@ impl DuCounter {
                 FileName::Other => ByteUse::Unknown,
             };
             if let Some(file) = open_if_there(vfs, &path)? {
-                self.du.sums.add(what, file.size()?, 1);
-                self.du.files += 1;
+                self.sums.add(what, file.size()?, 1);
+                self.files += 1;
             }
         }
         Ok(())

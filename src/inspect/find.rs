@@ -31,6 +31,21 @@ pub enum Sought<'a> {
     Prefix(&'a [u8]),
 }
 
+impl Sought<'_> {
+    /// The query for all their versions, in files that count and in others.
+    #[must_use]
+    pub fn query(self, now_ms: u64, values: bool) -> VersionQuery {
+        let range = match self {
+            Sought::Key(key) => KeyRange::key(key),
+            Sought::Prefix(prefix) => {
+                let (end, range) = (Keyspace::split(prefix).0.end(), KeyRange::prefix(prefix));
+                KeyRange { to: range.to.filter(|to| *to < end).or(Some(end)), ..range }
+            }
+        };
+        VersionQuery { range, values, dead_files: true, now_ms }
+    }
+}
+
 /// Something found on the way.
 #[derive(Debug)]
 pub enum FindItem<'a> {
@@ -118,16 +133,17 @@ pub fn find_in<E: From<Error>>(
     (now_ms, values): (u64, bool),
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
-    let range = match sought {
-        Sought::Key(key) => KeyRange::key(key),
-        Sought::Prefix(prefix) => {
-            let (end, range) = (Keyspace::split(prefix).0.end(), KeyRange::prefix(prefix));
-            KeyRange { to: range.to.filter(|to| *to < end).or(Some(end)), ..range }
-        }
-    };
-    let wanted = VersionQuery { range, values, dead_files: true, now_ms };
+    let wanted = sought.query(now_ms, values);
     let logs = past.logs.iter().map(|it| it.log.clone()).collect();
-    let mut versions = Versions::of_store(vfs, view, wanted)?.with_old_logs(logs);
+    find_among(Versions::of_store(vfs, view, wanted)?.with_old_logs(logs), sought, visit)
+}
+
+/// The same among the versions that [`Sought::query`] asks for.
+pub fn find_among<E: From<Error>>(
+    mut versions: Versions,
+    sought: Sought<'_>,
+    visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
+) -> Result<FindTotals, E> {
     let mut search = Search::default();
     for table in versions.tables() {
         search.meet(table, sought)?;
@@ -144,7 +160,8 @@ pub fn find_in<E: From<Error>>(
             None => false,
         };
         found.extend(versions.take_findings());
-        for finding in &found {
+        for finding in &mut found {
+            finding.is_foreign = versions.is_foreign();
             search.totals.damaged += u64::from(finding.is_damage());
             visit(FindItem::Finding(finding))?;
         }

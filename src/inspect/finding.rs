@@ -37,6 +37,9 @@ pub struct Finding {
     /// What makes it damage, or what explains it; empty if the code says it all.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
+    /// It is about the files of another engine.
+    #[serde(skip)]
+    pub is_foreign: bool,
 }
 
 impl Finding {
@@ -45,7 +48,7 @@ impl Finding {
     pub fn new(code: Code, path: impl Into<PathBuf>, what: impl Into<String>) -> Finding {
         let (path, what) = (path.into(), what.into());
         let (offset, size, level, keys, why) = (None, None, None, None, String::new());
-        Finding { code, path, offset, size, level, keys, what, why }
+        Finding { code, path, offset, size, level, keys, what, why, is_foreign: false }
     }
 
     /// Sets the position in the file.
@@ -99,12 +102,18 @@ impl Finding {
         self.severity() == Severity::Damage
     }
 
+    /// Whether it is about a block of another engine that was read with a flipped bit restored: only those have a reason.
+    pub(crate) fn is_mended(&self) -> bool {
+        self.is_foreign && !self.why.is_empty()
+    }
+
     /// The command to run next; none if nothing needs to be done.
     #[must_use]
     pub fn next_step(&self) -> Option<String> {
         let path = self.path.display();
         Some(match self.code.next() {
             Next::Nothing => return None,
+            _ if self.is_foreign && !self.is_mended() => return None,
             _ if self.is_in_cluster_log() => "beach cluster remove --help".to_owned(),
             Next::Salvage => format!("beach-walDump salvage {path} -o {path}.salvaged"),
             Next::Doctor => format!("beach-sstDump doctor {path}"),

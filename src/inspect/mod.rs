@@ -24,6 +24,8 @@ pub mod du;
 pub mod find;
 pub mod finding;
 pub mod follow;
+#[cfg(feature = "cli")]
+pub mod foreign;
 pub mod frames;
 pub mod manifest;
 pub mod past;
@@ -38,7 +40,7 @@ pub mod view;
 pub mod wal;
 
 use crate::error::{Error, Result};
-use crate::format::foreign;
+use crate::format::foreign::HEAD_SIZE;
 use crate::vfs::{self, File};
 
 pub use crate::format::batch::Op;
@@ -98,7 +100,7 @@ fn wrong_kind(file: &dyn File, expected: &'static str) -> Result<Error> {
     let detail = match found.tool() {
         Some(tool) => format!("it is {found}; run: {tool} {}", path.display()),
         None if found == FileType::Unknown => {
-            let head = vfs::read_all(file, foreign::HEAD_SIZE)?;
+            let head = vfs::read_all(file, HEAD_SIZE)?;
             match recognise(&head) {
                 Some(what) => format!("it looks like {what}"),
                 None if head.is_empty() => "it is empty".to_owned(),

@@ -21,6 +21,8 @@ use run::{SortedRun, VersionSearch};
 
 use super::bytes::ByteSums;
 use super::finding::Finding;
+#[cfg(feature = "cli")]
+use super::foreign::{ForeignStore, versions::ForeignVersions};
 use super::frames::Expect;
 use super::table::TableWalk;
 use super::view::{StoreLog, StoreTable, View};
@@ -61,6 +63,9 @@ pub struct Versions {
     now_ms: u64,
     /// The progress last reported, with the total size of all tables.
     progress: Progress,
+    /// For another engine's store, the only source.
+    #[cfg(feature = "cli")]
+    foreign: Option<ForeignVersions>,
 }
 
 impl Versions {
@@ -89,6 +94,25 @@ impl Versions {
         versions.is_ruled = view.state.is_some();
         versions.search.findings.clone_from(&view.findings);
         Ok(versions)
+    }
+
+    /// The versions in another engine's store.
+    ///
+    /// # Errors
+    /// None so far: its files are read by [`Versions::next`].
+    #[cfg(feature = "cli")]
+    pub fn of_foreign(store: &ForeignStore, wanted: VersionQuery) -> Result<Versions> {
+        let none = Versions::of_tables(Vec::new(), KeyRange::default())?;
+        let foreign = ForeignVersions::new(store, wanted);
+        Ok(Versions { progress: foreign.progress(), foreign: Some(foreign), ..none })
+    }
+
+    /// Whether they are those of another engine's store.
+    pub(super) fn is_foreign(&self) -> bool {
+        #[cfg(feature = "cli")]
+        return self.foreign.is_some();
+        #[cfg(not(feature = "cli"))]
+        false
     }
 
     /// The versions in one table.
@@ -128,6 +152,8 @@ impl Versions {
             is_ruled: true,
             now_ms: 0,
             progress: Progress { done: 0, total },
+#[cfg(feature = "cli")]
+foreign: None,
         })
     }
 
@@ -140,6 +166,8 @@ impl Versions {
     /// The progress, if it has changed since the last call.
     pub fn progress(&mut self) -> Option<Progress> {
         let done = self.search.read;
+#[cfg(feature = "cli")]
+let done = self.foreign.as_ref().map_or(done, |it| it.progress().done);
         let changed = std::mem::replace(&mut self.progress.done, done) != done;
         changed.then_some(self.progress)
     }
@@ -151,18 +179,24 @@ impl Versions {
 
     /// Problems found since the last call.
     pub fn take_findings(&mut self) -> Vec<Finding> {
-        std::mem::take(&mut self.search.findings)
+#[cfg(feature = "cli")]
+if let Some(foreign) = &mut self.foreign { return foreign.take_findings(); }
+std::mem::take(&mut self.search.findings)
     }
 
     /// Bytes that hold no versions, by use: those of logs, and of tables read to their end.
     pub(super) fn overhead(&self) -> &ByteSums {
-        &self.search.overhead
+#[cfg(feature = "cli")]
+if let Some(foreign) = &self.foreign { return foreign.overhead(); }
+&self.search.overhead
     }
 
     /// The next version; none at the end.
     #[allow(clippy::should_implement_trait, reason = "a version borrows from its source")]
     pub fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
-        if !std::mem::replace(&mut self.has_begun, true) {
+#[cfg(feature = "cli")]
+if let Some(foreign) = &mut self.foreign { return foreign.next(); }
+if !std::mem::replace(&mut self.has_begun, true) {
             self.logs.first(&mut self.search)?;
             self.runs.iter_mut().try_for_each(|run| run.open(&mut self.search))?;
         } else if let Some(source) = self.source {

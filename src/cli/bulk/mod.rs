@@ -333,17 +333,17 @@ impl Iterator for DumpReader {
 }
 
 /// Writes a dump.
-pub(crate) struct DumpWriter<'a> {
+pub(crate) struct DumpWriter<W> {
     format: Format,
-    out: &'a mut dyn Write,
+    pub(crate) out: W,
     tally: RecordSum,
 }
 
-impl<'a> DumpWriter<'a> {
+impl<W: Write> DumpWriter<W> {
     /// Writes the header.
-    pub(crate) fn new(format: Format, out: &'a mut dyn Write) -> io::Result<DumpWriter<'a>> {
+    pub(crate) fn new(format: Format, mut out: W) -> io::Result<DumpWriter<W>> {
         match format {
-            Format::Ndjson => ndjson::write(out, fields!("dump", version: DUMP_VERSION))?,
+            Format::Ndjson => ndjson::write(&mut out, fields!("dump", version: DUMP_VERSION))?,
             Format::Tsv => writeln!(out, "#beach-dump version={DUMP_VERSION}")?,
             Format::Csv => writeln!(out, "{}", csv::HEADER)?,
         }
@@ -357,20 +357,20 @@ impl<'a> DumpWriter<'a> {
             Format::Ndjson => {
                 let Record { keyspace, key, value, attributes } = record;
                 let (key, value) = (ByteString(key), ByteString(value));
-                ndjson::write(self.out, fields!("entry", keyspace, key, value, ..attributes))
+                ndjson::write(&mut self.out, fields!("entry", keyspace, key, value, ..attributes))
             }
-            Format::Tsv => tsv::write_record(self.out, record),
-            Format::Csv => csv::write_record(self.out, record),
+            Format::Tsv => tsv::write_record(&mut self.out, record),
+            Format::Csv => csv::write_record(&mut self.out, record),
         }
     }
 
     /// Writes the end line. Without it, the dump counts as truncated.
-    pub(crate) fn finish(self) -> io::Result<Total> {
+    pub(crate) fn finish(&mut self) -> io::Result<Total> {
         let total = self.tally.total();
         let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
         match self.format {
             Format::Ndjson => {
-                ndjson::write(self.out, fields!("summary", records, crc32, complete: true))?;
+                ndjson::write(&mut self.out, fields!("summary", records, crc32, complete: true))?;
             }
             Format::Tsv => writeln!(self.out, "#end records={records} crc32={crc32}")?,
             Format::Csv => writeln!(self.out, "summary,{records},{crc32},,,,,")?,

@@ -9,11 +9,12 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::json;
 
-use super::session;
+use super::{foreign, session};
 use crate::cli::args::StatsArgs;
 use crate::cli::{Args, Nullable, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::inspect::foreign::ForeignStore;
 use crate::vfs::os::OsVfs;
-use crate::{Db, Level, Stats};
+use crate::{Db, Level, LevelStats, Stats};
 
 pub(super) use compact::compact;
 pub(super) use lsm::{lsm, print_levels, print_lsm};
@@ -50,14 +51,12 @@ pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcom
     if let Some(every) = wanted.watch {
         return watch::watch(args, every, wanted.count, out);
     }
+    if let Some(store) = foreign::open(args, out)? {
+        return foreign_stats(&store, out);
+    }
     let db = session::open_reader(args, out)?;
     let (figures, stats) = (figures(&db), db.stats());
-    let mut table = TextTable::new("figure\tvalue");
-    for (name, number) in json!(figures).as_object().into_iter().flatten() {
-        let bytes = number.as_u64().filter(|_| name.ends_with("bytes"));
-        let shown = bytes.map_or(number.to_string(), size);
-        table.row(format_args!("{}\t{shown}", name.replace('_', " ")));
-    }
+    let mut table = table_of(&figures);
     let (write, space) = (stats.write_amplification(), stats.space_amplification);
     table.row(format_args!("read amplification\t{}", stats.read_amplification));
     table.row(format_args!("write amplification\t{}", lsm::ratio(write)));
@@ -65,6 +64,36 @@ pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcom
     out.table(&table)?;
     let costs = amplification(&stats);
     out.end(Status::Done, fields!(..figures, ..costs))
+}
+
+/// Shows what the files of another engine's store tell.
+fn foreign_stats(store: &ForeignStore, out: &mut Output) -> Outcome {
+    let survey = foreign::survey(store, out)?;
+    let status = foreign::tell(&survey.findings, out)?;
+    let total: LevelStats = survey.tables.iter().map(|(_, table)| table).sum();
+    let figures = fields!(
+        last_seq: survey.last_seqno,
+        memtable_entries: survey.log_ops,
+        logs: survey.logs,
+        log_replayed_bytes: survey.log_bytes,
+        tables: total.tables,
+        table_bytes: total.bytes,
+        table_raw_bytes: total.raw_bytes,
+        entries: total.entries,
+        tombstones: total.tombstones,
+    );
+    out.table(&table_of(&figures))?;
+    out.end(status, figures)
+}
+
+fn table_of(figures: &impl Serialize) -> TextTable {
+    let mut table = TextTable::new("figure\tvalue");
+    for (name, number) in json!(figures).as_object().into_iter().flatten() {
+        let bytes = number.as_u64().filter(|_| name.ends_with("bytes"));
+        let shown = bytes.map_or(number.to_string(), size);
+        table.row(format_args!("{}\t{shown}", name.replace('_', " ")));
+    }
+    table
 }
 
 /// Read, write and space amplification for a summary; null if nothing has been flushed yet.

@@ -5,6 +5,7 @@ use std::io::BufRead;
 use std::ops::Bound;
 use std::path::Path;
 
+use super::foreign::PairReader;
 #[cfg(feature = "server")]
 use super::served::{ServedBatches, ServedStore};
 use super::session;
@@ -15,7 +16,7 @@ use crate::cli::bulk::{
 use crate::cli::{Args, CommandError, Outcome, Output, ProgressBar, Status, fields, plural};
 use crate::inspect::versions::KeyRange;
 use crate::text::deadlines;
-use crate::{Db, Durability, Error, Key, Keyspace, SeqNo, StoredKey, WriteBatch};
+use crate::{Attributes, Db, Durability, Error, Key, Keyspace, SeqNo, StoredKey, WriteBatch};
 
 /// `load` writes a batch when it has this many records …
 const BATCH_COUNT: usize = 1000;
@@ -225,6 +226,9 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
+    if let Some(reader) = PairReader::open(args, out)? {
+        return dump_foreign(reader, format, has_bom, out);
+    }
     let db = session::open_reader(args, out)?;
     let (snapshot, ahead_ms) = (db.snapshot(), db.ahead_ms());
     let keyspaces = match &args.store.keyspace {
@@ -238,7 +242,7 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
     if has_bom {
         out.bytes("\u{feff}".as_bytes())?;
     }
-    let mut writer = DumpWriter::new(format, out).map_err(CommandError::output)?;
+    let mut writer = DumpWriter::new(format, &mut *out).map_err(CommandError::output)?;
     let mut count = 0;
     for (name, keyspace) in keyspaces {
         for pair in snapshot.prefix(keyspace) {
@@ -257,6 +261,33 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
     drop(progress);
     out.hint(total);
     Ok(Status::Done)
+}
+
+/// Writes what is left of another engine's store. The dump is complete in itself, so that it can be loaded.
+fn dump_foreign(mut reader: PairReader, format: Format, has_bom: bool, out: &mut Output) -> Outcome {
+    let mut progress = out.count_bar("dump", None);
+    // The reader needs the output too, to tell of damage.
+    let mut writer = DumpWriter::new(format, Vec::new()).map_err(CommandError::output)?;
+    if has_bom {
+        out.bytes("\u{feff}".as_bytes())?;
+    }
+    let mut count = 0;
+    reader.forwards(KeyRange::default(), out, &mut |key, value, out| {
+        let (key, value, attributes) = (key.to_vec(), value.to_vec(), Attributes::default());
+        let record = Record { keyspace: None, key, value, attributes };
+        writer.record(&record).map_err(CommandError::output)?;
+        count += 1;
+        if count % BATCH_COUNT as u64 == 0 {
+            progress.set(count);
+        }
+        out.bytes(writer.out.drain(..).as_slice()).map(|()| true)
+    })?;
+    let total = writer.finish().map_err(CommandError::output)?;
+    out.bytes(&writer.out)?;
+    out.finish()?;
+    drop(progress);
+    out.hint(total);
+    reader.end(out)
 }
 
 /// Runs operations in atomic batches.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use indicatif::HumanCount;
 
+use super::foreign;
 use crate::cli::output::{GREEN, RED};
 use crate::cli::{
     Args, ByteString, Outcome, Output, ProgressBar, Status, TextTable, fields, finding, plural,
@@ -19,6 +20,11 @@ use crate::vfs::os::OsVfs;
 const THREADS_MAX: usize = 2;
 
 pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outcome {
+    if let Some(store) = foreign::open(args, out)? {
+        let survey = foreign::survey(&store, out)?;
+        survey.findings.iter().try_for_each(|found| finding::print(out, found))?;
+        return end(&survey.report, None, out);
+    }
     let dir = args.store.dir()?;
     let mut report = whole(dir, out)?;
     let covered = match with_coverage {

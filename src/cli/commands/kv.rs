@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
+use super::foreign::PairReader;
 #[cfg(feature = "server")]
 use super::served::ServedStore;
 use super::{range, session};
@@ -228,7 +229,13 @@ fn look_up(
 ) -> Outcome {
     let decode = |key: &OsString| args.common.decode("KEY", key);
     let keys = keys.iter().map(decode).collect::<Outcome<Vec<_>>>()?;
-    let (values, _) = read(args, &keys, out)?;
+    let (values, status) = match PairReader::open(args, out)? {
+        Some(mut reader) => {
+            let get = |key: &Vec<u8>| Ok(reader.get(key, out)?.map(|it| (it, Attributes::default())));
+            (keys.iter().map(get).collect::<Outcome<_>>()?, reader.end(out)?)
+        }
+        None => (read(args, &keys, out)?.0, Status::Done),
+    };
     let mut absent = 0;
     for (key, value) in keys.iter().zip(&values) {
         match value {
@@ -240,7 +247,8 @@ fn look_up(
         }
     }
     let found = keys.len() as u64 - absent;
-    out.end(if absent == 0 { Status::Done } else { Status::Negative }, fields!(found, absent))
+    let answer = if absent == 0 { Status::Done } else { Status::Negative };
+out.end(status.combine(answer), fields!(found, absent))
 }
 
 /// For no more keys than this, reading the tables' filters would take longer than it saves.
@@ -312,22 +320,42 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         wanted.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
     let head = pattern.as_deref().map(glob::literal_head).filter(|head| !head.is_empty());
     let range = range::both(range, head.map(KeyRange::prefix).unwrap_or_default());
+    let limit = wanted.limit.unwrap_or(u64::MAX);
+    let is_wanted = |key: &[u8]| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
+    let end = |count: u64, status, out: &mut Output| {
+        if wanted.count {
+            out.line(count)?;
+        }
+        out.end(status, fields!(records: count))
+    };
+    let mut count = 0;
+    if let Some(mut reader) = PairReader::open(args, out)? {
+        let read = if wanted.reverse { PairReader::backwards } else { PairReader::forwards };
+        read(&mut reader, range, out, &mut |key, value, out| {
+            if count < limit && is_wanted(key) {
+                count += 1;
+                if !wanted.count {
+                    print_pair(args, wanted, key, (value, Attributes::default()), out)?;
+                }
+            }
+            Ok(count < limit)
+        })?;
+        return end(count, reader.end(out)?, out);
+    }
     let db = session::open_reader(args, out)?;
     let range = range::within(args, session::keyspace_there(args, &db)?, range);
     let pairs = (!range::is_empty(&range)).then(|| db.range(range::bounds(&range)));
     let mut pairs = pairs.into_iter().flatten();
     let ahead_ms = db.ahead_ms();
-    let limit = wanted.limit.unwrap_or(u64::MAX);
     #[cfg(feature = "server")]
     // These options ask for the plain bytes.
     let shows_entries = crate::cluster::is_raft_log(&db)
         && !(wanted.count || wanted.keys_only || wanted.null || args.common.enc.is_some());
-    let mut count = 0;
     while count < limit
         && let Some(pair) = if wanted.reverse { pairs.next_back() } else { pairs.next() }
     {
         let (key, value) = pair?;
-        if pattern.as_ref().is_some_and(|pattern| !glob::matches(pattern, &key)) {
+        if !is_wanted(&key) {
             continue;
         }
         count += 1;
@@ -340,10 +368,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
             print_pair(args, wanted, &key, (&value, attributes), out)?;
         }
     }
-    if wanted.count {
-        out.line(count)?;
-    }
-    out.end(Status::Done, fields!(records: count))
+end(count, Status::Done, out)
 }
 
 fn print_pair(

@@ -10,6 +10,7 @@ mod check;
 #[cfg(feature = "server")]
 pub(crate) mod cluster;
 mod explain;
+mod foreign;
 mod keyspaces;
 mod kv;
 mod meta;
@@ -47,6 +48,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
     if !shares_store(verb) {
         session::release()?;
     }
+    out.engine = foreign::engine(args, verb)?;
     match dispatch(args, verb, out) {
         // The server has just started, and its socket exists by now.
         Err(CommandError::Served(_)) if goes_through_server(verb) => dispatch(args, verb, out),

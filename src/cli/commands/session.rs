@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::cli::{Args, CommandError, Outcome, Output, waiting};
+use crate::inspect::foreign::is_leveldb;
 use crate::inspect::view::View;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -108,6 +109,10 @@ pub(super) struct Catalog {
 impl Catalog {
     /// Reads the catalog of a store, which may be damaged.
     pub(super) fn by(dir: &Path) -> Outcome<Catalog> {
+        if is_leveldb(&OsVfs, dir) {
+            let keyspaces = Some([("default".to_owned(), Keyspace::DEFAULT)].into());
+            return Ok(Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ahead_ms: 0 });
+        }
         let read = || {
             let db = Db::open_read_only(dir)?;
             let snapshot = db.snapshot();

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::range;
+use super::{foreign, range};
 use super::session::{self, Catalog};
 use crate::Keyspace;
 use crate::cli::args::{DiffArgs, DuArgs, FindArgs};
@@ -16,10 +16,10 @@ use crate::cli::{
 };
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
-use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count};
-use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_in as search};
+use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign};
+use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_among, find_in as search};
 use crate::inspect::past::Past;
-use crate::inspect::versions::{self, Dead, KeyRange, KeyVersion, VersionPlace, VersionQuery};
+use crate::inspect::versions::{self, Dead, KeyRange, KeyVersion, VersionPlace, VersionQuery, Versions};
 use crate::inspect::{Finding, Period, Timeline, utc};
 use crate::text::deadlines;
 use crate::vfs::os::OsVfs;
@@ -188,21 +188,27 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     let dir = args.store.dir()?;
     let (keyspace, now_ms) = session::catalog(args, dir, out)?;
     let key = keyspace.key(key).into_stored();
-    let view = session::view(dir)?;
+    let foreign = foreign::open(args, out)?;
     let sought = if wanted.prefix { Sought::Prefix(&key) } else { Sought::Key(&key) };
     let mut inspection = Inspection::begin("find", true, out);
-    let past = Past::of(&OsVfs, &view)?;
-    let (how, shown) = ((now_ms, wanted.values), (&past.timeline, wanted.values));
-    let totals = search(&OsVfs, (&view, &past), sought, how, &mut |item| match item {
+    let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
         FindItem::Finding(finding) => inspection.finding(finding, out),
         FindItem::Version(version, fate, maker) if out.is_json() => {
-            report_version(version, fate, maker, shown, out)
+            report_version(version, fate, maker, (timeline, wanted.values), out)
         }
         FindItem::Version(version, fate, maker) => {
-            out.line(version_line(out, version, fate, maker, shown))
+            out.line(version_line(out, version, fate, maker, (timeline, wanted.values)))
         }
-    })?;
+    };
+    let totals = if let Some(store) = foreign {
+        let versions = Versions::of_foreign(&store, sought.query(now_ms, wanted.values))?;
+        find_among(versions, sought, &mut |item| show(item, &Timeline::default()))?
+    } else {
+        let view = session::view(dir)?;
+        let (past, how) = (Past::of(&OsVfs, &view)?, (now_ms, wanted.values));
+        search(&OsVfs, (&view, &past), sought, how, &mut |item| show(item, &past.timeline))?
+    };
     out.summary(totals)?;
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NOWHERE {
         out.hint(format_args!(
@@ -302,13 +308,17 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
     let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
     let (_, now_ms) = session::catalog(args, dir, out)?;
-    let view = session::view(dir)?;
+    // Opened before anything is printed.
+    let store = match foreign::open(args, out)? {
+        Some(store) => Ok(store),
+        None => Err(session::view(dir)?),
+    };
     let wanted = VersionQuery { now_ms, ..VersionQuery::default() };
     let mut inspection = Inspection::begin("du", streams, out);
     if streams {
         out.line("live\tbytes\tshadowed\tbytes\ttombstones\tbytes\tprefix")?;
     }
-    let total = count(&OsVfs, &view, cut, wanted, &mut |item| match item {
+    let mut show = |item: DuItem<'_>| match item {
         DuItem::Progress(progress) => inspection.progress(progress),
         DuItem::Finding(finding) => inspection.finding(finding, out),
         // The store's own keys, such as the names of keyspaces.
@@ -318,7 +328,11 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
             largest.iter_mut().for_each(|largest| largest.add(sum));
             Ok(())
         }
-    })?;
+    };
+    let total = match store {
+        Ok(store) => du_foreign(&store, cut, &mut show)?,
+        Err(view) => count(&OsVfs, &view, cut, wanted, &mut show)?,
+    };
     let status = inspection.end();
     if let Some(largest) = largest {
         print_largest(largest, by_separator, out)?;
@@ -394,7 +408,7 @@ fn print_uses(total: &Du, out: &mut Output) -> Outcome<()> {
     row("all files", all, total.files);
     out.table(&table)?;
     let frees = total.sums.compaction_frees();
-    if frees < all / 10 {
+    if frees < all / 10 || out.engine.is_some() {
         return Ok(());
     }
     let percent = (frees * 100).div_ceil(all.max(1));

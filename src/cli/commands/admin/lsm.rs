@@ -2,9 +2,10 @@
 
 use super::amplification;
 use crate::cli::args::RangeArgs;
-use crate::cli::commands::{range, session};
-use crate::cli::{Args, ByteString, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::cli::commands::{foreign, range, session};
+use crate::cli::{Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size};
 use crate::inspect::TableMeta;
+use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
 use crate::{Db, Level, LevelStats, Result, Stats};
 
@@ -22,6 +23,10 @@ struct Within {
 /// Shows the tree: every level that has tables, and every table, or only those of a range.
 pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut Output) -> Outcome {
     let range = range::of(args, wanted, None)?;
+    if let Some(store) = foreign::open(args, out)? {
+        let (keyspace, _) = session::catalog(args, args.store.dir()?, out)?;
+        return foreign_lsm(&store, &range::in_keyspace(keyspace, range), out);
+    }
     let (db, within, names) = session::read(args, out, |db| {
         let range = range::within(args, session::keyspace(args, &db)?, range.clone());
         // The names may be unreadable in a damaged store; the tree can still be shown.
@@ -39,6 +44,37 @@ pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut O
     Ok(Status::Done)
 }
 
+/// Shows the tree of another engine's store. Its manifest has no counts, so all tables are read.
+fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outcome {
+    let survey = foreign::survey(store, out)?;
+    let status = foreign::tell(&survey.findings, out)?;
+    if !store.has_manifest() {
+        let what = "no manifest says which level a table is in; scan, find and stats need none";
+        return Err(CommandError::Damaged(what.to_owned()));
+    }
+    let tables = survey.tables.into_iter().filter_map(|(level, table)| Some((level?, table)));
+    let mut tables: Vec<_> = tables.collect();
+    // L0 stays as it is, the newest table first.
+    tables.sort_by_cached_key(|(level, it)| (*level, (level.0 > 0).then(|| it.smallest.user.clone())));
+    let mut levels = levels_of(&tables);
+    // Bytes do not tell which tables overlap in another order.
+    for row in levels.iter_mut().filter(|_| store.other_order().is_some()) {
+        row.runs = if row.level == Level(0) { row.sums.tables } else { 1 };
+    }
+    let (all, runs) = (total(&tables), levels.iter().map(|it| it.runs).sum::<u64>());
+    let shown: Vec<_> = tables.iter().filter(|it| range::touches(range, &it.1)).cloned().collect();
+    if tables.is_empty() {
+        out.line("no tables; everything is in the log")?;
+    } else {
+        report_levels(&levels, out)?;
+        print_level_rows(&levels, &tables, out)?;
+        out.line("")?;
+        print_tables(&shown, out)?;
+    }
+    let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = all;
+    out.end(status, fields!(tables, bytes, raw_bytes, entries, tombstones, read_amplification: runs))
+}
+
 fn within(db: &Db, range: KeyRange) -> Result<Within> {
     let tables = db.tables().into_iter();
     let tables: Vec<_> = tables.filter(|(_, table)| range::touches(&range, table)).collect();
@@ -50,7 +86,7 @@ fn within(db: &Db, range: KeyRange) -> Result<Within> {
 /// Prints the tree of an open store, for the tour.
 pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> Outcome<()> {
     let tree = TreeReport::of(db);
-    tree.print_levels(out)?;
+    print_level_rows(&tree.levels, &tree.tables, out)?;
     out.line("")?;
     print_tables(&tree.tables, out)?;
     out.line("")?;
@@ -60,7 +96,7 @@ pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> Outcome<
 /// Prints only the levels as text, or the tables as JSON.
 pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> Outcome<()> {
     let tree = TreeReport::of(db);
-    if out.is_json() { print_tables(&tree.tables, out) } else { tree.print_levels(out) }
+    if out.is_json() { print_tables(&tree.tables, out) } else { print_level_rows(&tree.levels, &tree.tables, out) }
 }
 
 /// What is reported about a store's tree.
@@ -80,7 +116,7 @@ impl TreeReport {
         if self.tables.is_empty() {
             return out.line("no tables; everything is in the log");
         }
-        self.print_levels(out)?;
+        print_level_rows(&self.levels, &self.tables, out)?;
         out.line("")?;
         if !within.tables.is_empty() {
             print_tables(&within.tables, out)?;
@@ -92,28 +128,6 @@ impl TreeReport {
         }
         self.print_amplification(out)?;
         self.print_work(out)
-    }
-
-    /// Prints a row for each level, with a bar for its size.
-    fn print_levels(&self, out: &mut Output) -> Outcome<()> {
-        let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
-        let mut rows: Vec<String> =
-            self.levels.iter().map(|it| figures(&it.level.to_string(), it.sums, it.runs)).collect();
-        if rows.len() > 1 {
-            let runs = self.levels.iter().map(|level| level.runs).sum();
-            rows.push(figures("all", total(&self.tables), runs));
-        }
-        let width = bar_width(header, &rows, out.width());
-        let largest = self.levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
-        let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
-        for (index, row) in rows.iter().enumerate() {
-            let (bar, keys) = self.levels.get(index).map_or_else(Default::default, |it| {
-                let bar = out.drawn(&bar(it.sums.bytes, largest, width));
-                (bar, keys(out, &it.smallest, &it.largest))
-            });
-            table.row(format_args!("{row}\t{bar}\t{keys}"));
-        }
-        out.table(&table)
     }
 
     fn print_amplification(&self, out: &mut Output) -> Outcome<()> {
@@ -143,12 +157,7 @@ impl TreeReport {
     }
 
     fn report(&self, within: &Within, out: &mut Output) -> Outcome<()> {
-        for LevelRow { level, sums, runs, smallest, largest } in &self.levels {
-            let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
-            let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
-            let (smallest, largest) = (ByteString(smallest), ByteString(largest));
-            out.report(fields!("level", level, ..sums, smallest, largest))?;
-        }
+report_levels(&self.levels, out)?;
         print_tables(&within.tables, out)?;
         let all = total(&self.tables);
         let of_range = |number| (within.range != KeyRange::default()).then_some(number);
@@ -164,6 +173,38 @@ impl TreeReport {
             range_bytes: of_range(within.bytes),
         ))
     }
+}
+
+    /// Prints a row for each level, with a bar for its size.
+    fn print_level_rows(levels: &[LevelRow], tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> {
+        let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
+        let mut rows: Vec<String> =
+            levels.iter().map(|it| figures(&it.level.to_string(), it.sums, it.runs)).collect();
+        if rows.len() > 1 {
+            let runs = levels.iter().map(|level| level.runs).sum();
+            rows.push(figures("all", total(tables), runs));
+        }
+        let width = bar_width(header, &rows, out.width());
+        let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
+        let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
+        for (index, row) in rows.iter().enumerate() {
+            let (bar, keys) = levels.get(index).map_or_else(Default::default, |it| {
+                let bar = out.drawn(&bar(it.sums.bytes, largest, width));
+                (bar, keys(out, &it.smallest, &it.largest))
+            });
+            table.row(format_args!("{row}\t{bar}\t{keys}"));
+        }
+        out.table(&table)
+    }
+
+fn report_levels(levels: &[LevelRow], out: &mut Output) -> Outcome<()> {
+        for LevelRow { level, sums, runs, smallest, largest } in levels {
+            let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
+            let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
+            let (smallest, largest) = (ByteString(smallest), ByteString(largest));
+            out.report(fields!("level", level, ..sums, smallest, largest))?;
+        }
+Ok(())
 }
 
 fn figures(name: &str, level: LevelStats, runs: u64) -> String {
@@ -210,8 +251,10 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> 
         let TableMeta { number, entries, tombstones, min_seqno, max_seqno, .. } = meta;
         let (bytes, density) = (size(meta.size), density(meta.size, meta.raw_bytes));
         let keys = keys(out, &meta.smallest.user, &meta.largest.user);
+        // LevelDB has two names for a table.
+        let ending = if out.engine.is_some() { "" } else { ".sst" };
         table.row(format_args!(
-            "{number}.sst\t{level}\t{bytes}\t{density}\t{entries}\t{tombstones}\t\
+            "{number}{ending}\t{level}\t{bytes}\t{density}\t{entries}\t{tombstones}\t\
              {min_seqno}..{max_seqno}\t{keys}"
         ));
     }

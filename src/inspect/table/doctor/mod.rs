@@ -219,6 +219,15 @@ pub(in crate::inspect) fn copy_checked(
     changes: &BTreeMap<u64, Vec<u8>>,
     copy: &dyn File,
 ) -> Result<u64> {
+    copy_changed(file, changes, copy)?;
+    Ok(read_table(copy, false, &mut |_| Ok::<(), Error>(()))?.damaged)
+}
+
+pub(in crate::inspect) fn copy_changed(
+    file: &dyn File,
+    changes: &BTreeMap<u64, Vec<u8>>,
+    copy: &dyn File,
+) -> Result<()> {
     let end = changes.iter().find(|(_, bytes)| bytes.is_empty()).map_or(u64::MAX, |(end, _)| *end);
     let (mut buffer, mut at) = (vec![0; 1 << 20], 0);
     while at < end {
@@ -233,5 +242,5 @@ pub(in crate::inspect) fn copy_checked(
     for (offset, bytes) in changes.iter().filter(|(_, bytes)| !bytes.is_empty()) {
         copy.write_at(bytes, *offset)?;
     }
-    Ok(read_table(copy, false, &mut |_| Ok::<(), Error>(()))?.damaged)
+    Ok(())
 }
