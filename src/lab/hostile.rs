@@ -12,6 +12,8 @@
 
 mod decoders;
 mod files;
+#[cfg(feature = "cli")]
+mod foreign;
 mod plan;
 mod seal;
 
@@ -67,6 +69,10 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("table", files::table),
     ("store", store),
     ("archive", archive),
+#[cfg(feature = "cli")]
+("leveldb_content", foreign::content),
+#[cfg(feature = "cli")]
+("leveldb_file", foreign::file),
     #[cfg(feature = "server")]
     ("request", request),
 ];

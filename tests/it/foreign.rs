@@ -185,7 +185,10 @@ fn every_tool_refuses_another_database() {
             &["du"],
             &["diff", ".", "."],
         ] {
-            refuses("beach", &[&["--db", "."], words].concat());
+            // LevelDB's stores are read.
+            if name != "a LevelDB database" || ["put", "repair"].contains(&words[0]) {
+                refuses("beach", &[&["--db", "."], words].concat());
+            }
         }
         for tool in ["beach-walDump", "beach-sstDump", "beach-manifest"] {
             refuses(tool, &["."]);

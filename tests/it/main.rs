@@ -21,6 +21,7 @@ mod kept;
 mod keyspaces;
 mod kills;
 mod lab;
+mod leveldb;
 mod model;
 mod mutants;
 mod neighbours;

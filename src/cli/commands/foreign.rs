@@ -22,7 +22,7 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> 
     let reads = match verb {
         Verb::Diff(_) | Verb::Tour { .. } | Verb::Completions { .. } | Verb::Man { .. } => return Ok(None),
         #[cfg(feature = "server")]
-        Verb::Play(_) | Verb::Cert(_) => return Ok(None),
+        Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
         Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),
         Verb::Get(_) | Verb::Exists { .. } | Verb::Scan(_) | Verb::Dump { .. } => true,
         Verb::Find(_) | Verb::Du(_) | Verb::Lsm(_) => true,

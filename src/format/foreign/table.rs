@@ -45,11 +45,11 @@ pub struct ForeignHandle {
 }
 
 impl ForeignHandle {
-    /// The handle that is all of these bytes.
+    /// The handle that is all of these bytes, but for the zeros that the Java port adds.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<ForeignHandle> {
         let mut reader = ByteReader::new(bytes);
-        ForeignHandle::read(&mut reader).filter(|_| reader.is_empty())
+        ForeignHandle::read(&mut reader).filter(|_| bytes[reader.position()..].iter().all(|it| *it == 0))
     }
 
     fn read(reader: &mut ByteReader<'_>) -> Option<ForeignHandle> {

@@ -281,8 +281,14 @@ pub(super) struct ForeignWalk {
 impl ForeignWalk {
     /// Before the first entry.
     pub(super) fn open(table: ForeignTable, is_ordered: bool, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
+        let blocks = table.blocks(notes)?;
+        // A search in the wrong table might otherwise read no block, and notice nothing.
+        if let (Some((_, Some(end))), Some((first, last))) = (blocks.last(), &table.keys) && end < last {
+            let found = table.finding(Code::TableDisagrees, "it ends before the key that the manifest says");
+            notes.findings.push(found.of_keys(first, last));
+        }
         Ok(ForeignWalk {
-            blocks: table.blocks(notes)?,
+            blocks,
             table,
             is_ordered,
             next_block: 0,
@@ -298,7 +304,7 @@ impl ForeignWalk {
 
     /// Leaves out the blocks that the index puts before `from`, and after the first that reaches `to`.
     pub(super) fn narrow(&mut self, from: Option<&Vec<u8>>, to: Option<&Vec<u8>>) {
-        let before = |key| self.blocks.iter().take_while(|(_, last)| last.is_none() || last.as_ref() < Some(key)).count();
+        let before = |key| self.blocks.iter().take_while(|(_, last)| last.as_ref() < Some(key)).count();
         if self.blocks.first().is_some_and(|(_, last)| last.is_some()) {
             let (first, last) = (from.map_or(0, before), to.map_or(self.blocks.len(), before));
             self.next_block = first;

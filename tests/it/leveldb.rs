@@ -1,0 +1,255 @@
+//! The tools on stores that LevelDB and its ports wrote: `fixtures/leveldb`.
+#![allow(clippy::disallowed_methods, reason = "these tests copy and damage other programs' files")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use beachdb::inspect::foreign::ForeignStore;
+use beachdb::inspect::versions::{VersionQuery, Versions};
+use beachdb::vfs::sim::SimVfs;
+use tempfile::TempDir;
+
+use super::inspect::schema::assert_valid;
+
+/// What each store's own engine lists: the number of pairs, and their [`digest`].
+const LISTED: [(&str, usize, u32); 9] = [
+    ("history", 1912, 0xd8ee_f376),
+    ("reverse", 700, 0xfd42_d4c7),
+    ("pieces", 6, 0x0b15_67dd),
+    ("minecraft", 718, 0x079f_6347),
+    ("chromium", 84, 0x397d_6e81),
+    ("small", 291, 0xa4c9_0bd2),
+    ("go", 120, 0x47e9_5660),
+    ("java", 120, 0x47e9_5660),
+    ("repacked", 100, 0x1112_6ca9),
+];
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/leveldb").join(name)
+}
+
+fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path())
+}
+
+/// A directory with a copy of a store, as `db`.
+struct StoreCopy(TempDir);
+
+impl StoreCopy {
+    fn of(name: &str) -> StoreCopy {
+        let copy = StoreCopy(tempfile::tempdir().expect("a directory"));
+        fs::create_dir(copy.path("")).expect("a directory");
+        for file in files(&fixture(name)) {
+            fs::copy(&file, copy.path("").join(file.file_name().expect("a name"))).expect("a copy");
+        }
+        copy
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("db").join(name)
+    }
+
+    fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let mut bytes = fs::read(self.path(name)).expect("a file");
+        change(&mut bytes);
+        fs::write(self.path(name), bytes).expect("a file");
+    }
+
+    /// Status, standard output and standard error.
+    fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
+        let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
+        command.current_dir(self.0.path()).env("BEACH_DB", "db").args(line.split(' '));
+        let output = command.write_stdin(input).output().expect("it runs");
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr))
+    }
+
+    fn beach(&self, line: &str) -> (i32, String, String) {
+        self.tool("beach", line, "")
+    }
+}
+
+/// The CRC-32 of a line for each pair: the key in hexadecimal, and the CRC-32 of the value.
+fn digest(scanned: &str) -> u32 {
+    let line = |pair: &str| {
+        let (key, value) = pair.split_once('\t').expect("a pair");
+        format!("{key} {:08x}\n", crc32fast::hash(&hex::decode(value).expect("hexadecimal")))
+    };
+    crc32fast::hash(scanned.lines().map(line).collect::<String>().as_bytes())
+}
+
+/// With its manifest and without, forwards and backwards; and moved into a new store, it is equal.
+#[test]
+fn every_dialect_is_listed_as_its_engine_lists_it() {
+    for (name, count, listed) in LISTED {
+        let store = StoreCopy::of(name);
+        let has_current = store.path("CURRENT").exists();
+        let (status, pairs, said) = store.beach("--enc hex scan");
+        let expected = if has_current { 0 } else { 3 };
+        assert_eq!((status, pairs.lines().count(), digest(&pairs)), (expected, count, listed), "{name}: {said}");
+        assert_eq!(said.contains("orders them by"), name == "reverse", "{name}: {said}");
+        assert_eq!(store.beach("check").0, expected, "{name}");
+        assert!(store.beach("--enc hex scan --reverse").1.lines().rev().eq(pairs.lines()), "{name}");
+        assert_eq!(store.tool("beach", "--db new load --no-sync -", &store.beach("dump").1).0, 0);
+        let (status, differences, _) = store.beach("diff db new");
+        assert_eq!((status, &*differences), (expected, ""), "{name}");
+        if has_current {
+            fs::remove_file(store.path("CURRENT")).expect("removed");
+            let (status, again, _) = store.beach("--enc hex scan");
+            assert!(status == 3 && again == pairs, "{name} without CURRENT");
+        }
+    }
+}
+
+/// Keys from all over each store, among them those that begin with `ff ff`, agree with the whole list.
+#[test]
+fn single_keys_and_ranges_agree_with_the_list() {
+    for name in ["history", "reverse", "minecraft"] {
+        let store = StoreCopy::of(name);
+        let listed = store.beach("--enc hex scan").1;
+        let all: Vec<_> = listed.lines().filter_map(|line| line.split_once('\t')).collect();
+        let (keys, values): (Vec<_>, Vec<_>) = all.iter().rev().step_by(97).copied().unzip();
+        assert!(name != "minecraft" || keys[0].starts_with("ffff"));
+        let (status, got, _) = store.beach(&format!("--enc hex get {}", keys.join(" ")));
+        assert_eq!((status, got.lines().collect()), (0, values), "{name}");
+        assert_eq!(store.beach(&format!("--enc hex exists {}00", keys[1])).0, 1);
+        let range = store.beach(&format!("--enc hex scan --from {} --to {}", keys[2], keys[0])).1;
+        assert!(range.lines().eq(listed.lines().skip(all.len() - 195).take(194)), "{name}");
+        assert_eq!(store.beach("--in other scan --count").1, "0\n");
+    }
+}
+
+/// Bytes and all three times of every file are the same after every command; so are the directory's names and its time of change.
+#[test]
+fn nothing_changes_and_what_would_write_says_how_to_move() {
+    for lost in [&[][..], &["CURRENT", "MANIFEST-000008"]] {
+        let store = StoreCopy::of("small");
+        lost.iter().for_each(|name| fs::remove_file(store.path(name)).expect("removed"));
+        let content = || -> BTreeMap<_, _> {
+            files(&store.path("")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
+        };
+        let before = content();
+        let long_ago = fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH);
+        for path in before.keys() {
+            fs::File::open(path).and_then(|file| file.set_times(long_ago)).expect("times");
+        }
+        let times = || -> Vec<_> {
+            let of = |path: &PathBuf| {
+                let it = fs::metadata(path).expect("a file");
+                (it.is_file().then(|| it.atime()), it.modified().ok(), it.ctime(), it.ctime_nsec())
+            };
+            before.keys().chain([&store.path("")]).map(of).collect()
+        };
+        let old_times = times();
+        for line in ["scan", "get x", "exists x", "find x", "dump", "diff db db", "du", "check", "lsm", "stats"] {
+            let (status, printed, said) = store.beach(&format!("--json {line}"));
+            assert_eq!(status, if lost.is_empty() { 0 } else { 3 }, "{line}: {said}");
+            assert_valid(line.split(' ').next().expect("a command"), &printed);
+            assert!(!(printed + &said).contains("repair"), "{line}: {said}");
+        }
+        for line in [
+            "put a b", "del x", "incr n", "load -", "apply -", "flush", "compact", "repair", "repair -o new", "checkpoint new",
+            "keyspaces", "ttl x", "explain get x", "check --coverage", "stats --watch",
+        ] {
+            let (status, printed, said) = store.beach(line);
+            assert_eq!((status, &*printed), (5, ""), "{line}: {said}");
+            assert!(said.contains("beach --db db dump | beach --db NEW load -"), "{line}: {said}");
+        }
+        if cfg!(target_os = "linux") {
+            assert_eq!(times(), old_times);
+        }
+        assert_eq!(content(), before);
+    }
+}
+
+/// Each harm, with the status, the number of pairs that are left, and the finding.
+#[test]
+fn damage_is_named_and_the_rest_is_read() {
+    type Harm = fn(&mut Vec<u8>);
+    let harms: [(&str, Harm, i32, usize, &str); 10] = [
+        ("000005.ldb", |it| it[2048..2560].fill(0), 3, 263, "BT005 damage L2 db/000005.ldb@0x67b+539"),
+        ("000005.ldb", |it| it.truncate(6802), 3, 291, "BT011"),
+        ("000005.ldb", |it| it[7300..7400].fill(7), 3, 291, "BT004"),
+        ("000005.ldb", |it| it.extend([7; 100]), 0, 291, "sound"),
+        ("000009.ldb", Vec::clear, 3, 301, "BT011"),
+        ("000010.log", |it| it[200] ^= 4, 3, 291, "BW004 damage db/000010.log@0xbe+38"),
+        ("000010.log", |it| it.truncate(601), 0, 290, "BW011"),
+        ("000010.log", |it| it.extend([0; 40_000]), 0, 291, "sound"),
+        ("MANIFEST-000008", |it| it[20] ^= 4, 3, 291, "BM004"),
+        ("MANIFEST-000008", |it| it.truncate(112), 3, 291, "BM007"),
+    ];
+    for (name, harm, status, left, finding) in harms {
+        let store = StoreCopy::of("small");
+        store.change(name, harm);
+        let (scanned, checked) = (store.beach("scan --count"), store.beach("check"));
+        assert_eq!((scanned.0, scanned.1, checked.0), (status, format!("{left}\n"), status), "{finding}");
+        assert!(checked.1.contains(finding), "{finding}: {}", checked.1);
+    }
+    for (name, finding) in [("000005.ldb", "BT013"), ("000010.log", "BW013")] {
+        let store = StoreCopy::of("small");
+        fs::remove_file(store.path(name)).expect("removed");
+        let (status, _, said) = store.beach("get k00003");
+        assert!(status == 3 && said.contains(finding), "{said}");
+    }
+}
+
+/// Key, sequence number and value of all versions, and whether damage was reported.
+fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<(Vec<u8>, String, Vec<u8>)>, bool) {
+    let vfs = SimVfs::new();
+    files.iter().for_each(|(path, bytes)| vfs.install(path, bytes).expect("a file"));
+    let store = ForeignStore::open(&vfs, &fixture("small")).expect("a store");
+    let wanted = VersionQuery { values: true, ..VersionQuery::default() };
+    let (mut versions, mut all) = (Versions::of_foreign(&store, wanted).expect("versions"), BTreeSet::new());
+    while let Some(it) = versions.next().expect("a version") {
+        all.insert((it.key.to_vec(), it.seqno.to_string(), it.value.to_vec()));
+    }
+    (all, !versions.take_findings().is_empty())
+}
+
+/// All over every file: a flipped bit loses nothing outside the log, and eight bytes of nonsense lose at most two blocks, also
+/// of a table without a footer. No version is invented, and no loss is silent.
+#[test]
+fn no_damage_invents_a_version_or_loses_one_silently() {
+    let sound: BTreeMap<_, _> = files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
+    let (all, _) = versions(&sound);
+    for (path, bytes) in &sound {
+        let is_log = path.ends_with("000010.log");
+        for (at, how) in (0..bytes.len()).step_by(bytes.len() / 90 + 1).zip((0..3).cycle()) {
+            let mut bytes = bytes.clone();
+            match how {
+                0 => bytes[at] ^= 1 << (at % 8),
+                _ => bytes.iter_mut().skip(at).take(8).for_each(|byte| *byte ^= 0xa5),
+            }
+            bytes.truncate(bytes.len() - usize::from(how == 2));
+            let mut files = sound.clone();
+            files.insert(path.clone(), bytes);
+            let (found, is_told) = versions(&files);
+            let lost_max = if how == 0 && !is_log { 0 } else { 80 };
+            let place = format!("{}@{at}, {how}: {} left", path.display(), found.len());
+            assert!(found.is_subset(&all) && found.len() + lost_max >= all.len(), "{place}");
+            assert!(is_told || found == all, "{place}");
+        }
+    }
+}
+
+/// In a data block, its checksum, the filter and the index.
+#[test]
+fn a_flipped_bit_is_mended_in_a_copy() {
+    let store = StoreCopy::of("small");
+    store.change("000005.ldb", |it| [1928, 0x67b - 2, 6900, 7330].iter().for_each(|at| it[*at] ^= 4));
+    let (status, printed, _) = store.tool("beach-sstDump", "--json doctor db/000005.ldb --write-fixed fixed", "");
+    assert_valid("sstDump-doctor", &printed);
+    assert_eq!((status, printed.matches("flipped_bit").count()), (0, 4), "{printed}");
+    assert_eq!(fs::read(store.0.path().join("fixed")).ok(), fs::read(fixture("small/000005.ldb")).ok());
+}
+
+/// RocksDB's files without those that name it are not taken for damaged ones of LevelDB.
+#[test]
+fn a_table_of_rocksdb_is_refused_by_name() {
+    let store = StoreCopy::of("small");
+    store.change("000009.ldb", |it| it[2196..].copy_from_slice(&0x88e2_41b7_85f4_cff7_u64.to_le_bytes()));
+    let (status, printed, said) = store.beach("scan");
+    assert!(status == 5 && printed.is_empty() && said.contains("RocksDB"), "{said}");
+}
