@@ -87,7 +87,7 @@ impl Output {
             is_terminal: stdout.is_terminal(),
             object: Vec::new(),
             keyspaces: BTreeMap::new(),
-engine: None,
+            engine: None,
             data: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
             notes: Box::new(stderr),
         }
@@ -104,7 +104,17 @@ engine: None,
         let [data_color, notes_color, is_terminal] = [false; 3];
         let options = Common { json, quiet, ..Common::default() };
         let (object, keyspaces) = (Vec::new(), BTreeMap::new());
-        Output { data, notes, options, data_color, notes_color, is_terminal, object, keyspaces, engine: None }
+        Output {
+            data,
+            notes,
+            options,
+            data_color,
+            notes_color,
+            is_terminal,
+            object,
+            keyspaces,
+            engine: None,
+        }
     }
 
     /// Whether output is NDJSON.

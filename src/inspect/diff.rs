@@ -73,8 +73,10 @@ pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result
     let range = range.clone();
     if super::store::is_dir(vfs, path) {
         let wanted = VersionQuery { range, values: true, dead_files: false, now_ms };
-#[cfg(feature = "cli")]
-if is_leveldb(vfs, path) { return Versions::of_foreign(&ForeignStore::open(vfs, path)?, wanted); }
+        #[cfg(feature = "cli")]
+        if is_leveldb(vfs, path) {
+            return Versions::of_foreign(&ForeignStore::open(vfs, path)?, wanted);
+        }
         return Versions::of_store(vfs, &View::take(vfs, path)?, wanted);
     }
     Versions::of_table(vfs.open(path, Access::Read)?, range)

@@ -161,13 +161,8 @@ fn with_versions<E: From<Error>>(
     by_prefix: Option<PrefixCut>,
     visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
 ) -> Result<Du, E> {
-    let mut count = DuCounter {
-        du,
-        by_prefix,
-        prefixes: Vec::new(),
-        key: LastKey::default(),
-        decided: false,
-    };
+    let mut count =
+        DuCounter { du, by_prefix, prefixes: Vec::new(), key: LastKey::default(), decided: false };
     let mut more = true;
     while more {
         let version = versions.next()?;

@@ -87,7 +87,8 @@ pub fn is_leveldb(vfs: &dyn Vfs, dir: &Path) -> bool {
     }
     let names = vfs.list(dir).unwrap_or_default();
     let is_of_another = |name: &String| {
-        let is_ours = |file: Arc<dyn File>| identify(&*file).is_ok_and(|it| it != FileType::Unknown);
+        let is_ours =
+            |file: Arc<dyn File>| identify(&*file).is_ok_and(|it| it != FileType::Unknown);
         ["OPTIONS-", "IDENTITY", "marker."].iter().any(|begin| name.starts_with(begin))
             || names::parse(name).number().is_some() && open(name).is_some_and(is_ours)
     };
@@ -119,7 +120,8 @@ impl ForeignStore {
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let look = || {
             let store = ForeignStore::look(vfs, dir)?;
-            let doubts: Vec<_> = store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
+            let doubts: Vec<_> =
+                store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
             Ok((store, doubts))
         };
         let (mut store, _) = store::confirmed(dir, look, |(_, doubts)| doubts)?;
@@ -234,9 +236,12 @@ impl ForeignStore {
     /// Reports missing files, and gives up a manifest that is older than the files that are there.
     fn report_missing(&mut self, dir: &Path, tables: &NumberedFiles, logs: &NumberedFiles) {
         let (Some(state), Some(manifest)) = (&self.state, &self.manifest) else { return };
-        let missing = |code, name| finding(code, &dir.join(name), "it is missing, but the manifest names it");
+        let missing =
+            |code, name| finding(code, &dir.join(name), "it is missing, but the manifest names it");
         let mut found = Vec::new();
-        for ((level, number), named) in state.tables.iter().filter(|it| !tables.contains_key(&it.0.1)) {
+        for ((level, number), named) in
+            state.tables.iter().filter(|it| !tables.contains_key(&it.0.1))
+        {
             let table = missing(Code::TableMissing, format!("{number:06}.ldb"));
             let (first, last) = (stored(&named.keys.0), stored(&named.keys.1));
             found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
@@ -259,7 +264,8 @@ impl ForeignStore {
         for (position, ((level, number), named)) in named.into_iter().enumerate() {
             let Some(file) = tables.remove(number) else { continue };
             let file = StoreTable::new(FileNumber(*number), file);
-            let mut table = ForeignTable::new(StoreTable { level: Some(Level(*level)), position, ..file })?;
+            let mut table =
+                ForeignTable::new(StoreTable { level: Some(Level(*level)), position, ..file })?;
             self.findings.extend(table.describe(named, is_bytewise)?);
             self.tables.push(table);
         }
@@ -301,7 +307,9 @@ fn stored(key: &[u8]) -> Vec<u8> {
 /// What was decoded; none if it is malformed, an error if it is another engine's.
 fn known<T>(file: &dyn File, decoded: Result<T, Undecodable>) -> Result<Option<T>> {
     match decoded {
-        Err(Undecodable::Unknown(what)) => Err(Error::Unsupported { path: file.path().into(), what }),
+        Err(Undecodable::Unknown(what)) => {
+            Err(Error::Unsupported { path: file.path().into(), what })
+        }
         decoded => Ok(decoded.ok()),
     }
 }

@@ -110,8 +110,9 @@ impl Versions {
     /// Whether they are those of another engine's store.
     pub(super) fn is_foreign(&self) -> bool {
         #[cfg(feature = "cli")]
-        return self.foreign.is_some();
-        #[cfg(not(feature = "cli"))]
+        if self.foreign.is_some() {
+            return true;
+        }
         false
     }
 
@@ -152,8 +153,8 @@ impl Versions {
             is_ruled: true,
             now_ms: 0,
             progress: Progress { done: 0, total },
-#[cfg(feature = "cli")]
-foreign: None,
+            #[cfg(feature = "cli")]
+            foreign: None,
         })
     }
 
@@ -166,8 +167,8 @@ foreign: None,
     /// The progress, if it has changed since the last call.
     pub fn progress(&mut self) -> Option<Progress> {
         let done = self.search.read;
-#[cfg(feature = "cli")]
-let done = self.foreign.as_ref().map_or(done, |it| it.progress().done);
+        #[cfg(feature = "cli")]
+        let done = self.foreign.as_ref().map_or(done, |it| it.progress().done);
         let changed = std::mem::replace(&mut self.progress.done, done) != done;
         changed.then_some(self.progress)
     }
@@ -179,24 +180,30 @@ let done = self.foreign.as_ref().map_or(done, |it| it.progress().done);
 
     /// Problems found since the last call.
     pub fn take_findings(&mut self) -> Vec<Finding> {
-#[cfg(feature = "cli")]
-if let Some(foreign) = &mut self.foreign { return foreign.take_findings(); }
-std::mem::take(&mut self.search.findings)
+        #[cfg(feature = "cli")]
+        if let Some(foreign) = &mut self.foreign {
+            return foreign.take_findings();
+        }
+        std::mem::take(&mut self.search.findings)
     }
 
     /// Bytes that hold no versions, by use: those of logs, and of tables read to their end.
     pub(super) fn overhead(&self) -> &ByteSums {
-#[cfg(feature = "cli")]
-if let Some(foreign) = &self.foreign { return foreign.overhead(); }
-&self.search.overhead
+        #[cfg(feature = "cli")]
+        if let Some(foreign) = &self.foreign {
+            return foreign.overhead();
+        }
+        &self.search.overhead
     }
 
     /// The next version; none at the end.
     #[allow(clippy::should_implement_trait, reason = "a version borrows from its source")]
     pub fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
-#[cfg(feature = "cli")]
-if let Some(foreign) = &mut self.foreign { return foreign.next(); }
-if !std::mem::replace(&mut self.has_begun, true) {
+        #[cfg(feature = "cli")]
+        if let Some(foreign) = &mut self.foreign {
+            return foreign.next();
+        }
+        if !std::mem::replace(&mut self.has_begun, true) {
             self.logs.first(&mut self.search)?;
             self.runs.iter_mut().try_for_each(|run| run.open(&mut self.search))?;
         } else if let Some(source) = self.source {

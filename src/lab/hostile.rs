@@ -69,10 +69,10 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("table", files::table),
     ("store", store),
     ("archive", archive),
-#[cfg(feature = "cli")]
-("leveldb_content", foreign::content),
-#[cfg(feature = "cli")]
-("leveldb_file", foreign::file),
+    #[cfg(feature = "cli")]
+    ("leveldb_content", foreign::content),
+    #[cfg(feature = "cli")]
+    ("leveldb_file", foreign::file),
     #[cfg(feature = "server")]
     ("request", request),
 ];

@@ -88,10 +88,17 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
         let has_current = store.path("CURRENT").exists();
         let (status, pairs, said) = store.beach("--enc hex scan");
         let expected = if has_current { 0 } else { 3 };
-        assert_eq!((status, pairs.lines().count(), digest(&pairs)), (expected, count, listed), "{name}: {said}");
+        assert_eq!(
+            (status, pairs.lines().count(), digest(&pairs)),
+            (expected, count, listed),
+            "{name}: {said}"
+        );
         assert_eq!(said.contains("orders them by"), name == "reverse", "{name}: {said}");
         assert_eq!(store.beach("check").0, expected, "{name}");
-        assert!(store.beach("--enc hex scan --reverse").1.lines().rev().eq(pairs.lines()), "{name}");
+        assert!(
+            store.beach("--enc hex scan --reverse").1.lines().rev().eq(pairs.lines()),
+            "{name}"
+        );
         assert_eq!(store.tool("beach", "--db new load --no-sync -", &store.beach("dump").1).0, 0);
         let (status, differences, _) = store.beach("diff db new");
         assert_eq!((status, &*differences), (expected, ""), "{name}");
@@ -143,15 +150,39 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
             before.keys().chain([&store.path("")]).map(of).collect()
         };
         let old_times = times();
-        for line in ["scan", "get x", "exists x", "find x", "dump", "diff db db", "du", "check", "lsm", "stats"] {
+        for line in [
+            "scan",
+            "get x",
+            "exists x",
+            "find x",
+            "dump",
+            "diff db db",
+            "du",
+            "check",
+            "lsm",
+            "stats",
+        ] {
             let (status, printed, said) = store.beach(&format!("--json {line}"));
             assert_eq!(status, if lost.is_empty() { 0 } else { 3 }, "{line}: {said}");
             assert_valid(line.split(' ').next().expect("a command"), &printed);
             assert!(!(printed + &said).contains("repair"), "{line}: {said}");
         }
         for line in [
-            "put a b", "del x", "incr n", "load -", "apply -", "flush", "compact", "repair", "repair -o new", "checkpoint new",
-            "keyspaces", "ttl x", "explain get x", "check --coverage", "stats --watch",
+            "put a b",
+            "del x",
+            "incr n",
+            "load -",
+            "apply -",
+            "flush",
+            "compact",
+            "repair",
+            "repair -o new",
+            "checkpoint new",
+            "keyspaces",
+            "ttl x",
+            "explain get x",
+            "check --coverage",
+            "stats --watch",
         ] {
             let (status, printed, said) = store.beach(line);
             assert_eq!((status, &*printed), (5, ""), "{line}: {said}");
@@ -169,7 +200,13 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
 fn damage_is_named_and_the_rest_is_read() {
     type Harm = fn(&mut Vec<u8>);
     let harms: [(&str, Harm, i32, usize, &str); 10] = [
-        ("000005.ldb", |it| it[2048..2560].fill(0), 3, 263, "BT005 damage L2 db/000005.ldb@0x67b+539"),
+        (
+            "000005.ldb",
+            |it| it[2048..2560].fill(0),
+            3,
+            263,
+            "BT005 damage L2 db/000005.ldb@0x67b+539",
+        ),
         ("000005.ldb", |it| it.truncate(6802), 3, 291, "BT011"),
         ("000005.ldb", |it| it[7300..7400].fill(7), 3, 291, "BT004"),
         ("000005.ldb", |it| it.extend([7; 100]), 0, 291, "sound"),
@@ -184,7 +221,11 @@ fn damage_is_named_and_the_rest_is_read() {
         let store = StoreCopy::of("small");
         store.change(name, harm);
         let (scanned, checked) = (store.beach("scan --count"), store.beach("check"));
-        assert_eq!((scanned.0, scanned.1, checked.0), (status, format!("{left}\n"), status), "{finding}");
+        assert_eq!(
+            (scanned.0, scanned.1, checked.0),
+            (status, format!("{left}\n"), status),
+            "{finding}"
+        );
         assert!(checked.1.contains(finding), "{finding}: {}", checked.1);
     }
     for (name, finding) in [("000005.ldb", "BT013"), ("000010.log", "BW013")] {
@@ -195,13 +236,17 @@ fn damage_is_named_and_the_rest_is_read() {
     }
 }
 
-/// Key, sequence number and value of all versions, and whether damage was reported.
-fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<(Vec<u8>, String, Vec<u8>)>, bool) {
+/// Key, sequence number and value.
+type ListedVersion = (Vec<u8>, String, Vec<u8>);
+
+/// All versions, and whether damage was reported.
+fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, bool) {
     let vfs = SimVfs::new();
     files.iter().for_each(|(path, bytes)| vfs.install(path, bytes).expect("a file"));
     let store = ForeignStore::open(&vfs, &fixture("small")).expect("a store");
     let wanted = VersionQuery { values: true, ..VersionQuery::default() };
-    let (mut versions, mut all) = (Versions::of_foreign(&store, wanted).expect("versions"), BTreeSet::new());
+    let (mut versions, mut all) =
+        (Versions::of_foreign(&store, wanted).expect("versions"), BTreeSet::new());
     while let Some(it) = versions.next().expect("a version") {
         all.insert((it.key.to_vec(), it.seqno.to_string(), it.value.to_vec()));
     }
@@ -212,7 +257,8 @@ fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<(Vec<u8>, String, V
 /// of a table without a footer. No version is invented, and no loss is silent.
 #[test]
 fn no_damage_invents_a_version_or_loses_one_silently() {
-    let sound: BTreeMap<_, _> = files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
+    let sound: BTreeMap<_, _> =
+        files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
     let (all, _) = versions(&sound);
     for (path, bytes) in &sound {
         let is_log = path.ends_with("000010.log");
@@ -238,18 +284,26 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
 #[test]
 fn a_flipped_bit_is_mended_in_a_copy() {
     let store = StoreCopy::of("small");
-    store.change("000005.ldb", |it| [1928, 0x67b - 2, 6900, 7330].iter().for_each(|at| it[*at] ^= 4));
-    let (status, printed, _) = store.tool("beach-sstDump", "--json doctor db/000005.ldb --write-fixed fixed", "");
+    store.change("000005.ldb", |it| {
+        [1928, 0x67b - 2, 6900, 7330].iter().for_each(|at| it[*at] ^= 4)
+    });
+    let (status, printed, _) =
+        store.tool("beach-sstDump", "--json doctor db/000005.ldb --write-fixed fixed", "");
     assert_valid("sstDump-doctor", &printed);
     assert_eq!((status, printed.matches("flipped_bit").count()), (0, 4), "{printed}");
-    assert_eq!(fs::read(store.0.path().join("fixed")).ok(), fs::read(fixture("small/000005.ldb")).ok());
+    assert_eq!(
+        fs::read(store.0.path().join("fixed")).ok(),
+        fs::read(fixture("small/000005.ldb")).ok()
+    );
 }
 
 /// RocksDB's files without those that name it are not taken for damaged ones of LevelDB.
 #[test]
 fn a_table_of_rocksdb_is_refused_by_name() {
     let store = StoreCopy::of("small");
-    store.change("000009.ldb", |it| it[2196..].copy_from_slice(&0x88e2_41b7_85f4_cff7_u64.to_le_bytes()));
+    store.change("000009.ldb", |it| {
+        it[2196..].copy_from_slice(&0x88e2_41b7_85f4_cff7_u64.to_le_bytes())
+    });
     let (status, printed, said) = store.beach("scan");
     assert!(status == 5 && printed.is_empty() && said.contains("RocksDB"), "{said}");
 }

@@ -77,7 +77,10 @@ fn printed(condition: &str, exchanges: &[Exchange]) -> Option<Vec<String>> {
     let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
     let mut shell = Command::new("sh");
     shell.arg(&script).current_dir(&empty).env("PATH", path).stdin(Stdio::null());
-    shell.env("TMPDIR", place.path()).env("REPO", env!("CARGO_MANIFEST_DIR")).env_remove("BEACH_DB");
+    shell
+        .env("TMPDIR", place.path())
+        .env("REPO", env!("CARGO_MANIFEST_DIR"))
+        .env_remove("BEACH_DB");
     let output = shell.output().expect("a shell");
     let text = String::from_utf8(output.stdout).expect("text");
     let is_left_out = output.status.code() == Some(LEFT_OUT);

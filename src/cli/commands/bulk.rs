@@ -264,7 +264,12 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
 }
 
 /// Writes what is left of another engine's store. The dump is complete in itself, so that it can be loaded.
-fn dump_foreign(mut reader: PairReader, format: Format, has_bom: bool, out: &mut Output) -> Outcome {
+fn dump_foreign(
+    mut reader: PairReader,
+    format: Format,
+    has_bom: bool,
+    out: &mut Output,
+) -> Outcome {
     let mut progress = out.count_bar("dump", None);
     // The reader needs the output too, to tell of damage.
     let mut writer = DumpWriter::new(format, Vec::new()).map_err(CommandError::output)?;

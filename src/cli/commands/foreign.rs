@@ -20,7 +20,9 @@ const PAIR_SIZE: usize = 100;
 /// The engine whose store this command is about to read, unless that is BeachDB. Refuses all other commands on such a store.
 pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> {
     let reads = match verb {
-        Verb::Diff(_) | Verb::Tour { .. } | Verb::Completions { .. } | Verb::Man { .. } => return Ok(None),
+        Verb::Diff(_) | Verb::Tour { .. } | Verb::Completions { .. } | Verb::Man { .. } => {
+            return Ok(None);
+        }
         #[cfg(feature = "server")]
         Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
         Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),
@@ -52,7 +54,9 @@ pub(super) fn open(args: &Args, out: &mut Output) -> Outcome<Option<ForeignStore
     let dir = args.store.dir()?;
     let store = waiting::while_moved(|| ForeignStore::open(&OsVfs, dir))?;
     if let Some(name) = store.other_order() {
-        out.hint(format_args!("keys are listed by their bytes; the program orders them by \"{name}\""));
+        out.hint(format_args!(
+            "keys are listed by their bytes; the program orders them by \"{name}\""
+        ));
     }
     Ok(Some(store))
 }
@@ -103,7 +107,12 @@ impl PairReader {
     }
 
     /// Visits the pairs in a range of user keys.
-    pub(super) fn forwards(&mut self, range: KeyRange, out: &mut Output, visit: &mut PairVisitor<'_>) -> Outcome<()> {
+    pub(super) fn forwards(
+        &mut self,
+        range: KeyRange,
+        out: &mut Output,
+        visit: &mut PairVisitor<'_>,
+    ) -> Outcome<()> {
         let range = super::range::in_keyspace(self.keyspace, range);
         let wanted = VersionQuery { range, values: true, ..VersionQuery::default() };
         let mut pairs = Latest::new(Versions::of_foreign(&self.store, wanted)?);
@@ -119,13 +128,20 @@ impl PairReader {
     }
 
     /// The same from the last pair on: the range is read forwards for as many of its last pairs as fit, again and again.
-    pub(super) fn backwards(&mut self, mut range: KeyRange, out: &mut Output, visit: &mut PairVisitor<'_>) -> Outcome<()> {
+    pub(super) fn backwards(
+        &mut self,
+        mut range: KeyRange,
+        out: &mut Output,
+        visit: &mut PairVisitor<'_>,
+    ) -> Outcome<()> {
         let weight = |(key, value): &(Vec<u8>, Vec<u8>)| key.len() + value.len() + PAIR_SIZE;
         let mut is_partial = true;
         while std::mem::take(&mut is_partial) {
             let (mut last, mut size) = (VecDeque::new(), 0);
             self.forwards(range.clone(), out, &mut |key, value, _| {
-                while size > REVERSED_MAX && let Some(first) = last.pop_front() {
+                while size > REVERSED_MAX
+                    && let Some(first) = last.pop_front()
+                {
                     (size, is_partial) = (size - weight(&first), true);
                 }
                 let pair = (key.to_vec(), value.to_vec());

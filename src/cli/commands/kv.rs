@@ -231,7 +231,8 @@ fn look_up(
     let keys = keys.iter().map(decode).collect::<Outcome<Vec<_>>>()?;
     let (values, status) = match PairReader::open(args, out)? {
         Some(mut reader) => {
-            let get = |key: &Vec<u8>| Ok(reader.get(key, out)?.map(|it| (it, Attributes::default())));
+            let get =
+                |key: &Vec<u8>| Ok(reader.get(key, out)?.map(|it| (it, Attributes::default())));
             (keys.iter().map(get).collect::<Outcome<_>>()?, reader.end(out)?)
         }
         None => (read(args, &keys, out)?.0, Status::Done),
@@ -248,7 +249,7 @@ fn look_up(
     }
     let found = keys.len() as u64 - absent;
     let answer = if absent == 0 { Status::Done } else { Status::Negative };
-out.end(status.combine(answer), fields!(found, absent))
+    out.end(status.combine(answer), fields!(found, absent))
 }
 
 /// For no more keys than this, reading the tables' filters would take longer than it saves.
@@ -368,7 +369,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
             print_pair(args, wanted, &key, (&value, attributes), out)?;
         }
     }
-end(count, Status::Done, out)
+    end(count, Status::Done, out)
 }
 
 fn print_pair(

@@ -111,7 +111,11 @@ impl Catalog {
     pub(super) fn by(dir: &Path) -> Outcome<Catalog> {
         if is_leveldb(&OsVfs, dir) {
             let keyspaces = Some([("default".to_owned(), Keyspace::DEFAULT)].into());
-            return Ok(Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ahead_ms: 0 });
+            return Ok(Catalog {
+                keyspaces,
+                now_ms: ThreadRuntime::default().now_ms(),
+                ahead_ms: 0,
+            });
         }
         let read = || {
             let db = Db::open_read_only(dir)?;

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{foreign, range};
 use super::session::{self, Catalog};
+use super::{foreign, range};
 use crate::Keyspace;
 use crate::cli::args::{DiffArgs, DuArgs, FindArgs};
 use crate::cli::output::{GREEN, RED, YELLOW};
@@ -16,10 +16,14 @@ use crate::cli::{
 };
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
-use crate::inspect::du::{Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign};
+use crate::inspect::du::{
+    Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign,
+};
 use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_among, find_in as search};
 use crate::inspect::past::Past;
-use crate::inspect::versions::{self, Dead, KeyRange, KeyVersion, VersionPlace, VersionQuery, Versions};
+use crate::inspect::versions::{
+    self, Dead, KeyRange, KeyVersion, VersionPlace, VersionQuery, Versions,
+};
 use crate::inspect::{Finding, Period, Timeline, utc};
 use crate::text::deadlines;
 use crate::vfs::os::OsVfs;

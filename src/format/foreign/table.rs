@@ -1,9 +1,9 @@
 //! LevelDB's tables: the footer, and blocks with their checksums, compression and entries.
 
-use std::io::Read;
 use std::ops::Range;
 
 use miniz_oxide::inflate;
+use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use super::content::Undecodable;
 use super::record::{masked, unmasked};
@@ -49,7 +49,8 @@ impl ForeignHandle {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<ForeignHandle> {
         let mut reader = ByteReader::new(bytes);
-        ForeignHandle::read(&mut reader).filter(|_| bytes[reader.position()..].iter().all(|it| *it == 0))
+        ForeignHandle::read(&mut reader)
+            .filter(|_| bytes[reader.position()..].iter().all(|it| *it == 0))
     }
 
     fn read(reader: &mut ByteReader<'_>) -> Option<ForeignHandle> {
@@ -143,10 +144,13 @@ fn snappy(packed: &[u8]) -> Option<Vec<u8>> {
     snap::raw::Decoder::new().decompress_vec(packed).ok()
 }
 
-fn zstd(packed: &[u8]) -> Option<Vec<u8>> {
-    let mut content = Vec::new();
-    let decoder = ruzstd::decoding::StreamingDecoder::new(packed).ok()?;
-    decoder.take(SIZE_MAX as u64 + 1).read_to_end(&mut content).ok()?;
+fn zstd(mut packed: &[u8]) -> Option<Vec<u8>> {
+    let (mut decoder, mut content) = (FrameDecoder::new(), Vec::new());
+    decoder.init(&mut packed).ok()?;
+    while !decoder.is_finished() && content.len() <= SIZE_MAX {
+        decoder.decode_blocks(&mut packed, BlockDecodingStrategy::UptoBlocks(1)).ok()?;
+        content.extend(decoder.collect().unwrap_or_default());
+    }
     (content.len() <= SIZE_MAX).then_some(content)
 }
 

@@ -11,7 +11,8 @@ use crate::vfs::File;
 
 /// The codes for invalid bytes, a torn tail, and an intact record that cannot be read.
 pub(super) const LOG: [Code; 3] = [Code::LogHole, Code::LogTorn, Code::RecordUnreadable];
-pub(super) const MANIFEST: [Code; 3] = [Code::ManifestHole, Code::ManifestTorn, Code::EditUnreadable];
+pub(super) const MANIFEST: [Code; 3] =
+    [Code::ManifestHole, Code::ManifestTorn, Code::EditUnreadable];
 
 /// An intact record.
 #[derive(Debug)]
@@ -55,7 +56,8 @@ pub(super) fn read(
                     return known::<()>(file, Err(Undecodable::Unknown(what))).map(drop);
                 }
                 bad => {
-                    is_cut |= !is_skipped && matches!(bad, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
+                    is_cut |= !is_skipped
+                        && matches!(bad, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
                     is_damaged |= !is_cut;
                     (at, used, begun, is_skipped) = (at + 1, start + filled as u64, None, true);
                     continue;

@@ -39,7 +39,11 @@ impl ForeignTable {
     }
 
     /// Takes over what the manifest says, unless the size shows that it is about another file.
-    pub(super) fn describe(&mut self, named: &NamedTable, is_bytewise: bool) -> Result<Option<Finding>> {
+    pub(super) fn describe(
+        &mut self,
+        named: &NamedTable,
+        is_bytewise: bool,
+    ) -> Result<Option<Finding>> {
         let keys = (stored(&named.keys.0), stored(&named.keys.1));
         let end = || read(&*self.file.file, named.size.saturating_sub(8), 8);
         if self.size == named.size || self.size > named.size && table::has_magic(&end()?) {
@@ -54,7 +58,11 @@ impl ForeignTable {
     pub(super) fn find_order(&mut self) -> Result<Vec<Finding>> {
         let mut notes = ForeignNotes::default();
         let meta = self.survey(true, &mut notes)?;
-        if notes.findings.iter().any(|it| matches!(it.code, Code::KeysDescend | Code::IndexDisagrees)) {
+        if notes
+            .findings
+            .iter()
+            .any(|it| matches!(it.code, Code::KeysDescend | Code::IndexDisagrees))
+        {
             return Ok(Vec::new());
         }
         self.keys = Some((meta.smallest.user, meta.largest.user));
@@ -63,7 +71,8 @@ impl ForeignTable {
 
     /// Reads all entries, and sums them up. The smallest and largest key are so by their bytes.
     pub(super) fn survey(&self, is_ordered: bool, notes: &mut ForeignNotes) -> Result<TableMeta> {
-        let mut meta = TableMeta { number: self.file.number, size: self.size, ..TableMeta::default() };
+        let mut meta =
+            TableMeta { number: self.file.number, size: self.size, ..TableMeta::default() };
         let mut walk = ForeignWalk::open(self.clone(), is_ordered, notes)?;
         while walk.advance(notes)? {
             let (is_first, seqno) = (meta.entries == 0, walk.trailer.seqno());
@@ -89,7 +98,8 @@ impl ForeignTable {
     /// The handles of meta index and index.
     fn footer(&self) -> Result<Option<[ForeignHandle; 2]>> {
         let Some(offset) = self.size.checked_sub(FOOTER_SIZE) else { return Ok(None) };
-        let handles = known(&*self.file.file, table::footer(&read(&*self.file.file, offset, FOOTER_SIZE)?))?;
+        let handles =
+            known(&*self.file.file, table::footer(&read(&*self.file.file, offset, FOOTER_SIZE)?))?;
         Ok(handles.filter(|[meta, index]| meta.end() <= index.offset && index.end() <= offset))
     }
 
@@ -130,7 +140,8 @@ impl ForeignTable {
         notes: &mut ForeignNotes,
     ) -> Result<Option<ForeignEntries>> {
         let Some(sealed) = self.sealed(handle, part, notes)? else { return Ok(None) };
-        let entries = known(&*self.file.file, table::unpack(&sealed))?.and_then(ForeignEntries::new);
+        let entries =
+            known(&*self.file.file, table::unpack(&sealed))?.and_then(ForeignEntries::new);
         if entries.is_none() {
             notes.findings.push(part("its checksum is right, but it cannot be unpacked"));
         }
@@ -142,7 +153,11 @@ impl ForeignTable {
     }
 
     /// The blocks that the meta index names. Early tables of RocksDB differ from LevelDB's only there.
-    fn meta_blocks(&self, meta: ForeignHandle, notes: &mut ForeignNotes) -> Result<Vec<ForeignHandle>> {
+    fn meta_blocks(
+        &self,
+        meta: ForeignHandle,
+        notes: &mut ForeignNotes,
+    ) -> Result<Vec<ForeignHandle>> {
         let part = self.part(Code::FilterDamaged, "meta index", meta);
         let mut entries = self.entries(meta, &part, notes)?.unwrap_or_default();
         let mut handles = Vec::new();
@@ -231,7 +246,8 @@ fn indexed(mut entries: ForeignEntries, end: u64) -> Option<Vec<IndexedBlock>> {
     let (mut blocks, mut offset, mut key_bytes) = (Vec::new(), 0, 0);
     while !entries.is_done() {
         let (key, value) = entries.advance()?;
-        let handle = ForeignHandle::decode(value).filter(|it| it.offset == offset && it.end() <= end)?;
+        let handle =
+            ForeignHandle::decode(value).filter(|it| it.offset == offset && it.end() <= end)?;
         // Keys that share their bytes could otherwise take any amount of memory.
         key_bytes = Some(key_bytes + key.len()).filter(|it| *it <= SIZE_MAX / 2)?;
         blocks.push((handle, Some(stored(split_key(key)?.0))));
@@ -280,11 +296,18 @@ pub(super) struct ForeignWalk {
 
 impl ForeignWalk {
     /// Before the first entry.
-    pub(super) fn open(table: ForeignTable, is_ordered: bool, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
+    pub(super) fn open(
+        table: ForeignTable,
+        is_ordered: bool,
+        notes: &mut ForeignNotes,
+    ) -> Result<ForeignWalk> {
         let blocks = table.blocks(notes)?;
         // A search in the wrong table might otherwise read no block, and notice nothing.
-        if let (Some((_, Some(end))), Some((first, last))) = (blocks.last(), &table.keys) && end < last {
-            let found = table.finding(Code::TableDisagrees, "it ends before the key that the manifest says");
+        if let (Some((_, Some(end))), Some((first, last))) = (blocks.last(), &table.keys)
+            && end < last
+        {
+            let found = table
+                .finding(Code::TableDisagrees, "it ends before the key that the manifest says");
             notes.findings.push(found.of_keys(first, last));
         }
         Ok(ForeignWalk {
@@ -304,7 +327,8 @@ impl ForeignWalk {
 
     /// Leaves out the blocks that the index puts before `from`, and after the first that reaches `to`.
     pub(super) fn narrow(&mut self, from: Option<&Vec<u8>>, to: Option<&Vec<u8>>) {
-        let before = |key| self.blocks.iter().take_while(|(_, last)| last.as_ref() < Some(key)).count();
+        let before =
+            |key| self.blocks.iter().take_while(|(_, last)| last.as_ref() < Some(key)).count();
         if self.blocks.first().is_some_and(|(_, last)| last.is_some()) {
             let (first, last) = (from.map_or(0, before), to.map_or(self.blocks.len(), before));
             self.next_block = first;
@@ -368,7 +392,8 @@ impl ForeignWalk {
     /// A finding about the current block, with the keys that it may hold.
     fn block_finding(&self, code: Code, what: &str) -> Finding {
         let block = self.next_block - 1;
-        let found = self.table.part(code, &format!("data block {block}"), self.blocks[block].0)(what);
+        let found =
+            self.table.part(code, &format!("data block {block}"), self.blocks[block].0)(what);
         let (floor, ceiling) = index_keys(&self.blocks, block);
         match (floor.or(self.table.keys.as_ref().map(|it| &*it.0)), ceiling) {
             (Some(first), Some(last)) => found.of_keys(first, last),

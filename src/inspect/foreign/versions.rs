@@ -114,14 +114,17 @@ impl ForeignRun {
 impl ForeignVersions {
     pub(in crate::inspect) fn new(store: &ForeignStore, wanted: VersionQuery) -> ForeignVersions {
         let tables = store.tables.iter().filter(|it| it.file.is_live || wanted.dead_files);
-        let (mut ordered, tables): (Vec<_>, Vec<_>) = tables.cloned().partition(|it| it.keys.is_some());
+        let (mut ordered, tables): (Vec<_>, Vec<_>) =
+            tables.cloned().partition(|it| it.keys.is_some());
         ordered.retain(|it| it.keys.as_ref().is_some_and(|it| wanted.range.touches(&it.0, &it.1)));
         ordered.sort_by(|a, b| a.keys.cmp(&b.keys));
         let total = ordered.iter().chain(&tables).map(|table| table.size).sum();
         let mut runs: Vec<ForeignRun> = Vec::new();
         for table in ordered {
             let first = table.keys.as_ref().map(|it| &it.0);
-            let fits = |run: &&mut ForeignRun| run.tables.back().and_then(|it| Some(&it.keys.as_ref()?.1)) < first;
+            let fits = |run: &&mut ForeignRun| {
+                run.tables.back().and_then(|it| Some(&it.keys.as_ref()?.1)) < first
+            };
             match runs.iter_mut().find(fits) {
                 Some(run) => run.tables.push_back(table),
                 None => runs.push(ForeignRun { tables: [table].into(), walk: None }),
@@ -246,7 +249,8 @@ impl ForeignVersions {
                 let (ops, size) = (content::batch(record.bytes)?, record.size);
                 overhead += size;
                 for (position, (key, trailer, value)) in (0..).zip(ops) {
-                    let (value_size, bytes) = (value.len() as u64, (key.len() + value.len()) as u64);
+                    let (value_size, bytes) =
+                        (value.len() as u64, (key.len() + value.len()) as u64);
                     overhead -= bytes;
                     let facts = VersionFacts { size, block: 0, value_size, bytes, dead };
                     keep(&key.stored(), trailer, (file, record.offset, position), facts, value);

@@ -3,7 +3,9 @@
 use super::amplification;
 use crate::cli::args::RangeArgs;
 use crate::cli::commands::{foreign, range, session};
-use crate::cli::{Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::cli::{
+    Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size,
+};
 use crate::inspect::TableMeta;
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
@@ -55,7 +57,9 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outc
     let tables = survey.tables.into_iter().filter_map(|(level, table)| Some((level?, table)));
     let mut tables: Vec<_> = tables.collect();
     // L0 stays as it is, the newest table first.
-    tables.sort_by_cached_key(|(level, it)| (*level, (level.0 > 0).then(|| it.smallest.user.clone())));
+    tables.sort_by_cached_key(|(level, it)| {
+        (*level, (level.0 > 0).then(|| it.smallest.user.clone()))
+    });
     let mut levels = levels_of(&tables);
     // Bytes do not tell which tables overlap in another order.
     for row in levels.iter_mut().filter(|_| store.other_order().is_some()) {
@@ -72,7 +76,10 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outc
         print_tables(&shown, out)?;
     }
     let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = all;
-    out.end(status, fields!(tables, bytes, raw_bytes, entries, tombstones, read_amplification: runs))
+    out.end(
+        status,
+        fields!(tables, bytes, raw_bytes, entries, tombstones, read_amplification: runs),
+    )
 }
 
 fn within(db: &Db, range: KeyRange) -> Result<Within> {
@@ -96,7 +103,11 @@ pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> Outcome<
 /// Prints only the levels as text, or the tables as JSON.
 pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> Outcome<()> {
     let tree = TreeReport::of(db);
-    if out.is_json() { print_tables(&tree.tables, out) } else { print_level_rows(&tree.levels, &tree.tables, out) }
+    if out.is_json() {
+        print_tables(&tree.tables, out)
+    } else {
+        print_level_rows(&tree.levels, &tree.tables, out)
+    }
 }
 
 /// What is reported about a store's tree.
@@ -157,7 +168,7 @@ impl TreeReport {
     }
 
     fn report(&self, within: &Within, out: &mut Output) -> Outcome<()> {
-report_levels(&self.levels, out)?;
+        report_levels(&self.levels, out)?;
         print_tables(&within.tables, out)?;
         let all = total(&self.tables);
         let of_range = |number| (within.range != KeyRange::default()).then_some(number);
@@ -175,36 +186,40 @@ report_levels(&self.levels, out)?;
     }
 }
 
-    /// Prints a row for each level, with a bar for its size.
-    fn print_level_rows(levels: &[LevelRow], tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> {
-        let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
-        let mut rows: Vec<String> =
-            levels.iter().map(|it| figures(&it.level.to_string(), it.sums, it.runs)).collect();
-        if rows.len() > 1 {
-            let runs = levels.iter().map(|level| level.runs).sum();
-            rows.push(figures("all", total(tables), runs));
-        }
-        let width = bar_width(header, &rows, out.width());
-        let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
-        let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
-        for (index, row) in rows.iter().enumerate() {
-            let (bar, keys) = levels.get(index).map_or_else(Default::default, |it| {
-                let bar = out.drawn(&bar(it.sums.bytes, largest, width));
-                (bar, keys(out, &it.smallest, &it.largest))
-            });
-            table.row(format_args!("{row}\t{bar}\t{keys}"));
-        }
-        out.table(&table)
+/// Prints a row for each level, with a bar for its size.
+fn print_level_rows(
+    levels: &[LevelRow],
+    tables: &[(Level, TableMeta)],
+    out: &mut Output,
+) -> Outcome<()> {
+    let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
+    let mut rows: Vec<String> =
+        levels.iter().map(|it| figures(&it.level.to_string(), it.sums, it.runs)).collect();
+    if rows.len() > 1 {
+        let runs = levels.iter().map(|level| level.runs).sum();
+        rows.push(figures("all", total(tables), runs));
     }
+    let width = bar_width(header, &rows, out.width());
+    let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
+    let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
+    for (index, row) in rows.iter().enumerate() {
+        let (bar, keys) = levels.get(index).map_or_else(Default::default, |it| {
+            let bar = out.drawn(&bar(it.sums.bytes, largest, width));
+            (bar, keys(out, &it.smallest, &it.largest))
+        });
+        table.row(format_args!("{row}\t{bar}\t{keys}"));
+    }
+    out.table(&table)
+}
 
 fn report_levels(levels: &[LevelRow], out: &mut Output) -> Outcome<()> {
-        for LevelRow { level, sums, runs, smallest, largest } in levels {
-            let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
-            let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
-            let (smallest, largest) = (ByteString(smallest), ByteString(largest));
-            out.report(fields!("level", level, ..sums, smallest, largest))?;
-        }
-Ok(())
+    for LevelRow { level, sums, runs, smallest, largest } in levels {
+        let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
+        let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
+        let (smallest, largest) = (ByteString(smallest), ByteString(largest));
+        out.report(fields!("level", level, ..sums, smallest, largest))?;
+    }
+    Ok(())
 }
 
 fn figures(name: &str, level: LevelStats, runs: u64) -> String {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::print;
 use crate::cli::dump::verdict;
 use crate::cli::{CommandError, Dump, Outcome, Status, fields, plural};
-use crate::inspect::{foreign, store};
 use crate::inspect::table::doctor::{self, Diagnosis};
+use crate::inspect::{foreign, store};
 use crate::vfs::{Access, File, Vfs};
 
 /// Diagnoses damaged tables, and writes a fixed copy of one.
@@ -22,9 +22,9 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
         let strangers = others.iter().filter(|other| other.path() != file.path());
         let strangers: Vec<&dyn File> = strangers.map(|other| &**other).collect();
         let mut diagnoses = match foreign::is_table(file) {
-true => foreign::doctor(dump.vfs.open(file.path(), Access::Read)?)?,
-false => doctor::doctor(file, &strangers)?,
-};
+            true => foreign::doctor(dump.vfs.open(file.path(), Access::Read)?)?,
+            false => doctor::doctor(file, &strangers)?,
+        };
         for diagnosis in &mut diagnoses {
             diagnosis.finding = diagnosis.finding.clone().in_level(level);
             tell(dump, diagnosis)?;
@@ -116,8 +116,9 @@ fn write(
         }
         return Ok(None);
     }
-    let write_fixed = if foreign::is_table(file) { foreign::write_fixed } else { doctor::write_fixed };
-let left = write_fixed(&dump.vfs, file, &changes, copy)?;
+    let write_fixed =
+        if foreign::is_table(file) { foreign::write_fixed } else { doctor::write_fixed };
+    let left = write_fixed(&dump.vfs, file, &changes, copy)?;
     let copy = copy.display();
     match left {
         0 => dump.out.hint(format!("wrote {copy}; it is sound")),
