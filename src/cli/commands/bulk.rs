@@ -5,6 +5,7 @@ use std::io::BufRead;
 use std::ops::Bound;
 use std::path::Path;
 
+use super::batches::{BatchTarget, stored_name};
 use super::foreign::PairReader;
 #[cfg(feature = "server")]
 use super::served::{ServedBatches, ServedStore};
@@ -22,8 +23,6 @@ use crate::{Attributes, Db, Durability, Error, Key, Keyspace, SeqNo, StoredKey, 
 const BATCH_COUNT: usize = 1000;
 /// … or this many bytes.
 const BATCH_SIZE: usize = 4 << 20;
-/// The prefix for the new name of a keyspace that has lost its name and is known only by its number.
-const LOST: &str = "lost ";
 /// The number of bad lines to report one by one; the others are only counted.
 const TOLD_MAX: u64 = 10;
 
@@ -86,12 +85,6 @@ fn refuse(file: &Path, problem: Problem) -> CommandError {
         }
         Problem::Damaged(_) => CommandError::Damaged(text),
     }
-}
-
-/// The name of the keyspace for records that name this one. Numbers are only valid within their own store, so a number
-/// becomes a name.
-pub(super) fn stored_name(name: &str) -> String {
-    name.replacen('#', LOST, 1)
 }
 
 /// The keyspaces that records name.
@@ -310,18 +303,6 @@ pub(super) fn apply(args: &Args, wanted: &ApplyArgs, out: &mut Output) -> Outcom
     let applied = Applied::all(&mut target, input, wanted, out);
     let closed = session::close(db, wanted.no_sync);
     applied.and_then(|applied| closed.and_then(|()| applied.end(out)))
-}
-
-/// Where `apply` writes.
-pub(super) trait BatchTarget {
-    /// Adds an operation other than a commit to the batch.
-    fn add(&mut self, operation: Operation) -> Outcome<()>;
-    /// The operations in the batch.
-    fn count(&self) -> u64;
-    /// Writes the batch, which is not empty.
-    fn commit(&mut self) -> Outcome<()>;
-    /// A sequence number up to which all batches so far were written.
-    fn seqno(&mut self) -> Outcome<SeqNo>;
 }
 
 /// The batches for a store that this process has open.

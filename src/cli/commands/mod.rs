@@ -2,6 +2,7 @@
 
 mod admin;
 mod backup;
+mod batches;
 mod bench;
 mod bulk;
 #[cfg(feature = "server")]

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::bulk::{BatchTarget, stored_name};
+use super::batches::{BatchTarget, stored_name};
 use super::session;
 use crate::cli::bulk::Operation;
 use crate::cli::{Args, CommandError, Outcome, Output};
