@@ -54,6 +54,7 @@ fn file_name(found: &Value) -> String {
 /// operation that took place, and those that a read returns are the pairs of the model.
 #[test]
 fn every_version_is_found_where_it_lies() {
+    let mut shadowed = 0;
     for seed in 0..6 {
         let history = History::of(seed);
         let ran = history.beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
@@ -81,8 +82,10 @@ fn every_version_is_found_where_it_lies() {
         assert_eq!(returned, history.pairs, "seed {seed}");
         assert_eq!(places, versions_in_files(&history.beach), "seed {seed}");
         assert_eq!(places.len(), found.len());
-        assert!(found.iter().any(|version| version["fate"] == "shadowed"));
+        shadowed += found.iter().filter(|version| version["fate"] == "shadowed").count();
     }
+    // In a single history, merges may happen to have dropped them all.
+    assert!(shadowed > 0);
 }
 
 /// Searching key by key gives the same as all at once, including keys that are prefixes of others;
