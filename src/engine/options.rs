@@ -174,8 +174,8 @@ impl Options {
     /// How many bytes of logs are kept after their flush, to see what was written and to bring it back. Default: as many as
     /// [`memtable_size`](Options::memtable_size); 0 keeps none.
     ///
-    /// Those of the latest flush are kept even if they are larger. Old logs never take more than a tenth of the space that is
-    /// free, and are removed when the disk is full and when the whole store is compacted.
+    /// Those of the latest flush are kept even if they are larger. Each flush leaves at most a tenth of the space that is
+    /// free to old logs. They are removed when the disk is full and when the whole store is compacted.
     #[must_use]
     pub fn old_logs_size(mut self, bytes: u64) -> Options {
         self.old_logs_size = Some(bytes);
