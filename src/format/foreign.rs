@@ -3,6 +3,8 @@
 #[cfg(feature = "cli")]
 pub mod content;
 #[cfg(feature = "cli")]
+pub mod dialect;
+#[cfg(feature = "cli")]
 pub mod record;
 #[cfg(feature = "cli")]
 pub mod table;
