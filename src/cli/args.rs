@@ -57,11 +57,13 @@ pub(crate) struct Common {
     /// By default, arguments are taken literally and output is escaped.
     #[arg(long, global = true, value_name = "ENCODING")]
     pub enc: Option<Encoding>,
-    /// Decode values: numbers, times, UUIDs, JSON or MessagePack
+    /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's local storage
     ///
-    /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json or msgpack. A value that cannot be decoded is
-    /// shown as usual. With --json, `get` and `scan` add a field `decoded`.
+    /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack or chromium, which also decodes keys, and
+    /// is meant if no KIND follows. A value that cannot be decoded is shown as usual. With --json, `get`, `scan` and `find`
+    /// keep the bytes, and add the fields `decoded` and `decoded_key`.
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, default_missing_value = "chromium")]
     pub decode: Option<ValueDecoder>,
     /// Decode keys in the same way
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]

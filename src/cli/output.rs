@@ -17,8 +17,8 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::cli::{
-    ByteString, CommandError, Common, Encoding, KeyFields, Outcome, Status, TextTable, fields,
-    waiting,
+    ByteString, CommandError, Common, Encoding, KeyFields, Outcome, Status, TextTable,
+    ValueDecoder, fields, waiting,
 };
 use crate::inspect::Op;
 use crate::runtime::streams::is_deserted;
@@ -201,7 +201,7 @@ impl Output {
 
     /// Decodes or encodes a user key for text output.
     pub(crate) fn user_key(&self, bytes: &[u8]) -> String {
-        let decoded = self.options.decode_keys.and_then(|it| it.show(bytes));
+        let decoded = self.key_decoder().and_then(|it| it.show(bytes));
         decoded.unwrap_or_else(|| self.encode(bytes))
     }
 
@@ -215,7 +215,7 @@ impl Output {
 
     /// Appends what [`Output::user_key`] returns.
     pub(crate) fn user_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
-        match self.options.decode_keys {
+        match self.key_decoder() {
             None => self.encoding().encode_into(line, key),
             Some(_) => line.extend_from_slice(self.user_key(key).as_bytes()),
         }
@@ -224,6 +224,15 @@ impl Output {
     /// The decoded value for JSON output, if `--decode` was given and applies.
     pub(crate) fn decoded(&self, value: &[u8]) -> Option<Box<RawValue>> {
         self.options.decode?.decode(value)
+    }
+
+    /// The same for a user key.
+    pub(crate) fn decoded_key(&self, key: &[u8]) -> Option<Box<RawValue>> {
+        self.key_decoder()?.decode(key)
+    }
+
+    fn key_decoder(&self) -> Option<ValueDecoder> {
+        self.options.decode_keys.or(self.options.decode.filter(|it| *it == ValueDecoder::Chromium))
     }
 
     /// The user key of a stored key, and its keyspace as `--in` takes it, unless it is the default one.

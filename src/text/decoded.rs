@@ -1,4 +1,4 @@
-//! Shows keys and values that programs have encoded: numbers, times, JSON, MessagePack, UUIDs.
+//! Shows keys and values that programs have encoded: numbers, times, JSON, MessagePack, UUIDs, local storage.
 
 use rmpv::Value as Packed;
 use serde_json::value::{RawValue, to_raw_value};
@@ -29,6 +29,8 @@ pub enum ValueDecoder {
     Json,
     /// `MessagePack`, as JSON.
     Msgpack,
+    /// Chromium's local storage: the text of a value, or the origin and the name in a key.
+    Chromium,
 }
 
 impl ValueDecoder {
@@ -68,6 +70,7 @@ impl ValueDecoder {
                 let value = rmpv::decode::read_value(&mut rest).ok()?;
                 rest.is_empty().then(|| unpacked(&value))
             }
+            ValueDecoder::Chromium => local_storage(bytes).map(Value::from),
         }
     }
 
@@ -103,6 +106,21 @@ fn time(number: i64) -> Option<Value> {
         _ => number / 1_000_000,
     };
     Some(utc(ms).into())
+}
+
+/// A text is 1 and Latin-1, or 0 and UTF-16. A key is `_`, the origin, a zero byte and a text.
+fn local_storage(bytes: &[u8]) -> Option<String> {
+    let text = |bytes: &[u8]| match bytes.split_first()? {
+        (1, latin) => Some(latin.iter().map(|byte| char::from(*byte)).collect::<String>()),
+        (0, wide) if wide.len() % 2 == 0 => {
+            let units = wide.chunks(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
+            char::decode_utf16(units).map(Result::ok).collect()
+        }
+        _ => None,
+    };
+    let Some(key) = bytes.strip_prefix(b"_") else { return text(bytes) };
+    let (origin, name) = key.split_at(key.iter().position(|byte| !byte.is_ascii_graphic())?);
+    Some(format!("{} {}", str::from_utf8(origin).ok()?, text(name.strip_prefix(b"\0")?)?))
 }
 
 fn unpacked(value: &Packed) -> Value {
@@ -167,6 +185,11 @@ mod tests {
             (ValueDecoder::Msgpack, b"\xa2hi", Some("hi")),
             (ValueDecoder::Msgpack, b"\xa2hi and more", None),
             (ValueDecoder::Msgpack, b"\xa2h", None),
+            (ValueDecoder::Chromium, b"\x01K\xfcste\n", Some(r"Küste\n")),
+            (ValueDecoder::Chromium, b"_file://\0\0\x3e\xd8\x80\xdd", Some("file:// 🦀")),
+            (ValueDecoder::Chromium, b"\0\x3e\xd8", None),
+            (ValueDecoder::Chromium, b"\0a\0b", None),
+            (ValueDecoder::Chromium, b"_file://\x01a", None),
         ] {
             assert_eq!(decoder.show(bytes).as_deref(), shown, "{decoder:?} of {bytes:x?}");
         }

@@ -287,9 +287,9 @@ fn print_value(
     out: &mut Output,
 ) -> Outcome<()> {
     if out.is_json() {
-        let (key, bytes) = (ByteString(key), ByteString(value));
-        let decoded = out.decoded(value);
-        return out.report(fields!("value", key, value: bytes, decoded, ..attributes: *attributes));
+        let decoded = fields!(decoded_key: out.decoded_key(key), decoded: out.decoded(value));
+        let (key, value) = (ByteString(key), ByteString(value));
+        return out.report(fields!("value", key, value, ..decoded, ..attributes: *attributes));
     }
     if raw {
         return out.bytes(value);
@@ -382,9 +382,9 @@ fn print_pair(
     let value = (!wanted.keys_only).then_some(value);
     if out.is_json() {
         let decoded = value.and_then(|value| out.decoded(value));
-        let entry =
-            fields!(key: ByteString(key), value: value.map(ByteString), decoded, ..attributes);
-        return out.report(fields!("entry", ..entry));
+        let decoded_key = out.decoded_key(key);
+        let (key, value) = (ByteString(key), value.map(ByteString));
+        return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
     }
     let shown = |bytes: &[u8], text: String| match (wanted.null, args.common.enc) {
         (true, None) => bytes.to_vec(),

@@ -289,6 +289,7 @@ fn report_version(
         kind: version.kind,
         value_size: version.value_size,
         value: value.map(ByteString),
+        decoded_key: out.decoded_key(Keyspace::split(version.key).1),
         decoded: value.and_then(|value| out.decoded(value)),
         ..attributes: version.attributes,
         ..fate,
