@@ -8,6 +8,7 @@
 //! - Without a reliable manifest every file is read, and the highest sequence number decides.
 
 mod check;
+mod doctor;
 mod records;
 mod table;
 pub(super) mod versions;
@@ -30,7 +31,8 @@ use crate::format::names;
 use crate::types::{FileNumber, Level};
 use crate::vfs::{self, Access, File, Vfs, open_if_there};
 
-pub use check::{ForeignSurvey, doctor, write_fixed};
+pub use check::ForeignSurvey;
+pub use doctor::{doctor, write_fixed};
 use table::ForeignTable;
 
 /// The comparator that orders keys by their bytes.

@@ -21,7 +21,6 @@ mod kept;
 mod keyspaces;
 mod kills;
 mod lab;
-mod leveldb;
 mod model;
 mod mutants;
 mod neighbours;

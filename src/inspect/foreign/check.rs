@@ -1,10 +1,7 @@
-//! Reads all of a foreign store or table, to check it and to sum it up; mends flipped bits in a copy of a table.
+//! Reads all of a foreign store, to check it and to sum it up.
 
-use std::collections::{BTreeMap, HashSet};
-use std::path::Path;
-use std::sync::Arc;
+use std::collections::HashSet;
 
-use super::table::ForeignTable;
 use super::{ForeignNotes, ForeignStore, finding, records};
 use crate::error::Result;
 use crate::format::foreign::content;
@@ -12,12 +9,7 @@ use crate::format::table::TableMeta;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::CheckReport;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::flipped_back;
-use crate::inspect::salvage::write_new;
-use crate::inspect::table::doctor::{Cure, DamageCause, Diagnosis, copy_changed};
-use crate::inspect::view::StoreTable;
-use crate::types::{FileNumber, Level, SeqNo};
-use crate::vfs::{File, Vfs};
+use crate::types::{Level, SeqNo};
 
 /// What is in the files that count.
 #[derive(Debug, Default)]
@@ -87,41 +79,4 @@ impl ForeignStore {
         report.notices = notes.findings.len() as u64 - report.damaged;
         Ok(ForeignSurvey { findings: notes.findings, last_seqno: last, ..survey })
     }
-}
-
-/// Diagnoses a table of LevelDB. Only single flipped bits in blocks have a cure.
-///
-/// # Errors
-/// As [`ForeignStore::open`].
-pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
-    let table = ForeignTable::new(StoreTable::new(FileNumber(0), file))?;
-    let mut notes = ForeignNotes::default();
-    table.survey(false, &mut notes)?;
-    table.check_filters(&mut notes)?;
-    let diagnosis = |finding: Finding| {
-        let Some(&(offset, bit)) = finding.offset.and_then(|it| notes.flips.get(&it)) else {
-            return Ok(Diagnosis { finding, causes: Vec::new(), cure: None });
-        };
-        let bytes = flipped_back(&*table.file.file, (offset, bit))?;
-        let cure = Some(Cure { offset, bytes, from: "the checksum" });
-        let causes = vec![DamageCause::FlippedBit { offset, bit }];
-        Ok(Diagnosis { finding: finding.because(""), causes, cure })
-    };
-    notes.findings.into_iter().map(diagnosis).collect()
-}
-
-/// As [`crate::inspect::table::doctor::write_fixed`], for a table of LevelDB.
-///
-/// # Errors
-/// The same.
-pub fn write_fixed(
-    vfs: &dyn Vfs,
-    file: &dyn File,
-    changes: &BTreeMap<u64, Vec<u8>>,
-    copy: &Path,
-) -> Result<u64> {
-    write_new(vfs, copy, |copy| {
-        copy_changed(file, changes, &**copy)?;
-        Ok(doctor(Arc::clone(copy))?.len() as u64)
-    })
 }

@@ -11,7 +11,7 @@ use beachdb::inspect::versions::{VersionQuery, Versions};
 use beachdb::vfs::sim::SimVfs;
 use tempfile::TempDir;
 
-use super::inspect::schema::assert_valid;
+use crate::inspect::schema::assert_valid;
 
 /// What each store's own engine lists: the number of pairs, and their [`digest`].
 const LISTED: [(&str, usize, u32); 9] = [

@@ -1,0 +1,53 @@
+//! Diagnoses a foreign table, and mends flipped bits in a copy.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::ForeignNotes;
+use super::table::ForeignTable;
+use crate::error::Result;
+use crate::inspect::finding::Finding;
+use crate::inspect::flipped_back;
+use crate::inspect::salvage::write_new;
+use crate::inspect::table::doctor::{Cure, DamageCause, Diagnosis, copy_changed};
+use crate::inspect::view::StoreTable;
+use crate::types::FileNumber;
+use crate::vfs::{File, Vfs};
+
+/// Diagnoses a table of LevelDB. Only single flipped bits in blocks have a cure.
+///
+/// # Errors
+/// As [`ForeignStore::open`].
+pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
+    let table = ForeignTable::new(StoreTable::new(FileNumber(0), file))?;
+    let mut notes = ForeignNotes::default();
+    table.survey(false, &mut notes)?;
+    table.check_filters(&mut notes)?;
+    let diagnosis = |finding: Finding| {
+        let Some(&(offset, bit)) = finding.offset.and_then(|it| notes.flips.get(&it)) else {
+            return Ok(Diagnosis { finding, causes: Vec::new(), cure: None });
+        };
+        let bytes = flipped_back(&*table.file.file, (offset, bit))?;
+        let cure = Some(Cure { offset, bytes, from: "the checksum" });
+        let causes = vec![DamageCause::FlippedBit { offset, bit }];
+        Ok(Diagnosis { finding: finding.because(""), causes, cure })
+    };
+    notes.findings.into_iter().map(diagnosis).collect()
+}
+
+/// As [`crate::inspect::table::doctor::write_fixed`], for a table of LevelDB.
+///
+/// # Errors
+/// The same.
+pub fn write_fixed(
+    vfs: &dyn Vfs,
+    file: &dyn File,
+    changes: &BTreeMap<u64, Vec<u8>>,
+    copy: &Path,
+) -> Result<u64> {
+    write_new(vfs, copy, |copy| {
+        copy_changed(file, changes, &**copy)?;
+        Ok(doctor(Arc::clone(copy))?.len() as u64)
+    })
+}

@@ -1,0 +1,1 @@
+//! The tools on stores that RocksDB and Pebble wrote.
