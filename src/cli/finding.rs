@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::SeqNo;
 use crate::cli::output::{RED, YELLOW};
 use crate::cli::{Outcome, Output, Status, fields, plural};
-use crate::inspect::{Finding, Severity};
+use crate::inspect::{Code, Finding, Severity};
 
 /// Prints a finding as NDJSON.
 pub(crate) fn report(out: &mut Output, found: &Finding) -> Outcome<()> {
@@ -66,6 +66,7 @@ pub(crate) fn print(out: &mut Output, found: &Finding) -> Outcome<()> {
 pub(crate) fn status(found: &Finding) -> Status {
     match found.severity() {
         Severity::Damage => Status::Damage,
+        Severity::Notice if found.code == Code::Uncertain => Status::Losses,
         Severity::Notice => Status::Done,
     }
 }

@@ -8,6 +8,8 @@ pub mod dialect;
 pub mod record;
 #[cfg(feature = "cli")]
 pub mod table;
+#[cfg(feature = "cli")]
+pub mod value;
 
 /// Number of bytes of a file that are examined.
 pub const HEAD_SIZE: u64 = 64;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::finding::Finding;
 #[cfg(feature = "cli")]
-use super::foreign::{ForeignStore, is_leveldb};
+use super::foreign::{ForeignStore, dialect_of};
 use super::versions::{Dead, KeyRange, Progress, VersionQuery, Versions};
 use super::view::View;
 use crate::error::{Error, Result};
@@ -49,9 +49,28 @@ pub struct DiffTotals {
     pub equal: u64,
     /// Findings that are damage.
     pub damaged: u64,
+    /// Keys that were not compared, or not whole.
+    #[serde(flatten)]
+    pub left_out: LeftOut,
     /// Bytes read of both sides' tables.
     #[serde(skip)]
     pub read: Progress,
+}
+
+/// Keys of another engine that are more than a pair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct LeftOut {
+    /// Keys with merge operands, whose value only their program knows.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unmerged: u64,
+    /// Keys with wide columns besides their value.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub wide: u64,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl DiffTotals {
@@ -74,7 +93,7 @@ pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result
     if super::store::is_dir(vfs, path) {
         let wanted = VersionQuery { range, values: true, dead_files: false, now_ms };
         #[cfg(feature = "cli")]
-        if is_leveldb(vfs, path) {
+        if dialect_of(vfs, path).is_some() {
             return Versions::of_foreign(&ForeignStore::open(vfs, path)?, wanted);
         }
         return Versions::of_store(vfs, &View::take(vfs, path)?, wanted);
@@ -108,14 +127,18 @@ pub fn diff<E: From<Error>>(
         let key = if order.is_le() { &a.key } else { &b.key };
         let old = order.is_le().then_some((&*a.value, a.attributes));
         let new = order.is_ge().then_some((&*b.value, b.attributes));
+        let either = |has: fn(&Latest) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
+        let is_unmerged = either(|it| it.is_unmerged);
+        totals.left_out.wide += u64::from(either(|it| it.is_wide));
         let count = match (old, new) {
+            _ if is_unmerged => &mut totals.left_out.unmerged,
             _ if old == new => &mut totals.equal,
             (Some(_), Some(_)) => &mut totals.changed,
             (_, None) => &mut totals.removed,
             (None, _) => &mut totals.added,
         };
         *count += 1;
-        if old != new {
+        if old != new && !is_unmerged {
             visit(DiffItem::Key { key, old, new })?;
         }
         if order.is_le() {
@@ -134,6 +157,10 @@ pub(crate) struct Latest {
     pub(crate) key: Vec<u8>,
     has_met: bool,
     pub(crate) value: Vec<u8>,
+    /// The value is only the newest operand.
+    pub(crate) is_unmerged: bool,
+    /// There are more columns than the value.
+    pub(crate) is_wide: bool,
     attributes: Attributes,
     is_there: bool,
     read: Progress,
@@ -142,8 +169,8 @@ pub(crate) struct Latest {
 impl Latest {
     pub(crate) fn new(versions: Versions) -> Latest {
         let (key, value, read) = (Vec::new(), Vec::new(), Progress::default());
-        let attributes = Attributes::default();
-        Latest { versions, key, has_met: false, value, attributes, is_there: false, read }
+        let (attributes, [has_met, is_unmerged, is_wide, is_there]) = Default::default();
+        Latest { versions, key, has_met, value, is_unmerged, is_wide, attributes, is_there, read }
     }
 
     /// Moves to the next pair, and reports problems found on the way.
@@ -168,9 +195,8 @@ impl Latest {
 
     /// Moves to the next pair, and returns whether there is one.
     pub(crate) fn seek(&mut self) -> Result<bool> {
-        // Another engine's store cannot be repaired, so all that is intact is read.
         let is_foreign = self.versions.is_foreign();
-        let counts = |dead| is_foreign && matches!(dead, Dead::NoManifest | Dead::BehindDamage);
+        let counts = |dead: Dead| is_foreign && dead.counts_if_foreign();
         while let Some(version) = self.versions.next()? {
             if !version.dead.is_none_or(counts) || self.has_met && self.key == version.key {
                 continue;
@@ -179,7 +205,8 @@ impl Latest {
             self.key.clear();
             self.key.extend_from_slice(version.key);
             if version.is_value() && Keyspace::split(version.key).0 != Keyspace::SYSTEM {
-                self.attributes = version.attributes;
+                (self.attributes, self.is_unmerged) = (version.attributes, version.detail.is_operand);
+                self.is_wide = !version.detail.columns.is_empty();
                 self.value.clear();
                 self.value.extend_from_slice(version.value);
                 return Ok(true);

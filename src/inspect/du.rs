@@ -210,7 +210,8 @@ impl DuCounter {
             }
             return;
         }
-        let is_first = !std::mem::replace(&mut self.decided, true);
+        let is_first = !self.decided;
+        self.decided |= !version.detail.is_operand;
         let (reason, in_prefix) = match (version.kind, is_first) {
             (ValueKind::Delete | ValueKind::DeleteRange, _) => {
                 ([ByteUse::Tombstones, ByteUse::LogTombstones], 2)

@@ -66,6 +66,8 @@ pub enum VersionFate {
     Returned,
     /// A read finds this tombstone, and so returns nothing.
     Deletes,
+    /// A read gives it to the program's merge operator: it is an operand, or the value under operands.
+    Merged,
     /// A newer version hides it.
     Shadowed,
     /// It has expired.
@@ -194,6 +196,8 @@ struct Search {
     last: Option<(SeqNo, ValueKind)>,
     /// The read rank of the version that a read returns.
     decider: Option<(u8, usize)>,
+    /// Whether a read has met an operand.
+    is_merging: bool,
     /// Findings from before the first version.
     early: Vec<Finding>,
 }
@@ -229,7 +233,7 @@ impl Search {
         self.last = Some((version.seqno, version.kind));
         if self.key.move_to(version.key) {
             self.totals.keys += 1;
-            self.decider = None;
+            (self.decider, self.is_merging) = (None, false);
         }
         let path = version.place.path;
         let mut of_log = TableNotes::default();
@@ -237,7 +241,10 @@ impl Search {
         let maker = notes.maker;
         found.append(&mut notes.findings);
         let fate = match version.dead {
-            Some(dead) => VersionFate::Dead(dead),
+            Some(dead) => {
+                self.decider = self.decider.or((dead == Dead::ValueLost).then_some((0, 0)));
+                VersionFate::Dead(dead)
+            }
             None if notes.hides => {
                 if !std::mem::replace(&mut notes.is_told, true) {
                     found.push(hidden(path, version));
@@ -253,6 +260,10 @@ impl Search {
     fn among_live(&mut self, version: &KeyVersion<'_>, found: &mut Vec<Finding>) -> VersionFate {
         let rank = version.place.table.map_or((0, 0), |(table, _)| table.rank());
         match self.decider {
+            None if version.detail.is_operand && version.is_value() => {
+                self.is_merging = true;
+                VersionFate::Merged
+            }
             None => {
                 self.decider = Some(rank);
                 match version.kind {
@@ -260,6 +271,7 @@ impl Search {
                     ValueKind::Put | ValueKind::PutWith => match version.deleted_by {
                         Some(_) => VersionFate::Shadowed,
                         None if version.is_expired => VersionFate::Expired,
+                        None if self.is_merging => VersionFate::Merged,
                         None => VersionFate::Returned,
                     },
                 }

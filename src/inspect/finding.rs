@@ -286,6 +286,8 @@ codes! {
     Leftover = "BS008", Notice, Nothing, "a temporary file was left over";
     Unexplained = "BS009", Damage, Check, "unexplained bytes";
     Moved = "BS010", Notice, Check, "the store changed while it was read";
+    Uncertain = "BS011", Notice, Nothing, "only the store's own program can tell what counts";
+    BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is damaged or missing";
 }
 
 impl Code {

@@ -13,6 +13,7 @@ mod log;
 mod run;
 #[cfg(test)]
 mod tests;
+pub(super) mod window;
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
 use crate::vfs::{File, Vfs, open_if_there};
 
-pub use kinds::{Dead, KeyRange, KeyVersion, Progress, VersionPlace};
+pub use kinds::{Dead, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
 
 /// What to look for.
 #[derive(Clone, Debug, Default)]
@@ -204,7 +205,7 @@ impl Versions {
             return foreign.next();
         }
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.logs.first(&mut self.search)?;
+            self.logs.read(&mut self.search)?;
             self.runs.iter_mut().try_for_each(|run| run.open(&mut self.search))?;
         } else if let Some(source) = self.source {
             match self.runs.get_mut(source) {
@@ -298,6 +299,7 @@ fn table_version(walk: &TableWalk, is_ruled: bool) -> KeyVersion<'_> {
         bytes: walk.entry_bytes(),
         dead,
         deleted_by: None,
+        detail: VersionDetail::default(),
         place: VersionPlace {
             path: walk.table.path(),
             offset: handle.offset,
@@ -326,6 +328,7 @@ fn log_version(logs: &Logs, is_ruled: bool) -> Option<KeyVersion<'_>> {
         bytes: key.user.len() as u64 + op.value_size,
         dead: if is_ruled { op.dead } else { Some(Dead::NoManifest) },
         deleted_by: None,
+        detail: VersionDetail::default(),
         place: VersionPlace {
             path: log.file.path(),
             offset: key.offset,

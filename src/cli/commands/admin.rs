@@ -51,7 +51,7 @@ pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcom
     if let Some(every) = wanted.watch {
         return watch::watch(args, every, wanted.count, out);
     }
-    if let Some(store) = foreign::open(args, out)? {
+    if let Some((store, _)) = foreign::open(args, out)? {
         return foreign_stats(&store, out);
     }
     let db = session::open_reader(args, out)?;

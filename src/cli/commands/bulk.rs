@@ -220,7 +220,7 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
     if let Some(reader) = PairReader::open(args, out)? {
-        return dump_foreign(reader, format, has_bom, out);
+        return dump_foreign(args, reader, format, has_bom, out);
     }
     let db = session::open_reader(args, out)?;
     let (snapshot, ahead_ms) = (db.snapshot(), db.ahead_ms());
@@ -258,6 +258,7 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
 
 /// Writes what is left of another engine's store. The dump is complete in itself, so that it can be loaded.
 fn dump_foreign(
+    args: &Args,
     mut reader: PairReader,
     format: Format,
     has_bom: bool,
@@ -270,9 +271,16 @@ fn dump_foreign(
         out.bytes("\u{feff}".as_bytes())?;
     }
     let mut count = 0;
+    let keyspaces = match args.store.keyspace {
+        Some(_) => vec![(String::new(), reader.keyspace)],
+        None => reader.store.keyspaces(),
+    };
+    for (name, keyspace) in keyspaces {
+    let name = (args.store.keyspace.is_none() && keyspace != Keyspace::DEFAULT).then_some(name);
+    reader.keyspace = keyspace;
     reader.forwards(KeyRange::default(), out, &mut |key, value, out| {
         let (key, value, attributes) = (key.to_vec(), value.to_vec(), Attributes::default());
-        let record = Record { keyspace: None, key, value, attributes };
+        let record = Record { keyspace: name.clone(), key, value, attributes };
         writer.record(&record).map_err(CommandError::output)?;
         count += 1;
         if count % BATCH_COUNT as u64 == 0 {
@@ -280,6 +288,7 @@ fn dump_foreign(
         }
         out.bytes(writer.out.drain(..).as_slice()).map(|()| true)
     })?;
+}
     let total = writer.finish().map_err(CommandError::output)?;
     out.bytes(&writer.out)?;
     out.finish()?;

@@ -20,7 +20,7 @@ use crate::vfs::os::OsVfs;
 const THREADS_MAX: usize = 2;
 
 pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outcome {
-    if let Some(store) = foreign::open(args, out)? {
+    if let Some((store, _)) = foreign::open(args, out)? {
         let survey = foreign::survey(&store, out)?;
         survey.findings.iter().try_for_each(|found| finding::print(out, found))?;
         return end(&survey.report, None, out);

@@ -1,15 +1,17 @@
-//! Stores of LevelDB: which commands take them, and their pairs for `get`, `scan` and `dump`.
+//! Stores of other engines: which commands take them, and their pairs for `get`, `scan` and `dump`.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
 
-use super::session;
+use super::range;
+use super::session::Catalog;
 use crate::cli::args::{StatsArgs, Verb};
-use crate::cli::{Args, Outcome, Output, Status, finding, waiting};
+use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural, waiting};
+use crate::format::foreign::dialect::Dialect;
 use crate::inspect::Finding;
-use crate::inspect::diff::Latest;
-use crate::inspect::foreign::{ForeignStore, ForeignSurvey, is_leveldb};
-use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
+use crate::inspect::diff::{Latest, LeftOut};
+use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
+use crate::inspect::versions::{Dead, KeyRange, VersionQuery, Versions};
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
@@ -27,38 +29,40 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> 
         Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
         Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),
         Verb::Get(_) | Verb::Exists { .. } | Verb::Scan(_) | Verb::Dump { .. } => true,
-        Verb::Find(_) | Verb::Du(_) | Verb::Lsm(_) => true,
+        Verb::Find(_) | Verb::Du(_) | Verb::Lsm(_) | Verb::Keyspaces { drop: None } => true,
         Verb::Check { coverage: false } | Verb::Stats(StatsArgs { watch: None, .. }) => true,
         _ => false,
     };
-    match args.store.dir().ok().filter(|dir| is_leveldb(&OsVfs, dir)) {
-        Some(dir) if !reads => Err(refusal(dir).into()),
-        dir => Ok(dir.map(|_| ForeignStore::ENGINE)),
+    match args.store.dir().ok().and_then(|dir| Some((dir, dialect_of(&OsVfs, dir)?))) {
+        Some((dir, dialect)) if !reads => Err(refusal(dir, dialect).into()),
+        found => Ok(found.map(|(_, dialect)| dialect.id())),
     }
 }
 
-fn refusal(dir: &Path) -> Error {
+fn refusal(dir: &Path, dialect: Dialect) -> Error {
     let detail = format!(
-        "it looks like a LevelDB database, which BeachDB only reads, with scan, get, exists, find, dump, diff, du, \
-         and plain check, lsm and stats; to move it: beach --db {} dump | beach --db NEW load -",
+        "it looks like a {} database, which BeachDB only reads, with scan, get, exists, find, dump, diff, du, \
+         and plain check, lsm, stats and keyspaces; to move it: beach --db {} dump | beach --db NEW load -",
+        dialect.name(),
         dir.display()
     );
     Error::NoStore { path: dir.to_owned(), detail }
 }
 
-/// Opens the command's store, if it is a foreign one.
-pub(super) fn open(args: &Args, out: &mut Output) -> Outcome<Option<ForeignStore>> {
+/// Opens the command's store, if it is a foreign one. With it come the keyspace of `--in`, and the time.
+pub(super) fn open(args: &Args, out: &mut Output) -> Outcome<Option<(ForeignStore, (Keyspace, u64))>> {
     if out.engine.is_none() {
         return Ok(None);
     }
     let dir = args.store.dir()?;
     let store = waiting::while_moved(|| ForeignStore::open(&OsVfs, dir))?;
-    if let Some(name) = store.other_order() {
+    let chosen = Catalog::of_foreign(&store).choose(args, out)?;
+    if let Some(name) = store.other_order(chosen.0) {
         out.hint(format_args!(
             "keys are listed by their bytes; the program orders them by \"{name}\""
         ));
     }
-    Ok(Some(store))
+    Ok(Some((store, chosen)))
 }
 
 /// Reads all of a store, with a progress bar.
@@ -78,32 +82,90 @@ pub(super) fn tell(findings: &[Finding], out: &mut Output) -> Outcome {
     Ok(status)
 }
 
+/// Says what an answer lacks, and returns the status that it leads to.
+pub(super) fn tell_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> Outcome {
+    out.finish()?;
+    for (count, what) in [
+        (unmerged, "merge operands, which only the store's program can merge"),
+        (wide, "wide columns, of which only the one without a name is the value"),
+    ] {
+        if count > 0 {
+            let keys = plural(count, "key");
+            out.warn(format_args!("{keys} with {what}; find --values shows them"));
+        }
+    }
+    Ok(if unmerged + wide > 0 { Status::Losses } else { Status::Done })
+}
+
 /// Takes a key and its value, and returns whether it wants more.
 type PairVisitor<'v> = dyn FnMut(&[u8], &[u8], &mut Output) -> Outcome<bool> + 'v;
 
 /// Reads the pairs of a foreign store, past damage.
 #[derive(Debug)]
 pub(super) struct PairReader {
-    store: ForeignStore,
-    keyspace: Keyspace,
+    pub(super) store: ForeignStore,
+    pub(super) keyspace: Keyspace,
+    now_ms: u64,
     told: HashSet<Finding>,
+    /// Keys with operands are not visited; those with wide columns are.
+    pub(super) left_out: LeftOut,
 }
 
 impl PairReader {
     /// A reader for the command's store, if it is a foreign one.
     pub(super) fn open(args: &Args, out: &mut Output) -> Outcome<Option<PairReader>> {
-        let Some(store) = open(args, out)? else { return Ok(None) };
-        let (keyspace, _) = session::catalog(args, args.store.dir()?, out)?;
-        Ok(Some(PairReader { store, keyspace, told: HashSet::new() }))
+        let Some((store, (keyspace, now_ms))) = open(args, out)? else { return Ok(None) };
+        let (told, left_out) = Default::default();
+        Ok(Some(PairReader { store, keyspace, now_ms, told, left_out }))
     }
 
-    pub(super) fn get(&mut self, key: &[u8], out: &mut Output) -> Outcome<Option<Vec<u8>>> {
-        let mut found = None;
-        self.forwards(KeyRange::key(key), out, &mut |_, value, _| {
-            found = Some(value.to_vec());
-            Ok(false)
-        })?;
-        Ok(found)
+    fn versions(&self, range: KeyRange) -> Outcome<Versions> {
+        let (range, now_ms) = (range::in_keyspace(self.keyspace, range), self.now_ms);
+        let wanted = VersionQuery { range, values: true, dead_files: false, now_ms };
+        Ok(Versions::of_foreign(&self.store, wanted)?)
+    }
+
+    fn tell(&mut self, versions: &mut Versions, out: &mut Output) -> Outcome<()> {
+        for found in versions.take_findings() {
+            if finding::status(&found) != Status::Done && self.told.insert(found.clone()) {
+                out.finish()?;
+                let say = if found.is_damage() { Output::error } else { Output::warn };
+                let line = finding::line(out, &found);
+                say(out, line);
+            }
+        }
+        Ok(())
+    }
+
+    /// A key's value, and whether it has operands instead.
+    pub(super) fn get(&mut self, key: &[u8], out: &mut Output) -> Outcome<(Option<Vec<u8>>, bool)> {
+        let mut pairs = Latest::new(self.versions(KeyRange::key(key))?);
+        let is_there = pairs.seek()?;
+        self.tell(&mut pairs.versions, out)?;
+        Ok(((is_there && !pairs.is_unmerged).then_some(pairs.value), is_there && pairs.is_unmerged))
+    }
+
+    /// Prints what the program would merge, newest first; with `raw`, where it could pass for the value, nothing.
+    pub(super) fn print_operands(&mut self, key: &[u8], raw: bool, out: &mut Output) -> Outcome<()> {
+        self.left_out.unmerged += 1;
+        let (mut versions, mut last) = (self.versions(KeyRange::key(key))?, None);
+        while let Some(it) = versions.next()?.filter(|_| !raw) {
+            // Without a manifest, a version may be in several files.
+            let counts = it.dead.is_none_or(Dead::counts_if_foreign);
+            if !counts || last.replace(it.seqno) == Some(it.seqno) {
+                continue;
+            }
+            if it.is_value() {
+                let t = if it.detail.is_operand { "operand" } else { "base" };
+                let (key, value, decoded) = (ByteString(key), ByteString(it.value), out.decoded(it.value));
+                out.report(fields!(t, key, seqno: it.seqno, value, decoded))?;
+                out.line(format!("{t}\t#{}\t{}", it.seqno, out.value(it.value)))?;
+            }
+            if !(it.is_value() && it.detail.is_operand) {
+                break;
+            }
+        }
+        self.tell(&mut versions, out)
     }
 
     /// Visits the pairs in a range of user keys.
@@ -113,15 +175,14 @@ impl PairReader {
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
     ) -> Outcome<()> {
-        let range = super::range::in_keyspace(self.keyspace, range);
-        let wanted = VersionQuery { range, values: true, ..VersionQuery::default() };
-        let mut pairs = Latest::new(Versions::of_foreign(&self.store, wanted)?);
+        let mut pairs = Latest::new(self.versions(range)?);
         loop {
             let is_there = pairs.seek()?;
-            let mut found = pairs.versions.take_findings();
-            found.retain(|it| it.is_damage() && self.told.insert(it.clone()));
-            tell(&found, out)?;
-            if !is_there || !visit(Keyspace::split(&pairs.key).1, &pairs.value, out)? {
+            self.tell(&mut pairs.versions, out)?;
+            self.left_out.wide += u64::from(is_there && pairs.is_wide);
+            if is_there && pairs.is_unmerged {
+                self.left_out.unmerged += 1;
+            } else if !is_there || !visit(Keyspace::split(&pairs.key).1, &pairs.value, out)? {
                 return Ok(());
             }
         }
@@ -135,7 +196,7 @@ impl PairReader {
         visit: &mut PairVisitor<'_>,
     ) -> Outcome<()> {
         let weight = |(key, value): &(Vec<u8>, Vec<u8>)| key.len() + value.len() + PAIR_SIZE;
-        let mut is_partial = true;
+        let (mut is_partial, mut left_out) = (true, None);
         while std::mem::take(&mut is_partial) {
             let (mut last, mut size) = (VecDeque::new(), 0);
             self.forwards(range.clone(), out, &mut |key, value, _| {
@@ -149,6 +210,8 @@ impl PairReader {
                 last.push_back(pair);
                 Ok(true)
             })?;
+            // The first pass has counted them all.
+            self.left_out = *left_out.get_or_insert(self.left_out);
             for (key, value) in last.into_iter().rev() {
                 if !visit(&key, &value, out)? {
                     return Ok(());
@@ -159,12 +222,12 @@ impl PairReader {
         Ok(())
     }
 
-    /// Says what the damage means for the answer, and returns the status that it leads to.
+    /// Says what the damage means for the answer and what it lacks, and returns the status that it leads to.
     pub(super) fn end(self, out: &mut Output) -> Outcome {
-        if self.told.iter().any(|found| !found.is_mended()) {
+        if self.told.iter().any(|found| found.is_damage() && !found.is_mended()) {
             out.finish()?;
             out.warn("this is the newest that is left: keys may be missing, have older values, or have been deleted");
         }
-        Ok(if self.told.is_empty() { Status::Done } else { Status::Damage })
+        Ok(self.told.iter().map(finding::status).fold(tell_left_out(self.left_out, out)?, Status::combine))
     }
 }

@@ -1,18 +1,21 @@
 //! `keyspaces`: lists the keyspaces, or deletes one.
 
-use super::session;
+use super::{foreign, session};
 use crate::Keyspace;
 use crate::cli::{Args, Outcome, Output, Status, fields};
 
-/// Lists the keyspaces that have keys.
+/// Lists the keyspaces that have keys, or all column families of another engine.
 pub(super) fn list(args: &Args, out: &mut Output) -> Outcome {
-    let found = session::read(args, out, |db| db.keyspaces())?;
+    let (found, status) = match foreign::open(args, out)? {
+        Some((store, _)) => (store.keyspaces(), foreign::tell(store.findings(), out)?),
+        None => (session::read(args, out, |db| db.keyspaces())?, Status::Done),
+    };
     for (name, keyspace) in &found {
         out.report(fields!("keyspace", name, number: keyspace.0))?;
         out.line(name)?;
     }
     tell_nameless(&found, out);
-    out.end(Status::Done, fields!(keyspaces: found.len()))
+    out.end(status, fields!(keyspaces: found.len()))
 }
 
 /// Hints at keyspaces without a name: names are stored like other data and can be lost with it.

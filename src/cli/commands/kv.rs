@@ -13,6 +13,7 @@ use crate::cli::raft_log;
 use crate::cli::{
     Args, ByteString, CommandError, Encoding, Outcome, Output, Status, bulk, encode, fields,
 };
+use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
 use crate::text::{deadlines, glob};
@@ -210,43 +211,45 @@ pub(super) fn get(args: &Args, wanted: &GetArgs, out: &mut Output) -> Outcome {
     if wanted.raw && args.common.json {
         return Err(CommandError::Usage("--raw cannot be used with --json".to_owned()));
     }
-    look_up(args, &wanted.keys, out, |key, value, out| {
-        print_value(args, wanted.raw, key, value, out)
-    })
+    look_up(args, &wanted.keys, Some(wanted), out)
 }
 
 /// Tells whether keys exist.
 pub(super) fn exists(args: &Args, keys: &[OsString], out: &mut Output) -> Outcome {
-    look_up(args, keys, out, |_, _, _| Ok(()))
+    look_up(args, keys, None, out)
 }
 
-/// Calls `found` with each value; an absent key leads to [`Status::Negative`].
+/// Prints each value if it is for `get`; an absent key leads to [`Status::Negative`].
 fn look_up(
     args: &Args,
     keys: &[OsString],
+    get: Option<&GetArgs>,
     out: &mut Output,
-    found: impl Fn(&[u8], &(Vec<u8>, Attributes), &mut Output) -> Outcome<()>,
 ) -> Outcome {
     let decode = |key: &OsString| args.common.decode("KEY", key);
     let keys = keys.iter().map(decode).collect::<Outcome<Vec<_>>>()?;
-    let (values, status) = match PairReader::open(args, out)? {
-        Some(mut reader) => {
-            let get =
-                |key: &Vec<u8>| Ok(reader.get(key, out)?.map(|it| (it, Attributes::default())));
-            (keys.iter().map(get).collect::<Outcome<_>>()?, reader.end(out)?)
-        }
-        None => (read(args, &keys, out)?.0, Status::Done),
-    };
+    let mut reader = PairReader::open(args, out)?;
+    let mut values = if reader.is_none() { read(args, &keys, out)?.0 } else { Vec::new() }.into_iter();
     let mut absent = 0;
-    for (key, value) in keys.iter().zip(&values) {
-        match value {
-            Some(value) => found(key, value, out)?,
-            None => {
-                absent += 1;
-                print_absent(key, out)?;
-            }
+    for key in &keys {
+        let value = match &mut reader {
+            Some(reader) => match reader.get(key, out)? {
+                (value, false) => value.map(|it| (it, Attributes::default())),
+                (_, true) => {
+                    get.map_or(Ok(()), |get| reader.print_operands(key, get.raw, out))?;
+                    continue;
+                }
+            },
+            None => values.next().flatten(),
+        };
+        if let Some(value) = value {
+            get.map_or(Ok(()), |get| print_value(args, get.raw, key, &value, out))?;
+        } else {
+            absent += 1;
+            print_absent(key, out)?;
         }
     }
+    let status = reader.map_or(Ok(Status::Done), |reader| reader.end(out))?;
     let found = keys.len() as u64 - absent;
     let answer = if absent == 0 { Status::Done } else { Status::Negative };
     out.end(status.combine(answer), fields!(found, absent))
@@ -323,14 +326,17 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
     let range = range::both(range, head.map(KeyRange::prefix).unwrap_or_default());
     let limit = wanted.limit.unwrap_or(u64::MAX);
     let is_wanted = |key: &[u8]| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
-    let end = |count: u64, status, out: &mut Output| {
+    let end = |count: u64, status, left_out: LeftOut, out: &mut Output| {
         if wanted.count {
             out.line(count)?;
         }
-        out.end(status, fields!(records: count))
+        out.end(status, fields!(records: count, ..left_out))
     };
     let mut count = 0;
     if let Some(mut reader) = PairReader::open(args, out)? {
+        if args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
+            out.hint("this is the default column family; `keyspaces` lists the others, for --in");
+        }
         let read = if wanted.reverse { PairReader::backwards } else { PairReader::forwards };
         read(&mut reader, range, out, &mut |key, value, out| {
             if count < limit && is_wanted(key) {
@@ -341,7 +347,10 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
             }
             Ok(count < limit)
         })?;
-        return end(count, reader.end(out)?, out);
+        // The engine's own scan shows no more of wide columns.
+        reader.left_out.wide = 0;
+        let left_out = reader.left_out;
+        return end(count, reader.end(out)?, left_out, out);
     }
     let db = session::open_reader(args, out)?;
     let range = range::within(args, session::keyspace_there(args, &db)?, range);
@@ -369,7 +378,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
             print_pair(args, wanted, &key, (&value, attributes), out)?;
         }
     }
-    end(count, Status::Done, out)
+    end(count, Status::Done, LeftOut::default(), out)
 }
 
 fn print_pair(
@@ -386,14 +395,12 @@ fn print_pair(
             fields!(key: ByteString(key), value: value.map(ByteString), decoded, ..attributes);
         return out.report(fields!("entry", ..entry));
     }
-    let shown = |bytes: &[u8], text: String| match (wanted.null, args.common.enc) {
-        (true, None) => bytes.to_vec(),
-        _ => text.into_bytes(),
-    };
-    let mut line = shown(key, out.user_key(key));
+    let is_plain = wanted.null && args.common.enc.is_none();
+    let mut line = Vec::with_capacity(key.len() + value.map_or(0, <[u8]>::len) + 1);
+    if is_plain { line.extend(key) } else { out.user_key_into(&mut line, key) }
     if let Some(value) = value {
         line.push(b'\t');
-        line.extend(shown(value, out.value(value)));
+        if is_plain { line.extend(value) } else { out.value_into(&mut line, value) }
     }
     if wanted.null && !is_unambiguous(&line, value.is_some()) {
         return Err(CommandError::Usage(format!(

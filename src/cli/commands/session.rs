@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::cli::{Args, CommandError, Outcome, Output, waiting};
-use crate::inspect::foreign::is_leveldb;
+use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::view::View;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -109,13 +109,8 @@ pub(super) struct Catalog {
 impl Catalog {
     /// Reads the catalog of a store, which may be damaged.
     pub(super) fn by(dir: &Path) -> Outcome<Catalog> {
-        if is_leveldb(&OsVfs, dir) {
-            let keyspaces = Some([("default".to_owned(), Keyspace::DEFAULT)].into());
-            return Ok(Catalog {
-                keyspaces,
-                now_ms: ThreadRuntime::default().now_ms(),
-                ahead_ms: 0,
-            });
+        if dialect_of(&OsVfs, dir).is_some() {
+            return Ok(Catalog::of_foreign(&waiting::while_moved(|| ForeignStore::glance(&OsVfs, dir))?));
         }
         let read = || {
             let db = Db::open_read_only(dir)?;
@@ -133,6 +128,20 @@ impl Catalog {
                 ahead_ms: 0,
             })),
         }
+    }
+
+    /// Its column families are its keyspaces.
+    pub(super) fn of_foreign(store: &ForeignStore) -> Catalog {
+        let keyspaces = Some(store.keyspaces().into_iter().collect());
+        Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ahead_ms: 0 }
+    }
+
+    /// As [`catalog`].
+    pub(super) fn choose(self, args: &Args, out: &mut Output) -> Outcome<(Keyspace, u64)> {
+        self.tell_if_unknown(args, "the store", out);
+        let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
+        out.keyspaces = self.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
+        Ok((keyspace.unwrap_or_default(), self.now_ms))
     }
 
     /// As [`tell_if_unknown`], if the names could be read.
@@ -156,11 +165,7 @@ impl Catalog {
 /// The keyspace of `--in` and the store's time, for a command that reads the files directly. Also gives the output the
 /// keyspaces' names.
 pub(super) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> Outcome<(Keyspace, u64)> {
-    let catalog = Catalog::by(dir)?;
-    catalog.tell_if_unknown(args, "the store", out);
-    let keyspace = args.store.keyspace.as_ref().map(|name| catalog.keyspace(name)).transpose()?;
-    out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
-    Ok((keyspace.unwrap_or_default(), catalog.now_ms))
+    Catalog::by(dir)?.choose(args, out)
 }
 
 /// Opens the store for writing, and waits for its lock. In a script, the next command uses the same handle.

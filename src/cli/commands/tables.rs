@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::Serialize;
+use serde_json::json;
 
 use super::session::{self, Catalog};
 use super::{foreign, range};
@@ -22,7 +23,7 @@ use crate::inspect::du::{
 use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_among, find_in as search};
 use crate::inspect::past::Past;
 use crate::inspect::versions::{
-    self, Dead, KeyRange, KeyVersion, VersionPlace, VersionQuery, Versions,
+    self, Dead, KeyRange, KeyVersion, VersionDetail, VersionPlace, VersionQuery, Versions,
 };
 use crate::inspect::{Finding, Period, Timeline, utc};
 use crate::text::deadlines;
@@ -62,7 +63,7 @@ pub(super) fn diff(args: &Args, wanted: &DiffArgs, out: &mut Output) -> Outcome 
     }
     out.summary(totals)?;
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
-    Ok(inspection.end().combine(answer))
+    Ok(inspection.end().combine(answer).combine(foreign::tell_left_out(totals.left_out, out)?))
 }
 
 /// The difference with the deadlines that `apply` takes.
@@ -180,6 +181,8 @@ impl Inspection {
         if found.is_damage() {
             out.finish()?;
             out.error(line);
+        } else if finding::status(found) != Status::Done {
+            out.warn(line);
         } else {
             out.hint(line);
         }
@@ -190,9 +193,9 @@ impl Inspection {
 pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome {
     let key = args.common.decode("KEY", &wanted.key)?;
     let dir = args.store.dir()?;
-    let (keyspace, now_ms) = session::catalog(args, dir, out)?;
+    let (foreign, chosen) = foreign::open(args, out)?.unzip();
+    let (keyspace, now_ms) = chosen.map_or_else(|| session::catalog(args, dir, out), Ok)?;
     let key = keyspace.key(key).into_stored();
-    let foreign = foreign::open(args, out)?;
     let sought = if wanted.prefix { Sought::Prefix(&key) } else { Sought::Key(&key) };
     let mut inspection = Inspection::begin("find", true, out);
     let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
@@ -255,7 +258,15 @@ fn version_line(
         let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
         format!("{hidden} by range delete #{seqno}{}", time.unwrap_or_default())
     });
+    let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
+    let kind = if is_operand { "MERGE".to_owned() } else { kind.to_string() };
     let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{fate}{by}\t{place}");
+    line.extend(timestamp.map(|time| format!("\ttimestamp {time}")));
+    line.extend(blob.map(|(path, offset)| format!("\tvalue in {} at {offset:#x}", path.display())));
+    for (name, value) in columns {
+        let value = if values { out.value(value) } else { format!("{} bytes", value.len()) };
+        line += &format!("\tcolumn {}: {value}", out.encode(name));
+    }
     if let Some(Maker { origin, job, created_ms }) = maker {
         line += &format!("\t{origin}, job {job}, {}", utc(*created_ms));
     }
@@ -282,11 +293,15 @@ fn report_version(
     let VersionPlace { offset, size, position, table, .. } = version.place;
     let op = table.is_none().then_some(position);
     let in_table = table.map(|(_, block)| fields!(block, entry: position));
+    let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
+    let columns = columns.iter().map(|(name, value)| {
+        fields!(name: ByteString(name), value_size: value.len(), value: values.then_some(ByteString(value)))
+    });
     out.report(fields!(
         "found",
         ..key: out.key_fields(version.key),
         seqno: version.seqno,
-        kind: version.kind,
+        kind: if is_operand { json!("merge") } else { json!(version.kind) },
         value_size: version.value_size,
         value: value.map(ByteString),
         decoded: value.and_then(|value| out.decoded(value)),
@@ -301,6 +316,9 @@ fn report_version(
         op,
         ..in_table,
         ..maker,
+        timestamp,
+        columns: Some(columns.collect::<Vec<_>>()).filter(|it| !it.is_empty()),
+        blob: blob.map(|(path, offset)| fields!(path: ByteString::of(path), offset)),
     ))
 }
 
@@ -311,11 +329,10 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
     let mut largest = limit.map(LargestPrefixes::new);
     let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
-    let (_, now_ms) = session::catalog(args, dir, out)?;
     // Opened before anything is printed.
-    let store = match foreign::open(args, out)? {
-        Some(store) => Ok(store),
-        None => Err(session::view(dir)?),
+    let ((_, now_ms), store) = match foreign::open(args, out)? {
+        Some((store, chosen)) => (chosen, Ok(store)),
+        None => (session::catalog(args, dir, out)?, Err(session::view(dir)?)),
     };
     let wanted = VersionQuery { now_ms, ..VersionQuery::default() };
     let mut inspection = Inspection::begin("du", streams, out);

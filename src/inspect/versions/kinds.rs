@@ -76,6 +76,25 @@ pub enum Dead {
     /// No manifest says which files count.
     #[strum(to_string = "no manifest says whether it counts")]
     NoManifest,
+    /// Its column family was dropped.
+    #[strum(to_string = "its column family was dropped")]
+    DroppedFamily,
+    /// Its transaction was prepared, and has not ended.
+    #[strum(to_string = "its transaction is pending")]
+    Pending,
+    /// Its transaction was rolled back.
+    #[strum(to_string = "its transaction was rolled back")]
+    RolledBack,
+    /// It counts, and hides older versions, but its value is damaged or missing.
+    #[strum(to_string = "its value cannot be read")]
+    ValueLost,
+}
+
+impl Dead {
+    /// Whether it is read all the same in another engine's store: that cannot be repaired, so all that is intact is read.
+    pub(crate) fn counts_if_foreign(self) -> bool {
+        matches!(self, Dead::NoManifest | Dead::BehindDamage | Dead::ValueLost)
+    }
 }
 
 /// One version of a key, and where it is.
@@ -103,6 +122,21 @@ pub struct KeyVersion<'a> {
     pub deleted_by: Option<SeqNo>,
     /// Where it is.
     pub place: VersionPlace<'a>,
+    /// What only other engines have.
+    pub detail: VersionDetail<'a>,
+}
+
+/// What a version of RocksDB or Pebble may have besides.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct VersionDetail<'a> {
+    /// Its value is an operand, which the program merges with the older versions.
+    pub is_operand: bool,
+    /// The program's own time, which is not part of the key here.
+    pub timestamp: Option<u64>,
+    /// Names and values of its wide columns, other than the one that is its value.
+    pub columns: &'a [(Vec<u8>, Vec<u8>)],
+    /// The blob file that has its value, and the offset there.
+    pub blob: Option<(&'a Path, u64)>,
 }
 
 /// The location of a version.
@@ -135,7 +169,8 @@ impl KeyVersion<'_> {
     /// Whether it is a value that reads return unless something newer hides it.
     #[must_use]
     pub fn is_value(&self) -> bool {
-        !self.kind.is_tombstone() && self.deleted_by.is_none() && !self.is_expired
+        let is_gone = self.is_expired || self.dead == Some(Dead::ValueLost);
+        !self.kind.is_tombstone() && self.deleted_by.is_none() && !is_gone
     }
 }
 

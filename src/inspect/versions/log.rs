@@ -1,13 +1,10 @@
-//! The logs of a store as a single sorted source of versions, though logs are not sorted.
-//!
-//! All logs are read, and the operations that come first in key order are kept, as many as fit the
-//! budget. Once those are consumed, the logs are read again for the next ones. So memory is
-//! bounded, and for logs of the usual size one pass is enough.
+//! The logs of a store as a single sorted source of versions. They are read whole for each [`SortWindow`]; for logs of the usual
+//! size one is enough.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use super::run::VersionSearch;
+use super::window::SortWindow;
 use super::{Dead, KeyRange};
 use crate::error::{Error, Result};
 use crate::format::attributes::ATTRIBUTES_SIZE;
@@ -40,14 +37,7 @@ pub(super) struct Logs {
     with_values: bool,
     /// Operations up to this one are in tables, so recovery skips them.
     in_tables: SeqNo,
-    budget: u64,
-    window: BTreeMap<OpKey, OpAt>,
-    size: u64,
-    /// The current operation; none before the first.
-    current: Option<(OpKey, OpAt)>,
-    /// Operations up to the floor were in an earlier window; those from the limit on come in a later one.
-    floor: Option<OpKey>,
-    limit: Option<OpKey>,
+    window: SortWindow<OpKey, OpAt>,
 }
 
 /// An operation's sort key: user key, newest version first, then position.
@@ -84,8 +74,7 @@ impl Logs {
         in_tables: SeqNo,
         budget: u64,
     ) -> Logs {
-        let (window, size, current, floor, limit) = (BTreeMap::new(), 0, None, None, None);
-        Logs { logs, range, with_values, in_tables, budget, window, size, current, floor, limit }
+        Logs { logs, range, with_values, in_tables, window: SortWindow::new(budget) }
     }
 
     /// Adds the logs that are not among them yet, before the first is read.
@@ -94,26 +83,13 @@ impl Logs {
         self.logs.append(&mut more);
     }
 
-    pub(super) fn first(&mut self, search: &mut VersionSearch) -> Result<()> {
-        self.read(search)?;
-        self.advance()
-    }
-
     /// Moves to the next operation, if there is one.
     pub(super) fn advance(&mut self) -> Result<()> {
-        if self.window.is_empty() && self.limit.take().is_some() {
-            self.floor = self.current.take().map(|(key, _)| key);
-            self.read(&mut VersionSearch::default())?;
-        }
-        self.current = self.window.pop_first();
-        if let Some((key, op)) = &self.current {
-            self.size = self.size.saturating_sub(weight(key, op));
-        }
-        Ok(())
+        if self.window.advance() { self.read(&mut VersionSearch::default()) } else { Ok(()) }
     }
 
-    pub(super) fn current(&self) -> Option<&(OpKey, OpAt)> {
-        self.current.as_ref()
+    pub(super) fn current(&self) -> Option<(&OpKey, &OpAt)> {
+        self.window.first()
     }
 
     pub(super) fn head(&self) -> Option<(&[u8], Trailer)> {
@@ -124,8 +100,8 @@ impl Logs {
         self.logs.get(log)
     }
 
-    /// Fills the window with the operations after the floor.
-    fn read(&mut self, search: &mut VersionSearch) -> Result<()> {
+    /// Fills the window.
+    pub(super) fn read(&mut self, search: &mut VersionSearch) -> Result<()> {
         // Why nothing in later logs counts.
         let mut broken_off = None;
         let logs = std::mem::take(&mut self.logs);
@@ -260,10 +236,6 @@ impl Logs {
             let user = content.key().to_vec();
             let trailer = Reverse(Trailer::new(seqno, content.kind()));
             let key = OpKey { user, trailer, log, offset, op };
-            let is_late = self.limit.as_ref().is_some_and(|limit| key >= *limit);
-            if is_late || self.floor.as_ref().is_some_and(|floor| key <= *floor) {
-                continue;
-            }
             let flushed = (seqno <= self.in_tables).then_some(Dead::Flushed);
             let value = match content.kind() {
                 _ if self.with_values => content.value(),
@@ -272,23 +244,10 @@ impl Logs {
                 ValueKind::PutWith => &content.value()[..ATTRIBUTES_SIZE],
                 ValueKind::Put | ValueKind::Delete => &[],
             };
-            let value = value.to_vec();
-            let dead = dead.or(flushed);
-            self.keep(key, OpAt { frame_size, dead, value_size, value });
+            let (dead, size) = (dead.or(flushed), (key.user.len() + value.len()) as u64 + OP_SIZE);
+            self.window.offer(key, size, || OpAt { frame_size, dead, value_size, value: value.to_vec() });
         }
         bytes
-    }
-
-    /// Keeps an operation; if it does not fit, it comes in a later pass.
-    fn keep(&mut self, key: OpKey, op: OpAt) {
-        self.size += weight(&key, &op);
-        self.window.insert(key, op);
-        while self.size > self.budget && self.window.len() > 1 {
-            if let Some((key, op)) = self.window.pop_last() {
-                self.size = self.size.saturating_sub(weight(&key, &op));
-                self.limit = Some(key);
-            }
-        }
     }
 }
 
@@ -300,8 +259,4 @@ fn ranges(record: &LogRecord<'_>, after: SeqNo, ranges: &mut RangeTombstones) {
             super::delete_range(ranges, &RangeTombstone { from, to, seqno });
         }
     }
-}
-
-fn weight(key: &OpKey, op: &OpAt) -> u64 {
-    (key.user.len() + op.value.len()) as u64 + OP_SIZE
 }

@@ -29,7 +29,7 @@ fn through(view: &View, budget: u64, range: &KeyRange) -> Vec<(Vec<u8>, SeqNo, V
     let mut logs = Logs::new(view.logs.clone(), range.clone(), true, SeqNo::ZERO, budget);
     let mut search = VersionSearch::default();
     let mut all = Vec::new();
-    logs.first(&mut search).unwrap();
+    logs.read(&mut search).unwrap();
     while let Some((key, op)) = logs.current() {
         all.push((key.user.clone(), key.trailer().seqno(), op.value.clone()));
         logs.advance().unwrap();

@@ -7,6 +7,7 @@ use crate::cli::{
     Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size,
 };
 use crate::inspect::TableMeta;
+use crate::format::keyspace::Keyspace;
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
 use crate::{Db, Level, LevelStats, Result, Stats};
@@ -25,9 +26,8 @@ struct Within {
 /// Shows the tree: every level that has tables, and every table, or only those of a range.
 pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut Output) -> Outcome {
     let range = range::of(args, wanted, None)?;
-    if let Some(store) = foreign::open(args, out)? {
-        let (keyspace, _) = session::catalog(args, args.store.dir()?, out)?;
-        return foreign_lsm(&store, &range::in_keyspace(keyspace, range), out);
+    if let Some((store, (keyspace, _))) = foreign::open(args, out)? {
+        return foreign_lsm(&store, &range::within(args, keyspace, range), out);
     }
     let (db, within, names) = session::read(args, out, |db| {
         let range = range::within(args, session::keyspace(args, &db)?, range.clone());
@@ -61,9 +61,13 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outc
         (*level, (level.0 > 0).then(|| it.smallest.user.clone()))
     });
     let mut levels = levels_of(&tables);
-    // Bytes do not tell which tables overlap in another order.
-    for row in levels.iter_mut().filter(|_| store.other_order().is_some()) {
-        row.runs = if row.level == Level(0) { row.sums.tables } else { 1 };
+    for row in &mut levels {
+        // Bytes do not tell which tables overlap in another order.
+        let keyspaces = tables.iter().filter(|it| it.0 == Level(0));
+        let keyspaces = keyspaces.map(|(_, table)| Keyspace::split(&table.smallest.user).0);
+        let others: Vec<_> = keyspaces.filter(|it| store.other_order(*it).is_some()).collect();
+        let most = others.iter().map(|it| others.iter().filter(|other| *other == it).count()).max();
+        row.runs = if row.level == Level(0) { row.runs.max(most.unwrap_or(0) as u64) } else { 1 };
     }
     let (all, runs) = (total(&tables), levels.iter().map(|it| it.runs).sum::<u64>());
     let shown: Vec<_> = tables.iter().filter(|it| range::touches(range, &it.1)).cloned().collect();

@@ -1,0 +1,80 @@
+//! RocksDB's values that are more than their bytes: references to blobs, and wide columns.
+
+use super::content::Undecodable::{self, Malformed, Unknown};
+use super::record::masked;
+use crate::format::coding::ByteReader;
+
+/// What precedes the key and the value in a blob file.
+pub const BLOB_HEADER_SIZE: usize = 32;
+
+/// Where a value is in a blob file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlobPlace {
+    /// The file's number.
+    pub file: u64,
+    /// Of the value, after its header and key.
+    pub offset: u64,
+    /// As it is stored.
+    pub size: u64,
+    /// As for a block.
+    pub compression: u8,
+}
+
+/// A reference to a blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlobReference<'a> {
+    /// When it expires, in seconds since 1970.
+    pub expires: Option<u64>,
+    /// Where the value is; without a place it is `inline`.
+    pub place: Option<BlobPlace>,
+    /// The rest of the reference.
+    pub inline: &'a [u8],
+}
+
+/// Decodes a reference to a blob.
+///
+/// # Errors
+/// If it is malformed, or the blob is inside the table.
+pub fn blob_reference(bytes: &[u8]) -> Result<BlobReference<'_>, Undecodable> {
+    let mut reader = ByteReader::new(bytes);
+    let kind = reader.u8().filter(|kind| *kind <= 2).ok_or(Malformed)?;
+    let mut number = || reader.varint().ok_or(Malformed);
+    let (expires, mut place) = ((kind != 1).then(&mut number).transpose()?, None);
+    if kind != 0 {
+        let (file, offset, size) = (number()?, number()?, number()?);
+        if file == 0 {
+            return Err(Unknown("a blob inside a table".into()));
+        }
+        place = Some(BlobPlace { file, offset, size, compression: reader.u8().ok_or(Malformed)? });
+    }
+    Ok(BlobReference { expires, place, inline: &bytes[reader.position()..] })
+}
+
+/// The stored value in a record of a blob file, if the record is intact and has this key.
+#[must_use]
+pub fn blob<'a>(record: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
+    let (header, pair) = record.split_at_checked(BLOB_HEADER_SIZE)?;
+    let value = pair.strip_prefix(key)?;
+    let sum = |bytes| masked(crc32c::crc32c(bytes)).to_le_bytes();
+    let sizes = [key.len(), value.len()].map(|size| (size as u64).to_le_bytes());
+    let is_intact = header[24..28] == sum(&header[..24]) && header[28..] == sum(pair);
+    (is_intact && header.starts_with(sizes.as_flattened())).then_some(value)
+}
+
+/// The names and values of wide columns. The one without a name, if any, is the first.
+///
+/// # Errors
+/// If they are malformed, or of a later version.
+pub fn columns(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Undecodable> {
+    let mut reader = ByteReader::new(bytes);
+    if let version @ 2.. = reader.varint().ok_or(Malformed)? {
+        return Err(Unknown(format!("wide columns of version {version}")));
+    }
+    let mut read = || {
+        let count = reader.varint()?;
+        let head = |_| Some((reader.sized(usize::MAX)?, usize::try_from(reader.varint()?).ok()?));
+        let heads: Vec<_> = (0..count).map(head).collect::<Option<_>>()?;
+        heads.iter().map(|(name, size)| Some((name.to_vec(), reader.take(*size)?.to_vec()))).collect()
+    };
+    read().ok_or(Malformed)
+}

@@ -1,0 +1,135 @@
+//! Column families: their keyspaces, the orders of their keys, and range deletions in these orders.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use crate::format::keyspace::Keyspace;
+use crate::inspect::versions::KeyRange;
+use crate::types::SeqNo;
+
+/// The comparators that order keys by their bytes: everybody's, and that of MyRocks.
+const BYTEWISE: [&str; 2] = ["leveldb.BytewiseComparator", "RocksDB_SE_v3.10"];
+const REVERSED: [&str; 2] = ["rocksdb.ReverseBytewiseComparator", "rev:RocksDB_SE_v3.10"];
+/// How the name of a comparator ends if keys end with eight bytes of time.
+const TIMED: &str = ".u64ts";
+
+/// How a program orders its keys, apart from their times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeyOrder {
+    Bytes,
+    Reversed,
+    Unknown,
+}
+
+/// What is known of a column family.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ColumnFamily {
+    pub(super) name: Option<String>,
+    pub(super) comparator: Option<String>,
+    /// Its operations count in the logs from this number on.
+    pub(super) log: u64,
+}
+
+impl ColumnFamily {
+    pub(super) fn has_times(&self) -> bool {
+        self.comparator.as_ref().is_some_and(|name| name.ends_with(TIMED))
+    }
+
+    pub(super) fn order(&self) -> KeyOrder {
+        match self.comparator.as_ref().map(|name| name.trim_end_matches(TIMED)) {
+            Some(name) if REVERSED.contains(&name) => KeyOrder::Reversed,
+            Some(name) if !BYTEWISE.contains(&name) => KeyOrder::Unknown,
+            _ => KeyOrder::Bytes,
+        }
+    }
+}
+
+/// Number 1 is BeachDB's own keyspace.
+pub(super) fn keyspace(family: u32) -> Keyspace {
+    Keyspace(if family == 0 { 0 } else { family.min(Keyspace::NOWHERE.0 - 2) + 1 })
+}
+
+/// How the keys of one family in one file become keys that are ordered by their bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyShape {
+    pub(super) keyspace: Keyspace,
+    pub(super) order: KeyOrder,
+    pub(super) has_times: bool,
+}
+
+impl KeyShape {
+    /// A user key without its time, and that.
+    pub(super) fn split(self, key: &[u8]) -> (&[u8], Option<u64>) {
+        let timed = key.split_last_chunk().filter(|_| self.has_times);
+        timed.map_or((key, None), |(key, time)| (key, Some(u64::from_le_bytes(*time))))
+    }
+
+    /// The stored keys from one user key to another in the program's order; all of the keyspace if that is unknown.
+    pub(super) fn range(self, first: &[u8], last: &[u8], has_last: bool) -> KeyRange {
+        let end = |key, is_after: bool| {
+            let key = [self.split(key).0, if is_after { &[0] } else { &[] }].concat();
+            Some(self.keyspace.key(key).into_stored())
+        };
+        match self.order {
+            KeyOrder::Bytes => KeyRange { from: end(first, false), to: end(last, has_last) },
+            KeyOrder::Reversed => KeyRange { from: end(last, !has_last), to: end(first, true) },
+            KeyOrder::Unknown => self.all(),
+        }
+    }
+
+    pub(super) fn all(self) -> KeyRange {
+        KeyRange { from: Some(self.keyspace.key([]).into_stored()), to: Some(self.keyspace.end()) }
+    }
+}
+
+/// Range deletions, for keys that ascend. They may be added at any time before their first key, and are forgotten after their last.
+#[derive(Debug, Default)]
+pub(super) struct DeletionSweep {
+    /// Those that have not begun, the next one first; and those that have, the newest first.
+    ahead: BinaryHeap<Reverse<(Vec<u8>, SeqNo, Vec<u8>)>>,
+    begun: BinaryHeap<(SeqNo, Vec<u8>)>,
+}
+
+impl DeletionSweep {
+    pub(super) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
+        let ends = range.from.zip(range.to).filter(|(from, to)| from < to);
+        self.ahead.extend(ends.map(|(from, to)| Reverse((from, seqno, to))));
+    }
+
+    /// The newest one over this key.
+    pub(super) fn over(&mut self, key: &[u8]) -> Option<SeqNo> {
+        while self.ahead.peek().is_some_and(|next| *next.0.0 <= *key) {
+            self.begun.extend(self.ahead.pop().map(|Reverse((_, seqno, to))| (seqno, to)));
+        }
+        while self.begun.peek().is_some_and(|(_, to)| **to <= *key) {
+            self.begun.pop();
+        }
+        self.begun.peek().map(|(seqno, _)| *seqno)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every two deletions among four keys, in both orders, against the definition.
+    #[test]
+    fn the_newest_deletion_over_a_key_is_found_in_both_orders() {
+        for (order, ends) in [KeyOrder::Bytes, KeyOrder::Reversed].into_iter().flat_map(|it| (0..=255u8).map(move |ends| (it, ends))) {
+            let shape = KeyShape { keyspace: keyspace(3), order, has_times: false };
+            let deletions = [(ends & 3, ends >> 2 & 3, SeqNo(1)), (ends >> 4 & 3, ends >> 6, SeqNo(2))];
+            let mut sweep = DeletionSweep::default();
+            for (from, to, seqno) in deletions {
+                sweep.add(shape.range(&[from], &[to], false), seqno);
+            }
+            for key in 0..4 {
+                let covers = |(from, to, _): &&(u8, u8, _)| match order {
+                    KeyOrder::Bytes => *from <= key && key < *to,
+                    _ => *from >= key && key > *to,
+                };
+                let newest = deletions.iter().filter(covers).map(|it| it.2).max();
+                assert_eq!(sweep.over(&shape.keyspace.key([key]).into_stored()), newest, "{order:?} {deletions:?}");
+            }
+        }
+    }
+}

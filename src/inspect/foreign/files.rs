@@ -1,0 +1,165 @@
+//! The files in a foreign directory: what their names say, which engine wrote them, and how to have thousands of them open.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{ForeignStore, is_table};
+use crate::error::{Error, Result};
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::record::{self, RecordPiece};
+use crate::format::{foreign, names};
+use crate::inspect::{FileType, identify};
+use crate::runtime::limits;
+use crate::vfs::{self, Access, File, Fill, Vfs, open_if_there};
+
+/// What a file is by its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ForeignName<'a> {
+    Table(u64),
+    Log(u64),
+    Blobs(u64),
+    Manifest,
+    Options,
+    /// Pebble's successor of CURRENT: the one with the highest number names the manifest.
+    Marker(u64, &'a str),
+    /// A UUID, as in Flink's checkpoints: only the content tells.
+    Random,
+    Other,
+}
+
+impl ForeignName<'_> {
+    pub(super) fn of(name: &str) -> ForeignName<'_> {
+        let number = |digits: &str| {
+            let is_number = digits.len() >= 6 && digits.bytes().all(|it| it.is_ascii_digit());
+            digits.parse::<u64>().ok().filter(|_| is_number)
+        };
+        let found = match (name.split_once('.'), name.split_once('-')) {
+            (Some((digits, "ldb" | "sst")), _) => number(digits).map(ForeignName::Table),
+            (Some((digits, "log")), _) => number(digits).map(ForeignName::Log),
+            (Some((digits, "blob")), _) => number(digits).map(ForeignName::Blobs),
+            (Some(("marker", rest)), _) => (rest.strip_prefix("manifest."))
+                .and_then(|rest| rest.split_once('.'))
+                .and_then(|(digits, name)| Some(ForeignName::Marker(number(digits)?, name))),
+            (_, Some(("MANIFEST", digits))) => number(digits).map(|_| ForeignName::Manifest),
+            (_, Some(("OPTIONS", digits))) => number(digits).map(|_| ForeignName::Options),
+            _ => name.split('-').map(str::len).eq([8, 4, 4, 4, 12]).then_some(ForeignName::Random),
+        };
+        found.unwrap_or(ForeignName::Other)
+    }
+}
+
+/// The engine that wrote the files in a directory; none if any of them is BeachDB's.
+#[must_use]
+pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
+    let open = |name: &str| vfs.open(&dir.join(name), Access::Read).ok();
+    let head = |name: &str, size| open(name).and_then(|it| vfs::read_all(&*it, size).ok());
+    let current = head(names::CURRENT, foreign::HEAD_SIZE).unwrap_or_default();
+    if names::decode_current(&current).is_ok() {
+        return None;
+    }
+    let names = vfs.list(dir).ok()?;
+    let is_ours = |name: &String| {
+        let is_ours = |it: Arc<dyn File>| identify(&*it).is_ok_and(|it| it != FileType::Unknown);
+        names::parse(name).number().is_some() && open(name).is_some_and(is_ours)
+    };
+    let tells = |name: &String| match ForeignName::of(name) {
+        ForeignName::Table(_) | ForeignName::Random => open(name).is_some_and(|it| is_table(&*it)),
+        ForeignName::Log(_) | ForeignName::Manifest => head(name, record::BLOCK_SIZE as u64)
+            .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. })),
+        name => matches!(name, ForeignName::Marker(..)),
+    };
+    if !(foreign::is_plain_current(&current) || names.iter().any(tells)) || names.iter().any(is_ours)
+    {
+        return None;
+    }
+    let by_name = |name: &String| match ForeignName::of(name) {
+        ForeignName::Marker(..) => Some(Dialect::Pebble),
+        ForeignName::Options if head(name, 64)?.starts_with(b"[Version]") => Some(Dialect::Pebble),
+        ForeignName::Options => Some(Dialect::RocksDb),
+        _ => None,
+    };
+    let by_table = |name: &String| match ForeignName::of(name) {
+        ForeignName::Table(_) | ForeignName::Random => super::table::dialect_of(open(name)?),
+        _ => None,
+    };
+    let by_manifest = || match ForeignStore::new(Dialect::LevelDb).read_manifest(vfs, dir, &names) {
+        Err(Error::Unsupported { .. }) => Dialect::RocksDb,
+        _ => Dialect::LevelDb,
+    };
+    // RocksDB can go on with the tables of LevelDB, so the newest files are asked first.
+    let told = (names.iter().rev().find_map(by_name))
+        .or_else(|| names.iter().any(|name| name == "IDENTITY").then_some(Dialect::RocksDb))
+        .or_else(|| names.iter().rev().find_map(by_table));
+    Some(told.unwrap_or_else(by_manifest))
+}
+
+/// How many of the files that are not held open stay so after a read.
+const RECENT_MAX: usize = 32;
+
+/// Opens files for reading. They are held open, so that their program cannot take them away, until a quarter of the allowed number
+/// is reached; the others are opened when they are read.
+#[derive(Debug)]
+pub(super) struct FileOpener {
+    vfs: Arc<dyn Vfs>,
+    recent: Mutex<VecDeque<Arc<dyn File>>>,
+}
+
+impl FileOpener {
+    pub(super) fn new(vfs: &dyn Vfs, dir: &Path) -> Result<Arc<FileOpener>> {
+        Ok(Arc::new(FileOpener { vfs: vfs.hold_dir(dir)?, recent: Mutex::default() }))
+    }
+
+    /// Opens a file after `count` others, if it is there.
+    pub(super) fn open(self: &Arc<Self>, path: &Path, count: u64) -> Result<Option<Arc<dyn File>>> {
+        match open_if_there(&*self.vfs, path)? {
+            Some(file) if count >= limits::open_files_max() / 4 => {
+                let (opener, path, size) = (Arc::clone(self), path.to_owned(), file.size()?);
+                Ok(Some(Arc::new(ClosedFile { opener, path, size })))
+            }
+            file => Ok(file),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct ClosedFile {
+    opener: Arc<FileOpener>,
+    path: PathBuf,
+    size: u64,
+}
+
+impl File for ClosedFile {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
+        let mut recent = self.opener.recent.lock();
+        if let Some(file) = recent.iter().find(|it| it.path().as_os_str() == self.path.as_os_str()) {
+            return file.read_at(buffer, offset);
+        }
+        let file = open_if_there(&*self.opener.vfs, &self.path)?;
+        recent.truncate(RECENT_MAX - 1);
+        recent.push_front(file.ok_or_else(|| Error::Moved { path: self.path.clone() })?);
+        recent[0].read_at(buffer, offset)
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> Result<()> {
+        Err(Error::ReadOnly)
+    }
+
+    fn allocate(&self, _: u64, _: Fill) -> Result<()> {
+        Err(Error::ReadOnly)
+    }
+
+    fn sync(&self) -> Result<()> {
+        Err(Error::ReadOnly)
+    }
+
+    fn size(&self) -> Result<u64> {
+        Ok(self.size)
+    }
+}

@@ -1,0 +1,146 @@
+//! The operations in a foreign store's logs, and whether each counts.
+//!
+//! A log may count for one column family and not for another. A prepared transaction is held until its end, which may be in a later
+//! log: its commit gives it its numbers, and decides whether it was flushed.
+
+use std::collections::BTreeMap;
+
+use super::records::{self, RecordFile};
+use super::{ForeignNotes, ForeignStore, finding};
+use crate::error::Result;
+use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
+use crate::format::foreign::dialect::{Dialect, ForeignKind};
+use crate::format::key::Trailer;
+use crate::inspect::bytes::ByteUse;
+use crate::inspect::finding::Code;
+use crate::inspect::versions::Dead;
+
+/// Where an operation is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LoggedAt {
+    /// Among the store's logs.
+    pub(super) log: usize,
+    /// Offset and size of its record, its position in it, and its share of that size.
+    pub(super) offset: u64,
+    pub(super) size: u64,
+    pub(super) position: u64,
+    pub(super) bytes: u64,
+}
+
+/// An operation of a prepared transaction: all but key and value, and those.
+type HeldOp = (ForeignOp<'static>, Vec<u8>, Vec<u8>, LoggedAt);
+
+type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<Dead>) + 'v;
+
+struct LogReplay<'r> {
+    store: &'r ForeignStore,
+    visit: &'r mut OpVisitor<'r>,
+    prepared: BTreeMap<Vec<u8>, Vec<HeldOp>>,
+    /// The first log with a transaction that writes before its commit.
+    early: Option<usize>,
+    /// Whether the engine would have left out this record, because of damage before it.
+    is_skipped: bool,
+}
+
+impl ForeignStore {
+    /// Visits the operations in the logs that count, or in `all`. Returns the size of the intact records. Problems in a log that
+    /// does not count lose nothing, and are not noted.
+    pub(super) fn replay(&self, all: bool, notes: &mut ForeignNotes, visit: &mut OpVisitor<'_>) -> Result<u64> {
+        let (prepared, mut total) = (BTreeMap::new(), 0);
+        let mut replay = LogReplay { store: self, visit, prepared, early: None, is_skipped: false };
+        for (index, log) in self.logs.iter().enumerate().filter(|(_, log)| log.is_live || all) {
+            let notes = if log.is_live { &mut *notes } else { &mut ForeignNotes::default() };
+            let (source, mut overhead) = (RecordFile::log(self.dialect, log.number.0), 0);
+            let has_stopped = replay.is_skipped && self.dialect != Dialect::LevelDb;
+            records::read(&*log.file, source, notes, &mut |record| {
+                let batch = ForeignBatch::decode(self.dialect, record.bytes)?;
+                replay.is_skipped = log.is_live && (has_stopped || record.is_skipped);
+                let (offset, size) = (record.offset, record.size);
+                let at = LoggedAt { log: index, offset, size, position: 0, bytes: 0 };
+                overhead += size - replay.batch(batch, at, record.bytes.len() as u64);
+                total += size;
+                Ok(())
+            })?;
+            notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
+        }
+        for ops in std::mem::take(&mut replay.prepared).into_values() {
+            replay.give_up(ops, Dead::Pending);
+        }
+        notes.findings.extend(replay.early.map(|log| {
+            let what = "transactions write before they commit: the order of versions is uncertain, and tables may have some that do not count";
+            finding(Code::Uncertain, self.logs[log].file.path(), what)
+        }));
+        Ok(total)
+    }
+}
+
+impl LogReplay<'_> {
+    /// Returns how much of the record's size is that of its operations; `unpacked` is the size of the batch.
+    fn batch(&mut self, mut batch: ForeignBatch<'_>, mut at: LoggedAt, unpacked: u64) -> u64 {
+        let (mut begun, mut counted) = (Vec::new(), 0);
+        while let Some(item) = batch.next() {
+            match item {
+                BatchItem::Op(op) => {
+                    at.bytes = (op.key.len() + op.value.len()) as u64 * at.size.min(unpacked) / unpacked;
+                    if op.is_prepared {
+                        let rest = ForeignOp { key: &[], value: &[], ..op };
+                        begun.push((rest, op.key.to_vec(), op.value.to_vec(), at));
+                    } else {
+                        self.write(op, at, at.log);
+                    }
+                    (at.position, counted) = (at.position + 1, counted + at.bytes);
+                }
+                BatchItem::Begin { is_early } => self.early = self.early.or(is_early.then_some(at.log)),
+                BatchItem::Prepared(name) => {
+                    self.prepared.entry(name.to_vec()).or_default().append(&mut begun);
+                }
+                BatchItem::Commit(name, time) => {
+                    let ops = self.prepared.remove(name).unwrap_or_default();
+                    let first = self.early.is_none().then(|| batch.commit(ops.len() as u64));
+                    self.commit(ops, first, time.unwrap_or_default(), at.log);
+                }
+                BatchItem::Rollback(name) => {
+                    let ops = self.prepared.remove(name).unwrap_or_default();
+                    self.give_up(ops, Dead::RolledBack);
+                }
+                BatchItem::Note(_) => {}
+            }
+        }
+        counted
+    }
+
+    fn commit(&mut self, ops: Vec<HeldOp>, first: Option<u64>, time: &[u8], log: usize) {
+        for (count, (op, mut key, mut value, at)) in (0..).zip(ops) {
+            if self.store.family(op.family).has_times() {
+                let end = (op.kind == ForeignKind::RangeDeletion).then_some(&mut value);
+                for key in end.into_iter().chain([&mut key]) {
+                    key.splice(key.len().saturating_sub(time.len()).., time.iter().copied());
+                }
+            }
+            let numbered = |first: u64| Trailer((first + count) << 8 | op.trailer.0 & 0xff);
+            let trailer = first.map_or(op.trailer, numbered);
+            self.write(ForeignOp { key: &key, value: &value, trailer, ..op }, at, log);
+        }
+    }
+
+    fn give_up(&mut self, ops: Vec<HeldOp>, why: Dead) {
+        for (op, key, value, at) in ops {
+            let why = if self.store.logs[at.log].is_live { why } else { Dead::DroppedLog };
+            (self.visit)(ForeignOp { key: &key, value: &value, ..op }, at, Some(why));
+        }
+    }
+
+    /// Hands on an operation that took effect in this log.
+    fn write(&mut self, op: ForeignOp<'_>, at: LoggedAt, log: usize) {
+        let LogReplay { store, is_skipped, .. } = *self;
+        let log = &store.logs[log];
+        let dead = match store.families.get(&op.family) {
+            _ if !store.has_manifest() => Some(Dead::NoManifest),
+            _ if !log.is_live => Some(Dead::DroppedLog),
+            None => Some(Dead::DroppedFamily),
+            Some(it) if store.dialect == Dialect::RocksDb && log.number.0 < it.log => Some(Dead::Flushed),
+            Some(_) => is_skipped.then_some(Dead::BehindDamage),
+        };
+        (self.visit)(op, at, dead);
+    }
+}
