@@ -1,1 +1,278 @@
-//! The tools on stores that RocksDB and Pebble wrote.
+//! The tools on stores that RocksDB and Pebble wrote: `fixtures/rocksdb` and `fixtures/pebble`.
+#![allow(clippy::disallowed_methods, reason = "these tests copy and damage other programs' files")]
+
+use std::fs;
+
+use beachdb::format::coding::{put_sized, put_varint};
+use beachdb::format::foreign::record::masked;
+use serde_json::Value;
+
+use super::leveldb::StoreCopy;
+use crate::inspect::schema::assert_valid;
+
+/// A number of lines, and the CRC-32 of them, sorted.
+type Digest = (usize, u32);
+
+/// What each store's own engine lists: its [`pairs`] without the keys that have merge operands, the number of those, and its
+/// [`versions`].
+const LISTED: [(&str, Digest, usize, Option<Digest>); 9] = [
+    ("10.5-v7", (670, 0xcd23_a097), 0, None),
+    ("base", (311, 0xf20a_2f8e), 0, None),
+    ("compressed-log", (200, 0x2d02_41ba), 0, Some((202, 0x3c84_7329))),
+    ("families", (1126, 0xcc5a_5879), 20, Some((1244, 0x667f_32f5))),
+    ("ingested", (99, 0xdc4b_e3f4), 0, Some((162, 0xaac7_8302))),
+    ("killed", (6000, 0xe88d_b6ee), 0, Some((15208, 0x22a9_dd9d))),
+    ("recycled-log", (341, 0x4a8a_b45f), 0, Some((1241, 0xb333_a09a))),
+    ("timestamps", (49, 0x7705_c115), 0, None),
+    ("../pebble", (2800, 0x4fc3_79ae), 1, None),
+];
+
+fn copy(name: &str) -> StoreCopy {
+    StoreCopy::of(&format!("../rocksdb/{name}"))
+}
+
+fn digest(mut lines: Vec<String>) -> Digest {
+    lines.sort();
+    (lines.len(), crc32fast::hash(lines.concat().as_bytes()))
+}
+
+/// Keyspace and fields of each line that a command prints in any keyspace.
+fn in_each_keyspace(store: &StoreCopy, command: &str, line: fn(&[&str]) -> String) -> Vec<String> {
+    let mut lines = Vec::new();
+    for name in store.beach("keyspaces").1.lines() {
+        let printed = store.beach(&format!("--enc hex --in {name} {command}")).1;
+        let printed = printed.replace(&format!("[{name}] "), "");
+        let fields = printed.lines().map(|it| it.split('\t').collect::<Vec<_>>());
+        lines.extend(fields.map(|it| format!("{name} {} {}\n", it[0], line(&it))));
+    }
+    lines
+}
+
+/// Family, key in hexadecimal, and the CRC-32 of the value.
+fn pairs(store: &StoreCopy) -> Vec<String> {
+    in_each_keyspace(store, "scan", |it| format!("{:08x}", crc32fast::hash(&hex::decode(it[1]).expect("hexadecimal"))))
+}
+
+/// Family, key, sequence number and kind. The empty word at the end is the prefix.
+fn versions(store: &StoreCopy) -> Vec<String> {
+    in_each_keyspace(store, "find --prefix ", |it| format!("{} {}", &it[1][1..], it[2].to_lowercase()))
+}
+
+/// Also after a move into a new store, which `diff` finds equal.
+#[test]
+fn every_store_is_listed_as_its_engine_lists_it() {
+    for (name, listed, unmerged, all) in LISTED {
+        let store = copy(name);
+        assert_eq!(digest(pairs(&store)), listed, "{name}");
+        assert_eq!(all.map(|_| digest(versions(&store))), all, "{name}");
+        let (status, checked, _) = store.beach("check");
+        assert!(status == 0 && !checked.contains("BS0"), "{name}: {checked}");
+        let expected = if unmerged > 0 { 6 } else { 0 };
+        let (status, dump, said) = store.beach("dump");
+        assert_eq!(status, expected, "{name}: {said}");
+        assert_eq!(said.contains(&format!("warning: {unmerged} key")), unmerged > 0, "{said}");
+        assert_eq!(store.tool("beach", "--db new load --no-sync -", &dump).0, 0);
+        let (status, differences, _) = store.beach("--json diff db new");
+        assert_valid("diff", &differences);
+        let summary: Value = serde_json::from_str(&differences).expect("only a summary");
+        assert_eq!((status, &summary["equal"]), (expected, &listed.0.into()), "{name}");
+        let size: u64 = store.files().map(|it| it.metadata().expect("a file").len()).sum();
+        assert!(store.beach("--json du").1.contains(&format!(r#""summary","bytes":{size},"#)), "{name}");
+    }
+}
+
+#[test]
+fn nothing_changes_and_what_would_write_says_how_to_move() {
+    super::leveldb::nothing_changes("../rocksdb/base", "MANIFEST-000005");
+}
+
+/// Each harm, with the number of pairs that are left, and the finding. None of these pairs is wrong.
+#[test]
+fn damage_is_named_and_the_rest_is_read() {
+    type Harm = fn(&mut Vec<u8>);
+    let harms: [(&str, Harm, usize, &str); 9] = [
+        ("000011.sst", |it| it[992] ^= 4, 311, "BT005 damage L"),
+        ("000011.sst", |it| it[7990] ^= 4, 311, "BT004"),
+        ("000011.sst", |it| it[2048..2560].fill(0), 289, "db/000011.sst@0x7cf+279"),
+        ("000011.sst", |it| it.truncate(8439), 311, "BT011"),
+        ("000013.blob", |it| it[100] ^= 4, 310, "BS012 damage db/000013.blob@0x1e+"),
+        ("000013.blob", |it| it.truncate(2800), 310, "BS012"),
+        ("MANIFEST-000005", |it| it[20] ^= 4, 311, "BM002"),
+        ("MANIFEST-000005", |it| it[20..30].fill(7), 311, "BM004"),
+        ("CURRENT", |it| it.fill(0), 311, "BC002"),
+    ];
+    let sound = pairs(&copy("base"));
+    for (name, harm, count, finding) in harms {
+        let store = copy("base");
+        store.change(name, harm);
+        let (left, (status, checked, _)) = (pairs(&store), store.beach("check"));
+        assert!(status == 3 && checked.contains(finding), "{finding}: {checked}");
+        assert_eq!((store.beach("dump").0, left.len()), (3, count), "{finding}");
+        assert!(left.iter().all(|it| sound.contains(it)), "{finding}");
+    }
+}
+
+#[test]
+fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
+    for (name, finding) in [("000011.sst", "BT013"), ("000013.blob", "BS012"), ("000014.log", "BW013")] {
+        let store = copy("base");
+        fs::remove_file(store.path(name)).expect("removed");
+        store.change("OPTIONS-000009", |it| it.extend(b"  wal_dir=/fast/logs\n"));
+        let (status, _, said) = store.beach("dump");
+        assert!(status == 3 && said.contains(finding) && said.contains(name), "{said}");
+        assert_eq!(said.contains("wal_dir=/fast/logs"), finding == "BW013", "{said}");
+    }
+}
+
+/// As in a checkpoint of Flink; and with more tables than files may be open.
+#[test]
+fn tables_alone_tell_their_families() {
+    let store = copy("families");
+    let sound = store.beach("scan --in dictionary").1;
+    for (count, path) in store.files().collect::<Vec<_>>().into_iter().enumerate() {
+        let copies = if path.ends_with("000020.sst") { 200 } else { 1 };
+        for copy in (0..copies).filter(|_| path.extension().is_some_and(|it| it == "sst")) {
+            let name = format!("{copy:08x}-0000-4000-8000-{count:012x}");
+            fs::hard_link(&path, store.path(&name)).expect("a link");
+        }
+        fs::remove_file(path).expect("removed");
+    }
+    let script = r#"ulimit -n 100; "$0" keyspaces; "$0" scan --in dictionary; "$0" check | tail -1"#;
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_beach")]).env("BEACH_DB", store.path(""));
+    let printed = String::from_utf8(shell.output().expect("it runs").stdout).expect("text");
+    let expected = format!("default\nblobs\nreverse\ndictionary\n{sound}damaged: ");
+    assert!(printed.starts_with(&expected) && printed.contains(" in 203 files"), "{printed}");
+}
+
+/// What a command prints, without the places.
+fn fates(store: &StoreCopy, line: &str) -> Vec<String> {
+    let fate = |line: &str| line.split('\t').take(5).collect::<Vec<_>>().join(" ");
+    store.beach(line).1.lines().map(fate).collect()
+}
+
+#[test]
+fn what_is_more_than_a_pair_is_shown_as_such() {
+    let store = copy("families");
+    for (line, status, shown) in [
+        ("get m00000", 6, r#"{"t":"operand","key":"m00000","seqno":383,"value":"2"}"#),
+        ("exists m00000", 0, r#""found":1"#),
+        ("scan --reverse --count", 6, r#""unmerged":20,"engine":"rocksdb""#),
+        ("find m00000", 0, r#""kind":"merge","value_size":1,"fate":"merged""#),
+        ("find --values wide", 0, r#"{"name":"city","value_size":6,"value":"Ostend"}"#),
+        ("find --in blobs b00001", 0, r#""blob":{"path":"db/000021.blob","offset":68}"#),
+        ("keyspaces", 0, r#""name":"empty""#),
+    ] {
+        let (ended, printed, _) = store.beach(&format!("--json {line}"));
+        assert!(ended == status && printed.contains(shown), "{line}: {ended} {printed}");
+        assert_valid(line.split(' ').next().expect("a command"), &printed);
+    }
+    assert_eq!(store.beach("get --raw m00000").1, "");
+    let store = copy("timestamps");
+    assert_eq!(store.beach("get k00000 k00001").1, "at 300\nin the log\n");
+    assert!(store.beach("find k00001").1.contains("\ttimestamp 500\n"));
+    let store = copy("prepared");
+    assert_eq!(store.beach("scan").1, "a\tplain\nb\tby a transaction\nc\tin between\n");
+    let all = store.beach("find --prefix ").1;
+    assert!(all.contains("is pending") && all.contains("was rolled back"), "{all}");
+    let (status, printed, said) = copy("plain-table").beach("scan");
+    assert!(status == 5 && printed.is_empty() && said.contains("plain"), "{said}");
+}
+
+/// A record of a log or manifest.
+fn record(bytes: &[u8]) -> Vec<u8> {
+    let summed = [&[1], bytes].concat();
+    let sum = masked(crc32c::crc32c(&summed)).to_le_bytes();
+    [&sum[..], &(bytes.len() as u16).to_le_bytes(), &summed].concat()
+}
+
+/// Numbers are varints; all other words are sized bytes, with `%` for the end of a range deletion and `!` for any other trailer.
+fn encoded(words: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for word in words.split(' ') {
+        match (word.parse(), word.split_at(word.len() - 1)) {
+            (Ok(number), _) => put_varint(&mut bytes, number),
+            (_, (key, "%")) => put_sized(&mut bytes, &[key.as_bytes(), &[15], &[255; 7]].concat()),
+            (_, (key, "!")) => put_sized(&mut bytes, &[key.as_bytes(), &[1], &[0; 7]].concat()),
+            _ => put_sized(&mut bytes, word.as_bytes()),
+        }
+    }
+    bytes
+}
+
+impl StoreCopy {
+    fn edit(&self, edit: &str) {
+        self.change("MANIFEST-000005", |it| it.extend(record(&encoded(edit))));
+    }
+
+    /// A new log with one batch.
+    fn log(&self, number: u64, first: u64, count: u32, items: &str) {
+        let batch = [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat();
+        fs::write(self.path(&format!("{number:06}.log")), record(&batch)).expect("a log");
+    }
+}
+
+/// Family 1 was flushed after log 10, family 0 was not; family 7 is unknown. A transaction counts by the log of its commit.
+#[test]
+fn a_log_counts_for_some_families() {
+    let store = copy("prepared");
+    store.edit("200 1 201 other 2 11");
+    store.log(10, 100, 4, "1 x kept 5 1 x flushed 5 7 x dropped 9 5 1 y late 10 name");
+    store.log(11, 200, 2, "5 1 y early 11 name 5 1 z after");
+    assert_eq!(store.beach("get x").1, "kept\n");
+    let expected = [
+        "[other] x #101 PUT flushed dead: a table has it",
+        "[other] y #201 PUT late returned",
+        "[other] y #200 PUT early shadowed",
+        "[other] z #202 PUT after returned",
+    ];
+    assert_eq!(fates(&store, "--in other find --values --prefix "), expected);
+    assert_eq!(store.beach("--in other scan").1, "y\tlate\nz\tafter\n");
+    assert!(store.beach("--in #8 find x").1.contains("family was dropped"));
+    assert_eq!(store.beach("--in #8 get x").0, 1);
+}
+
+#[test]
+fn range_deletions_follow_the_order_of_their_family() {
+    for (order, status, left) in [
+        ("leveldb.BytewiseComparator", 0, "c\nd\n"),
+        ("rocksdb.ReverseBytewiseComparator", 0, "a\nb\nc\n"),
+        ("its.Own", 6, "a\nb\nc\nd\n"),
+    ] {
+        let store = copy("prepared");
+        store.edit(&format!("200 1 201 other 1 {order} 2 4"));
+        store.log(10, 100, 6, "5 1 a v 5 1 b v 5 1 c v 5 1 d v 14 1 a c 14 1 d c");
+        let (ended, printed, said) = store.beach("--in other scan --keys-only");
+        assert_eq!((ended, &*printed, said.contains("BS011")), (status, left, status == 6), "{order}");
+        assert_eq!(store.beach("scan").0, 0);
+    }
+}
+
+/// The table deletes from `key/00050` to `key/00070`. Its neighbour may have newer versions that have lost their numbers.
+#[test]
+fn a_range_deletion_ends_with_its_table() {
+    for (largest, status) in [("key/00065%", 0), ("key/00065!", 1)] {
+        let store = copy("prepared");
+        let table = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/tables/v5-xxh3-lz4.sst");
+        let size = fs::copy(table, store.path("000002.sst")).expect("a table");
+        store.edit(&format!("100 1 2 {size} a! {largest} 1 9999"));
+        store.log(10, 0, 1, "1 key/00065 v");
+        let found = store.beach("find key/00065").1;
+        let is_deleted = found.lines().find(|it| it.contains("\t#0\t")).map(|it| it.contains("range"));
+        assert_eq!(is_deleted, Some(status == 1), "{found}");
+    }
+}
+
+#[test]
+fn the_manifest_reveals_lost_logs_and_overlapping_tables() {
+    for (edit, finding) in [
+        ("8196 15 1", "BW013 damage db/000015.log"),
+        ("8196 14 2 700 1", "BW007 damage db/000014.log@0x261+91"),
+        ("100 5 11 9139 k! l! 1 9 100 5 15 2098 k1! m! 1 9 6 0 11 6 0 15 6 1 11 6 6 11", "BS001"),
+    ] {
+        let store = copy("base");
+        store.edit(edit);
+        let (status, checked, _) = store.beach("check");
+        assert!(status == 3 && checked.contains(finding), "{checked}");
+    }
+}
