@@ -1,9 +1,13 @@
 //! Recognizes files of other programs by their first bytes, and decodes those of LevelDB.
 
 #[cfg(feature = "cli")]
+pub mod batch;
+#[cfg(feature = "cli")]
 pub mod content;
 #[cfg(feature = "cli")]
 pub mod dialect;
+#[cfg(feature = "cli")]
+pub mod edit;
 #[cfg(feature = "cli")]
 pub mod record;
 #[cfg(feature = "cli")]

@@ -102,7 +102,7 @@ impl Finding {
         self.severity() == Severity::Damage
     }
 
-    /// Whether it is about a block of another engine that was read with a flipped bit restored: only those have a reason.
+    /// Whether it is about a block or record of another engine that was read with a flipped bit restored: only those have a reason.
     pub(crate) fn is_mended(&self) -> bool {
         self.is_foreign && !self.why.is_empty()
     }
@@ -113,7 +113,7 @@ impl Finding {
         let path = self.path.display();
         Some(match self.code.next() {
             Next::Nothing => return None,
-            _ if self.is_foreign && !self.is_mended() => return None,
+            next if self.is_foreign && !(self.is_mended() && next == Next::Doctor) => return None,
             _ if self.is_in_cluster_log() => "beach cluster remove --help".to_owned(),
             Next::Salvage => format!("beach-walDump salvage {path} -o {path}.salvaged"),
             Next::Doctor => format!("beach-sstDump doctor {path}"),

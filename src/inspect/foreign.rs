@@ -9,7 +9,7 @@
 
 mod check;
 mod doctor;
-mod records;
+pub mod records;
 mod table;
 pub(super) mod versions;
 
@@ -23,7 +23,9 @@ use super::finding::{Code, Finding};
 use super::view::StoreTable;
 use super::{FileType, identify, store};
 use crate::error::{Error, Result};
-use crate::format::foreign::content::{ForeignState, Undecodable};
+use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::record::{self, RecordPiece};
 use crate::format::foreign::{self, table::has_magic};
 use crate::format::keyspace::Keyspace;
@@ -223,14 +225,15 @@ impl ForeignStore {
             return Ok(());
         };
         let (mut state, mut notes) = (ForeignState::default(), ForeignNotes::default());
-        records::read(&*file, records::MANIFEST, &mut notes, &mut |it| state.apply(it.bytes))?;
+        records::read(&*file, records::RecordFile::manifest(Dialect::LevelDb), &mut notes, &mut |it| state.apply(ForeignEdit::decode(Dialect::LevelDb, it.bytes)?))?;
         self.findings = notes.findings;
-        if !self.findings.iter().any(Finding::is_damage) && !state.is_complete() {
+        let is_lost = |it: &Finding| it.is_damage() && !it.is_mended();
+ if !self.findings.iter().any(is_lost) && !state.is_complete(Dialect::LevelDb) {
             let what = "it ends before it says which files count";
             self.findings.push(finding(Code::ManifestCut, &path, what));
         }
-        self.comparator.clone_from(&state.comparator);
-        self.state = Some(state).filter(|_| !self.findings.iter().any(Finding::is_damage));
+        self.comparator.clone_from(&state.families[&0].comparator);
+        self.state = Some(state).filter(|_| !self.findings.iter().any(is_lost));
         self.manifest = Some(path);
         Ok(())
     }
@@ -242,13 +245,13 @@ impl ForeignStore {
             |code, name| finding(code, &dir.join(name), "it is missing, but the manifest names it");
         let mut found = Vec::new();
         for ((level, number), named) in
-            state.tables.iter().filter(|it| !tables.contains_key(&it.0.1))
+            state.families[&0].tables.iter().filter(|it| !tables.contains_key(&it.0.1))
         {
             let table = missing(Code::TableMissing, format!("{number:06}.ldb"));
             let (first, last) = (stored(&named.keys.0), stored(&named.keys.1));
             found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
         }
-        if let Some(number) = state.log.filter(|it| *it > 0 && !logs.contains_key(it)) {
+        if let Some(number) = state.families[&0].log.filter(|it| *it > 0 && !logs.contains_key(it)) {
             found.push(missing(Code::LogMissing, format!("{number:06}.log")));
         }
         if !found.is_empty() && tables.keys().next_back().copied() >= state.next_file {
@@ -261,7 +264,7 @@ impl ForeignStore {
 
     fn arrange(&mut self, mut tables: NumberedFiles, logs: NumberedFiles) -> Result<()> {
         let is_bytewise = self.other_order().is_none();
-        let mut named: Vec<_> = self.state.iter().flat_map(|state| &state.tables).collect();
+        let mut named: Vec<_> = self.state.iter().flat_map(|state| &state.families[&0].tables).collect();
         named.sort_by_key(|((level, number), _)| (*level, std::cmp::Reverse(*number)));
         for (position, ((level, number), named)) in named.into_iter().enumerate() {
             let Some(file) = tables.remove(number) else { continue };
@@ -276,7 +279,7 @@ impl ForeignStore {
             self.tables.push(ForeignTable::new(StoreTable { is_live, ..file })?);
         }
         for (number, file) in logs {
-            let counts = |it: &ForeignState| Some(number) >= it.log || number == it.previous_log;
+            let counts = |it: &ForeignState| Some(number) >= it.families[&0].log || number == it.previous_log;
             self.logs.push((file, self.state.as_ref().is_none_or(counts)));
         }
         Ok(())

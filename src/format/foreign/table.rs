@@ -144,7 +144,7 @@ fn snappy(packed: &[u8]) -> Option<Vec<u8>> {
     snap::raw::Decoder::new().decompress_vec(packed).ok()
 }
 
-fn zstd(mut packed: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn zstd(mut packed: &[u8]) -> Option<Vec<u8>> {
     let (mut decoder, mut content) = (FrameDecoder::new(), Vec::new());
     decoder.init(&mut packed).ok()?;
     while !decoder.is_finished() && content.len() <= SIZE_MAX {

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use super::{ForeignNotes, ForeignStore, finding, records};
 use crate::error::Result;
-use crate::format::foreign::content;
+use crate::format::foreign::batch::{ForeignBatch, ForeignOp};
+use crate::format::foreign::dialect::Dialect;
 use crate::format::table::TableMeta;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::CheckReport;
@@ -57,8 +58,8 @@ impl ForeignStore {
         }
         let mut sizes: Vec<u64> = tables().map(|table| table.size).collect();
         for (log, _) in self.logs.iter().filter(|(_, is_live)| *is_live) {
-            records::read(&**log, records::LOG, &mut notes, &mut |record| {
-                for (_, trailer, _) in content::batch(record.bytes)? {
+            records::read(&**log, records::RecordFile::log(Dialect::LevelDb, 0), &mut notes, &mut |record| {
+                for ForeignOp { trailer, .. } in ForeignBatch::decode(Dialect::LevelDb, record.bytes)?.ops() {
                     (survey.log_ops, last) = (survey.log_ops + 1, last.max(trailer.seqno()));
                 }
                 survey.log_bytes += record.size;

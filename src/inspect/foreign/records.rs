@@ -1,104 +1,362 @@
 //! The records of a log or manifest, past damage: after a bad piece, the next place where header and checksum fit is looked for.
+//!
+//! A log whose pieces have its number may be in a reused file, and end where the remains of an older log begin. There, bad bytes are
+//! damage only if something shows that they are no such remains.
 
 use super::{ForeignNotes, finding, known};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::foreign::content::Undecodable;
-use crate::format::foreign::record::{BLOCK_SIZE, HEADER_SIZE, RecordPiece, piece};
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::record::{self, BLOCK_SIZE, HEADER_SIZE, PieceRole, RecordPiece};
 use crate::format::foreign::table::SIZE_MAX;
 use crate::inspect::bytes::ByteUse;
-use crate::inspect::finding::Code;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::frames::{Hole, HoleClass};
 use crate::vfs::File;
 
-/// The codes for invalid bytes, a torn tail, and an intact record that cannot be read.
-pub(super) const LOG: [Code; 3] = [Code::LogHole, Code::LogTorn, Code::RecordUnreadable];
-pub(super) const MANIFEST: [Code; 3] =
-    [Code::ManifestHole, Code::ManifestTorn, Code::EditUnreadable];
+/// After so many findings in a file, one more stands for the rest.
+const FINDINGS_MAX: usize = 10_000;
+
+/// In one block, so many bad pieces are searched in vain for a flipped bit.
+const SEARCHES_MAX: usize = 16;
+
+/// What a file of records is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordFile {
+    /// Who wrote it.
+    pub dialect: Dialect,
+    /// A log, or else a manifest.
+    pub is_log: bool,
+    /// A log's number; if it is unknown, that of the first piece is taken.
+    pub number: Option<u64>,
+}
 
 /// An intact record.
+#[derive(Clone, Copy, Debug)]
+pub struct ForeignRecord<'a> {
+    /// Its content, unpacked.
+    pub bytes: &'a [u8],
+    /// Where its first piece begins.
+    pub offset: u64,
+    /// Its size in the file, with the headers of its pieces. If it is packed, its content may be larger.
+    pub size: u64,
+    /// The engine would not read it: LevelDB skips the rest of a block after damage, the others the rest of the file.
+    pub is_skipped: bool,
+    /// The lower half of its log's number, if its pieces have it.
+    pub log: Option<u32>,
+}
+
+/// A part of a log or manifest.
 #[derive(Debug)]
-pub(super) struct ForeignRecord<'a> {
-    pub(super) bytes: &'a [u8],
-    pub(super) offset: u64,
-    /// With the headers of its pieces.
-    pub(super) size: u64,
-    /// It begins after damage in the same block, whose rest LevelDB skips.
-    pub(super) is_skipped: bool,
+pub enum ForeignPart<'a> {
+    /// A batch or an edit.
+    Record(ForeignRecord<'a>),
+    /// A piece that is about the log itself.
+    Remark(PieceRole, ForeignRecord<'a>),
+    /// Bytes that are no record; or a piece with a flipped bit, before the record that is read with it.
+    Hole(Box<Hole>),
+    /// What an older log has left in the file: offset, size, and its number if a whole piece is left.
+    Remains(u64, u64, Option<u32>),
+    /// Zeros up to the end: offset and size.
+    Unused(u64, u64),
+}
+
+impl RecordFile {
+    pub(super) fn log(dialect: Dialect, number: u64) -> RecordFile {
+        RecordFile { dialect, is_log: true, number: Some(number) }
+    }
+
+    pub(super) fn manifest(dialect: Dialect) -> RecordFile {
+        RecordFile { dialect, is_log: false, number: None }
+    }
+
+    /// The finding for a record that is intact but malformed.
+    #[must_use]
+    pub fn unreadable(self, file: &dyn File, record: &ForeignRecord<'_>) -> Finding {
+        let code = if self.is_log { Code::RecordUnreadable } else { Code::EditUnreadable };
+        let what = "an intact record has invalid content";
+        finding(code, file.path(), what).at(record.offset, record.size)
+    }
+
+    /// Visits the parts in the first `size` bytes of the file, in their order.
+    ///
+    /// # Errors
+    /// Those of `visit`; [`Error::Unsupported`]; [`Error::Io`].
+    pub fn walk<E: From<Error>>(
+        self,
+        file: &dyn File,
+        size: u64,
+        visit: &mut dyn FnMut(ForeignPart<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let log = self.number.map(|number| number as u32);
+        let at = WalkState { log, header: HEADER_SIZE, ..WalkState::default() };
+        let mut walk = RecordWalk { file, source: self, size, visit, at };
+        (0..size).step_by(BLOCK_SIZE).try_for_each(|start| walk.block(start))?;
+        walk.end()
+    }
 }
 
 /// Visits each intact record, and counts the bytes outside of those that `visit` accepts.
 pub(super) fn read(
     file: &dyn File,
-    [hole, torn, unreadable]: [Code; 3],
+    source: RecordFile,
     notes: &mut ForeignNotes,
     visit: &mut dyn FnMut(ForeignRecord<'_>) -> Result<(), Undecodable>,
 ) -> Result<()> {
-    let report = |notes: &mut ForeignNotes, code, (from, to): (u64, u64), what: &str| {
-        notes.findings.push(finding(code, file.path(), what).at(from, to - from));
-        let what = if code == torn { ByteUse::LogDead } else { ByteUse::Damaged };
-        notes.overhead.add(what, to - from, 0);
-    };
-    let file_size = file.size()?;
-    // Where the last whole record ends, and the last byte that is not a reserved zero.
-    let (mut done, mut used) = (0, 0);
-    // Since that record: whether something was wrong that no crash explains, and whether the file has ended inside a piece.
-    let (mut is_damaged, mut is_cut) = (false, false);
-    let (mut bytes, mut begun) = (Vec::new(), None);
-    for start in (0..file_size).step_by(BLOCK_SIZE) {
-        let block = super::read(file, start, (file_size - start).min(BLOCK_SIZE as u64))?;
-        let filled = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        let (mut at, mut is_skipped) = (0, false);
-        while at < filled && at + HEADER_SIZE <= BLOCK_SIZE {
-            let offset = start + at as u64;
-            let (is_first, is_last, data) = match piece(&block[at..]) {
-                RecordPiece::Intact { is_first, is_last, data } => (is_first, is_last, data),
-                RecordPiece::Unknown(kind) => {
-                    let what = format!("a record of RocksDB or Pebble (type {kind})");
-                    return known::<()>(file, Err(Undecodable::Unknown(what))).map(drop);
-                }
-                bad => {
-                    is_cut |= !is_skipped
-                        && matches!(bad, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
-                    is_damaged |= !is_cut;
-                    (at, used, begun, is_skipped) = (at + 1, start + filled as u64, None, true);
-                    continue;
-                }
-            };
-            let follows = is_adjacent(used, offset);
-            at += HEADER_SIZE + data.len();
-            used = start + at as u64;
-            if is_first {
-                // Early versions of LevelDB left an empty first piece before a record.
-                let is_lost = begun.is_some() && !bytes.is_empty();
-                is_damaged |= is_lost || is_cut || !follows;
-                bytes.clear();
-                begun = Some((offset, is_skipped));
-            } else if !follows || begun.is_none() || bytes.len() > SIZE_MAX {
-                (is_damaged, begun) = (true, None);
-                continue;
+    let (size, limit) = (file.size()?, notes.findings.len() + FINDINGS_MAX);
+    let mut counted = 0;
+    source.walk::<Error>(file, size, &mut |part| {
+        let (what, size, found) = match part {
+            ForeignPart::Record(record) if known(file, visit(record))?.is_some() => {
+                counted += record.size;
+                return Ok(());
             }
-            bytes.extend_from_slice(data);
-            let Some((offset, is_skipped)) = begun.take_if(|_| is_last) else { continue };
-            match is_damaged {
-                true => report(notes, hole, (done, offset), "no intact record is here"),
-                false => notes.overhead.add(ByteUse::LogOverhead, offset - done, 0),
+            ForeignPart::Record(record) => {
+                (ByteUse::Damaged, record.size, Some(source.unreadable(file, &record)))
             }
-            let record = ForeignRecord { bytes: &bytes, offset, size: used - offset, is_skipped };
-            if known(file, visit(record))?.is_none() {
-                report(notes, unreadable, (offset, used), "an intact record has invalid content");
+            ForeignPart::Remark(..) => return Ok(()),
+            ForeignPart::Hole(hole) => match hole.class {
+                HoleClass::FlippedBit => (ByteUse::Damaged, 0, Some(hole.finding)),
+                HoleClass::TornTail => (ByteUse::LogDead, hole.size, Some(hole.finding)),
+                _ => (ByteUse::Damaged, hole.size, Some(hole.finding)),
+            },
+            ForeignPart::Remains(_, size, _) => (ByteUse::LogDead, size, None),
+            ForeignPart::Unused(_, size) => (ByteUse::LogUnused, size, None),
+        };
+        counted += size;
+        notes.overhead.add(what, size, 0);
+        match found {
+            Some(found) if notes.findings.len() < limit => notes.findings.push(found),
+            Some(Finding { code, offset, .. }) if notes.findings.len() == limit => {
+                let what = "the places from here on are too many to list";
+                notes.findings.push(Finding { offset, ..finding(code, file.path(), what) });
             }
-            (done, is_damaged, is_cut) = (used, false, false);
+            _ => {}
         }
-    }
-    if is_damaged {
-        report(notes, hole, (done, used), "no intact record is here");
-    } else if used > done {
-        report(notes, torn, (done, used), "it ends inside a record, as after a crash");
-    }
-    notes.overhead.add(ByteUse::LogUnused, file_size - used, 0);
+        Ok(())
+    })?;
+    notes.overhead.add(ByteUse::LogOverhead, size - counted, 0);
     Ok(())
 }
 
-/// Whether at most the padding of a block is between the end of a piece and this offset.
-fn is_adjacent(end: u64, offset: u64) -> bool {
-    end == offset || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - end < HEADER_SIZE as u64
+struct RecordWalk<'w, E> {
+    file: &'w dyn File,
+    source: RecordFile,
+    size: u64,
+    visit: &'w mut dyn FnMut(ForeignPart<'_>) -> Result<(), E>,
+    at: WalkState,
+}
+
+/// What a walk has seen so far.
+#[derive(Default)]
+struct WalkState {
+    log: Option<u32>,
+    /// The largest header: more than LevelDB's if the file may be reused.
+    header: usize,
+    /// Its records have no numbers, so a piece with one is only somebody's value.
+    is_plain: bool,
+    is_packed: bool,
+    is_skipped: bool,
+    /// Where the last whole record ends, the last byte that is not a reserved zero, and the last that is not of an older log.
+    done: u64,
+    used: u64,
+    own: u64,
+    /// Since that record: the worst that was seen, and the first older log.
+    doubt: WalkDoubt,
+    older: Option<u32>,
+    /// The record so far: its offset, whether it is skipped, its bytes, and its mended pieces.
+    begun: Option<(u64, bool)>,
+    bytes: Vec<u8>,
+    flips: Vec<Hole>,
+    has_record: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum WalkDoubt {
+    #[default]
+    None,
+    /// The file ends inside a piece.
+    Cut,
+    /// Bytes that are no piece of this log.
+    Invalid,
+    /// Neither a crash nor an older log explains it.
+    Damage,
+}
+
+impl<E: From<Error>> RecordWalk<'_, E> {
+    fn block(&mut self, start: u64) -> Result<(), E> {
+        let mut block = super::read(self.file, start, (self.size - start).min(BLOCK_SIZE as u64))?;
+        let filled = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        self.at.is_skipped &= self.source.dialect != Dialect::LevelDb;
+        // Whether a piece should begin here, or one is searched for.
+        let (mut at, mut is_due, mut searches) = (0, true, 0);
+        while at < filled && at + self.at.header <= BLOCK_SIZE {
+            let (offset, rest) = (start + at as u64, &mut block[at..]);
+            let found = if is_due { record::any_piece(rest) } else { record::piece(rest) };
+            if let RecordPiece::Intact { role, header, log, data } = found {
+                self.piece(offset, (role, header, log), data, None)?;
+                (at, is_due) = (at + header + data.len(), true);
+                continue;
+            }
+            if std::mem::take(&mut is_due) {
+                let is_cut = matches!(found, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
+                if searches < SEARCHES_MAX
+                    && let Some((byte, bit)) = record::mend(rest)
+                    && let RecordPiece::Intact { role, header, log, data } = record::piece(rest)
+                {
+                    self.piece(offset, (role, header, log), data, Some((offset + byte as u64, bit)))?;
+                    (at, is_due) = (at + header + data.len(), true);
+                    continue;
+                }
+                searches += 1;
+                self.bad(offset, rest, is_cut, start + filled as u64);
+            }
+            at += 1;
+        }
+        Ok(())
+    }
+
+    /// Notes that no piece is where one should be. The block has only zeros from `filled` on.
+    fn bad(&mut self, offset: u64, rest: &[u8], is_cut: bool, filled: u64) {
+        let at = &mut self.at;
+        let claimed = at.log.and_then(|log| record::claimed_size(rest, log));
+        let end = claimed.map(|size| offset + (at.header + size) as u64);
+        let doubt = match end {
+            _ if is_cut => WalkDoubt::Cut,
+            // An older log would have left more than this piece, and a piece at the start of every block.
+            Some(end) if end == self.size => WalkDoubt::Damage,
+            None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => WalkDoubt::Damage,
+            _ => WalkDoubt::Invalid,
+        };
+        if end.is_some() || doubt == WalkDoubt::Damage {
+            at.own = end.unwrap_or(filled).min(filled);
+        }
+        (at.doubt, at.used, at.begun, at.is_skipped) = (at.doubt.max(doubt), filled, None, true);
+    }
+
+    fn piece(
+        &mut self,
+        offset: u64,
+        (role, header, log): (PieceRole, usize, Option<u32>),
+        data: &[u8],
+        flipped: Option<(u64, u8)>,
+    ) -> Result<(), E> {
+        let part = if let PieceRole::Part { is_first, is_last } = role { Some((is_first, is_last)) } else { None };
+        if self.source.dialect == Dialect::LevelDb && (part.is_none() || log.is_some()) {
+            return self.refuse("a record of RocksDB or Pebble".into());
+        }
+        let (at, size) = (&mut self.at, header + data.len());
+        if !at.is_plain {
+            (at.log, at.header) = (at.log.or(log), at.header.max(header));
+            at.is_plain = part.is_some() && at.header == HEADER_SIZE;
+        }
+        // A piece that cannot be split moves to the next block if it does not fit.
+        let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
+        let follows = at.used == offset
+            || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding;
+        at.used = offset + size as u64;
+        if log != at.log.filter(|_| at.header > HEADER_SIZE) {
+            (at.doubt, at.older) = (at.doubt.max(WalkDoubt::Invalid), at.older.or(log));
+            (at.begun, at.is_skipped) = (None, true);
+            return Ok(());
+        }
+        let (is_first, is_last) = part.unwrap_or((true, true));
+        // Early versions of LevelDB left an empty first piece before a record.
+        let is_lost = if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
+        if is_lost || !follows || at.doubt > WalkDoubt::None && is_first {
+            (at.doubt, at.begun) = (WalkDoubt::Damage, None);
+            at.is_skipped |= self.source.dialect != Dialect::LevelDb;
+        }
+        at.own = at.used;
+        if is_first {
+            at.bytes.clear();
+            at.flips.clear();
+            at.begun = Some((offset, at.is_skipped));
+        } else if at.begun.is_none() {
+            return Ok(());
+        } else if at.bytes.len() > SIZE_MAX {
+            return self.refuse(format!("a record of more than {} MiB", SIZE_MAX >> 20));
+        }
+        at.bytes.extend_from_slice(data);
+        if flipped.is_some() {
+            let hole = self.hole(HoleClass::FlippedBit, (offset, self.at.used), flipped);
+            self.at.flips.push(hole);
+        }
+        self.at.begun.take_if(|_| is_last).map_or(Ok(()), |begun| self.record(role, begun))
+    }
+
+    /// Hands on the record that has just become whole, after the damage before and in it.
+    fn record(&mut self, role: PieceRole, (offset, is_skipped): (u64, bool)) -> Result<(), E> {
+        let is_after_damage = std::mem::take(&mut self.at.doubt) > WalkDoubt::None;
+        if is_after_damage {
+            self.report(HoleClass::Hole, (self.at.done, offset))?;
+        }
+        let RecordWalk { file, source, visit, at, .. } = self;
+        at.flips.drain(..).try_for_each(|hole| visit(ForeignPart::Hole(Box::new(hole))))?;
+        let is_first = !std::mem::replace(&mut at.has_record, true);
+        (at.done, at.older) = (at.used, None);
+        let log = at.log.filter(|_| at.header > HEADER_SIZE);
+        let record = ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
+        match role {
+            PieceRole::Part { .. } => {
+                // The piece that names the compression may be lost.
+                let may_be_packed = is_first && is_after_damage && source.dialect == Dialect::RocksDb;
+                let unpacked = (at.is_packed || may_be_packed).then(|| record::unpack(record.bytes));
+                at.is_packed |= matches!(unpacked, Some(Some(_)));
+                let bytes = match &unpacked {
+                    // No batch is empty.
+                    Some(unpacked) if at.is_packed => unpacked.as_deref().unwrap_or_default(),
+                    _ => record.bytes,
+                };
+                return visit(ForeignPart::Record(ForeignRecord { bytes, ..record }));
+            }
+            PieceRole::Compression => at.is_packed = known(*file, record::is_packed(record.bytes))?.unwrap_or(true),
+            PieceRole::Unknown(kind @ ..128) => return self.refuse(format!("a record of type {kind}")),
+            _ => {}
+        }
+        visit(ForeignPart::Remark(role, record))
+    }
+
+    fn end(mut self) -> Result<(), E> {
+        let WalkState { done, used, own, doubt, older, header, .. } = self.at;
+        let (own, is_damaged) = match header {
+            HEADER_SIZE => (used, doubt > WalkDoubt::Cut),
+            _ => (own.clamp(done, used), doubt == WalkDoubt::Damage),
+        };
+        if own > done {
+            self.report(if is_damaged { HoleClass::Hole } else { HoleClass::TornTail }, (done, own))?;
+        }
+        if used > own {
+            (self.visit)(ForeignPart::Remains(own, used - own, older))?;
+        }
+        if self.size > used {
+            (self.visit)(ForeignPart::Unused(used, self.size - used))?;
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, class: HoleClass, extent: (u64, u64)) -> Result<(), E> {
+        let hole = Box::new(self.hole(class, extent, None));
+        (self.visit)(ForeignPart::Hole(hole))
+    }
+
+    fn hole(&self, class: HoleClass, (offset, end): (u64, u64), flipped: Option<(u64, u8)>) -> Hole {
+        let (codes, what) = match class {
+            HoleClass::FlippedBit => ([Code::ManifestFlip, Code::LogFlip], "checksum mismatch"),
+            HoleClass::TornTail => {
+                ([Code::ManifestTorn, Code::LogTorn], "it ends inside a record, as after a crash")
+            }
+            _ => ([Code::ManifestHole, Code::LogHole], "no intact record is here"),
+        };
+        let why = flipped.map_or(String::new(), |(offset, bit)| {
+            format!("one flipped bit explains it (bit {bit} at {offset:#x}), so nothing is lost; test the memory and the disk")
+        });
+        let (code, size) = (codes[usize::from(self.source.is_log)], end - offset);
+        let finding = finding(code, self.file.path(), what).at(offset, size).because(why);
+        Hole { offset, size, class, finding, flipped, seqno_before: None, seqno_after: None }
+    }
+
+    fn refuse(&self, what: String) -> Result<(), E> {
+        Err(Error::Unsupported { path: self.file.path().into(), what }.into())
+    }
 }

@@ -11,7 +11,8 @@ use super::table::{ForeignTable, ForeignWalk};
 use super::{ForeignNotes, ForeignStore, records};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
-use crate::format::foreign::content;
+use crate::format::foreign::batch::{ForeignBatch, ForeignOp};
+use crate::format::foreign::dialect::Dialect;
 use crate::format::key::{self, Trailer};
 use crate::format::keyspace::Key;
 use crate::inspect::bytes::{ByteSums, ByteUse};
@@ -243,12 +244,12 @@ impl ForeignVersions {
         for (file, (log, is_live)) in (tables.len()..).zip(logs.iter()) {
             let notes = if *is_live { &mut *notes } else { &mut *unheard };
             let mut overhead = 0;
-            records::read(&**log, records::LOG, notes, &mut |record| {
+            records::read(&**log, records::RecordFile::log(Dialect::LevelDb, 0), notes, &mut |record| {
                 let skipped = record.is_skipped.then_some(Dead::BehindDamage);
                 let dead = if *is_live { skipped } else { Some(Dead::DroppedLog) };
-                let (ops, size) = (content::batch(record.bytes)?, record.size);
+                let (ops, size) = (ForeignBatch::decode(Dialect::LevelDb, record.bytes)?.ops(), record.size);
                 overhead += size;
-                for (position, (key, trailer, value)) in (0..).zip(ops) {
+                for (position, ForeignOp { key, trailer, value, .. }) in (0..).zip(ops) {
                     let (value_size, bytes) =
                         (value.len() as u64, (key.len() + value.len()) as u64);
                     overhead -= bytes;

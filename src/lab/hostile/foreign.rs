@@ -4,7 +4,9 @@ use std::path::Path;
 
 use super::DIR;
 use crate::Result;
-use crate::format::foreign::content::{self, ForeignState};
+use crate::format::foreign::batch::ForeignBatch;
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::record::{self, masked};
 use crate::format::foreign::table::{self, ForeignEntries};
 use crate::inspect::du::du_foreign;
@@ -13,9 +15,12 @@ use crate::vfs::sim::SimVfs;
 
 /// The bytes as a piece, a batch, an edit, a footer, and a block in each compression.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::piece(bytes), table::footer(bytes), ForeignState::default().apply(bytes));
-    if let Ok(ops) = content::batch(bytes) {
-        assert!(ops.map(|(key, _, value)| key.len() + value.len()).sum::<usize>() < bytes.len());
+    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), table::footer(bytes));
+    for dialect in [Dialect::LevelDb, Dialect::RocksDb, Dialect::Pebble] {
+        let _ = ForeignEdit::decode(dialect, bytes).map(|edit| ForeignState::default().apply(edit));
+        if let Ok(batch) = ForeignBatch::decode(dialect, bytes) {
+            assert!(batch.ops().map(|op| op.key.len() + op.value.len()).sum::<usize>() < bytes.len());
+        }
     }
     for compression in 0..=4 {
         let content = table::unpack(&block(bytes, compression)).ok();

@@ -1,0 +1,322 @@
+//! What is in a manifest's record: an edit; and the state that edits add up to.
+
+use std::collections::BTreeMap;
+
+use super::content::Undecodable::{self, Malformed, Unknown};
+use super::content::{NamedTable, family, number, sized, split_key};
+use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
+use crate::format::coding::ByteReader;
+
+/// Tags of RocksDB with this bit may be skipped; fields with the other may not.
+const SKIPPABLE_TAG: u64 = 1 << 13;
+const NEEDED_FIELD: u64 = 1 << 6;
+
+const VIRTUAL: &str = "virtual tables of Pebble";
+const BLOBS: &str = "blob files of Pebble";
+
+/// So many values in a blob file, with so many bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlobAmount {
+    /// Values.
+    pub count: u64,
+    /// Their bytes, with keys and headers.
+    pub size: u64,
+}
+
+/// One record of a manifest.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForeignEdit {
+    /// The column family that it is about.
+    pub family: u32,
+    /// It makes that family, with this name.
+    pub family_added: Option<String>,
+    /// It drops that family.
+    pub is_family_dropped: bool,
+    /// It is one of a group, of which so many follow.
+    pub group_rest: Option<u64>,
+    /// The store's name for itself.
+    pub id: Option<String>,
+    /// See [`ForeignFamily`].
+    pub comparator: Option<String>,
+    /// See [`ForeignFamily`].
+    pub log: Option<u64>,
+    /// See [`ForeignState`].
+    pub previous_log: Option<u64>,
+    /// See [`ForeignState`].
+    pub log_to_keep: Option<u64>,
+    /// See [`ForeignState`].
+    pub next_file: Option<u64>,
+    /// See [`ForeignState`].
+    pub last_seqno: Option<u64>,
+    /// Level and number of each.
+    pub tables_removed: Vec<(u8, u64)>,
+    /// The same, and what is known of each.
+    pub tables_added: Vec<((u8, u64), NamedTable)>,
+    /// Blob files by number.
+    pub blobs_added: Vec<(u64, BlobAmount)>,
+    /// What has become garbage in blob files.
+    pub garbage: Vec<(u64, BlobAmount)>,
+    /// Logs by number, and up to where each is synced.
+    pub logs_tracked: Vec<(u64, Option<u64>)>,
+    /// Logs below this number are not tracked any longer.
+    pub logs_tracked_from: Option<u64>,
+    /// The tags that say nothing about what a read returns.
+    pub other_tags: Vec<u64>,
+}
+
+impl ForeignEdit {
+    /// The edit in a record.
+    ///
+    /// # Errors
+    /// If any part of it cannot be read.
+    pub fn decode(dialect: Dialect, record: &[u8]) -> Result<ForeignEdit, Undecodable> {
+        let (mut edit, reader) = (ForeignEdit::default(), &mut ByteReader::new(record));
+        while !reader.is_empty() {
+            edit.read(dialect, number(reader)?, reader)?;
+        }
+        Ok(edit)
+    }
+
+    fn read(&mut self, dialect: Dialect, tag: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
+        match (dialect, tag) {
+            (_, 1) => self.comparator = Some(name(reader)?),
+            (_, 2) => self.log = Some(number(reader)?),
+            (_, 3) => self.next_file = Some(number(reader)?),
+            (_, 4) => self.last_seqno = Some(number(reader)?),
+            (_, 5) => self.other_tags.push(level(reader).and_then(|_| sized(reader)).and(Ok(tag))?),
+            (_, 6) => self.tables_removed.push((level(reader)?, number(reader)?)),
+            (_, 7) | (RocksDb | Pebble, 100 | 102 | 103) | (Pebble, 104) => {
+                self.table(dialect, tag, reader)?;
+            }
+            (_, 9) => self.previous_log = Some(number(reader)?),
+            (LevelDb, _) => return Err(Unknown(format!("an edit of RocksDB or Pebble (tag {tag})"))),
+            (Pebble, 10) => {
+                // Where a range was cut out: two keys and two numbers. The tables that this changed are named as well.
+                sized(reader).and_then(|_| sized(reader))?;
+                number(reader).and_then(|_| number(reader))?;
+                self.other_tags.push(tag);
+            }
+            (Pebble, 105 | 106) => return Err(Unknown(VIRTUAL.into())),
+            (Pebble, 107 | 108) => return Err(Unknown(BLOBS.into())),
+            (Pebble, 11) => self.other_tags.push(level(reader).and_then(|_| number(reader)).and(Ok(tag))?),
+            (RocksDb, 10) => self.log_to_keep = Some(number(reader)?),
+            (RocksDb, 200) => self.family = family(reader)?,
+            (RocksDb, 201) => self.family_added = Some(name(reader)?),
+            (RocksDb, 202) => self.is_family_dropped = true,
+            (RocksDb, 203) => self.other_tags.push(number(reader).and(Ok(tag))?),
+            (RocksDb, 300) => self.group_rest = Some(number(reader)?),
+            (RocksDb, 400 | 8194) => self.blobs_added.push(blobs(reader, 2)?),
+            (RocksDb, 401 | 8195) => self.garbage.push(blobs(reader, 0)?),
+            (RocksDb, 8193) => self.id = Some(name(reader)?),
+            (RocksDb, 8196) => self.logs_tracked.push(tracked_log(reader)?),
+            (RocksDb, 8197) => self.logs_tracked_from = Some(number(reader)?),
+            (RocksDb, 8199 | 8200) => self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?))?,
+            (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => self.other_tags.push(sized(reader).and(Ok(tag))?),
+            _ => return Err(Unknown(format!("an edit with tag {tag}"))),
+        }
+        Ok(())
+    }
+
+    fn table(&mut self, dialect: Dialect, tag: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
+        let place = (level(reader)?, number(reader)?);
+        let path = if tag == 102 { number(reader)? } else { 0 };
+        let (size, has_range_keys) = (number(reader)?, tag == 104);
+        let has_four_keys = has_range_keys && reader.u8().ok_or(Malformed)? & 1 == 1;
+        let mut key = || Ok(split_key(sized(reader)?).ok_or(Malformed)?.0.to_vec());
+        let keys = (key()?, key()?);
+        if has_four_keys {
+            key().and_then(|_| key())?;
+        }
+        let seqnos = if tag == 7 { None } else { Some((number(reader)?, number(reader)?)) };
+        let mut table = NamedTable { size, keys, seqnos, path, has_range_keys, ..NamedTable::default() };
+        while tag >= 103 && let field @ (0 | 2..) = number(reader)? {
+            let mut content = || sized(reader).map(ByteReader::new);
+            match (dialect, field) {
+                (RocksDb, 3) => self.log_to_keep = Some(content()?.u64().ok_or(Malformed)?),
+                (RocksDb, 4) => table.oldest_blob = Some(number(&mut content()?)?).filter(|it| *it > 0),
+                (RocksDb, 16) => table.lacks_times = content()?.u8() == Some(0),
+                (RocksDb, 65) => table.path = number(&mut content()?)?,
+                (Pebble, 66..=68 | 71) => return Err(Unknown(VIRTUAL.into())),
+                (Pebble, 69 | 70) => return Err(Unknown(BLOBS.into())),
+                _ => skip(field, reader)?,
+            }
+        }
+        self.tables_added.push((place, table));
+        Ok(())
+    }
+}
+
+fn level(reader: &mut ByteReader<'_>) -> Result<u8, Undecodable> {
+    Ok(number(reader).ok().filter(|level| *level < 100).ok_or(Malformed)? as u8)
+}
+
+/// A name that is safe to print.
+fn name(reader: &mut ByteReader<'_>) -> Result<String, Undecodable> {
+    let bytes = sized(reader)?;
+    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains(char::is_control));
+    Ok(text.map_or_else(|| bytes.escape_ascii().to_string(), str::to_owned))
+}
+
+fn skip(field: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
+    match field & NEEDED_FIELD {
+        0 => sized(reader).map(drop),
+        _ => Err(Unknown(format!("an edit with field {field}"))),
+    }
+}
+
+/// A blob file's number and an amount; so many sized bytes about its checksum follow, then fields.
+fn blobs(reader: &mut ByteReader<'_>, skipped: usize) -> Result<(u64, BlobAmount), Undecodable> {
+    let found = (number(reader)?, BlobAmount { count: number(reader)?, size: number(reader)? });
+    (0..skipped).try_for_each(|_| sized(reader).map(drop))?;
+    while let field @ 1.. = number(reader)? {
+        skip(field, reader)?;
+    }
+    Ok(found)
+}
+
+fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), Undecodable> {
+    let (log, mut synced) = (number(reader)?, None);
+    loop {
+        match number(reader)? {
+            1 => return Ok((log, synced)),
+            2 => synced = Some(number(reader)?),
+            field => return Err(Unknown(format!("a tracked log with field {field}"))),
+        }
+    }
+}
+
+/// What a manifest says of a column family. LevelDB and Pebble have only number 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForeignFamily {
+    /// Its name; that of number 0 is `default`.
+    pub name: String,
+    /// The name of the order of its keys.
+    pub comparator: Option<String>,
+    /// Its operations count in the logs from this number on.
+    pub log: Option<u64>,
+    /// The tables by level and number.
+    pub tables: BTreeMap<(u8, u64), NamedTable>,
+    /// What is in each blob file, and what of that is garbage.
+    blobs: BTreeMap<u64, (BlobAmount, BlobAmount)>,
+}
+
+impl ForeignFamily {
+    /// The blob files that count: number, content, garbage. RocksDB removes those that are older than all that tables refer to.
+    pub fn blobs(&self) -> impl Iterator<Item = (u64, BlobAmount, BlobAmount)> {
+        let oldest = self.tables.values().filter_map(|table| table.oldest_blob).min();
+        let kept = oldest.into_iter().flat_map(|oldest| self.blobs.range(oldest..));
+        kept.map(|(number, (all, garbage))| (*number, *all, *garbage))
+    }
+
+    fn add(&mut self, edit: ForeignEdit) {
+        self.comparator = edit.comparator.or(self.comparator.take());
+        self.log = self.log.max(edit.log);
+        // An edit may add and remove the same table: removals come first.
+        edit.tables_removed.iter().for_each(|place| drop(self.tables.remove(place)));
+        self.tables.extend(edit.tables_added);
+        self.blobs.extend(edit.blobs_added.iter().map(|it| (it.0, (it.1, BlobAmount::default()))));
+        for (number, more) in edit.garbage {
+            let Some((all, garbage)) = self.blobs.get_mut(&number) else { continue };
+            garbage.count = garbage.count.saturating_add(more.count);
+            garbage.size = garbage.size.saturating_add(more.size);
+            if garbage.count >= all.count {
+                self.blobs.remove(&number);
+            }
+        }
+    }
+}
+
+/// The sum of a manifest's edits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForeignState {
+    /// By number, without those that were dropped. Number 0 is always there.
+    pub families: BTreeMap<u32, ForeignFamily>,
+    /// One earlier log that counts; 0 for none.
+    pub previous_log: u64,
+    /// RocksDB needs no log below this number, not even for a prepared transaction.
+    pub log_to_keep: Option<u64>,
+    /// The first file number that was not used.
+    pub next_file: Option<u64>,
+    /// The last sequence number when the last edit was written.
+    pub last_seqno: Option<u64>,
+    /// The logs that RocksDB tracks, and up to where each is synced.
+    pub tracked_logs: BTreeMap<u64, Option<u64>>,
+    tracked_from: u64,
+    /// The edits of a group that is not whole yet.
+    group: Vec<ForeignEdit>,
+}
+
+impl Default for ForeignState {
+    fn default() -> ForeignState {
+        let family = ForeignFamily { name: "default".into(), ..ForeignFamily::default() };
+        ForeignState {
+            families: [(0, family)].into(),
+            previous_log: 0,
+            log_to_keep: None,
+            next_file: None,
+            last_seqno: None,
+            tracked_logs: BTreeMap::new(),
+            tracked_from: 0,
+            group: Vec::new(),
+        }
+    }
+}
+
+impl ForeignState {
+    /// Adds an edit; one of a group once the group is whole.
+    ///
+    /// # Errors
+    /// If it breaks off a group, or it or its group does not fit the families. The state is unreliable from then on.
+    pub fn apply(&mut self, edit: ForeignEdit) -> Result<(), Undecodable> {
+        let expected = self.group.last().and_then(|last| last.group_rest?.checked_sub(1));
+        let fits = expected.is_none() || expected == edit.group_rest;
+        if !fits {
+            self.group.clear();
+        }
+        let is_last = edit.group_rest.is_none_or(|rest| rest == 0);
+        self.group.push(edit);
+        if is_last {
+            std::mem::take(&mut self.group).into_iter().try_for_each(|edit| self.add(edit))?;
+        }
+        if fits { Ok(()) } else { Err(Malformed) }
+    }
+
+    /// The number of edits that do not count because their group is not whole.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.group.len()
+    }
+
+    /// Whether it has what the engine needs to open the store.
+    #[must_use]
+    pub fn is_complete(&self, dialect: Dialect) -> bool {
+        // Pebble leaves out a log number of 0.
+        let has_log = dialect == Pebble || self.families.values().any(|it| it.log.is_some());
+        has_log && self.next_file.is_some() && self.last_seqno.is_some()
+    }
+
+    fn add(&mut self, mut edit: ForeignEdit) -> Result<(), Undecodable> {
+        self.previous_log = edit.previous_log.unwrap_or(self.previous_log);
+        self.log_to_keep = self.log_to_keep.max(edit.log_to_keep);
+        self.next_file = edit.next_file.or(self.next_file);
+        self.last_seqno = self.last_seqno.max(edit.last_seqno);
+        for (log, synced) in edit.logs_tracked.iter().filter(|it| it.0 >= self.tracked_from) {
+            let known = self.tracked_logs.entry(*log).or_default();
+            *known = (*known).max(*synced);
+        }
+        if let Some(from) = edit.logs_tracked_from.filter(|from| *from > self.tracked_from) {
+            (self.tracked_logs, self.tracked_from) = (self.tracked_logs.split_off(&from), from);
+        }
+        let (number, is_known) = (edit.family, self.families.contains_key(&edit.family));
+        match (edit.family_added.take(), edit.is_family_dropped) {
+            (None, false) => {}
+            (Some(name), false) if !is_known => {
+                self.families.insert(number, ForeignFamily { name, ..ForeignFamily::default() });
+            }
+            (None, true) if number > 0 => return self.families.remove(&number).map(drop).ok_or(Malformed),
+            _ => return Err(Malformed),
+        }
+        self.families.get_mut(&number).ok_or(Malformed)?.add(edit);
+        Ok(())
+    }
+}
