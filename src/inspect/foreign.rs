@@ -12,6 +12,7 @@ mod doctor;
 pub mod records;
 mod table;
 pub(super) mod versions;
+pub mod written;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,7 @@
 
 mod check;
 mod edits;
+mod foreign;
 mod html;
 mod life;
 mod summarize;
@@ -12,13 +13,13 @@ use std::path::{Path, PathBuf};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde::Serialize;
 
-use super::Dump;
+use super::{Dump, journal};
 use crate::FileNumber;
 use crate::cli::{CommandError, Common, Outcome, Output, fields, finding, plural};
 use crate::inspect::frames::Expect;
 use crate::inspect::manifest::history::{HistoryTotals, ManifestHistory, MissingEdits, Moment};
 use crate::inspect::manifest::{ManifestItem, read_manifest};
-use crate::inspect::{State, store};
+use crate::inspect::{FileKind, State, store};
 use crate::vfs::{Access, File, Vfs};
 use tree::StoreVersion;
 
@@ -27,6 +28,8 @@ use tree::StoreVersion;
 /// For a directory, show its current manifest; the commands also read older manifests, if they still
 /// exist, since edits are numbered over the store's lifetime. DIR|FILE defaults to $BEACH_DB. Exit status
 /// 3 if anything is damaged; a torn tail, which a crash may leave, is shown but does not count as damage.
+///
+/// Manifests and directories of LevelDB, RocksDB and Pebble are shown too, under any name; of the commands, only lsm takes them.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-manifest", subcommand_precedence_over_arg = true)]
 pub(crate) struct ManifestArgs {
@@ -131,6 +134,14 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> Outcome {
         let what = "DIR|FILE and options go after the command, as in: beach-manifest lsm shop";
         return Err(CommandError::Usage(what.to_owned()));
     }
+    if let ManifestVerb::Lsm { at, target } = verb {
+        let (mut dump, mut counts) = (Dump::new(out), EditCounts::default());
+        if dump.journals(target.path()?, (FileKind::Manifest, false), |dump, manifest, _| {
+            foreign::dump(dump, manifest, (*at, false), &mut counts)
+        })? {
+            return dump.end(counts);
+        }
+    }
     let dump = &mut Dump::new(out);
     match verb {
         ManifestVerb::Lsm { at, target } => tree::lsm(dump, target, *at),
@@ -145,6 +156,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> Outcome {
 /// Opens the history of a store or of one manifest.
 fn open(dump: &Dump<'_>, target: &HistoryArgs) -> Outcome<ManifestHistory> {
     let path = target.path()?;
+    journal::refuse(path, "every command but lsm")?;
     if store::is_dir(&dump.vfs, path) {
         return Ok(ManifestHistory::of_store(&dump.vfs, path)?);
     }
@@ -237,8 +249,17 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> Outcome {
     let mut dump = Dump::new(out);
     let mut counts = EditCounts::default();
     let mut is_found = false;
+    for path in &paths {
+        // Each foreign manifest numbers its own edits.
+        let wanted = (FileKind::Manifest, args.history && args.at.is_none());
+        if dump.journals(path, wanted, |dump, manifest, _| {
+            foreign::dump(dump, manifest, (args.at, true), &mut counts)
+        })? {
+            is_found = args.at.is_some();
+            continue;
+        }
     dump.all(
-        &paths,
+        std::slice::from_ref(path),
         |live| {
             let current = live.manifest.map(|path| (path, live.manifest_expect));
             let Some((path, _)) = current.as_ref().filter(|_| whole) else {
@@ -260,6 +281,7 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> Outcome {
             one(dump, file, &expect, args.at, &mut counts, &mut is_found)
         },
     )?;
+    }
     if let Some(at) = args.at.filter(|_| !is_found && !dump.is_cut) {
         dump.out.finish()?;
         return Err(tree::no_such_edit(Some(at)));

@@ -4,6 +4,7 @@
 //! be read, the error goes to standard error and the dump continues with the next file; the exit
 //! status is the most important one. NDJSON then has no summary line.
 
+mod journal;
 mod manifest;
 mod table;
 mod wal;

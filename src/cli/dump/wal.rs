@@ -1,13 +1,14 @@
 //! `beach-walDump`.
 
 mod follow;
+mod foreign;
 mod print;
 mod window;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::cli::dump::parse_offset;
+use crate::cli::dump::{journal, parse_offset};
 use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::dump::wal::window::LogWindow;
 use crate::cli::{ByteString, CommandError, Common, Dump, Outcome, Output, Status, fields, plural};
@@ -24,6 +25,8 @@ use crate::vfs::{Access, File, Vfs};
 ///
 /// For a directory, show its live logs; those that were flushed are kept for a while, see --old and --since. Exit status 3 if anything is damaged; a torn tail, which a
 /// crash may leave, is shown but does not count as damage.
+///
+/// Logs and directories of LevelDB, RocksDB and Pebble are shown too, under any name; they have no times, and cannot be followed.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(
     name = "beach-walDump",
@@ -93,20 +96,36 @@ pub(crate) enum WalVerb {
 pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
     match &args.verb {
         Some(WalVerb::Salvage { bad, out: good, dry_run }) => {
+            journal::refuse(bad, "salvage")?;
             return salvage(bad, good.as_deref().filter(|_| !dry_run), out);
         }
-        Some(WalVerb::At { file, offset }) => return at(file, *offset, out),
+        Some(WalVerb::At { file, offset }) => {
+ journal::refuse(file, "at")?;
+ return at(file, *offset, out);
+}
         None => {}
     }
     let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;
     let mut filter = RecordFilter::new(args.window, key, args.ops);
+    if args.window.since.or(args.window.until).is_some() {
+        args.paths.iter().try_for_each(|path| journal::refuse(path, "selecting by time"))?;
+    }
     if args.follow || args.tail {
+        args.paths.iter().try_for_each(|path| journal::refuse(path, "following"))?;
         return follow::follow(args, &mut filter, out);
     }
     let mut dump = Dump::new(out);
     let mut all = LogTotals::default();
     let mut missing_upto = None;
+    let mut open = foreign::OpenTransactions::new();
     for path in &args.paths {
+        if dump.journals(path, (FileKind::Wal, args.wants_old_logs()), |dump, log, store| {
+            let totals = foreign::dump(dump, (log, store.state.as_ref()), &mut filter, &mut open)?;
+            add(&mut all, &totals);
+            Ok(totals.damaged == 0)
+        })? {
+            continue;
+        }
         let mut one = |dump: &mut Dump<'_>, file: &dyn File, expect: Expect| {
             dump_log(dump, (file, &expect), &mut filter, &mut all)
         };

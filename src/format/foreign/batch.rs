@@ -77,7 +77,7 @@ impl<'a> ForeignBatch<'a> {
         while let Some(item) = trial.item()? {
             found += u64::from(matches!(item, BatchItem::Op(_)));
         }
-        if found == count.into() && !trial.is_prepared { Ok(batch) } else { Err(Malformed) }
+        if found == u64::from(count) && !trial.is_prepared { Ok(batch) } else { Err(Malformed) }
     }
 
     /// After a [`BatchItem::Commit`]: gives the next numbers to the transaction's operations, and returns the first of them.

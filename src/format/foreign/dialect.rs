@@ -32,6 +32,22 @@ pub enum ForeignKind {
     TimedValue,
 }
 
+impl ForeignKind {
+    /// Its name in JSON; dumps print it in capitals.
+    #[must_use]
+    pub fn id(self) -> &'static str {
+        match self {
+            ForeignKind::Value => "put",
+            ForeignKind::Deletion => "del",
+            ForeignKind::Merge => "merge",
+            ForeignKind::RangeDeletion => "del_range",
+            ForeignKind::Blob => "blob",
+            ForeignKind::Columns => "columns",
+            ForeignKind::TimedValue => "put_timed",
+        }
+    }
+}
+
 impl Dialect {
     /// Its name for people.
     #[must_use]

@@ -287,6 +287,13 @@ impl ForeignState {
         self.group.len()
     }
 
+    /// Whether the engine would read the log with this number.
+    #[must_use]
+    pub fn needs(&self, log: u64) -> bool {
+        let first = self.families.values().map(|family| family.log).min().flatten();
+        Some(log) >= self.log_to_keep.filter(|it| *it > 0).or(first) || log == self.previous_log
+    }
+
     /// Whether it has what the engine needs to open the store.
     #[must_use]
     pub fn is_complete(&self, dialect: Dialect) -> bool {

@@ -149,6 +149,6 @@ fn content(edit: &Edit) -> impl Serialize {
     )
 }
 
-fn some<T>(items: impl Iterator<Item = T>) -> Option<Vec<T>> {
+pub(super) fn some<T>(items: impl Iterator<Item = T>) -> Option<Vec<T>> {
     Some(items.collect::<Vec<_>>()).filter(|items| !items.is_empty())
 }

@@ -162,14 +162,14 @@ fn concerns(op: &Op<'_>, key: &[u8]) -> bool {
 /// Selects the records in a window, or with a key, or both; damage and gaps are always shown.
 #[derive(Debug)]
 pub(super) struct RecordFilter {
-    window: LogWindow,
-    key: Option<Vec<u8>>,
+    pub(super) window: LogWindow,
+    pub(super) key: Option<Vec<u8>>,
     /// Whether the operations of a shown record are listed.
-    with_ops: bool,
+    pub(super) with_ops: bool,
     /// Whether the last record was in the window.
     reached: bool,
     /// Batches shown.
-    shown: u64,
+    pub(super) shown: u64,
 }
 
 impl RecordFilter {

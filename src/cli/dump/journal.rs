@@ -1,0 +1,129 @@
+//! What the dumps of foreign logs and manifests share.
+
+use std::path::Path;
+
+use super::verdict;
+use crate::Error;
+use crate::cli::{ByteString, CommandError, Dump, Outcome, Status, fields, finding};
+use crate::format::foreign::dialect::Dialect;
+use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
+use crate::inspect::foreign::written::{ForeignJournal, ForeignJournals};
+use crate::inspect::frames::Hole;
+use crate::inspect::wal::LogTotals;
+use crate::inspect::{FileKind, Finding};
+use crate::vfs::os::OsVfs;
+
+/// Refuses a foreign log, manifest or directory: `what` is only for BeachDB's own.
+pub(super) fn refuse(path: &Path, what: &str) -> Outcome<()> {
+    let Some(found) = ForeignJournals::of(&OsVfs, path)? else { return Ok(()) };
+    let engines = found.files.first().map_or("another engine".to_owned(), engines);
+    let detail = format!("{engines} wrote it, and {what} is only for BeachDB's own");
+    let expected = if crate::inspect::store::is_dir(&OsVfs, path) { "store" } else { "file" };
+    Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
+}
+
+/// `LevelDB, RocksDB or Pebble`.
+fn engines(journal: &ForeignJournal) -> String {
+    let names: Vec<_> = journal.engines.iter().map(|it| it.name()).collect();
+    names.join(" or ").replacen(" or ", ", ", names.len().saturating_sub(2))
+}
+
+impl Dump<'_> {
+    /// Dumps the foreign files of this kind that a path stands for, old ones too if they are wanted. Returns whether the path is
+    /// dealt with; if not, it is BeachDB's or nobody's.
+    pub(super) fn journals(
+        &mut self,
+        path: &Path,
+        (kind, with_old): (FileKind, bool),
+        mut one: impl FnMut(&mut Dump<'_>, &ForeignJournal, &ForeignJournals) -> Outcome<bool>,
+    ) -> Outcome<bool> {
+        let all = match ForeignJournals::of(&self.vfs, path) {
+            Ok(None) => return Ok(false),
+            Ok(Some(all)) => all,
+            Err(error) => return self.failed(error).map(|()| true),
+        };
+        let is_wanted = |it: &&ForeignJournal| it.source.is_log == (kind == FileKind::Wal);
+        if let [other] = &all.files[..] && !is_wanted(&other) && other.file.path() == path {
+            let (what, tool) =
+                if other.source.is_log { ("log", "beach-walDump") } else { ("manifest", "beach-manifest") };
+            let detail = format!("it is a {what} of {}; run: {tool} {}", engines(other), path.display());
+            let error = Error::NotOurs { path: path.to_owned(), expected: kind.name(), detail };
+            return self.failed(error).map(|()| true);
+        }
+        let wanted = || all.files.iter().filter(is_wanted).filter(|it| it.is_live || with_old);
+        // A file that is dumped shows its own damage.
+        let is_elsewhere = |found: &&Finding| wanted().all(|it| it.file.path() != found.path);
+        for found in all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere) {
+            self.status = self.status.combine(Status::Damage);
+            self.out.error(found);
+            self.finding(Some(found))?;
+        }
+        for journal in wanted() {
+            self.out.engine = if let [only] = journal.engines[..] { Some(only.id()) } else { None };
+            match one(self, journal, &all) {
+                Ok(is_sound) => self.read(is_sound),
+                Err(CommandError::Engine(error)) => self.failed(error)?,
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Prints the first line about a file, and returns its size.
+    pub(super) fn journal_header(&mut self, journal: &ForeignJournal) -> Outcome<u64> {
+        let (path, size, number) = (journal.file.path(), journal.file.size()?, journal.source.number);
+        let kind = if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest };
+        let ids: Vec<_> = journal.engines.iter().copied().map(Dialect::id).collect();
+        let old = (!journal.is_live).then_some(true);
+        self.out.report(fields!("header", path: ByteString::of(path), kind, size, number, engines: ids, old))?;
+        let number = number.map_or(String::new(), |number| format!(" {number}"));
+        let (path, old) = (path.display(), old.map_or("", |_| "old "));
+        self.out.line(format!("{path}: {old}{kind}{number} of {}, {size} bytes", engines(journal)))?;
+        Ok(size)
+    }
+
+    /// Prints and counts a part that is no record.
+    pub(super) fn between_records(&mut self, part: &ForeignPart<'_>, totals: &mut LogTotals) -> Outcome<()> {
+        match *part {
+            ForeignPart::Hole(ref hole) => self.counted_hole(hole, totals),
+            ForeignPart::Unused(offset, size) => self.unused(offset, size),
+            ForeignPart::Remains(offset, size, log) => {
+                self.out.report(fields!("remains", offset, size, log))?;
+                let what = log.map_or("an earlier use of the file, or a crash".to_owned(), |log| format!("log {log}, which had this file before"));
+                self.out.line(format!("{offset:#010x} {size:>8} left by {what}"))
+            }
+            ForeignPart::Record(_) | ForeignPart::Remark(..) => Ok(()),
+        }
+    }
+
+    pub(super) fn counted_hole(&mut self, hole: &Hole, totals: &mut LogTotals) -> Outcome<()> {
+        totals.damaged += u64::from(hole.is_damage());
+        totals.torn += u64::from(!hole.is_damage());
+        totals.ops_missing += hole.ops_missing().unwrap_or(0);
+        self.hole(hole)?;
+        self.finding(Some(&hole.finding))
+    }
+
+    /// Prints the line of a record, with `content` as its text; or its object, of the kind `t`, with `more` fields.
+    pub(super) fn record(
+        &mut self,
+        (record, damage): (&ForeignRecord<'_>, Option<&Finding>),
+        content: std::fmt::Arguments<'_>,
+        (t, more): (&str, impl serde::Serialize),
+    ) -> Outcome<()> {
+        let ForeignRecord { offset, size, is_skipped, .. } = *record;
+        self.out.report(fields!(
+            t,
+            offset,
+            size,
+            synced_upto: 0,
+            ..more,
+            skipped: is_skipped.then_some(true),
+            ..damage: finding::damage(damage),
+        ))?;
+        let skipped = if is_skipped { "; its engine skips it after the damage" } else { "" };
+        let verdict = damage.map_or(String::new(), |found| format!("  {}", verdict(found)));
+        self.out.line(format_args!("{offset:#010x} {size:>8} {content}{skipped}{verdict}"))?;
+        self.finding(damage)
+    }
+}

@@ -1,0 +1,196 @@
+//! Prints a manifest of LevelDB, RocksDB or Pebble: its edits, and the version that they add up to.
+
+use serde::Serialize;
+
+use super::edits::some;
+use super::{EditCounts, tree};
+use crate::cli::dump::verdict;
+use crate::cli::{ByteString, CommandError, Dump, Outcome, TextTable, fields, plural, size};
+use crate::format::foreign::content::NamedTable;
+use crate::format::foreign::edit::{BlobAmount, ForeignEdit, ForeignState};
+use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
+use crate::inspect::foreign::written::ForeignJournal;
+use crate::inspect::frames::HoleClass;
+use crate::inspect::wal::LogTotals;
+use crate::inspect::{Code, Finding};
+
+/// Dumps the edits up to `at`, unless only the version after them is wanted; returns whether the manifest is sound.
+pub(super) fn dump(
+    dump: &mut Dump<'_>,
+    journal: &ForeignJournal,
+    (at, with_edits): (Option<u64>, bool),
+    counts: &mut EditCounts,
+) -> Outcome<bool> {
+    let (file, mut state, mut totals) = (&*journal.file, ForeignState::default(), LogTotals::default());
+    // The last edit that was applied and where it ends; none is after one that is lost.
+    let (mut last, mut end, mut is_partial) = (0, 0, false);
+    let size = dump.journal_header(journal)?;
+    journal.source.walk::<CommandError>(file, size, &mut |part| {
+        let record = match part {
+            _ if at == Some(last) => return Ok(()),
+            ForeignPart::Record(record) => record,
+            part => {
+                is_partial |= matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole);
+                return dump.between_records(&part, &mut totals);
+            }
+        };
+        let edit = journal.decode(|engine| ForeignEdit::decode(engine, record.bytes))?;
+        let is_sound = edit.clone().is_some_and(|edit| is_partial || state.apply(edit).is_ok());
+        let damage = (!is_sound).then(|| journal.source.unreadable(file, &record));
+        (totals.frames, totals.damaged) = (totals.frames + 1, totals.damaged + u64::from(!is_sound));
+        is_partial |= !is_sound;
+        if !is_partial {
+            (last, end) = (last + 1, record.offset + record.size);
+        }
+        if with_edits || !is_sound {
+            let edit = edit.unwrap_or_default();
+            self::edit(dump, (&record, damage.as_ref()), (!is_partial).then_some(last), &edit)?;
+        }
+        Ok(())
+    })?;
+    if at.is_some_and(|at| at != last || at == 0) {
+        dump.out.finish()?;
+        return Err(tree::no_such_edit(at));
+    }
+    if at.is_none() && !is_partial && !journal.engines.iter().any(|it| state.is_complete(*it)) {
+        let cut = Finding::new(Code::ManifestCut, file.path(), "it ends before it says which files count");
+        totals.damaged += 1;
+        dump.out.line(format!("{size:#010x} {:>8} {}", 0, verdict(&cut)))?;
+        dump.finding(Some(&Finding { is_foreign: true, ..cut }))?;
+    }
+    version(dump, &state, (last, end, is_partial))?;
+    dump.end_of_file(file.path(), &plural(totals.frames, "edit"), totals.damaged)?;
+    counts.edits += totals.frames;
+    counts.torn += totals.torn;
+    counts.damaged += totals.damaged;
+    Ok(totals.damaged == 0)
+}
+
+fn edit(
+    dump: &mut Dump<'_>,
+    record: (&ForeignRecord<'_>, Option<&Finding>),
+    number: Option<u64>,
+    edit: &ForeignEdit,
+) -> Outcome<()> {
+    let blobs = |it: &[(u64, BlobAmount)]| some(it.iter().map(|it| blob_fields(it.0, it.1)));
+    let content = fields!(
+        edit: number,
+        family: edit.family,
+        family_added: &edit.family_added,
+        family_dropped: edit.is_family_dropped.then_some(true),
+        group_rest: edit.group_rest,
+        id: &edit.id,
+        comparator: &edit.comparator,
+        log: edit.log,
+        previous_log: edit.previous_log,
+        log_to_keep: edit.log_to_keep,
+        next_file: edit.next_file,
+        last_seqno: edit.last_seqno,
+        tables_removed: some(edit.tables_removed.iter().map(|(level, number)| fields!(number, level))),
+        tables_added: some(edit.tables_added.iter().map(|(place, table)| table_fields(*place, table))),
+        blobs_added: blobs(&edit.blobs_added),
+        garbage: blobs(&edit.garbage),
+        logs_tracked: some(edit.logs_tracked.iter().map(|(number, upto)| fields!(number, upto))),
+        logs_tracked_from: edit.logs_tracked_from,
+        other_tags: some(edit.other_tags.iter()),
+    );
+    let number = number.map_or(String::new(), |number| format!(" {number}"));
+    let family = if edit.family > 0 { format!("  family {}", edit.family) } else { String::new() };
+    let group = edit.group_rest.map_or(String::new(), |rest| format!("  in a group, {rest} to come"));
+    dump.record(record, format_args!("edit{number}  ok{family}{group}"), ("edit", content))?;
+    if dump.out.is_json() {
+        return Ok(());
+    }
+    changes(dump, edit).iter().try_for_each(|change| dump.out.line(format_args!("    {change}")))
+}
+
+fn changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
+    let numbers = [
+        ("logs count from", edit.log),
+        ("so does log", edit.previous_log.filter(|it| *it > 0)),
+        ("logs are kept from", edit.log_to_keep),
+        ("logs are tracked from", edit.logs_tracked_from),
+        ("next file", edit.next_file),
+        ("last seqno", edit.last_seqno),
+    ];
+    let names = [("+ family", &edit.family_added), ("store", &edit.id), ("order", &edit.comparator)];
+    let mut lines: Vec<_> = names.iter().filter_map(|(what, name)| Some(format!("{what} {}", name.as_ref()?))).collect();
+    lines.extend(edit.is_family_dropped.then(|| format!("- family {}", edit.family)));
+    lines.extend(numbers.iter().filter_map(|(what, number)| Some(format!("{what} {}", (*number)?))));
+    lines.extend(edit.logs_tracked.iter().map(|(number, upto)| tracked(*number, *upto)));
+    lines.extend(edit.tables_removed.iter().map(|(level, number)| format!("- L{level} table {number}")));
+    lines.extend(edit.tables_added.iter().map(|((level, number), table)| {
+        let seqnos = table.seqnos.map_or(String::new(), |it| format!("seqno {}..{}, ", it.0, it.1));
+        format!("+ L{level} table {number}: {} bytes, {seqnos}{}", table.size, keys(dump, table))
+    }));
+    lines.extend(edit.blobs_added.iter().map(|it| format!("+ blob file {}: {}", it.0, amount(it.1))));
+    lines.extend(edit.garbage.iter().map(|it| format!("garbage in blob file {}: {}", it.0, amount(it.1))));
+    lines.extend(some(edit.other_tags.iter()).map(|tags| format!("tags that change no read: {tags:?}")));
+    lines
+}
+
+fn version(dump: &mut Dump<'_>, state: &ForeignState, (edits, end, partial): (u64, u64, bool)) -> Outcome<()> {
+    let ForeignState { next_file, last_seqno, log_to_keep, families, tracked_logs, .. } = state;
+    let (tables, waiting) = (families.values().map(|it| it.tables.len()).sum::<usize>(), state.waiting());
+    dump.out.report(fields!(
+        "version", edits, offset: end, partial, waiting, next_file, last_seqno, log_to_keep, tables, logs: tracked_logs.len(),
+    ))?;
+    let known = |number: &Option<u64>| number.map_or("unknown".to_owned(), |it| it.to_string());
+    let partial = if partial { " (later edits could not be applied)" } else { "" };
+    let (next_file, last_seqno) = (known(next_file), known(last_seqno));
+    dump.out.line(format!("version after edit {edits}, at {end:#x}{partial}: next file {next_file}, last seqno {last_seqno}"))?;
+    if waiting > 0 {
+        dump.out.line(format!("without {} of a group that is not whole", plural(waiting as u64, "edit")))?;
+    }
+    for (family, it) in families {
+        let (name, comparator, log) = (&it.name, &it.comparator, it.log);
+        dump.out.report(fields!("family", family, name, comparator, log))?;
+        let order = comparator.as_deref().unwrap_or("unknown");
+        dump.out.line(format!("family {family}, {name}: order {order}, logs count from {}", log.unwrap_or(0)))?;
+        let mut rows = TextTable::new("level\ttable\tsize\tkeys");
+        for (place @ (level, number), table) in &it.tables {
+            dump.out.report(fields!("table", family, ..table: table_fields(*place, table)))?;
+            rows.row(format_args!("L{level}\t{number}\t{}\t{}", size(table.size), keys(dump, table)));
+        }
+        if it.tables.is_empty() { dump.out.line("no tables") } else { dump.out.table(&rows) }?;
+        for (number, all, garbage) in it.blobs() {
+            let (garbage_values, garbage_size) = (garbage.count, garbage.size);
+            dump.out.report(fields!("blobs", family, ..all: blob_fields(number, all), garbage_values, garbage_size))?;
+            dump.out.line(format!("blob file {number}: {}; garbage: {}", amount(all), amount(garbage)))?;
+        }
+    }
+    for (number, upto) in tracked_logs {
+        dump.out.report(fields!("log", number, upto))?;
+        dump.out.line(tracked(*number, *upto))?;
+    }
+    Ok(())
+}
+
+fn table_fields((level, number): (u8, u64), table: &NamedTable) -> impl Serialize {
+    fields!(
+        level,
+        number,
+        size: table.size,
+        smallest: ByteString(&table.keys.0),
+        largest: ByteString(&table.keys.1),
+        min_seqno: table.seqnos.map(|it| it.0),
+        max_seqno: table.seqnos.map(|it| it.1),
+    )
+}
+
+fn blob_fields(number: u64, amount: BlobAmount) -> impl Serialize {
+    fields!(number, values: amount.count, size: amount.size)
+}
+
+fn keys(dump: &Dump<'_>, table: &NamedTable) -> String {
+    format!("{} .. {}", dump.quoted(&table.keys.0), dump.quoted(&table.keys.1))
+}
+
+fn amount(amount: BlobAmount) -> String {
+    format!("{}, {} bytes", plural(amount.count, "value"), amount.size)
+}
+
+fn tracked(number: u64, upto: Option<u64>) -> String {
+    let synced = upto.map_or("tracked".to_owned(), |upto| format!("synced up to {upto:#x}"));
+    format!("log {number} is {synced}")
+}

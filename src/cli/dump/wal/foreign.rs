@@ -1,0 +1,254 @@
+//! Prints a log of LevelDB, RocksDB or Pebble.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io::Write;
+
+use super::print::{self, RecordFilter};
+use crate::SeqNo;
+use crate::cli::{ByteString, CommandError, Dump, Outcome, fields, plural};
+use crate::format::coding::ByteReader;
+use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
+use crate::format::foreign::dialect::ForeignKind;
+use crate::format::foreign::edit::{ForeignFamily, ForeignState};
+use crate::format::foreign::record::{self, PieceRole};
+use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
+use crate::inspect::foreign::written::ForeignJournal;
+use crate::inspect::frames::{Hole, HoleClass};
+use crate::inspect::wal::LogTotals;
+
+/// The transactions that are prepared and still open, by name: their operations, and whether any of them was selected.
+pub(super) type OpenTransactions = HashMap<Vec<u8>, (u64, bool)>;
+
+/// The dump of one log.
+pub(super) struct ForeignLogDump<'a> {
+    journal: &'a ForeignJournal,
+    state: Option<&'a ForeignState>,
+    filter: &'a mut RecordFilter,
+    open: &'a mut OpenTransactions,
+    totals: LogTotals,
+    /// By family, the bytes of time that its keys end with.
+    time_sizes: BTreeMap<u32, usize>,
+    /// Damage that waits for the sequence number after it.
+    hole: Option<Box<Hole>>,
+    has_warned: bool,
+}
+
+/// Dumps a log, and returns its totals.
+pub(super) fn dump(
+    dump: &mut Dump<'_>,
+    (journal, state): (&ForeignJournal, Option<&ForeignState>),
+    filter: &mut RecordFilter,
+    open: &mut OpenTransactions,
+) -> Outcome<LogTotals> {
+    let families = state.iter().flat_map(|state| &state.families);
+    let timed = families.filter(|it| it.1.comparator.as_ref().is_some_and(|it| it.ends_with(".u64ts")));
+    let (totals, time_sizes) = (LogTotals::default(), timed.map(|it| (*it.0, 8)).collect());
+    let mut log =
+        ForeignLogDump { journal, state, filter, open, totals, time_sizes, hole: None, has_warned: false };
+    let size = dump.journal_header(journal)?;
+    let mut bar = dump.out.reading_bar("dump", Some(size));
+    journal.source.walk::<CommandError>(&*journal.file, size, &mut |part| {
+        if let ForeignPart::Record(record) = &part {
+            bar.set(record.offset);
+            return log.record(dump, record);
+        }
+        log.end_hole(dump, None)?;
+        match part {
+            ForeignPart::Remark(role, record) => return log.remark(dump, role, &record),
+            ForeignPart::Hole(hole) if hole.class != HoleClass::FlippedBit => log.hole = Some(hole),
+            part => dump.between_records(&part, &mut log.totals)?,
+        }
+        Ok(())
+    })?;
+    drop(bar);
+    log.end_hole(dump, None)?;
+    print::end_of_file(dump, journal.file.path(), &log.totals)?;
+    Ok(log.totals)
+}
+
+impl ForeignLogDump<'_> {
+    fn end_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> Outcome<()> {
+        let Some(mut hole) = self.hole.take() else { return Ok(()) };
+        (hole.seqno_before, hole.seqno_after) = (self.totals.last_seqno, after);
+        dump.counted_hole(&hole, &mut self.totals)
+    }
+
+    fn remark(&mut self, dump: &mut Dump<'_>, role: PieceRole, record: &ForeignRecord<'_>) -> Outcome<()> {
+        let mut reader = ByteReader::new(record.bytes);
+        let (kind, detail) = match role {
+            PieceRole::Compression if record::is_packed(record.bytes) == Ok(false) => ("setup", "records are not packed".to_owned()),
+            PieceRole::Compression => ("setup", "records are packed with Zstandard".to_owned()),
+            PieceRole::TimeSizes => {
+                let sizes: Vec<_> = std::iter::from_fn(|| Some((reader.u32()?, usize::from(reader.u16()?)))).collect();
+                self.time_sizes.extend(sizes.iter().copied());
+                let sizes = sizes.iter().map(|(family, size)| format!("{size} bytes in family {family}"));
+                ("setup", format!("keys end with a time: {}", sizes.collect::<Vec<_>>().join(", ")))
+            }
+            PieceRole::Previous if record.bytes.len() >= 24 => {
+                let [log, size, last] = [(); 3].map(|()| reader.u64().unwrap_or(0));
+                ("setup", format!("follows log {log}, which has {size} bytes and ends with seqno {last}"))
+            }
+            PieceRole::End => ("end", "the log was closed".to_owned()),
+            _ => ("setup", "of a later version, and may be skipped".to_owned()),
+        };
+        self.totals.frames += 1;
+        if self.filter.shown().is_some() {
+            return Ok(());
+        }
+        dump.record((record, None), format_args!("{kind:<5} ok  {detail}"), ("frame", fields!(kind, detail: &detail)))
+    }
+
+    fn record(&mut self, dump: &mut Dump<'_>, record: &ForeignRecord<'_>) -> Outcome<()> {
+        let journal = self.journal;
+        let batch = journal.decode(|engine| ForeignBatch::decode(engine, record.bytes))?;
+        self.end_hole(dump, batch.as_ref().map(|batch| SeqNo(batch.first)))?;
+        self.totals.frames += 1;
+        let Some(mut batch) = batch else {
+            self.totals.damaged += 1;
+            let damage = journal.source.unreadable(&*journal.file, record);
+            return dump.record((record, Some(&damage)), format_args!("batch"), ("frame", fields!(kind: "batch")));
+        };
+        let (first, ops) = (batch.first, u64::from(batch.count));
+        (self.totals.batches, self.totals.ops) = (self.totals.batches + 1, self.totals.ops + ops);
+        let mut is_announced = false;
+        let mut announce = |dump: &mut Dump<'_>, filter: &mut RecordFilter| {
+            if std::mem::replace(&mut is_announced, true) {
+                return Ok(());
+            }
+            filter.shown += 1;
+            let frame = ("frame", fields!(kind: "batch", seqno: first, ops));
+            dump.record((record, None), format_args!("batch ok  seqno {first}, {}", plural(ops, "op")), frame)
+        };
+        if self.filter.shown().is_none() {
+            announce(dump, self.filter)?;
+        }
+        // The transaction that is being prepared; and whether numbers are known, as they are not after a commit of an unknown size.
+        let (mut preparing, mut is_numbered) = ((0, false), true);
+        while let Some(item) = batch.next() {
+            // How many sequence numbers it takes, from which one on; and whether it is about the wanted key.
+            let (count, seqno, has_key) = match item {
+                BatchItem::Op(op) if op.is_prepared => {
+                    let has_key = self.has_key(&op);
+                    preparing = (preparing.0 + 1, preparing.1 || has_key);
+                    (0, first, has_key)
+                }
+                BatchItem::Op(op) => (1, op.trailer.seqno().0, self.has_key(&op)),
+                BatchItem::Prepared(name) => {
+                    self.open.insert(name.to_vec(), preparing);
+                    (0, first, std::mem::take(&mut preparing).1)
+                }
+                BatchItem::Commit(name, _) => {
+                    is_numbered &= self.open.contains_key(name);
+                    let (count, has_key) = self.open.remove(name).unwrap_or_default();
+                    (count, batch.commit(count), has_key)
+                }
+                BatchItem::Rollback(name) => (0, first, self.open.remove(name).is_some_and(|it| it.1)),
+                BatchItem::Begin { is_early: true } if !std::mem::replace(&mut self.has_warned, true) => {
+                    dump.out.warn("its transactions write before they commit, so sequence numbers within batches are uncertain");
+                    (0, first, false)
+                }
+                BatchItem::Begin { .. } | BatchItem::Note(_) => (0, first, false),
+            };
+            let (seqno, last) = (SeqNo(seqno), SeqNo(seqno + count.saturating_sub(1)));
+            let numbers = (count > 0 && is_numbered).then_some((seqno, last));
+            if numbers.is_some() {
+                self.totals.first_seqno.get_or_insert(seqno);
+                self.totals.last_seqno = Some(last);
+            }
+            if self.filter.window.has_numbers(seqno, last) && (has_key || self.filter.key.is_none()) {
+                announce(dump, self.filter)?;
+                match item {
+                    _ if !self.filter.with_ops => {}
+                    BatchItem::Op(op) => self.op(dump, &op, numbers.map(|it| it.0))?,
+                    _ => marker(dump, item, numbers)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn family(&self, op: &ForeignOp<'_>) -> Option<&ForeignFamily> {
+        self.state?.families.get(&op.family)
+    }
+
+    /// Whether an operation may change the wanted key. In an order other than that of bytes, any range may.
+    fn has_key(&self, op: &ForeignOp<'_>) -> bool {
+        let Some(key) = self.filter.key.as_deref() else { return false };
+        let time = self.time_sizes.get(&op.family).copied().unwrap_or(0);
+        let [from, to] = [op.key, op.value].map(|key| &key[..key.len().saturating_sub(time)]);
+        let order = self.family(op).and_then(|it| it.comparator.as_deref());
+        let is_bytewise = from <= to && order.is_none_or(|it| it.starts_with("leveldb.BytewiseComparator"));
+        op.key == key
+            || from == key
+            || op.kind == ForeignKind::RangeDeletion && (!is_bytewise || (from..to).contains(&key))
+    }
+
+    fn op(&self, dump: &mut Dump<'_>, op: &ForeignOp<'_>, seqno: Option<SeqNo>) -> Outcome<()> {
+        let (family, number) = (self.family(op), self.journal.source.number);
+        let keyspace = family.filter(|_| op.family > 0).map(|it| &it.name);
+        let is_old = self.state.is_some_and(|state| {
+            family.is_none_or(|it| !op.is_prepared && number < it.log && number != Some(state.previous_log))
+        });
+        let (value, to) = match op.kind {
+            ForeignKind::Deletion => (None, None),
+            ForeignKind::RangeDeletion => (None, Some(op.value)),
+            _ => (Some(op.value), None),
+        };
+        let kind = op.kind.id();
+        if dump.out.is_json() {
+            return dump.out.report(fields!(
+                "op",
+                seqno,
+                kind,
+                family: op.family,
+                keyspace,
+                key: ByteString(op.key),
+                value: value.map(ByteString),
+                to: to.map(ByteString),
+                prepared: op.is_prepared.then_some(true),
+                old: is_old.then_some(true),
+            ));
+        }
+        let mut line = b"    ".to_vec();
+        // Writing to memory cannot fail.
+        let _ = match keyspace {
+            Some(name) => write!(line, "[{name}] \""),
+            None if op.family > 0 => write!(line, "[family {}] \"", op.family),
+            None => write!(line, "\""),
+        };
+        dump.out.user_key_into(&mut line, op.key);
+        let _ = write!(line, "\"#{},{}", seqno.map_or("?".to_owned(), |it| it.to_string()), kind.to_uppercase());
+        if let Some(value) = value {
+            line.extend_from_slice(b" = \"");
+            dump.out.value_into(&mut line, value);
+            line.push(b'"');
+        }
+        line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
+        let why = if family.is_some() { " (already flushed)" } else { " (its family is dropped)" };
+        let _ = writeln!(line, "{}", if is_old { why } else { "" });
+        dump.out.bytes(&line)
+    }
+}
+
+/// Prints an item that is no operation; a commit with the numbers that its transaction gets.
+fn marker(dump: &mut Dump<'_>, item: BatchItem<'_>, numbers: Option<(SeqNo, SeqNo)>) -> Outcome<()> {
+    let (kind, transaction, value) = match item {
+        BatchItem::Note(note) => ("note", None, Some(note)),
+        BatchItem::Prepared(name) => ("prepare", Some(name), None),
+        BatchItem::Commit(name, time) => ("commit", Some(name), time),
+        BatchItem::Rollback(name) => ("rollback", Some(name), None),
+        BatchItem::Begin { .. } | BatchItem::Op(_) => ("begin", None, None),
+    };
+    dump.out.report(fields!(
+        "marker",
+        kind,
+        transaction: transaction.map(ByteString),
+        value: value.map(ByteString),
+        seqno: numbers.map(|it| it.0),
+        last_seqno: numbers.map(|it| it.1),
+    ))?;
+    let quoted = transaction.into_iter().chain(value).map(|it| format!(" \"{}\"", dump.out.encode(it)));
+    let numbers = numbers.map(|(first, last)| format!(", seqno {first}..{last}"));
+    let line: String = quoted.chain(numbers).collect();
+    dump.out.line(format!("    {kind}{line}"))
+}

@@ -1,0 +1,138 @@
+//! Foreign logs and manifests for the dumps: those of a directory, and what a single file is by its content.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::records::{ForeignPart, RecordFile};
+use super::{ForeignName, ForeignStore};
+use crate::error::{Error, Result};
+use crate::format::foreign::batch::ForeignBatch;
+use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
+use crate::format::foreign::edit::{ForeignEdit, ForeignState};
+use crate::format::foreign::record::PieceRole;
+use crate::inspect::{FileType, Finding, identify, store};
+use crate::vfs::{Access, File, Vfs, open_if_there};
+
+/// So many bytes at the start of a file tell what it is.
+const TELLING_SIZE: u64 = 1 << 20;
+
+/// A log or manifest of another engine.
+#[derive(Clone, Debug)]
+pub struct ForeignJournal {
+    /// The open file.
+    pub file: Arc<dyn File>,
+    /// How to read it.
+    pub source: RecordFile,
+    /// The engines that may have written it: simple records are the same in all.
+    pub engines: Vec<Dialect>,
+    /// Whether its store's manifest says that it counts, or nothing says otherwise.
+    pub is_live: bool,
+}
+
+/// The logs and manifests that a path stands for.
+#[derive(Debug, Default)]
+pub struct ForeignJournals {
+    /// By their numbers.
+    pub files: Vec<ForeignJournal>,
+    /// What a directory's manifest says, if it is reliable.
+    pub state: Option<ForeignState>,
+    /// What is wrong with CURRENT and the manifest.
+    pub findings: Vec<Finding>,
+}
+
+impl ForeignJournals {
+    /// Those of a foreign directory, or this one file; none if the path is anything else.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`]; [`Error::Io`].
+    pub fn of(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
+        if store::is_dir(vfs, path) {
+            return super::is_leveldb(vfs, path).then(|| Self::of_dir(vfs, path, LevelDb)).transpose();
+        }
+        let Ok(file) = vfs.open(path, Access::Read) else { return Ok(None) };
+        let found = ForeignJournal::recognise(file)?;
+        Ok(found.map(|it| ForeignJournals { files: vec![it], ..ForeignJournals::default() }))
+    }
+
+    fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
+        let names = store::list(vfs, dir)?;
+        let store = ForeignStore::look(vfs, dir)?;
+        let ForeignStore { state, manifest, findings, .. } = store;
+        let mut files = Vec::new();
+        for name in &names {
+            let path = dir.join(name);
+            let (source, is_live) = match ForeignName::of(name) {
+                ForeignName::Log(number) => {
+                    (RecordFile::log(dialect, number), state.as_ref().is_none_or(|it| it.needs(number)))
+                }
+                ForeignName::Manifest => {
+                    (RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path))
+                }
+                _ => continue,
+            };
+            let file = open_if_there(vfs, &path)?;
+            files.extend(file.map(|file| ForeignJournal { file, source, engines: vec![dialect], is_live }));
+        }
+        files.sort_by_key(|it| it.source.number);
+        Ok(ForeignJournals { files, state, findings })
+    }
+}
+
+impl ForeignJournal {
+    fn recognise(file: Arc<dyn File>) -> Result<Option<ForeignJournal>> {
+        let size = file.size()?.min(TELLING_SIZE);
+        if identify(&*file)? != FileType::Unknown {
+            return Ok(None);
+        }
+        let (mut engines, mut is_log, mut number) = (vec![LevelDb, RocksDb, Pebble], None, None);
+        let mut narrow = |fits: &dyn Fn(Dialect) -> bool| {
+            if engines.iter().any(|it| fits(*it)) {
+                engines.retain(|it| fits(*it));
+            }
+        };
+        let unknown = RecordFile { dialect: RocksDb, is_log: true, number: None };
+        unknown.walk::<Error>(&*file, size, &mut |part| {
+            let (role, record) = match part {
+                ForeignPart::Record(record) => (None, record),
+                ForeignPart::Remark(role, record) => (Some(role), record),
+                _ => return Ok(()),
+            };
+            number = number.or(record.log);
+            narrow(&|it| it != LevelDb || record.log.is_none());
+            let is_edit = |it| ForeignEdit::decode(it, record.bytes).is_ok();
+            // The highest byte of a sequence number is zero.
+            let is_batch = || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
+            match (role, *is_log.get_or_insert_with(|| role.is_some() || is_batch())) {
+                (Some(role), _) => narrow(&|it| it == if role == PieceRole::End { Pebble } else { RocksDb }),
+                (None, true) => narrow(&|it| ForeignBatch::decode(it, record.bytes).is_ok()),
+                (None, false) => narrow(&is_edit),
+            }
+            Ok(())
+        })?;
+        // Without a whole record, only the name tells.
+        let name = file.path().file_name().unwrap_or_default().to_string_lossy();
+        let is_log = is_log.or(matches!(ForeignName::of(&name), ForeignName::Log(_)).then_some(true));
+        // RocksDB's reader takes the pieces of all three.
+        let dialect = if let [only] = engines[..] { only } else { RocksDb };
+        let source = |is_log| RecordFile { dialect, is_log, number: number.map(u64::from) };
+        Ok(is_log.map(|is_log| ForeignJournal { file, source: source(is_log), engines, is_live: true }))
+    }
+
+    /// A record's content, as the first engine that can read it means it; none if it is malformed.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`].
+    pub fn decode<T>(&self, decode: impl Fn(Dialect) -> Result<T, Undecodable>) -> Result<Option<T>> {
+        let mut found = Err(Undecodable::Malformed);
+        for (position, engine) in self.engines.iter().enumerate() {
+            match decode(*engine) {
+                Ok(content) => return Ok(Some(content)),
+                // To LevelDB, whatever it does not know is of the others.
+                Err(Undecodable::Malformed) if position > 0 && self.engines[position - 1] != LevelDb => {}
+                failed => found = failed,
+            }
+        }
+        super::known(&*self.file, found)
+    }
+}
