@@ -1,113 +1,79 @@
-//! Stores of LevelDB and its ports: which of their files count.
+//! Stores of LevelDB, RocksDB and Pebble: which of their files count.
 //!
 //! Invariants:
 //! - Files are only opened for reading, and no lock is taken.
-//! - Keys are handed on as keys of the default keyspace, ordered by their bytes. A table is merged as it is only if the manifest or a
-//!   reading of all of it says that it has that order; everything else is sorted.
-//! - Intact bytes that LevelDB does not write are [`Error::Unsupported`]: they may change what other bytes mean.
+//! - Keys are handed on as keys of their column family's keyspace, ordered by their bytes. A table is merged as it is only if the
+//!   manifest or a reading of all of it says that it has that order; everything else is sorted.
+//! - Intact bytes that are not understood are [`Error::Unsupported`]: they may change what other bytes mean.
 //! - Without a reliable manifest every file is read, and the highest sequence number decides.
 
 mod check;
 mod doctor;
+mod family;
+mod files;
+mod look;
 pub mod records;
+mod replay;
 mod table;
+mod values;
 pub(super) mod versions;
-pub mod written;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::bytes::{ByteSums, ByteUse};
 use super::du::Du;
 use super::finding::{Code, Finding};
-use super::view::StoreTable;
-use super::{FileType, identify, store};
+use super::store;
+use super::versions::KeyRange;
+use super::view::StoreLog;
 use crate::error::{Error, Result};
 use crate::format::foreign::content::Undecodable;
 use crate::format::foreign::dialect::Dialect;
-use crate::format::foreign::edit::{ForeignEdit, ForeignState};
-use crate::format::foreign::record::{self, RecordPiece};
-use crate::format::foreign::{self, table::has_magic};
-use crate::format::keyspace::Keyspace;
-use crate::format::names;
-use crate::types::{FileNumber, Level};
-use crate::vfs::{self, Access, File, Vfs, open_if_there};
+use crate::format::foreign::table::has_magic;
+use crate::format::keyspace::{DEFAULT_NAME, Keyspace};
+use crate::vfs::{File, Vfs};
 
 pub use check::ForeignSurvey;
 pub use doctor::{doctor, write_fixed};
+use family::{ColumnFamily, KeyOrder, KeyShape};
+pub use files::dialect_of;
 use table::ForeignTable;
 
-/// The comparator that orders keys by their bytes.
-const BYTEWISE: &str = "leveldb.BytewiseComparator";
-
-/// The open files of a LevelDB store.
-#[derive(Debug)]
+/// The files of another engine's store. Cloning it is cheap.
+#[derive(Clone, Debug)]
 pub struct ForeignStore {
-    /// The manifest's state; none if it is unreliable.
-    state: Option<ForeignState>,
-    comparator: Option<String>,
-    /// Those that count in the order of a read, then the others.
-    tables: Vec<ForeignTable>,
-    /// Oldest first, and whether each counts.
-    logs: Vec<(Arc<dyn File>, bool)>,
-    manifest: Option<PathBuf>,
+    dialect: Dialect,
+    dir: PathBuf,
+    /// The last sequence number by the manifest; none if that is unreliable.
+    last_seqno: Option<u64>,
+    families: BTreeMap<u32, ColumnFamily>,
+    /// Those that a read looks into last come first.
+    tables: Arc<Vec<PlacedTable>>,
+    /// Oldest first.
+    logs: Vec<StoreLog>,
+    /// By number, and whether each counts.
+    blobs: Arc<BTreeMap<u64, (Arc<dyn File>, bool)>>,
     /// All other files, with their sizes.
     others: Vec<(ByteUse, u64)>,
+    /// The lines of its options that name other directories.
+    elsewhere: Vec<String>,
     findings: Vec<Finding>,
 }
 
-/// What a file is by its name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ForeignName {
-    Table(u64),
-    Log(u64),
-    Manifest,
-    Other,
+/// A table, and where its keys belong.
+#[derive(Clone, Debug)]
+struct PlacedTable {
+    table: ForeignTable,
+    shape: KeyShape,
+    /// Its keys are within these, and its range deletions end with them; all keys while its family is in doubt.
+    span: KeyRange,
+    /// Whether its keys, without their times, are known to ascend by their bytes.
+    is_ordered: bool,
 }
 
-impl ForeignName {
-    fn of(name: &str) -> ForeignName {
-        let number = |digits: &str| {
-            let is_number = digits.len() >= 6 && digits.bytes().all(|it| it.is_ascii_digit());
-            digits.parse::<u64>().ok().filter(|_| is_number)
-        };
-        let found = match name.split_once('.') {
-            Some((digits, "ldb" | "sst")) => number(digits).map(ForeignName::Table),
-            Some((digits, "log")) => number(digits).map(ForeignName::Log),
-            _ => name.strip_prefix("MANIFEST-").and_then(number).map(|_| ForeignName::Manifest),
-        };
-        found.unwrap_or(ForeignName::Other)
-    }
-}
-
-/// Whether a directory holds files of LevelDB, and none that only BeachDB, RocksDB or Pebble have.
-#[must_use]
-pub fn is_leveldb(vfs: &dyn Vfs, dir: &Path) -> bool {
-    let open = |name: &str| vfs.open(&dir.join(name), Access::Read).ok();
-    let head = |name: &str, size| open(name).and_then(|it| vfs::read_all(&*it, size).ok());
-    let current = head(names::CURRENT, foreign::HEAD_SIZE).unwrap_or_default();
-    if names::decode_current(&current).is_ok() {
-        return false;
-    }
-    let names = vfs.list(dir).unwrap_or_default();
-    let is_of_another = |name: &String| {
-        let is_ours =
-            |file: Arc<dyn File>| identify(&*file).is_ok_and(|it| it != FileType::Unknown);
-        ["OPTIONS-", "IDENTITY", "marker."].iter().any(|begin| name.starts_with(begin))
-            || names::parse(name).number().is_some() && open(name).is_some_and(is_ours)
-    };
-    let tells = |name: &String| match ForeignName::of(name) {
-        ForeignName::Table(_) => open(name).is_some_and(|file| is_table(&*file)),
-        ForeignName::Log(_) | ForeignName::Manifest => head(name, record::BLOCK_SIZE as u64)
-            .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. })),
-        ForeignName::Other => false,
-    };
-    (foreign::is_plain_current(&current) || names.iter().any(tells))
-        && !names.iter().any(is_of_another)
-}
-
-/// Whether a file ends like a table of LevelDB.
+/// Whether a file ends like a table of another engine.
 #[must_use]
 pub fn is_table(file: &dyn File) -> bool {
     let end = file.size().and_then(|size| read(file, size.saturating_sub(8), 8));
@@ -115,179 +81,136 @@ pub fn is_table(file: &dyn File) -> bool {
 }
 
 impl ForeignStore {
-    /// The name of the engine, for JSON.
-    pub const ENGINE: &str = "leveldb";
-
     /// Opens the store in `dir`. Tables that no manifest describes are read once, to find their keys and their order.
     ///
     /// # Errors
     /// [`Error::Moved`] when its program kept changing files; [`Error::Unsupported`]; [`Error::Io`].
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
+        let mut store = ForeignStore::glance(vfs, dir)?;
+        for it in Arc::make_mut(&mut store.tables) {
+            if it.table.file.is_live && !it.is_ordered && it.shape.is_plain() {
+                store.findings.extend(it.table.find_order()?);
+                if let Some((first, last)) = &it.table.keys {
+                    it.span = KeyRange { from: Some(first.clone()), ..KeyRange::key(last) };
+                    it.is_ordered = true;
+                }
+            }
+        }
+        Ok(store)
+    }
+
+    /// The same without that reading: enough for its keyspaces, and slow for anything else.
+    pub(crate) fn glance(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
+        let dialect = dialect_of(vfs, dir).unwrap_or(Dialect::LevelDb);
         let look = || {
-            let store = ForeignStore::look(vfs, dir)?;
+            let store = look::look(vfs, dir, dialect)?;
             let doubts: Vec<_> =
                 store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
             Ok((store, doubts))
         };
         let (mut store, _) = store::confirmed(dir, look, |(_, doubts)| doubts)?;
-        if store.other_order().is_none() {
-            for table in store.tables.iter_mut().filter(|it| it.file.is_live && it.keys.is_none()) {
-                store.findings.extend(table.find_order()?);
+        if dialect == Dialect::LevelDb {
+            return Ok(store);
+        }
+        // What the manifest does not say, the files do.
+        let mut tables = Arc::unwrap_or_clone(std::mem::take(&mut store.tables));
+        let is_unplaced = |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
+        for it in tables.iter_mut().filter(is_unplaced) {
+            if let Some((number, family)) = store.ask(it)? {
+                store.families.entry(number).or_insert(family);
             }
+        }
+        store.tables = Arc::new(tables);
+        if !store.has_manifest() {
+            let mut logged = HashSet::new();
+            store.replay(false, &mut ForeignNotes::default(), &mut |op, _, _| _ = logged.insert(op.family))?;
+            logged.into_iter().for_each(|number| _ = store.families.entry(number).or_default());
         }
         Ok(store)
     }
 
-    /// The name of the store's order, if it is known not to be that of bytes.
+    /// Places a table by its own properties, and returns the family that they name.
+    fn ask(&self, placed: &mut PlacedTable) -> Result<Option<(u32, ColumnFamily)>> {
+        let properties = placed.table.head(&mut ForeignNotes::default())?.properties;
+        let family = ColumnFamily { name: properties.family_name(), comparator: properties.comparator(), log: 0 };
+        if family.comparator.is_some() {
+            placed.shape = family.shape(properties.family().map_or(placed.shape.keyspace, family::keyspace));
+        }
+        (placed.table.keyspace, placed.span) = (placed.shape.keyspace, placed.shape.all());
+        Ok(properties.family().zip(Some(family)))
+    }
+
+    /// How the keys of a family are written in the logs.
+    fn shape(&self, number: u32) -> KeyShape {
+        self.families.get(&number).unwrap_or(&ColumnFamily::default()).shape(family::keyspace(number))
+    }
+
+    /// Its column families by their numbers. One whose name is lost, unfit or taken by a later one is called like `#2`.
     #[must_use]
-    pub fn other_order(&self) -> Option<&str> {
-        self.comparator.as_deref().filter(|name| *name != BYTEWISE)
+    pub fn keyspaces(&self) -> Vec<(String, Keyspace)> {
+        let mut taken = HashSet::from([DEFAULT_NAME]);
+        let mut all = vec![(DEFAULT_NAME.to_owned(), Keyspace::DEFAULT)];
+        for (number, family) in self.families.range(1..).rev() {
+            let is_fit = |name: &&str| !name.starts_with('#') && Keyspace::check_name(name).is_ok();
+            let name = family.name.as_deref().filter(is_fit).filter(|name| taken.insert(name));
+            let keyspace = family::keyspace(*number);
+            all.push((name.map_or(keyspace.to_string(), str::to_owned), keyspace));
+        }
+        all[1..].reverse();
+        all
+    }
+
+    /// The name of a keyspace's order, if it is known not to be that of bytes.
+    #[must_use]
+    pub fn other_order(&self, keyspace: Keyspace) -> Option<&str> {
+        let family = self.families.get(&keyspace.0.saturating_sub(1))?;
+        family.comparator.as_deref().filter(|_| family.shape(keyspace).order != KeyOrder::Bytes)
     }
 
     /// Whether a manifest says which files count.
     #[must_use]
     pub fn has_manifest(&self) -> bool {
-        self.state.is_some()
+        self.last_seqno.is_some()
+    }
+
+    /// The problems that opening it has met.
+    #[must_use]
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
     }
 
     /// The number of files, and the bytes of those in which no version counts.
     pub(super) fn files(&self) -> Result<Du> {
-        let files = (self.tables.len() + self.logs.len() + self.others.len()) as u64;
-        let mut du = Du { files, ..Du::default() };
+        let files = self.tables.len() + self.logs.len() + self.blobs.len() + self.others.len();
+        let mut du = Du { files: files as u64, ..Du::default() };
         self.others.iter().for_each(|(what, size)| du.sums.add(*what, *size, 1));
-        for file in self.orphans() {
+        for file in self.data_files(false) {
             du.sums.add(ByteUse::Orphans, file.size()?, 1);
         }
         Ok(du)
     }
 
-    fn orphans(&self) -> impl Iterator<Item = &Arc<dyn File>> {
-        let tables = self.tables.iter().filter(|it| !it.file.is_live).map(|it| &it.file.file);
-        tables.chain(self.logs.iter().filter(|(_, is_live)| !is_live).map(|(file, _)| file))
+    /// The tables, logs and blob files that count, or those that do not.
+    fn data_files(&self, is_live: bool) -> impl Iterator<Item = &Arc<dyn File>> {
+        let tables = self.tables.iter().map(|it| (&it.table.file.file, it.table.file.is_live));
+        let logs = self.logs.iter().map(|it| (&it.file, it.is_live));
+        let all = tables.chain(logs).chain(self.blobs.values().map(|it| (&it.0, it.1)));
+        all.filter(move |it| it.1 == is_live).map(|it| it.0)
     }
 
-    fn look(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
-        let mut store = ForeignStore {
-            state: None,
-            comparator: None,
-            tables: Vec::new(),
-            logs: Vec::new(),
-            manifest: None,
-            others: Vec::new(),
-            findings: Vec::new(),
-        };
-        store.read_manifest(vfs, dir)?;
-        // After the manifest: a log that was begun meanwhile is listed, and one that was removed is missed.
-        let (mut tables, mut logs) = (BTreeMap::new(), BTreeMap::new());
-        for name in store::list(vfs, dir)? {
-            let path = dir.join(&name);
-            if store::is_dir(vfs, &path) {
-                continue;
-            }
-            let Some(file) = open_if_there(vfs, &path)? else { continue };
-            let what = match ForeignName::of(&name) {
-                // Of two names, LevelDB takes `.ldb`, which is listed first.
-                ForeignName::Table(number) if !tables.contains_key(&number) => {
-                    tables.insert(number, file);
-                    continue;
-                }
-                ForeignName::Log(number) if !logs.contains_key(&number) => {
-                    logs.insert(number, file);
-                    continue;
-                }
-                ForeignName::Table(_) | ForeignName::Log(_) => ByteUse::Orphans,
-                ForeignName::Manifest if store.manifest == Some(path) => ByteUse::Manifest,
-                ForeignName::Manifest => ByteUse::History,
-                ForeignName::Other if name == "CURRENT" || name == "LOCK" => ByteUse::Names,
-                ForeignName::Other => ByteUse::Unknown,
-            };
-            store.others.push((what, file.size()?));
+    /// The finding for a missing file, with the options whose names end so.
+    fn missing(&self, code: Code, name: &str, option: &str) -> Finding {
+        let mut what = "it is missing, but the store needs it".to_owned();
+        for line in self.elsewhere.iter().filter(|line| line.contains(option)) {
+            what += &format!("; the options say {line}");
         }
-        store.report_missing(dir, &tables, &logs);
-        store.arrange(tables, logs)?;
-        Ok(store)
+        finding(code, &self.dir.join(name), what)
     }
 
-    fn read_manifest(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-        let path = dir.join(names::CURRENT);
-        let Some(current) = open_if_there(vfs, &path)? else {
-            self.findings.push(finding(Code::CurrentMissing, &path, "it is missing"));
-            return Ok(());
-        };
-        let current = vfs::read_all(&*current, foreign::HEAD_SIZE)?;
-        if !foreign::is_plain_current(&current) {
-            self.findings.push(finding(Code::CurrentDamaged, &path, "it names no manifest"));
-            return Ok(());
-        }
-        let path = dir.join(String::from_utf8_lossy(&current).trim_end());
-        let Some(file) = open_if_there(vfs, &path)? else {
-            let what = "it is missing, but CURRENT names it";
-            self.findings.push(finding(Code::ManifestMissing, &path, what));
-            return Ok(());
-        };
-        let (mut state, mut notes) = (ForeignState::default(), ForeignNotes::default());
-        records::read(&*file, records::RecordFile::manifest(Dialect::LevelDb), &mut notes, &mut |it| state.apply(ForeignEdit::decode(Dialect::LevelDb, it.bytes)?))?;
-        self.findings = notes.findings;
-        let is_lost = |it: &Finding| it.is_damage() && !it.is_mended();
- if !self.findings.iter().any(is_lost) && !state.is_complete(Dialect::LevelDb) {
-            let what = "it ends before it says which files count";
-            self.findings.push(finding(Code::ManifestCut, &path, what));
-        }
-        self.comparator.clone_from(&state.families[&0].comparator);
-        self.state = Some(state).filter(|_| !self.findings.iter().any(is_lost));
-        self.manifest = Some(path);
-        Ok(())
-    }
-
-    /// Reports missing files, and gives up a manifest that is older than the files that are there.
-    fn report_missing(&mut self, dir: &Path, tables: &NumberedFiles, logs: &NumberedFiles) {
-        let (Some(state), Some(manifest)) = (&self.state, &self.manifest) else { return };
-        let missing =
-            |code, name| finding(code, &dir.join(name), "it is missing, but the manifest names it");
-        let mut found = Vec::new();
-        for ((level, number), named) in
-            state.families[&0].tables.iter().filter(|it| !tables.contains_key(&it.0.1))
-        {
-            let table = missing(Code::TableMissing, format!("{number:06}.ldb"));
-            let (first, last) = (stored(&named.keys.0), stored(&named.keys.1));
-            found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
-        }
-        if let Some(number) = state.families[&0].log.filter(|it| *it > 0 && !logs.contains_key(it)) {
-            found.push(missing(Code::LogMissing, format!("{number:06}.log")));
-        }
-        if !found.is_empty() && tables.keys().next_back().copied() >= state.next_file {
-            let what = "it names files that are gone, and does not know later tables";
-            found.push(finding(Code::ManifestOlder, manifest, what));
-            self.state = None;
-        }
-        self.findings.extend(found);
-    }
-
-    fn arrange(&mut self, mut tables: NumberedFiles, logs: NumberedFiles) -> Result<()> {
-        let is_bytewise = self.other_order().is_none();
-        let mut named: Vec<_> = self.state.iter().flat_map(|state| &state.families[&0].tables).collect();
-        named.sort_by_key(|((level, number), _)| (*level, std::cmp::Reverse(*number)));
-        for (position, ((level, number), named)) in named.into_iter().enumerate() {
-            let Some(file) = tables.remove(number) else { continue };
-            let file = StoreTable::new(FileNumber(*number), file);
-            let mut table =
-                ForeignTable::new(StoreTable { level: Some(Level(*level)), position, ..file })?;
-            self.findings.extend(table.describe(named, is_bytewise)?);
-            self.tables.push(table);
-        }
-        for (number, file) in tables {
-            let (file, is_live) = (StoreTable::new(FileNumber(number), file), self.state.is_none());
-            self.tables.push(ForeignTable::new(StoreTable { is_live, ..file })?);
-        }
-        for (number, file) in logs {
-            let counts = |it: &ForeignState| Some(number) >= it.families[&0].log || number == it.previous_log;
-            self.logs.push((file, self.state.as_ref().is_none_or(counts)));
-        }
-        Ok(())
+    fn missing_blobs(&self, number: u64) -> Finding {
+        self.missing(Code::BlobDamaged, &format!("{number:06}.blob"), "blob_dir=")
     }
 }
-
-type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
 
 /// What is noticed while files are read.
 #[derive(Debug, Default)]
@@ -303,11 +226,6 @@ struct ForeignNotes {
 
 fn finding(code: Code, path: &Path, what: impl Into<String>) -> Finding {
     Finding { is_foreign: true, ..Finding::new(code, path, what) }
-}
-
-/// A key as one of the default keyspace. That keeps the order of bytes.
-fn stored(key: &[u8]) -> Vec<u8> {
-    Keyspace::DEFAULT.key(key).into_stored()
 }
 
 /// What was decoded; none if it is malformed, an error if it is another engine's.

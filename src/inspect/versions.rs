@@ -100,11 +100,11 @@ impl Versions {
     /// The versions in another engine's store.
     ///
     /// # Errors
-    /// None so far: its files are read by [`Versions::next`].
+    /// [`crate::Error::Io`].
     #[cfg(feature = "cli")]
     pub fn of_foreign(store: &ForeignStore, wanted: VersionQuery) -> Result<Versions> {
         let none = Versions::of_tables(Vec::new(), KeyRange::default())?;
-        let foreign = ForeignVersions::new(store, wanted);
+        let foreign = ForeignVersions::new(store, wanted)?;
         Ok(Versions { progress: foreign.progress(), foreign: Some(foreign), ..none })
     }
 

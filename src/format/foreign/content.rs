@@ -25,6 +25,8 @@ pub struct NamedTable {
     pub size: u64,
     /// Its first and last user key, in the store's order. Either may be an end of a range deletion.
     pub keys: (Vec<u8>, Vec<u8>),
+    /// Whether the last is only the end of a range deletion, and no key of it.
+    pub is_end_excluded: bool,
     /// Its smallest and largest sequence number; LevelDB does not say them.
     pub seqnos: Option<(u64, u64)>,
     /// Which of RocksDB's `db_paths` it is in.

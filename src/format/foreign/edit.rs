@@ -122,13 +122,14 @@ impl ForeignEdit {
         let path = if tag == 102 { number(reader)? } else { 0 };
         let (size, has_range_keys) = (number(reader)?, tag == 104);
         let has_four_keys = has_range_keys && reader.u8().ok_or(Malformed)? & 1 == 1;
-        let mut key = || Ok(split_key(sized(reader)?).ok_or(Malformed)?.0.to_vec());
-        let keys = (key()?, key()?);
+        let mut key = || split_key(sized(reader)?).ok_or(Malformed);
+        let (first, last) = (key()?, key()?);
+        let (keys, is_end_excluded) = ((first.0.to_vec(), last.0.to_vec()), last.1.0 | 0xff == u64::MAX);
         if has_four_keys {
             key().and_then(|_| key())?;
         }
         let seqnos = if tag == 7 { None } else { Some((number(reader)?, number(reader)?)) };
-        let mut table = NamedTable { size, keys, seqnos, path, has_range_keys, ..NamedTable::default() };
+        let mut table = NamedTable { size, keys, is_end_excluded, seqnos, path, has_range_keys, ..NamedTable::default() };
         while tag >= 103 && let field @ (0 | 2..) = number(reader)? {
             let mut content = || sized(reader).map(ByteReader::new);
             match (dialect, field) {

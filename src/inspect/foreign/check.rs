@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
-use super::{ForeignNotes, ForeignStore, finding, records};
+use super::versions::ForeignVersions;
+use super::{ForeignNotes, ForeignStore, finding};
 use crate::error::Result;
-use crate::format::foreign::batch::{ForeignBatch, ForeignOp};
-use crate::format::foreign::dialect::Dialect;
 use crate::format::table::TableMeta;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::CheckReport;
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::versions::{Dead, VersionQuery};
 use crate::types::{Level, SeqNo};
 
 /// What is in the files that count.
@@ -39,14 +39,15 @@ impl ForeignStore {
     pub fn survey(&self, progress: &mut dyn FnMut(u64, u64)) -> Result<ForeignSurvey> {
         let mut notes = ForeignNotes { findings: self.findings.clone(), ..ForeignNotes::default() };
         let mut survey = ForeignSurvey::default();
-        let mut last = SeqNo(self.state.as_ref().and_then(|it| it.last_seqno).unwrap_or(0));
-        let tables = || self.tables.iter().filter(|table| table.file.is_live);
+        let mut last = SeqNo(self.last_seqno.unwrap_or(0));
+        let tables = || self.tables.iter().rev().map(|it| &it.table).filter(|it| it.file.is_live);
         let total = tables().map(|table| table.size).sum();
         for table in tables() {
             let before = notes.findings.len();
             let meta = table.survey(table.keys.is_some(), &mut notes)?;
             let keys = (meta.smallest.user.clone(), meta.largest.user.clone());
-            if notes.findings.len() == before && table.keys.as_ref().is_some_and(|it| *it != keys) {
+            // Range deletions may reach beyond them.
+            if notes.findings.len() == before && table.keys.as_ref().is_some_and(|it| *it != keys) && table.head(&mut notes)?.ranges().is_none() {
                 let what = "its first or last key is not what the manifest says";
                 notes.findings.push(table.finding(Code::TableDisagrees, what));
             }
@@ -56,21 +57,24 @@ impl ForeignStore {
             survey.tables.push((table.file.level, meta));
             progress(notes.read, total);
         }
-        let mut sizes: Vec<u64> = tables().map(|table| table.size).collect();
-        for (log, _) in self.logs.iter().filter(|(_, is_live)| *is_live) {
-            records::read(&**log, records::RecordFile::log(Dialect::LevelDb, 0), &mut notes, &mut |record| {
-                for ForeignOp { trailer, .. } in ForeignBatch::decode(Dialect::LevelDb, record.bytes)?.ops() {
-                    (survey.log_ops, last) = (survey.log_ops + 1, last.max(trailer.seqno()));
-                }
-                survey.log_bytes += record.size;
-                Ok(())
-            })?;
-            survey.logs += 1;
-            sizes.push(log.size()?);
+        survey.log_bytes = self.replay(false, &mut notes, &mut |op, _, dead| {
+            if dead.is_none_or(Dead::counts_if_foreign) {
+                (survey.log_ops, last) = (survey.log_ops + 1, last.max(op.trailer.seqno()));
+            }
+        })?;
+        survey.logs = self.logs.iter().filter(|log| log.is_live).count() as u64;
+        if !self.blobs.is_empty() {
+            let mut versions = ForeignVersions::new(self, VersionQuery::default())?;
+            versions.wants_all_blobs = true;
+            while versions.next()?.is_some() {
+                notes.findings.extend(versions.take_findings());
+            }
         }
+        notes.findings.extend(self.overlaps());
+        let mut sizes = self.data_files(true).map(|file| file.size()).collect::<Result<Vec<_>>>()?;
         sizes.extend(self.others.iter().filter(|it| it.0 == ByteUse::Manifest).map(|it| it.1));
-        let what = "the manifest does not name it; LevelDB would remove it";
-        notes.findings.extend(self.orphans().map(|file| finding(Code::Orphan, file.path(), what)));
+        let what = format!("the manifest does not name it; {} would remove it", self.dialect.name());
+        notes.findings.extend(self.data_files(false).map(|file| finding(Code::Orphan, file.path(), &what)));
         let mut told = HashSet::new();
         notes.findings.retain(|it| told.insert(it.clone()));
         let report = &mut survey.report;
@@ -79,5 +83,19 @@ impl ForeignStore {
         report.damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
         report.notices = notes.findings.len() as u64 - report.damaged;
         Ok(ForeignSurvey { findings: notes.findings, last_seqno: last, ..survey })
+    }
+
+    /// Tables of a level below L0 that have more than one key in common, where the order of keys is known.
+    fn overlaps(&self) -> Vec<Finding> {
+        let tables = self.tables.iter().filter(|it| it.table.file.level > Some(Level(0)));
+        let mut tables: Vec<_> = tables.filter(|it| it.span.from.is_some() && it.span != it.shape.all()).collect();
+        tables.sort_by_key(|it| (it.table.file.level, &it.span.from, &it.span.to));
+        let overlap = |[a, b]: &[&super::PlacedTable; 2]| {
+            let second = [b.span.from.as_deref()?, &[0]].concat();
+            let what = format!("its keys overlap those of {}", a.table.file.path().display());
+            let is_inside = a.table.file.level == b.table.file.level && !a.span.is_passed(&second);
+            is_inside.then(|| b.table.finding(Code::TablesOverlap, what))
+        };
+        tables.array_windows().filter_map(overlap).collect()
     }
 }

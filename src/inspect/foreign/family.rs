@@ -31,16 +31,14 @@ pub(super) struct ColumnFamily {
 }
 
 impl ColumnFamily {
-    pub(super) fn has_times(&self) -> bool {
-        self.comparator.as_ref().is_some_and(|name| name.ends_with(TIMED))
-    }
-
-    pub(super) fn order(&self) -> KeyOrder {
-        match self.comparator.as_ref().map(|name| name.trim_end_matches(TIMED)) {
-            Some(name) if REVERSED.contains(&name) => KeyOrder::Reversed,
-            Some(name) if !BYTEWISE.contains(&name) => KeyOrder::Unknown,
-            _ => KeyOrder::Bytes,
-        }
+    pub(super) fn shape(&self, keyspace: Keyspace) -> KeyShape {
+        let name = self.comparator.as_deref().unwrap_or(BYTEWISE[0]);
+        let order = match name.trim_end_matches(TIMED) {
+            name if BYTEWISE.contains(&name) => KeyOrder::Bytes,
+            name if REVERSED.contains(&name) => KeyOrder::Reversed,
+            _ => KeyOrder::Unknown,
+        };
+        KeyShape { keyspace, order, has_times: name.ends_with(TIMED) }
     }
 }
 
@@ -58,6 +56,11 @@ pub(super) struct KeyShape {
 }
 
 impl KeyShape {
+    /// Whether keys are as BeachDB's own.
+    pub(super) fn is_plain(self) -> bool {
+        self.order == KeyOrder::Bytes && !self.has_times
+    }
+
     /// A user key without its time, and that.
     pub(super) fn split(self, key: &[u8]) -> (&[u8], Option<u64>) {
         let timed = key.split_last_chunk().filter(|_| self.has_times);

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{ForeignStore, is_table};
+use super::{ForeignNotes, is_table, look, read};
 use crate::error::{Error, Result};
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::record::{self, RecordPiece};
+use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFooter};
 use crate::format::{foreign, names};
 use crate::inspect::{FileType, identify};
 use crate::runtime::limits;
@@ -82,10 +83,16 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         _ => None,
     };
     let by_table = |name: &String| match ForeignName::of(name) {
-        ForeignName::Table(_) | ForeignName::Random => super::table::dialect_of(open(name)?),
+        ForeignName::Table(_) | ForeignName::Random => {
+            let file = open(name)?;
+            let size = file.size().ok()?;
+            let end = read(&*file, size.saturating_sub(FOOTER_SIZE_MAX), FOOTER_SIZE_MAX).ok()?;
+            let told = ForeignFooter::decode(&end, size).ok()?.format.dialect;
+            Some(told).filter(|it| *it != Dialect::LevelDb)
+        }
         _ => None,
     };
-    let by_manifest = || match ForeignStore::new(Dialect::LevelDb).read_manifest(vfs, dir, &names) {
+    let by_manifest = || match look::manifest(vfs, dir, &names, Dialect::LevelDb, &mut ForeignNotes::default()) {
         Err(Error::Unsupported { .. }) => Dialect::RocksDb,
         _ => Dialect::LevelDb,
     };

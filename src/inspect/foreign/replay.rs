@@ -88,7 +88,9 @@ impl LogReplay<'_> {
                     } else {
                         self.write(op, at, at.log);
                     }
-                    (at.position, counted) = (at.position + 1, counted + at.bytes);
+                    // A range deletion is no version of a key: its bytes count with the record's own.
+                    counted += if op.kind == ForeignKind::RangeDeletion { 0 } else { at.bytes };
+                    at.position += 1;
                 }
                 BatchItem::Begin { is_early } => self.early = self.early.or(is_early.then_some(at.log)),
                 BatchItem::Prepared(name) => {
@@ -111,7 +113,7 @@ impl LogReplay<'_> {
 
     fn commit(&mut self, ops: Vec<HeldOp>, first: Option<u64>, time: &[u8], log: usize) {
         for (count, (op, mut key, mut value, at)) in (0..).zip(ops) {
-            if self.store.family(op.family).has_times() {
+            if self.store.shape(op.family).has_times {
                 let end = (op.kind == ForeignKind::RangeDeletion).then_some(&mut value);
                 for key in end.into_iter().chain([&mut key]) {
                     key.splice(key.len().saturating_sub(time.len()).., time.iter().copied());

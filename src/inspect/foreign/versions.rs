@@ -1,62 +1,93 @@
 //! The versions in a foreign store, by the bytes of their keys, newest first.
 //!
-//! Tables in that order are merged. Logs and all other tables are read whole, and the versions that come first are kept, as many as
-//! fit the budget; once those are consumed, they are read again for the next ones.
+//! Tables in that order are merged. Logs and all other tables go through a [`SortWindow`]. A table is opened before any key of its
+//! span is handed on, so its range deletions are known in time.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::path::Path;
 
-use super::table::{ForeignTable, ForeignWalk};
-use super::{ForeignNotes, ForeignStore, records};
+use super::family::{DeletionSweep, KeyOrder, KeyShape};
+use super::table::ForeignWalk;
+use super::values::ValueReader;
+use super::{ForeignNotes, ForeignStore, PlacedTable, finding};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
-use crate::format::foreign::batch::{ForeignBatch, ForeignOp};
-use crate::format::foreign::dialect::Dialect;
-use crate::format::key::{self, Trailer};
-use crate::format::keyspace::Key;
+use crate::format::foreign::dialect::{Dialect, ForeignKind};
+use crate::format::keyspace::Keyspace;
 use crate::inspect::bytes::{ByteSums, ByteUse};
-use crate::inspect::finding::Finding;
-use crate::inspect::versions::{Dead, KeyRange, KeyVersion, Progress, VersionPlace, VersionQuery};
-use crate::inspect::view::StoreTable;
-use crate::types::ValueKind;
-use crate::vfs::File;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::versions::window::SortWindow;
+use crate::inspect::versions::{Dead, KeyRange, KeyVersion, LastKey, Progress, VersionDetail, VersionPlace, VersionQuery};
+use crate::types::{SeqNo, ValueKind};
 
 /// Size in bytes of the versions kept in memory, and what each takes beyond its key and value.
-const BUDGET: usize = 96 << 20;
-const VERSION_SIZE: usize = 256;
+const BUDGET: u64 = 96 << 20;
+const VERSION_SIZE: u64 = 320;
 
 /// An iterator over the versions in a range of keys.
 #[derive(Debug)]
 pub(in crate::inspect) struct ForeignVersions {
-    wanted: VersionQuery,
-    has_manifest: bool,
+    reading: ForeignReading,
     runs: Vec<ForeignRun>,
-    /// The files that must be sorted, and whether each log counts.
-    tables: Vec<ForeignTable>,
-    logs: Vec<(Arc<dyn File>, bool)>,
-    window: SortWindow,
-    /// The run that the last version came from; the window comes after the last run.
-    source: Option<usize>,
+    /// The runs that have not ended, by their next versions.
+    order: VecDeque<usize>,
+    /// The tables that must be sorted, and whether each was read before.
+    unordered: Vec<(usize, bool)>,
+    window: SortWindow<(Vec<u8>, Reverse<VersionAge>), (VersionFacts, Vec<u8>)>,
+    /// Whether the last version came from the first run or from the window; none before the first and after the last.
+    is_from_run: Option<bool>,
     has_begun: bool,
-    notes: ForeignNotes,
+    values: ValueReader,
+    /// The last key whose blob was read; a read needs none of its older ones.
+    blob_key: LastKey,
+    pub(super) wants_all_blobs: bool,
     told: HashSet<Finding>,
     total: u64,
 }
 
-/// Tables that do not overlap, in key order.
+/// What all sources of versions share.
 #[derive(Debug)]
-struct ForeignRun {
-    tables: VecDeque<ForeignTable>,
-    walk: Option<ForeignWalk>,
+struct ForeignReading {
+    store: ForeignStore,
+    wanted: VersionQuery,
+    deletions: DeletionSweep,
+    notes: ForeignNotes,
 }
 
-/// Key and trailer; then the file among tables and logs, the offset of the block or record, and the position in it.
-type SortKey = (Vec<u8>, Reverse<Trailer>, (usize, u64, u64));
+/// Tables that do not overlap, in key order.
+#[derive(Debug, Default)]
+struct ForeignRun {
+    tables: VecDeque<usize>,
+    walk: Option<TableVersions>,
+}
+
+/// A position in a table.
+#[derive(Debug)]
+struct TableVersions {
+    walk: ForeignWalk,
+    shape: KeyShape,
+    /// The current key without its time, if it has one.
+    timeless: Vec<u8>,
+    age: VersionAge,
+}
+
+/// Which of the versions of a key is the newer one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct VersionAge {
+    time: Option<u64>,
+    seqno: SeqNo,
+    /// Among the store's tables, and after them its logs.
+    file: usize,
+    /// Of its block or record, and its position there.
+    offset: u64,
+    position: u64,
+}
 
 /// What else is known about a version.
 #[derive(Clone, Copy, Debug)]
 struct VersionFacts {
+    kind: ForeignKind,
     /// Of its block or record.
     size: u64,
     block: u64,
@@ -65,236 +96,288 @@ struct VersionFacts {
     dead: Option<Dead>,
 }
 
-/// The versions that come first after `floor`.
-#[derive(Debug, Default)]
-struct SortWindow {
-    versions: BTreeMap<SortKey, (VersionFacts, Vec<u8>)>,
-    size: usize,
-    budget: usize,
-    /// Versions before the floor were in an earlier window; those from the limit on come in a later one.
-    floor: Option<SortKey>,
-    limit: Option<SortKey>,
-}
+impl TableVersions {
+    /// Before the first entry. Takes the table's range deletions, unless it `was_read` before.
+    fn open(file: usize, was_read: bool, reading: &mut ForeignReading) -> Result<TableVersions> {
+        let ForeignReading { store, deletions, notes, .. } = reading;
+        let mut placed = store.tables[file].clone();
+        if placed.span == KeyRange::default() && store.dialect != Dialect::LevelDb {
+            store.ask(&mut placed)?;
+        }
+        let PlacedTable { table, shape, span, is_ordered } = placed;
+        let is_heard = table.file.is_live && !was_read;
+        let notes = if is_heard { notes } else { &mut ForeignNotes::default() };
+        let walk = ForeignWalk::open(table, is_ordered && !shape.has_times, notes)?;
+        if is_heard {
+            let ranges = walk.table.range_deletions(&walk.head, notes)?;
+            if shape.order == KeyOrder::Unknown && !ranges.is_empty() {
+                notes.findings.push(unapplied(walk.table.file.path(), ranges.len()));
+            }
+            for it in ranges.iter().filter(|_| shape.order != KeyOrder::Unknown) {
+                let KeyRange { from, to } = shape.range(Keyspace::split(&it.from).1, Keyspace::split(&it.to).1, false);
+                // Beyond its table it may cover newer versions, whose numbers a compaction has set to 0.
+                let to = to.into_iter().chain(span.to.clone()).min();
+                deletions.add(KeyRange { from: from.max(span.from.clone()), to }, it.trailer.seqno());
+            }
+        }
+        Ok(TableVersions { walk, shape, timeless: Vec::new(), age: VersionAge { file, ..VersionAge::default() } })
+    }
 
-impl SortWindow {
-    fn keep(&mut self, key: SortKey, facts: VersionFacts, value: &[u8]) {
-        let is_late = self.limit.as_ref().is_some_and(|limit| key >= *limit);
-        if is_late || self.floor.as_ref().is_some_and(|floor| key < *floor) {
-            return;
+    fn advance(&mut self, notes: &mut ForeignNotes) -> Result<bool> {
+        if !self.walk.advance(notes)? {
+            return Ok(false);
         }
-        self.size += key.0.len() + value.len() + VERSION_SIZE;
-        self.versions.insert(key, (facts, value.to_vec()));
-        while self.size > self.budget
-            && self.versions.len() > 1
-            && let Some((key, (_, value))) = self.versions.pop_last()
-        {
-            self.size -= key.0.len() + value.len() + VERSION_SIZE;
-            self.limit = Some(key);
+        let ((handle, _, position), seqno) = (self.walk.place(), self.walk.trailer.seqno());
+        self.age = VersionAge { seqno, offset: handle.offset, position, ..self.age };
+        if self.shape.has_times {
+            let (key, time) = self.shape.split(Keyspace::split(&self.walk.key).1);
+            (self.timeless, self.age.time) = (self.shape.keyspace.key(key).into_stored(), time);
         }
+        Ok(true)
+    }
+
+    fn key(&self) -> &[u8] {
+        if self.shape.has_times { &self.timeless } else { &self.walk.key }
+    }
+
+    fn facts(&self) -> VersionFacts {
+        let ForeignWalk { kind, bytes, ref table, .. } = self.walk;
+        let ((handle, block, _), value_size) = (self.walk.place(), self.walk.value().len() as u64);
+        let dead = if table.file.is_live { table.file.level.is_none().then_some(Dead::NoManifest) } else { Some(Dead::Orphan) };
+        VersionFacts { kind, size: handle.size, block, value_size, bytes, dead }
     }
 }
 
+fn unapplied(path: &Path, count: usize) -> Finding {
+    let what = format!("range deletions are not applied, since the order of keys is unknown: {count} in this file");
+    finding(Code::Uncertain, path, what)
+}
+
 impl ForeignRun {
-    fn advance(&mut self, range: &KeyRange, notes: &mut ForeignNotes) -> Result<()> {
+    fn advance(&mut self, reading: &mut ForeignReading) -> Result<()> {
         loop {
             if let Some(walk) = &mut self.walk {
-                while walk.advance(notes)? && !range.is_passed(&walk.key) {
-                    if range.contains(&walk.key) {
+                let range = &reading.wanted.range;
+                while walk.advance(&mut reading.notes)? && !range.is_passed(walk.key()) {
+                    if range.from.as_deref().is_none_or(|from| from <= walk.key()) {
                         return Ok(());
                     }
                 }
             }
             self.walk = None;
             let Some(table) = self.tables.pop_front() else { return Ok(()) };
-            let walk = self.walk.insert(ForeignWalk::open(table, true, notes)?);
-            walk.narrow(range.from.as_ref(), range.to.as_ref());
+            let it = self.walk.insert(TableVersions::open(table, false, reading)?);
+            // With its time, a key in the index may seem to be past the end.
+            let KeyRange { from, to } = &reading.wanted.range;
+            it.walk.narrow(from.as_ref(), to.as_ref().filter(|_| !it.shape.has_times));
         }
+    }
+
+    fn head(&self) -> Option<(&[u8], Reverse<&VersionAge>)> {
+        self.walk.as_ref().map(|it| (it.key(), Reverse(&it.age)))
     }
 }
 
+/// Whether two ranges may have a key in common.
+fn meet(a: &KeyRange, b: &KeyRange) -> bool {
+    let is_before = |a: &KeyRange, b: &KeyRange| b.from.as_ref().is_some_and(|from| a.is_passed(from));
+    !is_before(a, b) && !is_before(b, a)
+}
+
 impl ForeignVersions {
-    pub(in crate::inspect) fn new(store: &ForeignStore, wanted: VersionQuery) -> ForeignVersions {
-        let tables = store.tables.iter().filter(|it| it.file.is_live || wanted.dead_files);
-        let (mut ordered, tables): (Vec<_>, Vec<_>) =
-            tables.cloned().partition(|it| it.keys.is_some());
-        ordered.retain(|it| it.keys.as_ref().is_some_and(|it| wanted.range.touches(&it.0, &it.1)));
-        ordered.sort_by(|a, b| a.keys.cmp(&b.keys));
-        let total = ordered.iter().chain(&tables).map(|table| table.size).sum();
-        let mut runs: Vec<ForeignRun> = Vec::new();
-        for table in ordered {
-            let first = table.keys.as_ref().map(|it| &it.0);
-            let fits = |run: &&mut ForeignRun| {
-                run.tables.back().and_then(|it| Some(&it.keys.as_ref()?.1)) < first
-            };
-            match runs.iter_mut().find(fits) {
-                Some(run) => run.tables.push_back(table),
-                None => runs.push(ForeignRun { tables: [table].into(), walk: None }),
+    pub(in crate::inspect) fn new(store: &ForeignStore, wanted: VersionQuery) -> Result<ForeignVersions> {
+        let is_wanted = |(_, it): &(usize, &PlacedTable)| (it.table.file.is_live || wanted.dead_files) && meet(&it.span, &wanted.range);
+        let mut tables: Vec<_> = store.tables.iter().enumerate().filter(is_wanted).collect();
+        tables.sort_by_key(|(_, it)| &it.span.from);
+        let (mut runs, mut unordered) = (Vec::<ForeignRun>::new(), Vec::new());
+        for (file, table) in &tables {
+            let fits = |run: &&mut ForeignRun| run.tables.back().is_some_and(|last| !meet(&store.tables[*last].span, &table.span));
+            match table.is_ordered.then(|| runs.iter_mut().find(fits)) {
+                None => unordered.push((*file, false)),
+                Some(Some(run)) => run.tables.push_back(*file),
+                Some(None) => runs.push(ForeignRun { tables: [*file].into(), walk: None }),
             }
         }
-        ForeignVersions {
-            logs: store.logs.iter().filter(|it| it.1 || wanted.dead_files).cloned().collect(),
-            wanted,
-            has_manifest: store.has_manifest(),
+        let blobs = store.blobs.values().filter(|(_, is_live)| *is_live).map(|(file, _)| file.size());
+        let mut values = ValueReader::default();
+        (values.now_ms, values.garbage) = (wanted.now_ms, blobs.sum::<Result<_>>()?);
+        let notes = ForeignNotes { findings: store.findings.clone(), ..ForeignNotes::default() };
+        Ok(ForeignVersions {
+            total: tables.iter().map(|(_, it)| it.table.size).sum(),
+            wants_all_blobs: wanted.dead_files,
+            reading: ForeignReading { store: store.clone(), wanted, deletions: DeletionSweep::default(), notes },
             runs,
-            tables,
-            window: SortWindow { budget: BUDGET, ..SortWindow::default() },
-            source: None,
+            order: VecDeque::new(),
+            unordered,
+            window: SortWindow::new(BUDGET),
+            is_from_run: None,
             has_begun: false,
-            notes: ForeignNotes { findings: store.findings.clone(), ..ForeignNotes::default() },
+            values,
+            blob_key: LastKey::default(),
             told: HashSet::new(),
-            total,
-        }
+        })
     }
 
     pub(in crate::inspect) fn take_findings(&mut self) -> Vec<Finding> {
-        let mut found = std::mem::take(&mut self.notes.findings);
+        let mut found = std::mem::take(&mut self.reading.notes.findings);
         found.retain(|it| self.told.insert(it.clone()));
         found
     }
 
     pub(in crate::inspect) fn overhead(&self) -> &ByteSums {
-        &self.notes.overhead
+        &self.reading.notes.overhead
     }
 
     pub(in crate::inspect) fn progress(&self) -> Progress {
-        Progress { done: self.notes.read, total: self.total }
+        Progress { done: self.reading.notes.read, total: self.total }
     }
 
     pub(in crate::inspect) fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
         self.advance()?;
-        let runs = self.runs.iter().map(|run| run.walk.as_ref().map(|it| (&*it.key, it.trailer)));
-        let sorted = self.window.versions.first_key_value();
-        let heads = runs.chain([sorted.map(|(key, _)| (&*key.0, key.1.0))]).enumerate();
-        let heads = heads.filter_map(|(source, head)| Some((source, head?)));
-        self.source = heads.min_by(|a, b| key::compare(a.1, b.1)).map(|(source, _)| source);
-        let Some(source) = self.source else { return Ok(None) };
-        if let Some(walk) = self.runs.get(source).and_then(|run| run.walk.as_ref()) {
-            let (handle, _, position) = walk.place();
-            let (pair, table) = ((&*walk.key, walk.entries.value()), &walk.table.file);
-            let place = (&*table.file, Some(table), handle.offset, position);
-            return Ok(Some(self.version(pair, walk.trailer, facts_of(walk), place)));
-        }
-        Ok(sorted.map(|((key, trailer, (file, offset, position)), (facts, value))| {
-            let table = self.tables.get(*file).map(|table| &table.file);
-            let file = table.map_or_else(|| &self.logs[file - self.tables.len()].0, |it| &it.file);
-            self.version((key, value), trailer.0, *facts, (&**file, table, *offset, *position))
-        }))
-    }
-
-    fn version<'a>(
-        &self,
-        (key, value): (&'a [u8], &'a [u8]),
-        trailer: Trailer,
-        VersionFacts { size, block, value_size, bytes, dead }: VersionFacts,
-        (file, table, offset, position): (&'a dyn File, Option<&'a StoreTable>, u64, u64),
-    ) -> KeyVersion<'a> {
-        let table = table.map(|table| (table, block));
-        KeyVersion {
+        let ForeignReading { store, wanted, deletions, notes } = &mut self.reading;
+        let merged = self.order.front().and_then(|run| self.runs[*run].walk.as_ref());
+        let sorted = self.window.first().filter(|((key, age), _)| {
+            merged.is_none_or(|it| (**key).cmp(it.key()).then(it.age.cmp(&age.0)) == Ordering::Less)
+        });
+        self.is_from_run = (sorted.is_some() || merged.is_some()).then_some(sorted.is_none());
+        let (key, age, facts, value) = match (sorted, merged) {
+            (Some(((key, age), (facts, value))), _) => (&**key, age.0, *facts, &**value),
+            (None, Some(it)) => (it.key(), it.age, it.facts(), it.walk.value()),
+            (None, None) => {
+                notes.overhead.add(ByteUse::Shadowed, std::mem::take(&mut self.values.garbage), 0);
+                return Ok(None);
+            }
+        };
+        let VersionFacts { kind, size, block, value_size, bytes, dead } = facts;
+        let VersionAge { time, seqno, file, offset, position } = age;
+        let table = store.tables.get(file).map(|it| &it.table.file);
+        let file = &**table.map_or_else(|| &store.logs[file - store.tables.len()].file, |it| &it.file);
+        let mut version = KeyVersion {
             key,
-            seqno: trailer.seqno(),
-            kind: trailer.kind().unwrap_or(ValueKind::Put),
+            seqno,
+            kind: if kind == ForeignKind::Deletion { ValueKind::Delete } else { ValueKind::Put },
             value,
             value_size,
             attributes: Attributes::default(),
             is_expired: false,
             bytes,
-            dead: if self.has_manifest { dead } else { Some(Dead::NoManifest) },
-            deleted_by: None,
-            place: VersionPlace { path: file.path(), offset, size, position, table },
+            dead,
+            deleted_by: deletions.over(key).filter(|newest| *newest > seqno),
+            detail: VersionDetail { is_operand: kind == ForeignKind::Merge, timestamp: time, ..VersionDetail::default() },
+            place: VersionPlace { path: file.path(), offset, size, position, table: table.map(|it| (it, block)) },
+        };
+        if matches!(kind, ForeignKind::Blob | ForeignKind::Columns | ForeignKind::TimedValue) {
+            let counts = dead.is_none_or(Dead::counts_if_foreign);
+            let is_wanted = self.wants_all_blobs
+                || wanted.values && counts && version.deleted_by.is_none() && self.blob_key.move_to(key);
+            let notes = if counts { notes } else { &mut ForeignNotes::default() };
+            self.values.resolve(store, (&mut version, kind, file), is_wanted, notes)?;
         }
+        Ok(Some(version))
     }
 
     fn advance(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            let mut notes = std::mem::take(&mut self.notes);
-            self.fill(&mut notes)?;
-            self.runs.iter_mut().try_for_each(|run| run.advance(&self.wanted.range, &mut notes))?;
-            self.notes = notes;
-        } else if let Some(run) = self.source.and_then(|source| self.runs.get_mut(source)) {
-            run.advance(&self.wanted.range, &mut self.notes)?;
-        } else if self.window.versions.pop_first().is_some()
-            && self.window.versions.is_empty()
-            && self.window.limit.is_some()
-        {
-            (self.window.floor, self.window.size) = (self.window.limit.take(), 0);
-            self.fill(&mut ForeignNotes::default())?;
+            self.fill(true)?;
+            return (0..self.runs.len()).try_for_each(|run| self.advance_run(run));
+        }
+        match self.is_from_run {
+            Some(true) => self.order.pop_front().map_or(Ok(()), |run| self.advance_run(run)),
+            Some(false) if self.window.advance() => self.fill(false),
+            _ => Ok(()),
+        }
+    }
+
+    fn advance_run(&mut self, run: usize) -> Result<()> {
+        self.runs[run].advance(&mut self.reading)?;
+        let Some(head) = self.runs[run].head() else { return Ok(()) };
+        let is_before = |other: &usize| self.runs[*other].head() < Some(head);
+        // Most often it stays the first.
+        match self.order.front().is_some_and(is_before) {
+            true => self.order.insert(self.order.partition_point(is_before), run),
+            false => self.order.push_front(run),
         }
         Ok(())
     }
 
-    /// Reads the files that must be sorted. Problems in one that does not count lose nothing, and are not noted.
-    fn fill(&mut self, notes: &mut ForeignNotes) -> Result<()> {
-        let ForeignVersions { wanted, tables, logs, window, .. } = self;
-        let mut keep = |key: &[u8], trailer, place, facts, value: &[u8]| {
-            if wanted.range.contains(key) {
-                let value = if wanted.values { value } else { &[] };
-                window.keep((key.to_vec(), Reverse(trailer), place), facts, value);
+    /// Reads the files that must be sorted.
+    fn fill(&mut self, is_first: bool) -> Result<()> {
+        let ForeignVersions { reading, unordered, window, .. } = self;
+        let wanted = reading.wanted.clone();
+        let offer = |window: &mut SortWindow<_, _>, key: Vec<u8>, age, facts: VersionFacts, value: &[u8]| {
+            let is_plain = matches!(facts.kind, ForeignKind::Value | ForeignKind::Merge);
+            let value = if is_plain && !wanted.values { &[] } else { value };
+            let size = (key.len() + value.len()) as u64 + VERSION_SIZE;
+            if wanted.range.contains(&key) {
+                window.offer((key, Reverse(age)), size, || (facts, value.to_vec()));
             }
         };
-        let unheard = &mut ForeignNotes::default();
-        for (file, table) in tables.iter().enumerate() {
-            let notes = if table.file.is_live { &mut *notes } else { &mut *unheard };
-            let mut walk = ForeignWalk::open(table.clone(), false, notes)?;
-            while walk.advance(notes)? {
-                let (handle, _, position) = walk.place();
-                let place = (file, handle.offset, position);
-                keep(&walk.key, walk.trailer, place, facts_of(&walk), walk.entries.value());
+        let ForeignReading { store, deletions, notes, .. } = reading;
+        let notes = if is_first { notes } else { &mut ForeignNotes::default() };
+        let mut unknown = BTreeMap::new();
+        store.replay(wanted.dead_files, notes, &mut |op, at, dead| {
+            let (shape, seqno) = (store.shape(op.family), op.trailer.seqno());
+            if op.kind != ForeignKind::RangeDeletion {
+                let ((key, time), file) = (shape.split(op.key), store.tables.len() + at.log);
+                let age = VersionAge { time, seqno, file, offset: at.offset, position: at.position };
+                let value_size = op.value.len() as u64;
+                let facts = VersionFacts { kind: op.kind, size: at.size, block: 0, value_size, bytes: at.bytes, dead };
+                return offer(window, shape.keyspace.key(key).into_stored(), age, facts, op.value);
             }
-        }
-        for (file, (log, is_live)) in (tables.len()..).zip(logs.iter()) {
-            let notes = if *is_live { &mut *notes } else { &mut *unheard };
-            let mut overhead = 0;
-            records::read(&**log, records::RecordFile::log(Dialect::LevelDb, 0), notes, &mut |record| {
-                let skipped = record.is_skipped.then_some(Dead::BehindDamage);
-                let dead = if *is_live { skipped } else { Some(Dead::DroppedLog) };
-                let (ops, size) = (ForeignBatch::decode(Dialect::LevelDb, record.bytes)?.ops(), record.size);
-                overhead += size;
-                for (position, ForeignOp { key, trailer, value, .. }) in (0..).zip(ops) {
-                    let (value_size, bytes) =
-                        (value.len() as u64, (key.len() + value.len()) as u64);
-                    overhead -= bytes;
-                    let facts = VersionFacts { size, block: 0, value_size, bytes, dead };
-                    keep(&key.stored(), trailer, (file, record.offset, position), facts, value);
+            // `find` tells what the engine would do, and that stops at damage.
+            let counts = |dead: Dead| dead == Dead::NoManifest || dead.counts_if_foreign() && !wanted.dead_files;
+            let range = shape.range(op.key, op.value, false);
+            if is_first && dead.is_none_or(counts) && meet(&range, &wanted.range) {
+                match shape.order {
+                    KeyOrder::Unknown => *unknown.entry(at.log).or_default() += 1,
+                    _ => deletions.add(range, seqno),
                 }
-                Ok(())
-            })?;
-            notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
+            }
+        })?;
+        notes.findings.extend(unknown.into_iter().map(|(log, count)| unapplied(store.logs[log].file.path(), count)));
+        for (file, was_read) in unordered {
+            let PlacedTable { span, table, .. } = &reading.store.tables[*file];
+            let is_later = window.limit.as_ref().is_some_and(|it| span.from.as_ref() > Some(&it.0));
+            if is_later || *was_read && window.floor.as_ref().is_some_and(|it| span.is_passed(&it.0)) {
+                continue;
+            }
+            // Problems in a table that does not count lose nothing.
+            let is_heard = table.file.is_live && !*was_read;
+            let mut it = TableVersions::open(*file, std::mem::replace(was_read, true), reading)?;
+            let notes = if is_heard { &mut reading.notes } else { &mut ForeignNotes::default() };
+            while it.advance(notes)? {
+                offer(window, it.key().to_vec(), it.age, it.facts(), it.walk.value());
+            }
         }
         Ok(())
     }
-}
-
-fn facts_of(walk: &ForeignWalk) -> VersionFacts {
-    let (handle, block, _) = walk.place();
-    let value_size = walk.entries.value().len() as u64;
-    let dead = (!walk.table.file.is_live).then_some(Dead::Orphan);
-    VersionFacts { size: handle.size, block, value_size, bytes: walk.bytes, dead }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::vfs::os::OsVfs;
 
-    /// A store in another order is read through a window of a tenth of its size, and through one that holds it all.
+    /// Stores with tables in another order are read through a small window, and through one that holds it all.
     #[test]
     fn a_small_window_gives_the_same_versions() -> Result<()> {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/leveldb/reverse");
-        let store = ForeignStore::open(&OsVfs, &dir)?;
-        let all = |budget| -> Result<Vec<_>> {
-            let wanted = VersionQuery { values: true, ..VersionQuery::default() };
-            let (mut versions, mut all) = (ForeignVersions::new(&store, wanted), Vec::new());
-            versions.window.budget = budget;
-            while let Some(it) = versions.next()? {
-                all.push((it.key.to_vec(), Reverse(it.seqno), it.value.to_vec()));
-            }
-            Ok(all)
-        };
-        let whole = all(BUDGET)?;
-        assert!(whole.len() == 1015 && whole.is_sorted());
-        assert_eq!(all(100 * VERSION_SIZE)?, whole);
+        for (name, count) in [("leveldb/reverse", 1015), ("rocksdb/families", 1244)] {
+            let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name);
+            let store = ForeignStore::open(&OsVfs, &dir)?;
+            let all = |budget| -> Result<Vec<_>> {
+                let wanted = VersionQuery { values: true, ..VersionQuery::default() };
+                let (mut versions, mut all) = (ForeignVersions::new(&store, wanted)?, Vec::new());
+                versions.window = SortWindow::new(budget);
+                while let Some(it) = versions.next()? {
+                    let version = (it.key.to_vec(), Reverse(it.seqno), it.value.to_vec(), it.deleted_by);
+                    all.extend(it.dead.is_none().then_some(version));
+                }
+                Ok(all)
+            };
+            let whole = all(BUDGET)?;
+            assert!(whole.len() == count && whole.is_sorted(), "{name}: {}", whole.len());
+            assert_eq!(all(50 * VERSION_SIZE)?, whole);
+        }
         Ok(())
     }
 }

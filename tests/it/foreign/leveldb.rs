@@ -35,10 +35,10 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// A directory with a copy of a store, as `db`.
-struct StoreCopy(TempDir);
+pub(super) struct StoreCopy(TempDir);
 
 impl StoreCopy {
-    fn of(name: &str) -> StoreCopy {
+    pub(super) fn of(name: &str) -> StoreCopy {
         let copy = StoreCopy(tempfile::tempdir().expect("a directory"));
         fs::create_dir(copy.path("")).expect("a directory");
         for file in files(&fixture(name)) {
@@ -47,18 +47,22 @@ impl StoreCopy {
         copy
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn files(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        files(&self.path(""))
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join("db").join(name)
     }
 
-    fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut bytes = fs::read(self.path(name)).expect("a file");
         change(&mut bytes);
         fs::write(self.path(name), bytes).expect("a file");
     }
 
     /// Status, standard output and standard error.
-    fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
+    pub(super) fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
         let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
         command.current_dir(self.0.path()).env("BEACH_DB", "db").args(line.split(' '));
         let output = command.write_stdin(input).output().expect("it runs");
@@ -66,7 +70,7 @@ impl StoreCopy {
         (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr))
     }
 
-    fn beach(&self, line: &str) -> (i32, String, String) {
+    pub(super) fn beach(&self, line: &str) -> (i32, String, String) {
         self.tool("beach", line, "")
     }
 }
@@ -128,11 +132,15 @@ fn single_keys_and_ranges_agree_with_the_list() {
     }
 }
 
-/// Bytes and all three times of every file are the same after every command; so are the directory's names and its time of change.
 #[test]
 fn nothing_changes_and_what_would_write_says_how_to_move() {
-    for lost in [&[][..], &["CURRENT", "MANIFEST-000008"]] {
-        let store = StoreCopy::of("small");
+    nothing_changes("small", "MANIFEST-000008");
+}
+
+/// Bytes and all three times of every file are the same after every command; so are the directory's names and its time of change.
+pub(super) fn nothing_changes(name: &str, manifest: &str) {
+    for lost in [&[][..], &["CURRENT", manifest]] {
+        let store = StoreCopy::of(name);
         lost.iter().for_each(|name| fs::remove_file(store.path(name)).expect("removed"));
         let content = || -> BTreeMap<_, _> {
             files(&store.path("")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
@@ -161,6 +169,7 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
             "check",
             "lsm",
             "stats",
+            "keyspaces",
         ] {
             let (status, printed, said) = store.beach(&format!("--json {line}"));
             assert_eq!(status, if lost.is_empty() { 0 } else { 3 }, "{line}: {said}");
@@ -178,7 +187,7 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
             "repair",
             "repair -o new",
             "checkpoint new",
-            "keyspaces",
+            "keyspaces --drop default",
             "ttl x",
             "explain get x",
             "check --coverage",

@@ -185,8 +185,8 @@ fn every_tool_refuses_another_database() {
             &["du"],
             &["diff", ".", "."],
         ] {
-            // LevelDB's stores are read.
-            if name != "a LevelDB database" || ["put", "repair"].contains(&words[0]) {
+            // The stores of the first three are read.
+            if DATABASES[..3].iter().all(|it| it.0 != name) || ["put", "repair"].contains(&words[0]) {
                 refuses("beach", &[&["--db", "."], words].concat());
             }
         }

@@ -266,7 +266,7 @@ fn a_range_deletion_ends_with_its_table() {
 #[test]
 fn the_manifest_reveals_lost_logs_and_overlapping_tables() {
     for (edit, finding) in [
-        ("8196 15 1", "BW013 damage db/000015.log"),
+        ("8196 15 2 1 1", "BW013 damage db/000015.log"),
         ("8196 14 2 700 1", "BW007 damage db/000014.log@0x261+91"),
         ("100 5 11 9139 k! l! 1 9 100 5 15 2098 k1! m! 1 9 6 0 11 6 0 15 6 1 11 6 6 11", "BS001"),
     ] {

@@ -1,0 +1,293 @@
+//! One look at a foreign directory: its manifest, the files that count by it, and those that are missing.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::family::{ColumnFamily, KeyOrder, KeyShape};
+use super::files::{FileOpener, ForeignName};
+use super::records::{self, ForeignPart, RecordFile};
+use super::table::ForeignTable;
+use super::{ForeignNotes, ForeignStore, PlacedTable, finding, is_table};
+use crate::error::{Error, Result};
+use crate::format::foreign::batch::ForeignBatch;
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::edit::{ForeignEdit, ForeignState};
+use crate::format::{foreign, names};
+use crate::inspect::bytes::ByteUse;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::frames::Expect;
+use crate::inspect::store;
+use crate::inspect::versions::KeyRange;
+use crate::inspect::view::{StoreLog, StoreTable};
+use crate::types::{FileNumber, Level};
+use crate::vfs::{self, File, Vfs, open_if_there};
+
+/// So much is read of the options, and of a log for its first batch.
+const HEAD_MAX: u64 = 256 << 10;
+
+/// The options that name other directories.
+const ELSEWHERE: [&str; 4] = ["wal_dir", "db_paths", "cf_paths", "blob_dir"];
+
+type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
+
+/// The files with data, by their numbers.
+#[derive(Default)]
+struct DataFiles {
+    tables: NumberedFiles,
+    logs: NumberedFiles,
+    blobs: NumberedFiles,
+    /// Tables without a number.
+    nameless: Vec<Arc<dyn File>>,
+}
+
+fn is_lost(found: &Finding) -> bool {
+    found.is_damage() && !found.is_mended()
+}
+
+/// The state of the current manifest, and its path. If nothing names one, the newest is read for what it tells of the families.
+pub(super) fn manifest(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    names: &[String],
+    dialect: Dialect,
+    notes: &mut ForeignNotes,
+) -> Result<(ForeignState, Option<PathBuf>)> {
+    let mut state = ForeignState::default();
+    let mut read = |file: &dyn File, notes: &mut ForeignNotes| {
+        let source = RecordFile::manifest(dialect);
+        records::read(file, source, notes, &mut |it| state.apply(ForeignEdit::decode(dialect, it.bytes)?))
+    };
+    let file = match current(vfs, dir, names)? {
+        Ok(file) => file,
+        Err(found) => {
+            notes.findings.push(found);
+            let newest = names.iter().rfind(|it| ForeignName::of(it) == ForeignName::Manifest);
+            if let Some(Some(file)) = newest.map(|it| open_if_there(vfs, &dir.join(it))).transpose()? {
+                read(&*file, &mut ForeignNotes::default())?;
+            }
+            return Ok((state, None));
+        }
+    };
+    read(&*file, notes)?;
+    if !notes.findings.iter().any(is_lost) && !state.is_complete(dialect) {
+        let what = "it ends before it says which files count";
+        notes.findings.push(finding(Code::ManifestCut, file.path(), what));
+    }
+    Ok((state, Some(file.path().to_owned())))
+}
+
+/// The manifest that Pebble's last marker names, or else CURRENT.
+fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn File>, Finding>> {
+    let markers = names.iter().filter_map(|name| match ForeignName::of(name) {
+        ForeignName::Marker(number, name) => Some((number, name.to_owned())),
+        _ => None,
+    });
+    let (name, by) = if let Some((_, name)) = markers.max() {
+        (name, "a marker")
+    } else {
+        let path = dir.join(names::CURRENT);
+        let Some(current) = open_if_there(vfs, &path)? else {
+            return Ok(Err(finding(Code::CurrentMissing, &path, "it is missing")));
+        };
+        let current = vfs::read_all(&*current, foreign::HEAD_SIZE)?;
+        if !foreign::is_plain_current(&current) {
+            return Ok(Err(finding(Code::CurrentDamaged, &path, "it names no manifest")));
+        }
+        (String::from_utf8_lossy(&current).trim_end().to_owned(), names::CURRENT)
+    };
+    let (path, what) = (dir.join(name), format!("it is missing, but {by} names it"));
+    Ok(open_if_there(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))
+}
+
+pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignStore> {
+    let mut notes = ForeignNotes::default();
+    let (state, manifest) = manifest(vfs, dir, &store::list(vfs, dir)?, dialect, &mut notes)?;
+    let families = state.families.iter().map(|(number, it)| {
+        let (name, comparator) = (Some(it.name.clone()), it.comparator.clone());
+        (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0) })
+    });
+    let mut store = ForeignStore {
+        dialect,
+        dir: dir.to_owned(),
+        last_seqno: state.last_seqno.filter(|_| !notes.findings.iter().any(is_lost)),
+        families: families.collect(),
+        tables: Arc::default(),
+        logs: Vec::new(),
+        blobs: Arc::default(),
+        others: Vec::new(),
+        elsewhere: Vec::new(),
+        findings: notes.findings,
+    };
+    // After the manifest: a log that was begun meanwhile is listed, and one that was removed is missed.
+    let names = store::list(vfs, dir)?;
+    let files = store.sort_files(vfs, &names, manifest.as_deref())?;
+    if let Some(manifest) = manifest.filter(|_| store.has_manifest()) {
+        let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK");
+        let mut missing = store.missing_tables(&state, &files);
+        let logs = store.missing_logs(&state, &files.logs, was_opened)?;
+        // A store that is running has later tables too, and may have its logs elsewhere.
+        let is_gone = !missing.is_empty() || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
+        missing.extend(logs);
+        if is_gone && files.tables.keys().next_back().copied() >= state.next_file {
+            let what = "it names files that are gone, and does not know later tables";
+            missing.push(finding(Code::ManifestOlder, &manifest, what));
+            store.last_seqno = None;
+        }
+        store.findings.extend(missing);
+    }
+    store.arrange(&state, files)?;
+    Ok(store)
+}
+
+impl ForeignStore {
+    fn sort_files(&mut self, vfs: &dyn Vfs, names: &[String], manifest: Option<&Path>) -> Result<DataFiles> {
+        let (mut files, opener) = (DataFiles::default(), FileOpener::new(vfs, &self.dir)?);
+        // The newest files are the first to be removed, so they are the ones to hold open.
+        for (count, name) in (0..).zip(names.iter().rev()) {
+            let path = self.dir.join(name);
+            if store::is_dir(vfs, &path) {
+                continue;
+            }
+            let Some(file) = opener.open(&path, count)? else { continue };
+            // Of two names, LevelDB takes `.ldb`, which comes later here.
+            let (what, file) = match ForeignName::of(name) {
+                ForeignName::Table(number) => (ByteUse::Orphans, files.tables.insert(number, file)),
+                ForeignName::Log(number) => (ByteUse::Orphans, files.logs.insert(number, file)),
+                ForeignName::Blobs(number) => (ByteUse::Orphans, files.blobs.insert(number, file)),
+                ForeignName::Random if is_table(&*file) => {
+                    files.nameless.push(file);
+                    continue;
+                }
+                ForeignName::Manifest if manifest == Some(&path) => (ByteUse::Manifest, Some(file)),
+                ForeignName::Manifest => (ByteUse::History, Some(file)),
+                ForeignName::Options if self.elsewhere.is_empty() => {
+                    self.elsewhere = elsewhere(&*file)?;
+                    (ByteUse::Unknown, Some(file))
+                }
+                ForeignName::Marker(..) => (ByteUse::Names, Some(file)),
+                _ if name == "CURRENT" || name == "LOCK" => (ByteUse::Names, Some(file)),
+                _ => (ByteUse::Unknown, Some(file)),
+            };
+            self.others.extend(file.map(|it| it.size()).transpose()?.map(|size| (what, size)));
+        }
+        Ok(files)
+    }
+
+    fn missing_tables(&self, state: &ForeignState, files: &DataFiles) -> Vec<Finding> {
+        let ending = if self.dialect == Dialect::LevelDb { "ldb" } else { "sst" };
+        let mut found = Vec::new();
+        for (id, family) in &state.families {
+            for ((level, number), named) in family.tables.iter().filter(|it| !files.tables.contains_key(&it.0.1)) {
+                let mut table = self.missing(Code::TableMissing, &format!("{number:06}.{ending}"), "_paths=");
+                if named.path > 0 {
+                    table.what += &format!("; it is kept in directory {} of db_paths", named.path + 1);
+                }
+                let [first, last] = [&named.keys.0, &named.keys.1].map(|it| self.shape(*id).keyspace.key(it).into_stored());
+                found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
+            }
+            let blobs = family.blobs().filter(|it| !files.blobs.contains_key(&it.0));
+            found.extend(blobs.map(|it| self.missing_blobs(it.0)));
+        }
+        found
+    }
+
+    /// A checkpoint may have no log at all, but a store that `was_opened` has.
+    fn missing_logs(&self, state: &ForeignState, logs: &NumberedFiles, was_opened: bool) -> Result<Vec<Finding>> {
+        let (mut found, mut missing) = (Vec::new(), Vec::new());
+        let newest = self.families.values().map(|it| it.log).max().unwrap_or(0);
+        // RocksDB may name a number that only comes before its log's. Then that log goes on where the tables end.
+        let is_missing = match logs.range(newest..).next() {
+            Some((number, _)) if *number == newest => false,
+            _ if self.dialect == Dialect::LevelDb => newest > 0,
+            Some((number, file)) => {
+                let first = first_seqno(RecordFile::log(self.dialect, *number), &**file)?;
+                newest > 0 && first.map(|it| it.saturating_sub(1)) > state.last_seqno
+            }
+            None => was_opened && (newest > 0 || self.elsewhere.iter().any(|it| it.starts_with("wal_dir"))),
+        };
+        missing.extend(is_missing.then_some(newest));
+        for (number, synced) in state.tracked_logs.range(state.log_to_keep.unwrap_or(0)..) {
+            match (logs.get(number), *synced) {
+                (None, Some(_)) if !missing.contains(number) => missing.push(*number),
+                (Some(file), Some(synced)) if file.size()? < synced => {
+                    let (size, what) = (file.size()?, format!("the manifest says that it had {synced} bytes"));
+                    found.push(finding(Code::LogCut, file.path(), what).at(size, synced - size));
+                }
+                _ => {}
+            }
+        }
+        let name = |number| self.missing(Code::LogMissing, &format!("{number:06}.log"), "wal_dir=");
+        found.extend(missing.into_iter().map(name));
+        Ok(found)
+    }
+
+    /// An unreliable `state` still tells the families of the tables that it knows, and the numbers of ingested ones.
+    fn arrange(&mut self, state: &ForeignState, mut files: DataFiles) -> Result<()> {
+        let (is_ruled, dialect, mut tables) = (self.has_manifest(), self.dialect, Vec::new());
+        let place = |file: StoreTable, shape: KeyShape| -> Result<PlacedTable> {
+            let table = ForeignTable { dialect: Some(dialect), keyspace: shape.keyspace, ..ForeignTable::new(file)? };
+            Ok(PlacedTable { table, shape, span: KeyRange::default(), is_ordered: false })
+        };
+        let all = state.families.iter().flat_map(|(id, it)| it.tables.iter().map(move |table| (*id, table)));
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|(_, ((level, number), named))| (*level, Reverse((named.seqnos.map(|it| it.1), *number))));
+        for (position, (id, ((level, number), named))) in all.into_iter().enumerate() {
+            let Some(file) = files.tables.remove(number) else { continue };
+            // Only in LevelDB does the manifest give the order in which a read goes through L0.
+            let position = if dialect == Dialect::LevelDb { position } else { 0 };
+            let (file, level) = (StoreTable::new(FileNumber(*number), file), is_ruled.then_some(Level(*level)));
+            let mut it = place(StoreTable { level, position, ..file }, self.shape(id))?;
+            let wrong = is_ruled.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
+            it.table.seqnos = named.seqnos.filter(|_| it.table.size == named.size);
+            if wrong == Some(None) {
+                let shape = KeyShape { has_times: it.shape.has_times && !named.lacks_times, ..it.shape };
+                it.span = shape.range(&named.keys.0, &named.keys.1, !named.is_end_excluded);
+                it.is_ordered = shape.order == KeyOrder::Bytes;
+            }
+            self.findings.extend(wrong.flatten());
+            tables.push(it);
+        }
+        let nameless = files.nameless.into_iter().map(|file| (0, file));
+        for (number, file) in files.tables.into_iter().rev().chain(nameless) {
+            let file = StoreTable { is_live: !is_ruled, ..StoreTable::new(FileNumber(number), file) };
+            tables.push(place(file, self.shape(0))?);
+        }
+        tables.reverse();
+        self.tables = Arc::new(tables);
+        // RocksDB may need a log that all families have flushed, for a prepared transaction.
+        let first = if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
+        for (number, file) in files.logs {
+            let is_live = !is_ruled || Some(number) >= first || number == state.previous_log;
+            self.logs.push(StoreLog { number: FileNumber(number), file, expect: Expect::default(), is_live });
+        }
+        let mut blobs: BTreeMap<_, _> = files.blobs.into_iter().map(|(number, file)| (number, (file, !is_ruled))).collect();
+        for (number, ..) in state.families.values().flat_map(|it| it.blobs()) {
+            blobs.entry(number).and_modify(|it| it.1 = true);
+        }
+        self.blobs = Arc::new(blobs);
+        Ok(())
+    }
+}
+
+/// The lines of a file of options that name other directories.
+fn elsewhere(file: &dyn File) -> Result<Vec<String>> {
+    let text = super::read(file, 0, file.size()?.min(HEAD_MAX))?;
+    let is_set = |line: &&str| line.split_once('=').is_some_and(|(name, dir)| ELSEWHERE.contains(&name) && !dir.is_empty());
+    let text = String::from_utf8_lossy(&text);
+    Ok(text.lines().map(str::trim).filter(is_set).map(|line| line.escape_debug().to_string()).collect())
+}
+
+/// The sequence number that a log begins with, unless its first batch is damaged or very large.
+fn first_seqno(source: RecordFile, file: &dyn File) -> Result<Option<u64>> {
+    let mut first = None;
+    source.walk::<Error>(file, file.size()?.min(HEAD_MAX), &mut |part| {
+        if let (ForeignPart::Record(record), None) = (part, first) {
+            let batch = ForeignBatch::decode(source.dialect, record.bytes).ok();
+            first = Some(batch.filter(|_| !record.is_skipped).map(|it| it.first));
+        }
+        Ok(())
+    })?;
+    Ok(first.flatten())
+}
