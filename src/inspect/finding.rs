@@ -259,6 +259,7 @@ codes! {
     TableForeign = "BT012", Damage, Repair, "a table is not the one the manifest names";
     TableMissing = "BT013", Damage, Repair, "a table is missing";
     TableDisagrees = "BT014", Damage, Repair, "a table does not match the manifest";
+    TableUnchecked = "BT015", Notice, Nothing, "a table has no checksums";
 
     LogHeader = "BW001", Damage, Salvage, "a log's header is damaged";
     LogFlip = "BW002", Damage, Salvage, "one flipped bit in a log";

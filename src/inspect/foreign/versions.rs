@@ -169,7 +169,7 @@ impl ForeignVersions {
         let Some(source) = self.source else { return Ok(None) };
         if let Some(walk) = self.runs.get(source).and_then(|run| run.walk.as_ref()) {
             let (handle, _, position) = walk.place();
-            let (pair, table) = ((&*walk.key, walk.entries.value()), &walk.table.file);
+            let (pair, table) = ((&*walk.key, walk.value()), &walk.table.file);
             let place = (&*table.file, Some(table), handle.offset, position);
             return Ok(Some(self.version(pair, walk.trailer, facts_of(walk), place)));
         }
@@ -237,7 +237,7 @@ impl ForeignVersions {
             while walk.advance(notes)? {
                 let (handle, _, position) = walk.place();
                 let place = (file, handle.offset, position);
-                keep(&walk.key, walk.trailer, place, facts_of(&walk), walk.entries.value());
+                keep(&walk.key, walk.trailer, place, facts_of(&walk), walk.value());
             }
         }
         for (file, (log, is_live)) in (tables.len()..).zip(logs.iter()) {
@@ -265,7 +265,7 @@ impl ForeignVersions {
 
 fn facts_of(walk: &ForeignWalk) -> VersionFacts {
     let (handle, block, _) = walk.place();
-    let value_size = walk.entries.value().len() as u64;
+    let value_size = walk.value().len() as u64;
     let dead = (!walk.table.file.is_live).then_some(Dead::Orphan);
     VersionFacts { size: handle.size, block, value_size, bytes: walk.bytes, dead }
 }

@@ -6,20 +6,27 @@ use super::DIR;
 use crate::Result;
 use crate::format::foreign::content::{self, ForeignState};
 use crate::format::foreign::record::{self, masked};
-use crate::format::foreign::table::{self, ForeignEntries};
+use crate::format::foreign::table::entries::ForeignEntries;
+use crate::format::foreign::table::unpack::Unpacker;
+use crate::format::foreign::table::{ForeignFooter, ForeignFormat};
 use crate::inspect::du::du_foreign;
 use crate::inspect::foreign::ForeignStore;
 use crate::vfs::sim::SimVfs;
 
 /// The bytes as a piece, a batch, an edit, a footer, and a block in each compression.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::piece(bytes), table::footer(bytes), ForeignState::default().apply(bytes));
+    let _ = (
+        record::piece(bytes),
+        ForeignFooter::decode(bytes, 1 << 20),
+        ForeignState::default().apply(bytes),
+    );
     if let Ok(ops) = content::batch(bytes) {
         assert!(ops.map(|(key, _, value)| key.len() + value.len()).sum::<usize>() < bytes.len());
     }
     for compression in 0..=4 {
-        let content = table::unpack(&block(bytes, compression)).ok();
-        let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();
+        let (sealed, mut content) = (block(bytes, compression), Vec::new());
+        let _ = Unpacker::default().unpack(ForeignFormat::LEVELDB, &sealed, &mut content);
+        let mut entries = ForeignEntries::new(content).unwrap_or_default();
         while entries.advance().is_some() {}
     }
 }

@@ -1,0 +1,155 @@
+//! The checksum after each block. It covers the block and the byte that names its compression.
+
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
+use xxhash_rust::xxh32::{Xxh32, xxh32};
+use xxhash_rust::xxh64::{Xxh64, xxh64};
+
+use super::TRAILER_SIZE;
+use crate::format::coding::flipped_bit_by;
+use crate::format::foreign::record::{masked, unmasked};
+
+/// In a larger block, other damage would too often look like one flipped bit.
+const MENDED_SIZE_MAX: usize = 1 << 20;
+
+const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// The function of a checksum, by its number in the footer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::FromRepr, serde::Serialize)]
+#[strum(serialize_all = "lowercase")]
+#[serde(rename_all = "lowercase")]
+#[repr(u8)]
+pub enum ChecksumKind {
+    /// Always zero: damage cannot be noticed.
+    None,
+    /// CRC-32C, masked.
+    Crc32c,
+    /// XXH32.
+    Xxh32,
+    /// The lower half of XXH64.
+    Xxh64,
+    /// The lower half of XXH3, with the last byte mixed in afterwards.
+    Xxh3,
+}
+
+/// How the blocks of a table are summed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlockChecksum {
+    /// The function.
+    pub kind: ChecksumKind,
+    /// Unless it is 0, it ties each checksum to its file and offset.
+    pub context: u32,
+}
+
+impl BlockChecksum {
+    /// The checksum of these bytes at this offset.
+    #[must_use]
+    pub fn of(self, bytes: &[u8], offset: u64) -> u32 {
+        let sum = match (self.kind, bytes.split_last()) {
+            (ChecksumKind::Crc32c, _) => masked(crc32c::crc32c(bytes)),
+            (ChecksumKind::Xxh32, _) => xxh32(bytes, 0),
+            (ChecksumKind::Xxh64, _) => xxh64(bytes, 0) as u32,
+            (ChecksumKind::Xxh3, Some((last, bytes))) => with_last(xxh3_64(bytes), *last),
+            (ChecksumKind::Xxh3 | ChecksumKind::None, _) => 0,
+        };
+        sum.wrapping_add(self.added(offset))
+    }
+
+    fn added(self, offset: u64) -> u32 {
+        if self.context == 0 { 0 } else { self.context ^ folded(offset) }
+    }
+
+    /// The checksum of this kind whose context makes a block with its trailer intact.
+    #[must_use]
+    pub fn fitted(kind: ChecksumKind, sealed: &[u8], offset: u64) -> Option<BlockChecksum> {
+        let (block, stored) = sealed.split_last_chunk()?;
+        let plain = BlockChecksum { kind, context: 0 };
+        Some(match u32::from_le_bytes(*stored).wrapping_sub(plain.of(block, offset)) {
+            0 => plain,
+            added => BlockChecksum { kind, context: added ^ folded(offset) },
+        })
+    }
+
+    /// Whether a block, with its trailer, has the right checksum.
+    #[must_use]
+    pub fn is_intact(self, sealed: &[u8], offset: u64) -> bool {
+        let parts = sealed.split_last_chunk();
+        parts.is_some_and(|(block, sum)| self.of(block, offset) == u32::from_le_bytes(*sum))
+    }
+
+    /// The one flipped bit that explains a wrong checksum: (byte, bit). A hash must be tried for each bit: that is done only if
+    /// `effort` has the bytes for it, and takes them from it.
+    pub fn flipped_bit(self, sealed: &[u8], offset: u64, effort: &mut u64) -> Option<(usize, u8)> {
+        let (block, sum) = sealed.split_last_chunk().filter(|_| sealed.len() <= MENDED_SIZE_MAX)?;
+        let stored = u32::from_le_bytes(*sum);
+        let in_sum = flipped_bit_by(CRC32C_POLYNOMIAL, stored ^ self.of(block, offset), 0);
+        if in_sum.is_some() || stored == 0 || self.kind == ChecksumKind::None {
+            return Some(in_sum?.place(block.len()));
+        }
+        if self.kind == ChecksumKind::Crc32c {
+            // A flip in the checksum shows only in its stored form, one in the block only in the other.
+            let stored = unmasked(stored.wrapping_sub(self.added(offset)));
+            let syndrome = Some(stored ^ crc32c::crc32c(block)).filter(|it| it.count_ones() > 1)?;
+            return Some(flipped_bit_by(CRC32C_POLYNOMIAL, syndrome, block.len())?.place(0));
+        }
+        *effort = effort.checked_sub(8 * (block.len() as u64).pow(2))?;
+        let mut block = block.to_vec();
+        (0..block.len() * 8).map(|it| (it / 8, it as u8 % 8)).find(|&(byte, bit)| {
+            block[byte] ^= 1 << bit;
+            let fits = self.of(&block, offset) == stored;
+            block[byte] ^= 1 << bit;
+            fits
+        })
+    }
+
+    /// The sizes of the intact blocks that these bytes may begin with, found by their checksums alone, in one pass.
+    pub fn block_sizes(self, bytes: &[u8], offset: u64) -> impl Iterator<Item = usize> {
+        let (mut crc, mut summed) = (0, 0);
+        let mut hashes = (Xxh32::new(0), Xxh64::new(0), Xxh3Default::new());
+        possible_sizes(bytes, self.kind == ChecksumKind::None).filter(move |&size| {
+            let end = size + usize::from(self.kind != ChecksumKind::Xxh3);
+            let more = &bytes[std::mem::replace(&mut summed, end)..end];
+            let sum = match self.kind {
+                ChecksumKind::None => 0,
+                ChecksumKind::Crc32c => {
+                    crc = crc32c::crc32c_append(crc, more);
+                    masked(crc)
+                }
+                ChecksumKind::Xxh32 => {
+                    hashes.0.update(more);
+                    hashes.0.digest()
+                }
+                ChecksumKind::Xxh64 => {
+                    hashes.1.update(more);
+                    hashes.1.digest() as u32
+                }
+                ChecksumKind::Xxh3 => {
+                    hashes.2.update(more);
+                    with_last(hashes.2.digest(), bytes[size])
+                }
+            };
+            bytes[size + 1..size + 5] == sum.wrapping_add(self.added(offset)).to_le_bytes()
+        })
+    }
+}
+
+/// Whether a trailer may begin with this byte.
+#[must_use]
+pub fn is_compression(byte: u8) -> bool {
+    byte <= 7 || byte == 0x40
+}
+
+/// The offsets at which a trailer may be, if its checksum may be zero or not.
+pub fn possible_sizes(bytes: &[u8], may_be_zero: bool) -> impl Iterator<Item = usize> {
+    let trailers = bytes.windows(TRAILER_SIZE as usize).enumerate();
+    trailers
+        .filter(move |(_, it)| is_compression(it[0]) && (may_be_zero || it[1..] != [0; 4]))
+        .map(|(size, _)| size)
+}
+
+fn with_last(hash: u64, last: u8) -> u32 {
+    hash as u32 ^ u32::from(last).wrapping_mul(0x6b90_83d9)
+}
+
+fn folded(offset: u64) -> u32 {
+    (offset as u32).wrapping_add((offset >> 32) as u32)
+}

@@ -1,0 +1,145 @@
+//! What RocksDB and Pebble say of a table in the table itself.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::entries::{ForeignEntries, IndexEncoding};
+use crate::format::coding::ByteReader;
+use crate::format::foreign::content::Undecodable;
+
+/// The most bytes of the names in a block: they share their beginnings, so they could take any amount of memory.
+const NAME_BYTES_MAX: usize = 16 << 20;
+
+const GLOBAL_SEQNO: &str = "rocksdb.external_sst_file.global_seqno";
+
+/// The properties that are numbers of four or eight bytes.
+const FIXED: [&str; 3] =
+    ["rocksdb.block.based.table.index.type", "rocksdb.external_sst_file.version", GLOBAL_SEQNO];
+
+/// What the names of properties that are varints contain.
+const COUNTED: [&str; 13] = [
+    ".num.",
+    ".size",
+    ".time",
+    ".offset",
+    ".seqno",
+    ".is.",
+    ".partitions",
+    ".deleted.keys",
+    ".merge.operands",
+    ".family.id",
+    ".format.version",
+    ".key.length",
+    ".file.number",
+];
+
+/// The named values in a block: the properties, or the meta index.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForeignProperties(pub BTreeMap<String, Vec<u8>>);
+
+impl ForeignProperties {
+    /// Those in an unpacked block.
+    #[must_use]
+    pub fn decode(block: Vec<u8>) -> Option<ForeignProperties> {
+        let (mut entries, mut all, mut size) = (ForeignEntries::new(block)?, BTreeMap::new(), 0);
+        while !entries.is_done() {
+            let (name, value) = entries.advance()?;
+            size = Some(size + name.len() + 100).filter(|it| *it <= NAME_BYTES_MAX)?;
+            all.insert(name.escape_ascii().to_string(), value.to_vec());
+        }
+        Some(ForeignProperties(all))
+    }
+
+    /// Where in such a block the number of an ingested table is: RocksDB wrote it after the checksum.
+    #[must_use]
+    pub fn late_bytes(block: Vec<u8>) -> Option<Range<usize>> {
+        let mut entries = ForeignEntries::new(block)?;
+        while entries.advance()?.0 != GLOBAL_SEQNO.as_bytes() {}
+        Some(entries.value_place()).filter(|it| it.len() == 8)
+    }
+
+    /// A property, if it is known to be a number.
+    #[must_use]
+    pub fn number(&self, name: &str) -> Option<u64> {
+        let mut reader = ByteReader::new(self.0.get(name)?);
+        if FIXED.contains(&name) {
+            return reader.clone().u64().or_else(|| reader.u32().map(u64::from));
+        }
+        let is_counted = (name.starts_with("rocksdb.") || name.starts_with("pebble."))
+            && COUNTED.iter().any(|part| name.contains(part));
+        reader.varint().filter(|_| is_counted && reader.is_empty())
+    }
+
+    /// A name, unless it says that there is none.
+    fn name(&self, name: &str) -> Option<String> {
+        let value = self.0.get(name).filter(|it| !it.is_empty() && *it != b"nullptr")?;
+        Some(String::from_utf8_lossy(value).into_owned())
+    }
+
+    /// The name of the order of keys.
+    #[must_use]
+    pub fn comparator(&self) -> Option<String> {
+        self.name("rocksdb.comparator")
+    }
+
+    /// The name of what joins merge operands.
+    #[must_use]
+    pub fn merge_operator(&self) -> Option<String> {
+        self.name("rocksdb.merge.operator")
+    }
+
+    /// The number of the column family; none in a table that was made outside a store.
+    #[must_use]
+    pub fn family(&self) -> Option<u32> {
+        let number = u32::try_from(self.number("rocksdb.column.family.id")?).ok();
+        number.filter(|it| *it < i32::MAX as u32)
+    }
+
+    /// The name of the column family.
+    #[must_use]
+    pub fn family_name(&self) -> Option<String> {
+        self.name("rocksdb.column.family.name")
+    }
+
+    /// For a table that was made to be ingested: its sequence number if that was written into it, or else 0.
+    #[must_use]
+    pub fn ingested(&self) -> Option<u64> {
+        let is_ingested = self.number("rocksdb.external_sst_file.version")? == 2;
+        is_ingested.then(|| self.number(GLOBAL_SEQNO).filter(|it| *it < 1 << 56).unwrap_or(0))
+    }
+
+    /// Whether keys end with a time in the store, but not in this table.
+    #[must_use]
+    pub fn lacks_timestamps(&self) -> bool {
+        self.0.get("rocksdb.user.defined.timestamps.persisted").is_some_and(|it| *it == [0])
+            && self.comparator().is_some_and(|it| it.ends_with(".u64ts"))
+    }
+
+    /// Whether only Pebble writes these.
+    #[must_use]
+    pub fn is_of_pebble(&self) -> bool {
+        self.0.keys().chain(&self.merge_operator()).any(|name| name.starts_with("pebble."))
+    }
+
+    /// How the index is written.
+    ///
+    /// # Errors
+    /// If it is of an unknown kind.
+    pub fn index_encoding(&self) -> Result<IndexEncoding, Undecodable> {
+        match self.number(FIXED[0]).unwrap_or(0) {
+            kind @ 0..=3 => Ok(IndexEncoding {
+                is_delta: self.number("rocksdb.index.value.is.delta.encoded") == Some(1),
+                has_first_key: kind == 3,
+                is_user_key: self.number("rocksdb.index.key.is.user.key") == Some(1),
+                has_two_levels: kind == 2,
+            }),
+            kind => Err(Undecodable::Unknown(format!("an index of kind {kind}"))),
+        }
+    }
+
+    /// The block that a meta index names so.
+    #[must_use]
+    pub fn handle(&self, name: &str) -> Option<super::ForeignHandle> {
+        super::ForeignHandle::read(&mut ByteReader::new(self.0.get(name)?))
+    }
+}

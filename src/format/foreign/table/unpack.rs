@@ -1,0 +1,185 @@
+//! The compressions of blocks.
+
+use std::fmt;
+
+use miniz_oxide::inflate;
+use ruzstd::decoding::{BlockDecodingStrategy, Dictionary, FrameDecoder};
+
+use super::{ForeignFormat, SIZE_MAX};
+use crate::format::coding::ByteReader;
+use crate::format::foreign::content::Undecodable::{self, Malformed, Unknown};
+use crate::format::foreign::dialect::Dialect;
+
+const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
+
+/// How far deflate looks back.
+const DEFLATE_WINDOW: usize = 32 << 10;
+
+/// How a block is packed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, serde::Serialize)]
+#[strum(serialize_all = "lowercase")]
+#[serde(rename_all = "lowercase")]
+pub enum ForeignCompression {
+    /// Not at all.
+    None,
+    /// Snappy.
+    Snappy,
+    /// Deflate with the header of zlib.
+    Zlib,
+    /// Raw deflate.
+    Deflate,
+    /// LZ4.
+    Lz4,
+    /// Zstandard.
+    Zstd,
+}
+
+impl ForeignCompression {
+    /// That of a block with its trailer.
+    ///
+    /// # Errors
+    /// If it is one that is not read.
+    pub fn of(sealed: &[u8], dialect: Dialect) -> Result<ForeignCompression, Undecodable> {
+        let (packed, [number, _, _, _, _]) = sealed.split_last_chunk().ok_or(Malformed)?;
+        let refused = |name: &str| Err(Unknown(format!("a block with compression {name}")));
+        Ok(match (dialect, *number) {
+            (_, 0) => ForeignCompression::None,
+            (_, 1) => ForeignCompression::Snappy,
+            // Google's 2 is Zstandard. Mojang's 2 is zlib, its 3 Zstandard, its 4 raw deflate.
+            (Dialect::LevelDb, 2 | 3) if packed.starts_with(ZSTD_MAGIC) => ForeignCompression::Zstd,
+            (Dialect::LevelDb, 2) => ForeignCompression::Zlib,
+            (Dialect::LevelDb, 4) => ForeignCompression::Deflate,
+            (Dialect::LevelDb, _) => return refused(&number.to_string()),
+            (_, 2) => ForeignCompression::Deflate,
+            (_, 3) => return refused("bzip2"),
+            (_, 4 | 5) => ForeignCompression::Lz4,
+            (_, 6) => return refused("Xpress"),
+            (_, 7 | 0x40) => ForeignCompression::Zstd,
+            (_, 0x80..) => return refused(&format!("{number}, which is its program's own")),
+            _ => return refused(&number.to_string()),
+        })
+    }
+}
+
+/// Unpacks blocks, and keeps what the next one needs again.
+#[derive(Default)]
+pub struct Unpacker {
+    dictionary: Vec<u8>,
+    zstd: Option<Box<FrameDecoder>>,
+    dictionary_id: Option<u32>,
+}
+
+impl Unpacker {
+    /// For the data blocks of a table with this dictionary.
+    #[must_use]
+    pub fn with_dictionary(dictionary: Vec<u8>) -> Unpacker {
+        Unpacker { dictionary, ..Unpacker::default() }
+    }
+
+    /// Replaces `content` with that of a block with its trailer.
+    ///
+    /// # Errors
+    /// If its compression is not read, or it does not unpack to at most [`SIZE_MAX`] bytes.
+    pub fn unpack(
+        &mut self,
+        format: ForeignFormat,
+        sealed: &[u8],
+        content: &mut Vec<u8>,
+    ) -> Result<ForeignCompression, Undecodable> {
+        let compression = ForeignCompression::of(sealed, format.dialect)?;
+        let (size, packed) =
+            sized(format, compression, &sealed[..sealed.len() - 5]).ok_or(Malformed)?;
+        let unpacked = match compression {
+            ForeignCompression::None => {
+                packed.clone_into(content);
+                Some(())
+            }
+            ForeignCompression::Snappy => snappy(packed, content),
+            ForeignCompression::Zlib => {
+                let unpacked = inflate::decompress_to_vec_zlib_with_limit(packed, SIZE_MAX);
+                unpacked.ok().map(|it| *content = it)
+            }
+            ForeignCompression::Deflate => self.deflate(packed).map(|it| *content = it),
+            ForeignCompression::Lz4 => size.and_then(|size| self.lz4(packed, size, content)),
+            ForeignCompression::Zstd => self.zstd(packed, content),
+        };
+        let is_whole = unpacked.is_some() && size.is_none_or(|it| it == content.len());
+        if is_whole { Ok(compression) } else { Err(Malformed) }
+    }
+
+    fn deflate(&self, packed: &[u8]) -> Option<Vec<u8>> {
+        if self.dictionary.is_empty() {
+            return inflate::decompress_to_vec_with_limit(packed, SIZE_MAX).ok();
+        }
+        // The decoder takes no dictionary, so that goes first, as a stored block.
+        let past = &self.dictionary[self.dictionary.len().saturating_sub(DEFLATE_WINDOW)..];
+        let size = past.len() as u16;
+        let packed = [&[0][..], &size.to_le_bytes(), &(!size).to_le_bytes(), past, packed].concat();
+        let content = inflate::decompress_to_vec_with_limit(&packed, SIZE_MAX).ok()?;
+        content.get(past.len()..).map(<[u8]>::to_vec)
+    }
+
+    fn lz4(&self, packed: &[u8], size: usize, content: &mut Vec<u8>) -> Option<()> {
+        // One byte stands for at most 255.
+        content.resize(Some(size).filter(|it| *it <= packed.len().saturating_mul(255))?, 0);
+        let written = match &self.dictionary[..] {
+            [] => lz4_flex::block::decompress_into(packed, content),
+            past => lz4_flex::block::decompress_into_with_dict(packed, content, past),
+        };
+        (written.ok()? == size).then_some(())
+    }
+
+    fn zstd(&mut self, mut packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
+        let decoder = self.zstd.get_or_insert_default();
+        if self.dictionary_id.is_none() && !self.dictionary.is_empty() {
+            // Without the header of a dictionary, it is raw content.
+            let dictionary = Dictionary::decode_dict(&self.dictionary).unwrap_or(Dictionary {
+                id: 1,
+                fse: Default::default(),
+                huf: Default::default(),
+                dict_content: self.dictionary.clone(),
+                offset_hist: [1, 4, 8],
+            });
+            self.dictionary_id = Some(dictionary.id);
+            decoder.add_dict(dictionary).ok()?;
+        }
+        decoder.init(&mut packed).ok()?;
+        self.dictionary_id.map_or(Ok(()), |id| decoder.force_dict(id)).ok()?;
+        content.clear();
+        while !decoder.is_finished() && content.len() <= SIZE_MAX {
+            decoder.decode_blocks(&mut packed, BlockDecodingStrategy::UptoBlocks(1)).ok()?;
+            decoder.collect_to_writer(&mut *content).ok()?;
+        }
+        (content.len() <= SIZE_MAX).then_some(())
+    }
+}
+
+impl fmt::Debug for Unpacker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Unpacker").finish_non_exhaustive()
+    }
+}
+
+/// The size of the content, if it precedes the packed bytes; and those.
+fn sized(
+    format: ForeignFormat,
+    compression: ForeignCompression,
+    block: &[u8],
+) -> Option<(Option<usize>, &[u8])> {
+    let mut reader = ByteReader::new(block);
+    let size = match compression {
+        _ if format.dialect == Dialect::LevelDb => return Some((None, block)),
+        ForeignCompression::None | ForeignCompression::Snappy => return Some((None, block)),
+        ForeignCompression::Deflate if format.version < 2 => return Some((None, block)),
+        ForeignCompression::Lz4 if format.version < 2 => u64::from(reader.u64()? as u32),
+        _ => reader.varint()?,
+    };
+    (size <= SIZE_MAX as u64).then(|| (Some(size as usize), &block[reader.position()..]))
+}
+
+fn snappy(packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
+    // Three bytes stand for at most 64.
+    let size_max = packed.len().saturating_mul(22).min(SIZE_MAX);
+    content.resize(snap::raw::decompress_len(packed).ok().filter(|size| *size <= size_max)?, 0);
+    snap::raw::Decoder::new().decompress(packed, content).ok().map(drop)
+}

@@ -1,0 +1,142 @@
+//! Reads blocks, verifies them, and restores a flipped bit.
+
+use super::ForeignTable;
+use crate::error::Result;
+use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
+use crate::format::foreign::table::{ForeignFormat, ForeignHandle, SIZE_MAX};
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::foreign::{ForeignNotes, known};
+
+/// The most bytes of neighbouring blocks that are read at once.
+const AHEAD_MAX: u64 = 128 << 10;
+
+/// How many bytes a reader hashes in search of flipped bits: some seconds. Enough for one block of 90 KiB, or 500 of 4 KiB.
+const EFFORT_MAX: u64 = 1 << 36;
+
+/// Makes a finding about a block from what is wrong with it.
+pub(super) type Complaint<'a> = &'a dyn Fn(&str) -> Finding;
+
+/// Reads the blocks of one table.
+#[derive(Debug)]
+pub(super) struct ForeignBlocks {
+    format: ForeignFormat,
+    pub(super) unpacker: Unpacker,
+    /// Bytes are read ahead up to this offset.
+    pub(super) wanted_end: u64,
+    /// The compression of the last block.
+    pub(super) compression: ForeignCompression,
+    bytes: Vec<u8>,
+    offset: u64,
+    effort: u64,
+}
+
+impl ForeignBlocks {
+    pub(super) fn new(format: ForeignFormat) -> ForeignBlocks {
+        ForeignBlocks {
+            format,
+            unpacker: Unpacker::default(),
+            wanted_end: 0,
+            compression: ForeignCompression::None,
+            bytes: Vec::new(),
+            offset: 0,
+            effort: EFFORT_MAX,
+        }
+    }
+
+    /// A block with its trailer as it is in the file, if it can be there.
+    pub(super) fn raw(
+        &mut self,
+        table: &ForeignTable,
+        handle: ForeignHandle,
+    ) -> Result<Option<&mut [u8]>> {
+        if handle.end() > table.size || handle.size > SIZE_MAX as u64 {
+            return Ok(None);
+        }
+        if handle.offset < self.offset || handle.end() > self.offset + self.bytes.len() as u64 {
+            let end = self.wanted_end.min(handle.offset + AHEAD_MAX).max(handle.end());
+            self.bytes.resize((end - handle.offset) as usize, 0);
+            self.bytes.shrink_to(AHEAD_MAX as usize);
+            self.offset = handle.offset;
+            let read = table.file.file.read_at(&mut self.bytes, handle.offset)?;
+            self.bytes.truncate(read);
+        }
+        let place = (handle.offset - self.offset) as usize..(handle.end() - self.offset) as usize;
+        Ok(self.bytes.get_mut(place))
+    }
+
+    /// Whether a block is intact, or one flipped bit explains it; that is restored.
+    pub(super) fn verify(
+        &mut self,
+        table: &ForeignTable,
+        handle: ForeignHandle,
+        complaint: Complaint<'_>,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
+        let (checksum, mut effort) = (self.format.checksum, self.effort);
+        let Some(sealed) = self.raw(table, handle)? else {
+            notes.findings.push(complaint("it is too large"));
+            return Ok(false);
+        };
+        notes.read += sealed.len() as u64;
+        if checksum.is_intact(sealed, handle.offset) {
+            return Ok(true);
+        }
+        let found = complaint("checksum mismatch");
+        let flip = checksum.flipped_bit(sealed, handle.offset, &mut effort);
+        match flip {
+            Some((byte, bit)) => {
+                sealed[byte] ^= 1 << bit;
+                note_flip(found, (handle.offset + byte as u64, bit), notes);
+            }
+            None => notes.findings.push(found),
+        }
+        self.effort = effort;
+        Ok(flip.is_some())
+    }
+
+    /// Replaces `content` with that of a block, and returns whether that was possible.
+    pub(super) fn read(
+        &mut self,
+        (table, handle): (&ForeignTable, ForeignHandle),
+        content: &mut Vec<u8>,
+        complaint: Complaint<'_>,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
+        if !self.verify(table, handle, complaint, notes)? {
+            return Ok(false);
+        }
+        let place = (handle.offset - self.offset) as usize..(handle.end() - self.offset) as usize;
+        let unpacked = self.unpacker.unpack(self.format, &self.bytes[place], content);
+        let Some(compression) = known(&*table.file.file, unpacked)? else {
+            notes.findings.push(complaint("its checksum is right, but it cannot be unpacked"));
+            return Ok(false);
+        };
+        self.compression = compression;
+        Ok(true)
+    }
+
+    /// What `decode` makes of the content of a block that holds no data.
+    pub(super) fn decoded<T>(
+        &mut self,
+        (table, handle): (&ForeignTable, ForeignHandle),
+        (code, name): (Code, &str),
+        decode: impl FnOnce(Vec<u8>) -> Option<T>,
+        notes: &mut ForeignNotes,
+    ) -> Result<Option<T>> {
+        let (mut content, complaint) = (Vec::new(), table.part(code, name, handle));
+        if !self.read((table, handle), &mut content, &complaint, notes)? {
+            return Ok(None);
+        }
+        let decoded = decode(content);
+        notes.findings.extend(decoded.is_none().then(|| complaint("its content is invalid")));
+        Ok(decoded)
+    }
+}
+
+/// Notes a wrong checksum that this bit explains: (offset, bit).
+pub(super) fn note_flip(found: Finding, (offset, bit): (u64, u8), notes: &mut ForeignNotes) {
+    notes.flips.insert(found.offset.unwrap_or_default(), (offset, bit));
+    notes.findings.push(found.because(format!(
+        "one flipped bit explains it (bit {bit} at {offset:#x}), so nothing is lost; test the memory and the disk"
+    )));
+}

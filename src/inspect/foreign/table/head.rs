@@ -1,0 +1,248 @@
+//! What a table says of itself: footer, meta index, properties, range deletions.
+
+use super::ForeignTable;
+use super::blocks::{ForeignBlocks, note_flip};
+use crate::error::Result;
+use crate::format::foreign::content::{Undecodable, split_key};
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::table::checksum::ChecksumKind;
+use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
+use crate::format::foreign::table::properties::ForeignProperties;
+use crate::format::foreign::table::{
+    FOOTER_SIZE_MAX, ForeignFooter, ForeignFormat, ForeignHandle, SIZE_MAX,
+};
+use crate::format::key::Trailer;
+use crate::inspect::finding::Code;
+use crate::inspect::foreign::{ForeignNotes, known, read};
+
+/// Names in the meta index. Of several, the first that is there counts.
+pub(super) const PROPERTIES: [&str; 2] = ["rocksdb.properties", "rocksdb.stats"];
+pub(super) const RANGES: [&str; 2] = ["rocksdb.range_del2", "rocksdb.range_del"];
+pub(super) const DICTIONARY: &str = "rocksdb.compression_dict";
+pub(super) const VALUE_INDEX: &str = "pebble.value_index";
+const INDEX: &str = "rocksdb.index";
+
+/// What is known of a table before its data are read.
+#[derive(Clone, Debug)]
+pub(in crate::inspect::foreign) struct ForeignHead {
+    /// Without a footer, it is what fits the blocks.
+    pub(in crate::inspect::foreign) format: ForeignFormat,
+    pub(in crate::inspect::foreign) footer: Option<ForeignFooter>,
+    /// Empty if they are lost, and in LevelDB.
+    pub(in crate::inspect::foreign) properties: ForeignProperties,
+    /// The meta index.
+    pub(in crate::inspect::foreign) meta: ForeignProperties,
+    /// The data blocks, if they had to be searched for.
+    pub(super) found: Option<Vec<ForeignHandle>>,
+}
+
+/// A deletion of the keys from one up to another, in the store's order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::inspect::foreign) struct ForeignRangeDeletion {
+    /// Both are keys of the table's keyspace; `to` is not included.
+    pub(in crate::inspect::foreign) from: Vec<u8>,
+    pub(in crate::inspect::foreign) to: Vec<u8>,
+    pub(in crate::inspect::foreign) trailer: Trailer,
+    /// The block that it is in.
+    pub(in crate::inspect::foreign) block: ForeignHandle,
+}
+
+impl ForeignHead {
+    pub(super) fn new(format: ForeignFormat, footer: Option<ForeignFooter>) -> ForeignHead {
+        let (properties, meta) = Default::default();
+        ForeignHead { format, footer, properties, meta, found: None }
+    }
+
+    pub(in crate::inspect::foreign) fn index(&self) -> Option<ForeignHandle> {
+        self.footer?.index.or_else(|| self.meta.handle(INDEX))
+    }
+
+    /// The block of range deletions, if there is one.
+    pub(in crate::inspect::foreign) fn ranges(&self) -> Option<ForeignHandle> {
+        RANGES.iter().find_map(|name| self.meta.handle(name))
+    }
+
+    /// The blocks that the meta index names, but for the index, in the order of the file.
+    pub(in crate::inspect::foreign) fn meta_blocks(&self) -> Vec<(ForeignHandle, &str)> {
+        let names = self.meta.0.keys().filter(|name| *name != INDEX);
+        let mut all: Vec<_> = names.filter_map(|it| Some((self.meta.handle(it)?, &**it))).collect();
+        all.sort_unstable();
+        all.dedup_by(|next, last| next.0.offset < last.0.end());
+        all
+    }
+
+    pub(in crate::inspect::foreign) fn properties_block(&self) -> Option<ForeignHandle> {
+        PROPERTIES.iter().find_map(|name| self.meta.handle(name))
+    }
+}
+
+impl ForeignTable {
+    /// Reads footer, meta index and properties. If one of them is lost, all of the table is searched.
+    pub(in crate::inspect::foreign) fn head(
+        &self,
+        notes: &mut ForeignNotes,
+    ) -> Result<ForeignHead> {
+        let footer = self.footer(notes)?;
+        let mut head =
+            ForeignHead::new(footer.map_or(ForeignFormat::LEVELDB, |it| it.format), footer);
+        if self.dialect == Some(Dialect::Pebble) && head.format.version <= 2 {
+            head.format.dialect = Dialect::Pebble;
+        }
+        if !self.read_meta(&mut head, notes)? {
+            head = self.search(head, self.size, notes)?;
+        }
+        let format = &mut head.format;
+        if format.dialect == Dialect::LevelDb && !head.properties.0.is_empty() {
+            format.dialect = Dialect::RocksDb;
+        }
+        if self.dialect.is_none() && format.version <= 2 && head.properties.is_of_pebble() {
+            format.dialect = Dialect::Pebble;
+        }
+        if head.meta.0.contains_key("pebble.range_key") {
+            let what = "a range key of Pebble".to_owned();
+            known::<()>(&*self.file.file, Err(Undecodable::Unknown(what)))?;
+        }
+        if head.format.checksum.kind == ChecksumKind::None {
+            let what = "it was written without checksums: damage cannot be noticed";
+            notes.findings.push(self.finding(Code::TableUnchecked, what));
+        }
+        Ok(head)
+    }
+
+    fn footer(&self, notes: &mut ForeignNotes) -> Result<Option<ForeignFooter>> {
+        let offset = self.size.saturating_sub(FOOTER_SIZE_MAX);
+        let end = read(&*self.file.file, offset, self.size - offset)?;
+        let decoded = ForeignFooter::decode(&end, self.size);
+        if decoded.is_err()
+            && let Some((footer, (byte, bit))) = ForeignFooter::mended(&end, self.size)
+        {
+            let found = self.finding(Code::FooterDamaged, "footer: checksum mismatch");
+            note_flip(found.at(offset, FOOTER_SIZE_MAX), (offset + byte as u64, bit), notes);
+            return Ok(Some(footer));
+        }
+        let footer = known(&*self.file.file, decoded)?;
+        let what = "it has no footer; its blocks are found by their checksums";
+        notes.findings.extend(footer.is_none().then(|| self.finding(Code::FooterDamaged, what)));
+        Ok(footer)
+    }
+
+    /// Reads meta index and properties, and returns whether that says all that a read needs.
+    fn read_meta(&self, head: &mut ForeignHead, notes: &mut ForeignNotes) -> Result<bool> {
+        let Some(footer) = head.footer else { return Ok(false) };
+        let (mut blocks, part) = (ForeignBlocks::new(head.format), "meta index");
+        // That of LevelDB names only filters.
+        let is_plain = head.format.dialect == Dialect::LevelDb
+            && self.dialect.is_none_or(|it| it == Dialect::LevelDb);
+        let part = (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, part);
+        match blocks.decoded((self, footer.meta), part, ForeignProperties::decode, notes)? {
+            Some(meta) => head.meta = meta,
+            None => return Ok(is_plain),
+        }
+        let Some(handle) = head.properties_block() else { return Ok(head.index().is_some()) };
+        let late = blocks.raw(self, handle)?.and_then(|sealed| {
+            let place = ForeignProperties::late_bytes(sealed[..handle.size as usize].to_vec())?;
+            let bytes = sealed[place.clone()].to_vec();
+            (!head.format.checksum.is_intact(sealed, handle.offset)).then(|| {
+                sealed[place.clone()].fill(0);
+                (place, bytes)
+            })
+        });
+        let decode = |mut block: Vec<u8>| {
+            if let Some((place, bytes)) = late {
+                block.get_mut(place)?.copy_from_slice(&bytes);
+            }
+            ForeignProperties::decode(block)
+        };
+        let part = (Code::PropertiesDamaged, "properties");
+        head.properties = blocks.decoded((self, handle), part, decode, notes)?.unwrap_or_default();
+        Ok(!head.properties.0.is_empty() && head.index().is_some())
+    }
+
+    /// The sequence number that 0 stands for: not 0 only in an ingested table.
+    pub(super) fn zero_seqno(&self, head: &ForeignHead) -> u64 {
+        let own = head.properties.ingested().filter(|_| head.format.dialect == Dialect::RocksDb);
+        match self.seqnos {
+            Some((smallest, largest)) if smallest == largest || own.is_some() => largest,
+            Some(_) => 0,
+            None => own.unwrap_or(0),
+        }
+    }
+
+    /// Its range deletions as they are in the file: they may reach beyond the keys that the manifest gives the table.
+    pub(in crate::inspect::foreign) fn range_deletions(
+        &self,
+        head: &ForeignHead,
+        notes: &mut ForeignNotes,
+    ) -> Result<Vec<ForeignRangeDeletion>> {
+        let Some(block) = head.ranges() else { return Ok(Vec::new()) };
+        let time: &[u8] = if head.properties.lacks_timestamps() { &[0; 8] } else { &[] };
+        let stored = |key: &[u8]| self.keyspace.key([key, time].concat()).into_stored();
+        let zero = self.zero_seqno(head);
+        let decode = |content| {
+            let (mut entries, mut all, mut size) = (ForeignEntries::new(content)?, Vec::new(), 0);
+            while !entries.is_done() {
+                let (key, to) = entries.advance()?;
+                size = Some(size + key.len()).filter(|it| *it <= SIZE_MAX)?;
+                let (from, trailer) = split_key(key).filter(|it| it.1.0 as u8 == 15)?;
+                let trailer = numbered(trailer, zero);
+                all.push(ForeignRangeDeletion {
+                    from: stored(from),
+                    to: stored(to),
+                    trailer,
+                    block,
+                });
+            }
+            Some(all)
+        };
+        let (mut blocks, part) = (ForeignBlocks::new(head.format), "range deletions");
+        Ok(blocks
+            .decoded((self, block), (Code::BlockDamaged, part), decode, notes)?
+            .unwrap_or_default())
+    }
+
+    /// Verifies the blocks that no read here needs.
+    pub(in crate::inspect::foreign) fn check_filters(
+        &self,
+        notes: &mut ForeignNotes,
+    ) -> Result<()> {
+        self.check_filters_of(&self.head(&mut ForeignNotes::default())?, notes)
+    }
+
+    pub(in crate::inspect::foreign) fn check_filters_of(
+        &self,
+        head: &ForeignHead,
+        notes: &mut ForeignNotes,
+    ) -> Result<()> {
+        let needed = [&PROPERTIES[..], &RANGES, &[DICTIONARY, VALUE_INDEX]].concat();
+        let encoding = head.properties.index_encoding().unwrap_or_default();
+        let mut blocks = ForeignBlocks::new(head.format);
+        for (handle, name) in head.meta_blocks().into_iter().filter(|it| !needed.contains(&it.1)) {
+            let mut parts = vec![handle];
+            if name.starts_with("partitionedfilter.") {
+                let (part, decode) = ((Code::FilterDamaged, "filter"), |it| handles(it, encoding));
+                parts = blocks.decoded((self, handle), part, decode, notes)?.unwrap_or_default();
+            }
+            let name = if name.contains("filter.") { "filter" } else { name };
+            for part in parts {
+                blocks.verify(self, part, &self.part(Code::FilterDamaged, name, part), notes)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A trailer, with this number instead of 0.
+#[inline]
+pub(super) fn numbered(trailer: Trailer, zero: u64) -> Trailer {
+    if trailer.0 >> 8 == 0 { Trailer(zero << 8 | trailer.0) } else { trailer }
+}
+
+/// The handles in a block of an index, if they ascend.
+pub(super) fn handles(content: Vec<u8>, encoding: IndexEncoding) -> Option<Vec<ForeignHandle>> {
+    let (mut entries, mut all) = (ForeignEntries::new(content)?, Vec::<ForeignHandle>::new());
+    while !entries.is_done() {
+        let (_, handle, _) = entries.advance_index(encoding)?;
+        all.push(Some(handle).filter(|it| all.last().is_none_or(|last| last.end() <= it.offset))?);
+    }
+    Some(all)
+}

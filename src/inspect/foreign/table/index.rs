@@ -1,0 +1,277 @@
+//! The data blocks of a table, in order. Only a part of a large index is kept; it is read again for the next part.
+
+use std::ops::Range;
+
+use super::ForeignTable;
+use super::blocks::ForeignBlocks;
+use super::head::{ForeignHead, handles};
+use crate::error::Result;
+use crate::format::foreign::content::split_key;
+use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::table::ForeignHandle;
+use crate::format::foreign::table::entries::ForeignEntries;
+use crate::format::keyspace::{Key, Keyspace};
+use crate::inspect::bytes::ByteUse;
+use crate::inspect::finding::{Code, Finding};
+use crate::inspect::foreign::{ForeignNotes, known};
+
+/// Bytes of an index that are kept: at least so many, and so large a part of the table. That takes some 20 readings at most.
+const KEPT_MIN: u64 = 256 << 10;
+const KEPT_SHARE: u64 = 2048;
+
+/// A position in the list of data blocks.
+#[derive(Debug, Default)]
+pub(super) struct ForeignIndex {
+    /// Only blocks that may hold keys between these are wanted.
+    pub(super) bounds: (Option<Vec<u8>>, Option<Vec<u8>>),
+    /// The next blocks, each with the place in `keys` of a key that none of its own is above.
+    blocks: Vec<(ForeignHandle, Option<Range<usize>>)>,
+    keys: Vec<u8>,
+    /// The position of the first of them in the table, and the key of the block before.
+    first: u64,
+    floor: Option<Vec<u8>>,
+    next: usize,
+    has_begun: bool,
+    has_more: bool,
+}
+
+impl ForeignIndex {
+    /// Moves to the next block, and returns whether there is one.
+    pub(super) fn advance(
+        &mut self,
+        table: &ForeignTable,
+        head: &ForeignHead,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.begin(table, head, notes)?;
+        } else if self.next == self.blocks.len()
+            && self.has_more
+            && self.fill(table, head, &mut ForeignNotes::default())?.is_none()
+        {
+            notes.findings.push(table.finding(Code::IndexDamaged, "it changed while it was read"));
+        }
+        let is_there = self.next < self.blocks.len();
+        self.next += usize::from(is_there);
+        Ok(is_there)
+    }
+
+    /// The current block, and its position in the table.
+    #[inline]
+    pub(super) fn block(&self) -> (ForeignHandle, u64) {
+        (self.blocks[self.next - 1].0, self.first + self.next as u64 - 1)
+    }
+
+    /// Where the blocks that are wanted next end.
+    pub(super) fn end(&self) -> u64 {
+        self.blocks.last().map_or(0, |(handle, _)| handle.end())
+    }
+
+    /// The index key before the current block.
+    pub(super) fn floor(&self) -> Option<&[u8]> {
+        self.next.checked_sub(2).map_or(self.floor.as_deref(), |block| self.key(block))
+    }
+
+    /// The index key of the current block.
+    #[inline]
+    pub(super) fn ceiling(&self) -> Option<&[u8]> {
+        self.key(self.next - 1)
+    }
+
+    #[inline]
+    fn key(&self, block: usize) -> Option<&[u8]> {
+        self.blocks[block].1.clone().map(|place| &self.keys[place])
+    }
+
+    /// A finding about the current block, with the keys that it may hold.
+    pub(super) fn finding(&self, table: &ForeignTable, code: Code, what: &str) -> Finding {
+        let (handle, position) = self.block();
+        let found = table.part(code, &format!("data block {position}"), handle)(what);
+        match (self.floor().or(table.keys.as_ref().map(|it| &*it.0)), self.ceiling()) {
+            (Some(first), Some(last)) => found.of_keys(first, last),
+            _ => found,
+        }
+    }
+
+    /// Lists the first blocks, and counts all bytes that are in no data block.
+    fn begin(
+        &mut self,
+        table: &ForeignTable,
+        head: &ForeignHead,
+        notes: &mut ForeignNotes,
+    ) -> Result<()> {
+        notes.overhead.add(ByteUse::Unknown, table.file.file.size()?.saturating_sub(table.size), 0);
+        let found = match &head.found {
+            Some(found) => found.clone(),
+            None => match self.fill(table, head, notes)? {
+                Some(sums) => return Ok(sums.count(table, head, notes)),
+                None => {
+                    let end = head.properties.number("rocksdb.data.size").unwrap_or(u64::MAX);
+                    table
+                        .search(head.clone(), end.min(table.size), notes)?
+                        .found
+                        .unwrap_or_default()
+                }
+            },
+        };
+        let data: u64 = found.iter().map(|handle| handle.size).sum();
+        notes.overhead.add(ByteUse::Damaged, table.size - data, 0);
+        (self.first, self.floor) = (0, None);
+        self.blocks = found.into_iter().map(|handle| (handle, None)).collect();
+        Ok(())
+    }
+
+    /// Reads the index, and keeps the blocks after those that were kept; none if it is damaged.
+    fn fill(
+        &mut self,
+        table: &ForeignTable,
+        head: &ForeignHead,
+        notes: &mut ForeignNotes,
+    ) -> Result<Option<IndexSums>> {
+        let (done, budget) = (self.first + self.next as u64, KEPT_MIN.max(table.size / KEPT_SHARE));
+        self.blocks.clear();
+        self.keys.clear();
+        (self.first, self.next, self.has_more) = (0, 0, false);
+        let (stored, mut is_passed) = (KeyMaker::new(table, head), false);
+        let mut key = Vec::new();
+        let sums = visit(table, head, notes, &mut |handle, user| {
+            if is_passed || self.has_more {
+                return;
+            }
+            stored.make(user, &mut key);
+            let (from, to) = &self.bounds;
+            if self.blocks.is_empty() && (self.first < done || from.as_ref() > Some(&key)) {
+                self.first += 1;
+                self.floor.get_or_insert_default().clone_from(&key);
+                return;
+            }
+            self.blocks.push((handle, Some(self.keys.len()..self.keys.len() + key.len())));
+            self.keys.extend_from_slice(&key);
+            is_passed = to.as_ref().is_some_and(|to| key >= *to);
+            let size = self.keys.len() + size_of_val(&self.blocks[..]);
+            self.has_more = !is_passed && size as u64 > budget;
+        })?;
+        let Some(sums) = sums else {
+            self.blocks.clear();
+            self.has_more = false;
+            return Ok(None);
+        };
+        // A search in the wrong table might otherwise read no block, and notice nothing.
+        if let (Some((first, last)), Some(end)) = (&table.keys, &sums.last_key) {
+            stored.make(end, &mut key);
+            if key < *last && head.ranges().is_none() {
+                let what = "it ends before the key that the manifest says";
+                notes.findings.push(table.finding(Code::TableDisagrees, what).of_keys(first, last));
+            }
+        }
+        Ok(Some(sums))
+    }
+}
+
+/// Turns the user keys of a table into those of its store.
+#[derive(Debug)]
+pub(super) struct KeyMaker {
+    /// What begins every key of the keyspace.
+    prefix: Vec<u8>,
+    lacks_timestamps: bool,
+}
+
+impl KeyMaker {
+    pub(super) fn new(table: &ForeignTable, head: &ForeignHead) -> KeyMaker {
+        let prefix = table.keyspace.key([]).into_stored();
+        KeyMaker { prefix, lacks_timestamps: head.properties.lacks_timestamps() }
+    }
+
+    #[inline]
+    pub(super) fn make(&self, user: &[u8], key: &mut Vec<u8>) {
+        key.clear();
+        if self.prefix.is_empty() {
+            key.extend_from_slice(&Keyspace::DEFAULT.key_ref(user).stored());
+        } else {
+            key.extend_from_slice(&self.prefix);
+            key.extend_from_slice(user);
+        }
+        if self.lacks_timestamps {
+            key.extend_from_slice(&[0; 8]);
+        }
+    }
+}
+
+/// What all of an index says.
+#[derive(Debug, Default)]
+struct IndexSums {
+    /// Bytes of the data blocks, and of the index.
+    data: u64,
+    index: u64,
+    /// Where the data end, and with which key.
+    end: u64,
+    last_key: Option<Vec<u8>>,
+}
+
+impl IndexSums {
+    fn count(&self, table: &ForeignTable, head: &ForeignHead, notes: &mut ForeignNotes) {
+        let filters = match (head.format.dialect, head.index()) {
+            (Dialect::LevelDb, Some(index)) => index.offset.saturating_sub(self.end),
+            _ => head.properties.number("rocksdb.filter.size").unwrap_or(0),
+        };
+        let properties = head.properties_block().map_or(0, |it| it.size);
+        let mut left = table.size - self.data;
+        for (what, size) in [
+            (ByteUse::Index, self.index),
+            (ByteUse::Filter, filters),
+            (ByteUse::Properties, properties),
+            (ByteUse::Trailers, u64::MAX),
+        ] {
+            notes.overhead.add(what, size.min(left), 0);
+            left -= size.min(left);
+        }
+    }
+}
+
+/// Visits each data block with its user key; returns none unless the index is intact, and its blocks follow one another.
+fn visit(
+    table: &ForeignTable,
+    head: &ForeignHead,
+    notes: &mut ForeignNotes,
+    visit: &mut dyn FnMut(ForeignHandle, &[u8]),
+) -> Result<Option<IndexSums>> {
+    let encoding = known(&*table.file.file, head.properties.index_encoding())?.unwrap_or_default();
+    let (Some(index), Some(footer)) = (head.index(), head.footer) else { return Ok(None) };
+    let (mut blocks, name) = (ForeignBlocks::new(head.format), (Code::IndexDamaged, "index"));
+    let (mut parts, mut sums) = (vec![index], IndexSums::default());
+    if encoding.has_two_levels {
+        let Some(all) = blocks.decoded((table, index), name, |it| handles(it, encoding), notes)?
+        else {
+            return Ok(None);
+        };
+        (parts, sums.index, blocks.wanted_end) = (all, index.size, index.offset);
+    }
+    for part in parts {
+        let Some(mut entries) = blocks.decoded((table, part), name, ForeignEntries::new, notes)?
+        else {
+            return Ok(None);
+        };
+        sums.index += part.size;
+        // RocksDB may leave room between blocks, to align them.
+        let room = if head.format.dialect == Dialect::RocksDb { u64::MAX } else { 0 };
+        let mut step = |entries: &mut ForeignEntries| {
+            let (key, handle, _) = entries.advance_index(encoding)?;
+            let key = if encoding.is_user_key { key } else { split_key(key)?.0 };
+            handle.offset.checked_sub(sums.end).filter(|it| *it <= room)?;
+            sums.end =
+                Some(handle.end()).filter(|it| *it <= footer.meta.offset.min(part.offset))?;
+            sums.data += handle.size;
+            key.clone_into(sums.last_key.get_or_insert_default());
+            visit(handle, key);
+            Some(())
+        };
+        while !entries.is_done() {
+            if step(&mut entries).is_none() {
+                let what = "it does not describe the table";
+                notes.findings.push(table.part(name.0, name.1, part)(what));
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(sums))
+}

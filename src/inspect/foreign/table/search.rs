@@ -1,0 +1,286 @@
+//! Finds the blocks of a table by their checksums, and tells by their content what they are.
+//!
+//! Without a footer the kind of checksum is the one that fits a block. A context is what makes a block fit that unpacks to entries,
+//! if the next block fits it too.
+
+use super::ForeignTable;
+use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
+use super::walk::version_of;
+use crate::error::Result;
+use crate::format::coding::put_varint;
+use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::dialect::{Dialect, ForeignKind};
+use crate::format::foreign::table::checksum::{self, BlockChecksum, ChecksumKind};
+use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
+use crate::format::foreign::table::properties::ForeignProperties;
+use crate::format::foreign::table::unpack::Unpacker;
+use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, TRAILER_SIZE};
+use crate::inspect::finding::Code;
+use crate::inspect::foreign::{ForeignNotes, known, read};
+
+/// How much of the table is in memory. A block of up to half of that is found.
+const WINDOW_SIZE: u64 = 64 << 20;
+/// After damage: the largest block that is looked for, and how many bytes are summed up before giving up.
+const GUESSED_SIZE_MAX: usize = 256 << 10;
+const GUESSED_MAX: usize = 1 << 30;
+
+const TRAILER: usize = TRAILER_SIZE as usize;
+const KINDS: [ChecksumKind; 4] =
+    [ChecksumKind::Crc32c, ChecksumKind::Xxh3, ChecksumKind::Xxh64, ChecksumKind::Xxh32];
+
+/// The state of a search.
+struct BlockSearch {
+    /// What the format may be; the first is the one that last fitted.
+    formats: Vec<ForeignFormat>,
+    unpacker: Unpacker,
+    guessed: usize,
+    data: Vec<ForeignHandle>,
+    /// Data come first in a table.
+    is_past_data: bool,
+    /// Whether there are values, and each begins like one of Pebble's formats 3 and 4.
+    has_prefixes: Option<bool>,
+}
+
+impl ForeignTable {
+    /// Whether it begins with an intact block.
+    pub(in crate::inspect::foreign) fn begins_with_block(&self) -> Result<bool> {
+        let bytes = read(&*self.file.file, 0, self.size.min(2 * GUESSED_SIZE_MAX as u64))?;
+        let mut search = BlockSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
+        Ok(search.checksum_at(&bytes, 0, None).is_some())
+    }
+
+    /// Completes `head` with the blocks that are found before `end`.
+    pub(super) fn search(
+        &self,
+        mut head: ForeignHead,
+        end: u64,
+        notes: &mut ForeignNotes,
+    ) -> Result<ForeignHead> {
+        let window = |start: u64| read(&*self.file.file, start, WINDOW_SIZE.min(end - start));
+        let (mut bytes, mut start, mut search) = (window(0)?, 0, BlockSearch::new(self, &head));
+        // Unless it has led to an intact block, the footer may be what is damaged.
+        let mut checksum = head.format.checksum;
+        if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
+            let likely = head.footer.map(|_| checksum);
+            let mut starts = (0..bytes.len()).filter(|at| *at == 0 || may_begin(&bytes, *at));
+            checksum =
+                starts.find_map(|at| search.checksum_at(&bytes, at, likely)).unwrap_or(checksum);
+            search.guessed = 0;
+        }
+        let mut gaps = Vec::new();
+        let (mut at, mut done) = (0, 0);
+        while at < start + bytes.len() as u64 && search.guessed < GUESSED_MAX {
+            if at - start > WINDOW_SIZE / 2 && start + WINDOW_SIZE < end {
+                drop(std::mem::take(&mut bytes));
+                start = at - TRAILER_SIZE;
+                bytes = window(start)?;
+                continue;
+            }
+            let mut rest = &bytes[(at - start) as usize..];
+            if at != done {
+                let may_begin = may_begin(&bytes, (at - start) as usize);
+                rest = &rest[..if may_begin { rest.len().min(GUESSED_SIZE_MAX) } else { 0 }];
+            }
+            let Some(size) = search.block_size(checksum, rest, at) else {
+                at += 1;
+                continue;
+            };
+            let handle = ForeignHandle { offset: at, size: size as u64 };
+            gaps.extend((done < at).then_some(done..at));
+            match known(&*self.file.file, search.unpack(&rest[..size + TRAILER]))? {
+                Some(content) => search.sort(handle, &content, &mut head),
+                None => search.data.extend((!search.is_past_data).then_some(handle)),
+            }
+            (at, done) = (handle.end(), handle.end());
+        }
+        let footer = if end == self.size { FOOTER_SIZE_MAX } else { 0 };
+        gaps.extend((end - done > footer).then_some(done..end));
+        let found = self.finding(Code::BlockDamaged, "no intact block is here");
+        notes.findings.extend(gaps.iter().map(|it| found.clone().at(it.start, it.end - it.start)));
+        head.format = ForeignFormat { checksum, ..search.formats[0] };
+        let is_pebble =
+            self.dialect.map_or(head.properties.is_of_pebble(), |it| it == Dialect::Pebble);
+        if head.footer.is_none() && is_pebble && search.has_prefixes == Some(true) {
+            (head.format.dialect, head.format.version) = (Dialect::Pebble, 4);
+            let what = "its format is taken for 3 or 4, since every value begins like theirs; if it is older, each lacks its first byte";
+            let is_sure = head.meta.0.contains_key(VALUE_INDEX);
+            notes.findings.extend((!is_sure).then(|| self.finding(Code::FooterDamaged, what)));
+        }
+        Ok(ForeignHead { found: Some(search.data), ..head })
+    }
+}
+
+/// A block follows the number of a compression and a checksum, and does not begin with zeros.
+fn may_begin(bytes: &[u8], at: usize) -> bool {
+    at >= TRAILER
+        && checksum::is_compression(bytes[at - TRAILER])
+        && !bytes[at..].starts_with(&[0, 0])
+}
+
+impl BlockSearch {
+    fn new(table: &ForeignTable, head: &ForeignHead) -> BlockSearch {
+        let possible: &[_] = match table.dialect {
+            _ if head.format.dialect != Dialect::LevelDb && head.footer.is_some() => {
+                &[(head.format.dialect, head.format.version)]
+            }
+            Some(Dialect::LevelDb) => &[(Dialect::LevelDb, 0)],
+            None if head.footer.is_some() => &[(Dialect::LevelDb, 0), (Dialect::RocksDb, 0)],
+            None => &[(Dialect::RocksDb, 2), (Dialect::RocksDb, 0), (Dialect::LevelDb, 0)],
+            Some(dialect) => &[(dialect, 2), (dialect, 0)],
+        };
+        let format = |&(dialect, version)| ForeignFormat { dialect, version, ..head.format };
+        BlockSearch {
+            formats: possible.iter().map(format).collect(),
+            unpacker: Unpacker::default(),
+            guessed: 0,
+            data: Vec::new(),
+            is_past_data: false,
+            has_prefixes: None,
+        }
+    }
+
+    /// The checksum by which a block begins at `at`.
+    fn checksum_at(
+        &mut self,
+        bytes: &[u8],
+        at: usize,
+        likely: Option<BlockChecksum>,
+    ) -> Option<BlockChecksum> {
+        let from = |at: usize| &bytes[at..bytes.len().min(at + GUESSED_SIZE_MAX)];
+        let (rest, offset) = (if at == 0 { bytes } else { from(at) }, at as u64);
+        let plain = KINDS.map(|kind| BlockChecksum { kind, context: 0 });
+        for rest in [&rest[..rest.len().min(16 << 10)], rest]
+            .into_iter()
+            .take(if rest.len() > 16 << 10 { 2 } else { 1 })
+        {
+            if self.guessed >= GUESSED_MAX {
+                return None;
+            }
+            let mut all = likely.into_iter().chain(plain);
+            if let Some(found) = all.find(|it| self.block_size(*it, rest, offset).is_some()) {
+                return Some(found);
+            }
+            for size in checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true) {
+                let (sealed, next) = (&rest[..size + TRAILER], at + size + TRAILER);
+                if !self.has_entries(sealed) {
+                    continue;
+                }
+                let kinds = KINDS.into_iter().chain([ChecksumKind::None]);
+                let mut all = kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
+                if let Some(found) =
+                    all.find(|it| self.block_size(*it, from(next), next as u64).is_some())
+                {
+                    return Some(found);
+                }
+            }
+        }
+        None
+    }
+
+    /// The size of the intact block that these bytes begin with.
+    fn block_size(&mut self, checksum: BlockChecksum, bytes: &[u8], offset: u64) -> Option<usize> {
+        let is_summed = checksum.kind != ChecksumKind::None;
+        let mut sizes = checksum.block_sizes(bytes, offset);
+        let size = sizes.find(|size| is_summed || self.has_entries(&bytes[..size + TRAILER]));
+        self.guessed += if size.is_none() { bytes.len() } else { 0 };
+        size
+    }
+
+    /// Whether these bytes unpack to a block with entries, whatever their checksum.
+    fn has_entries(&mut self, sealed: &[u8]) -> bool {
+        let (block, trailer) = sealed.split_at(sealed.len() - TRAILER);
+        if self.guessed >= GUESSED_MAX || trailer[0] == 0 && !ForeignEntries::may_be(block) {
+            return false;
+        }
+        // Most wrong guesses fail within their first bytes.
+        self.guessed += block.len() / 16;
+        let content = self.unpack(sealed).ok().filter(|it| ForeignEntries::may_be(it));
+        let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();
+        while entries.advance().is_some() {
+            if entries.is_done() {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn unpack(&mut self, sealed: &[u8]) -> Result<Vec<u8>, Undecodable> {
+        let (mut content, mut error) = (Vec::new(), None);
+        for tried in 0..self.formats.len() {
+            match self.unpacker.unpack(self.formats[tried], sealed, &mut content) {
+                Ok(_) => {
+                    self.formats.swap(0, tried);
+                    return Ok(content);
+                }
+                Err(failure) => error = error.or(Some(failure)),
+            }
+        }
+        Err(error.unwrap_or(Undecodable::Malformed))
+    }
+
+    /// Tells what an intact block is, and notes it there.
+    fn sort(&mut self, handle: ForeignHandle, content: &[u8], head: &mut ForeignHead) {
+        let mut name = |name: &str| {
+            let mut value = Vec::new();
+            [handle.offset, handle.size].iter().for_each(|it| put_varint(&mut value, *it));
+            head.meta.0.entry(name.to_owned()).or_insert(value);
+        };
+        let named = || ForeignProperties::decode(content.to_vec()).unwrap_or_default();
+        let is_index = self.is_index(handle, content);
+        match if is_index { None } else { self.first_kind(content) } {
+            Some(ForeignKind::RangeDeletion) => name(RANGES[1]),
+            Some(_) if !self.is_past_data => return self.data.push(handle),
+            _ if named().0.contains_key("rocksdb.num.entries") => {
+                name(PROPERTIES[0]);
+                head.properties = named();
+            }
+            _ if PROPERTIES.iter().any(|it| named().0.contains_key(*it)) => head.meta = named(),
+            _ => {}
+        }
+        self.is_past_data = true;
+    }
+
+    /// The kind of the first entry, if all are versions.
+    fn first_kind(&mut self, content: &[u8]) -> Option<ForeignKind> {
+        let (mut entries, mut first) = (ForeignEntries::new(content.to_vec())?, None);
+        let mut has_prefixes = self.has_prefixes;
+        while !entries.is_done() {
+            let (key, value) = entries.advance()?;
+            // The widest reading of each engine; a walk tells of what does not fit.
+            let [pebble, rocksdb] = [Dialect::Pebble, Dialect::RocksDb].map(|dialect| {
+                version_of(key, ForeignFormat { dialect, version: 4, ..ForeignFormat::LEVELDB })
+            });
+            let (_, trailer, kind) = pebble.or(rocksdb).ok()?;
+            if trailer.0 as u8 == 1 {
+                let is_prefix =
+                    value.first().is_some_and(|it| matches!(it & !0x20, 0 | 0x80..=0x87));
+                has_prefixes = Some(has_prefixes != Some(false) && is_prefix);
+            }
+            first = first.or(Some(kind));
+        }
+        self.has_prefixes = has_prefixes;
+        first
+    }
+
+    /// Whether a block lists blocks before it: one that was found, or only such as are lost.
+    fn is_index(&self, block: ForeignHandle, content: &[u8]) -> bool {
+        let is_lost = |handle: &ForeignHandle| {
+            let next = self.data.partition_point(|it| it.end() <= handle.offset);
+            self.data.get(next).is_none_or(|it| handle.end() <= it.offset)
+        };
+        [(false, false), (true, false), (true, true)].into_iter().any(
+            |(is_delta, has_first_key)| {
+                let encoding =
+                    IndexEncoding { is_delta, has_first_key, ..IndexEncoding::default() };
+                let all = handles(content.to_vec(), encoding).unwrap_or_default();
+                let is_only_handle = || {
+                    let mut entries = ForeignEntries::new(content.to_vec()).unwrap_or_default();
+                    entries.advance_index(encoding).is_some_and(|it| it.2.iter().all(|it| *it == 0))
+                };
+                all.last().is_some_and(|last| last.end() <= block.offset)
+                    && (all.iter().any(|it| self.data.binary_search(it).is_ok())
+                        || all.iter().all(is_lost) && is_only_handle())
+            },
+        )
+    }
+}

@@ -1,0 +1,341 @@
+//! A position among the entries of a table.
+
+use std::ops::Range;
+
+use super::ForeignTable;
+use super::blocks::ForeignBlocks;
+use super::head::{DICTIONARY, ForeignHead, VALUE_INDEX, numbered};
+use super::index::{ForeignIndex, KeyMaker};
+use crate::error::Result;
+use crate::format::coding::ByteReader;
+use crate::format::foreign::content::{Undecodable, split_key};
+use crate::format::foreign::dialect::ForeignKind;
+use crate::format::foreign::table::entries::ForeignEntries;
+use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
+use crate::format::foreign::table::{ForeignFormat, ForeignHandle};
+use crate::format::key::{self, Trailer};
+use crate::inspect::bytes::ByteUse;
+use crate::inspect::finding::Code;
+use crate::inspect::foreign::{ForeignNotes, known};
+
+/// The bit of a kind with which Pebble marks a version that a newer one hides.
+const HIDDEN: u64 = 64;
+
+/// A position in a table. Range deletions are not among its entries.
+#[derive(Debug)]
+pub(in crate::inspect::foreign) struct ForeignWalk {
+    pub(in crate::inspect::foreign) table: ForeignTable,
+    pub(in crate::inspect::foreign) head: ForeignHead,
+    /// A key of the table's keyspace.
+    pub(in crate::inspect::foreign) key: Vec<u8>,
+    /// With the number of an ingested table. Its last byte is the engine's: use `kind`.
+    pub(in crate::inspect::foreign) trailer: Trailer,
+    pub(in crate::inspect::foreign) kind: ForeignKind,
+    /// The current entry's share of its block's bytes.
+    pub(in crate::inspect::foreign) bytes: u64,
+    /// How the current block is packed, and the size of its content; none if it is lost.
+    pub(in crate::inspect::foreign) packing: Option<(ForeignCompression, usize)>,
+    /// Entries that are out of the order of bytes are reported, and left out with the rest of their block.
+    is_ordered: bool,
+    index: ForeignIndex,
+    blocks: ForeignBlocks,
+    entries: ForeignEntries,
+    values: Option<ValueBlocks>,
+    /// Where the value is: in the entry's, or in the current value block.
+    value: (bool, Range<usize>),
+    keys: KeyMaker,
+    next_key: Vec<u8>,
+    zero_seqno: u64,
+    /// The entries of this block so far, and its bytes that no entry stands for yet.
+    count: u64,
+    uncounted: u64,
+    has_begun: bool,
+}
+
+/// Why an entry is not handed on.
+enum EntryFault {
+    /// Nor are those after it in its block.
+    Invalid(Code, &'static str),
+    Refused(Undecodable),
+}
+
+impl ForeignWalk {
+    /// Before the first entry.
+    pub(in crate::inspect::foreign) fn open(
+        table: ForeignTable,
+        is_ordered: bool,
+        notes: &mut ForeignNotes,
+    ) -> Result<ForeignWalk> {
+        let head = table.head(notes)?;
+        let mut blocks = ForeignBlocks::new(head.format);
+        if let Some(handle) = head.meta.handle(DICTIONARY) {
+            let part = (Code::BlockDamaged, "dictionary");
+            let dictionary = blocks.decoded((&table, handle), part, Some, notes)?;
+            blocks.unpacker = Unpacker::with_dictionary(dictionary.unwrap_or_default());
+        }
+        Ok(ForeignWalk {
+            key: Vec::new(),
+            trailer: Trailer::FIRST,
+            kind: ForeignKind::Value,
+            bytes: 0,
+            packing: None,
+            is_ordered,
+            index: ForeignIndex::default(),
+            blocks,
+            entries: ForeignEntries::default(),
+            values: ValueBlocks::open(&table, &head, notes)?,
+            value: (false, 0..0),
+            keys: KeyMaker::new(&table, &head),
+            next_key: Vec::new(),
+            zero_seqno: table.zero_seqno(&head),
+            count: 0,
+            uncounted: 0,
+            has_begun: false,
+            table,
+            head,
+        })
+    }
+
+    /// Leaves out the blocks that the index puts before `from`, and after the first that reaches `to`. Only before the first step.
+    pub(in crate::inspect::foreign) fn narrow(
+        &mut self,
+        from: Option<&Vec<u8>>,
+        to: Option<&Vec<u8>>,
+    ) {
+        self.index.bounds = (from.cloned(), to.cloned());
+    }
+
+    /// The current block, and its position in the table.
+    pub(in crate::inspect::foreign) fn block(&self) -> (ForeignHandle, u64) {
+        self.index.block()
+    }
+
+    /// The current entry's block, its position in the table, and the entry's position in it.
+    #[inline]
+    pub(in crate::inspect::foreign) fn place(&self) -> (ForeignHandle, u64, u64) {
+        let (handle, position) = self.index.block();
+        (handle, position, self.count - 1)
+    }
+
+    /// The current value, wherever in the table it is; empty for a deletion.
+    #[inline]
+    pub(in crate::inspect::foreign) fn value(&self) -> &[u8] {
+        match (&self.value, &self.values) {
+            ((true, place), Some(values)) => &values.content[place.clone()],
+            ((_, place), _) => &self.entries.value()[place.clone()],
+        }
+    }
+
+    /// Moves to the next entry, and returns whether there is one.
+    #[inline]
+    pub(in crate::inspect::foreign) fn advance(
+        &mut self,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
+        while !self.next_entry(notes)? {
+            if !self.next_block(notes)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Moves before the first entry of the next block, which may be lost, and returns whether there is one.
+    pub(in crate::inspect::foreign) fn next_block(
+        &mut self,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
+        notes.overhead.add(ByteUse::Damaged, std::mem::take(&mut self.uncounted), 0);
+        let mut content = std::mem::take(&mut self.entries).into_bytes();
+        if !self.index.advance(&self.table, &self.head, notes)? {
+            return Ok(false);
+        }
+        let (handle, _) = self.index.block();
+        (self.count, self.uncounted, self.packing) = (0, handle.size, None);
+        self.blocks.wanted_end = self.index.end();
+        let complaint = |what: &str| self.index.finding(&self.table, Code::BlockDamaged, what);
+        if self.blocks.read((&self.table, handle), &mut content, &complaint, notes)? {
+            let packing = (self.blocks.compression, content.len());
+            match ForeignEntries::new(content) {
+                Some(entries) => (self.entries, self.packing) = (entries, Some(packing)),
+                None => notes.findings.push(complaint("its content is invalid")),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Moves to the next entry of this block, and returns whether there is one.
+    pub(in crate::inspect::foreign) fn next_entry(
+        &mut self,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
+        while !self.entries.is_done() {
+            match self.step() {
+                Ok(()) if self.find_value(notes)? => {
+                    let size = self.index.block().0.size;
+                    let uncounted = size - self.entries.share_of(size);
+                    (self.bytes, self.uncounted) = (self.uncounted - uncounted, uncounted);
+                    return Ok(true);
+                }
+                Ok(()) => {}
+                Err(EntryFault::Refused(what)) => {
+                    drop(known::<()>(&*self.table.file.file, Err(what))?)
+                }
+                Err(EntryFault::Invalid(code, what)) => {
+                    notes.findings.push(self.index.finding(&self.table, code, what));
+                    self.entries.finish();
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    #[inline]
+    fn step(&mut self) -> Result<(), EntryFault> {
+        let invalid = EntryFault::Invalid(Code::BlockMalformed, "an entry is invalid");
+        let version = self.entries.advance().map(|(key, _)| version_of(key, self.head.format));
+        let (user, trailer, kind) = match version {
+            Some(Ok((_, _, ForeignKind::RangeDeletion)) | Err(Undecodable::Malformed)) | None => {
+                return Err(invalid);
+            }
+            Some(version) => version.map_err(EntryFault::Refused)?,
+        };
+        let trailer = numbered(trailer, self.zero_seqno);
+        self.keys.make(user, &mut self.next_key);
+        if self.is_ordered {
+            self.check_order(trailer)?;
+        }
+        std::mem::swap(&mut self.key, &mut self.next_key);
+        (self.trailer, self.kind) = (trailer, kind);
+        (self.count, self.has_begun) = (self.count + 1, true);
+        Ok(())
+    }
+
+    #[inline]
+    fn check_order(&self, trailer: Trailer) -> Result<(), EntryFault> {
+        // Keys ascend, so only the first of a block can be too low.
+        let (key, is_first) = (&*self.next_key, self.count == 0);
+        if is_first && self.index.floor().is_some_and(|it| key < it)
+            || self.index.ceiling().is_some_and(|it| key > it)
+        {
+            return Err(EntryFault::Invalid(
+                Code::IndexDisagrees,
+                "a key is not where the index says",
+            ));
+        }
+        if self.table.keys.as_ref().is_some_and(|it| is_first && *key < *it.0 || *key > *it.1) {
+            return Err(EntryFault::Invalid(
+                Code::TableDisagrees,
+                "a key is not where the manifest says",
+            ));
+        }
+        if self.has_begun && key::compare((&self.key, self.trailer), (key, trailer)).is_gt() {
+            return Err(EntryFault::Invalid(Code::KeysDescend, "keys are out of order"));
+        }
+        Ok(())
+    }
+
+    /// Finds the current entry's value, and returns whether it is there.
+    #[inline]
+    fn find_value(&mut self, notes: &mut ForeignNotes) -> Result<bool> {
+        let value = self.entries.value();
+        let place = match (&mut self.values, value.split_first()) {
+            _ if self.kind == ForeignKind::Deletion => Some((false, 0..0)),
+            (Some(values), first) if self.trailer.0 as u8 == 1 => match first {
+                Some((..0x40, _)) => Some((false, 1..value.len())),
+                Some((0x80..0xc0, handle)) => {
+                    values.find(&self.table, handle, notes)?.map(|place| (true, place))
+                }
+                _ => None,
+            },
+            _ => Some((false, 0..value.len())),
+        };
+        let Some(place) = place else {
+            let found = self.index.finding(&self.table, Code::BlockDamaged, "values are lost");
+            if notes.findings.last() != Some(&found) {
+                notes.findings.push(found);
+            }
+            return Ok(false);
+        };
+        self.value = place;
+        Ok(true)
+    }
+}
+
+/// The user key, trailer and kind of a key in a data block.
+#[inline]
+pub(super) fn version_of(
+    key: &[u8],
+    format: ForeignFormat,
+) -> Result<(&[u8], Trailer, ForeignKind), Undecodable> {
+    let (user, mut trailer) = split_key(key).ok_or(Undecodable::Malformed)?;
+    if format.has_value_prefix() {
+        trailer.0 &= !HIDDEN;
+    }
+    Ok((user, trailer, format.dialect.kind(trailer.0 as u8)?))
+}
+
+/// The blocks in which Pebble keeps older values.
+#[derive(Debug)]
+struct ValueBlocks {
+    handles: Vec<ForeignHandle>,
+    blocks: ForeignBlocks,
+    /// The number of the last block, whether it was readable, and its content.
+    current: Option<(u64, bool)>,
+    content: Vec<u8>,
+}
+
+impl ValueBlocks {
+    /// None if the table's values have no prefix.
+    fn open(
+        table: &ForeignTable,
+        head: &ForeignHead,
+        notes: &mut ForeignNotes,
+    ) -> Result<Option<ValueBlocks>> {
+        if !head.format.has_value_prefix() {
+            return Ok(None);
+        }
+        let (mut blocks, mut handles) = (ForeignBlocks::new(head.format), Vec::new());
+        if let Some(handle) = head.meta.handle(VALUE_INDEX) {
+            // Rows of number, offset and size, whose widths follow the handle.
+            let decode = |rows: Vec<u8>| {
+                let widths = head.meta.0.get(VALUE_INDEX)?.last_chunk::<3>();
+                let [a, b, c] =
+                    widths.filter(|it| it.iter().all(|it| (1..=8).contains(it)))?.map(usize::from);
+                let number = |it: &[u8]| it.iter().rfold(0, |sum, it| sum << 8 | u64::from(*it));
+                let handle = |row: &[u8]| ForeignHandle {
+                    offset: number(&row[a..a + b]),
+                    size: number(&row[a + b..]),
+                };
+                Some(rows.chunks_exact(a + b + c).map(handle).collect())
+            };
+            let part = (Code::IndexDamaged, "index of values");
+            handles = blocks.decoded((table, handle), part, decode, notes)?.unwrap_or_default();
+        }
+        Ok(Some(ValueBlocks { handles, blocks, current: None, content: Vec::new() }))
+    }
+
+    /// Reads the block of a value, and returns where in it the value is.
+    fn find(
+        &mut self,
+        table: &ForeignTable,
+        handle: &[u8],
+        notes: &mut ForeignNotes,
+    ) -> Result<Option<Range<usize>>> {
+        let mut reader = ByteReader::new(handle);
+        let [Some(size), Some(number), Some(offset)] = [(); 3].map(|()| reader.varint()) else {
+            return Ok(None);
+        };
+        let Some(&block) = self.handles.get(number as usize) else { return Ok(None) };
+        if self.current.is_none_or(|it| it.0 != number) {
+            let name = format!("value block {number}");
+            let complaint = table.part(Code::BlockDamaged, &name, block);
+            let is_read = self.blocks.read((table, block), &mut self.content, &complaint, notes)?;
+            self.current = Some((number, is_read));
+        }
+        let end = offset.checked_add(size).filter(|end| *end <= self.content.len() as u64);
+        Ok(end
+            .filter(|_| self.current == Some((number, true)))
+            .map(|end| offset as usize..end as usize))
+    }
+}
