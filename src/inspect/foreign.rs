@@ -17,6 +17,7 @@ mod replay;
 mod table;
 mod values;
 pub(super) mod versions;
+pub mod written;
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};

@@ -42,7 +42,7 @@ struct DataFiles {
     nameless: Vec<Arc<dyn File>>,
 }
 
-fn is_lost(found: &Finding) -> bool {
+pub(super) fn is_lost(found: &Finding) -> bool {
     found.is_damage() && !found.is_mended()
 }
 

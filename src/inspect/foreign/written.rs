@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
-use super::{ForeignName, ForeignStore};
+use super::{ForeignNotes, look};
 use crate::error::{Error, Result};
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::content::Undecodable;
@@ -48,7 +49,7 @@ impl ForeignJournals {
     /// [`Error::Unsupported`]; [`Error::Io`].
     pub fn of(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
         if store::is_dir(vfs, path) {
-            return super::is_leveldb(vfs, path).then(|| Self::of_dir(vfs, path, LevelDb)).transpose();
+            return super::dialect_of(vfs, path).map(|it| Self::of_dir(vfs, path, it)).transpose();
         }
         let Ok(file) = vfs.open(path, Access::Read) else { return Ok(None) };
         let found = ForeignJournal::recognise(file)?;
@@ -57,8 +58,10 @@ impl ForeignJournals {
 
     fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
         let names = store::list(vfs, dir)?;
-        let store = ForeignStore::look(vfs, dir)?;
-        let ForeignStore { state, manifest, findings, .. } = store;
+        let mut notes = ForeignNotes::default();
+        let (state, manifest) = look::manifest(vfs, dir, &names, dialect, &mut notes)?;
+        let findings = notes.findings;
+        let state = Some(state).filter(|_| !findings.iter().any(look::is_lost));
         let mut files = Vec::new();
         for name in &names {
             let path = dir.join(name);

@@ -8,14 +8,16 @@ use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::record::{self, masked};
-use crate::format::foreign::table::{self, ForeignEntries};
+use crate::format::foreign::table::entries::ForeignEntries;
+use crate::format::foreign::table::unpack::Unpacker;
+use crate::format::foreign::table::{ForeignFooter, ForeignFormat};
 use crate::inspect::du::du_foreign;
 use crate::inspect::foreign::ForeignStore;
 use crate::vfs::sim::SimVfs;
 
 /// The bytes as a piece, a batch, an edit, a footer, and a block in each compression.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), table::footer(bytes));
+    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), ForeignFooter::decode(bytes, 1 << 20));
     for dialect in [Dialect::LevelDb, Dialect::RocksDb, Dialect::Pebble] {
         let _ = ForeignEdit::decode(dialect, bytes).map(|edit| ForeignState::default().apply(edit));
         if let Ok(batch) = ForeignBatch::decode(dialect, bytes) {
@@ -23,8 +25,9 @@ pub(super) fn content(bytes: &[u8]) {
         }
     }
     for compression in 0..=4 {
-        let content = table::unpack(&block(bytes, compression)).ok();
-        let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();
+        let (sealed, mut content) = (block(bytes, compression), Vec::new());
+        let _ = Unpacker::default().unpack(ForeignFormat::LEVELDB, &sealed, &mut content);
+        let mut entries = ForeignEntries::new(content).unwrap_or_default();
         while entries.advance().is_some() {}
     }
 }
