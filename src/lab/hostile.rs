@@ -17,7 +17,6 @@ mod foreign;
 mod plan;
 mod seal;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -70,9 +69,11 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("store", store),
     ("archive", archive),
     #[cfg(feature = "cli")]
-    ("leveldb_content", foreign::content),
+    ("foreign_content", foreign::content),
     #[cfg(feature = "cli")]
-    ("leveldb_file", foreign::file),
+    ("foreign_file", foreign::file),
+    #[cfg(feature = "cli")]
+    ("foreign_store", foreign::store),
     #[cfg(feature = "server")]
     ("request", request),
 ];
@@ -108,12 +109,17 @@ fn archive(bytes: &[u8]) {
     everything(&plan::unpacked(bytes));
 }
 
-fn everything(files: &BTreeMap<String, Vec<u8>>) {
+fn installed(files: &plan::HostileFiles) -> SimVfs {
     let vfs = SimVfs::new();
     for (name, bytes) in files {
         let installed = vfs.install(Path::new(DIR).join(name), bytes);
         installed.unwrap_or_else(|error| panic!("cannot install {name}: {error}"));
     }
+    vfs
+}
+
+fn everything(files: &plan::HostileFiles) {
+    let vfs = installed(files);
     let before = contents(&vfs);
     let _ = inspect(&vfs);
     for name in files.keys() {

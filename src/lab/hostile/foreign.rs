@@ -1,72 +1,228 @@
-//! Hostile bytes for the readers of LevelDB's files.
+//! Hostile bytes for the readers of the files of LevelDB, RocksDB and Pebble.
 
 use std::path::Path;
 
-use super::DIR;
-use crate::Result;
+use super::plan::{self, HostileFiles};
+use super::{DIR, installed};
+use crate::format::coding::ByteReader;
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::record::{self, masked};
-use crate::format::foreign::table::entries::ForeignEntries;
+use crate::format::foreign::table::checksum::{BlockChecksum, ChecksumKind};
+use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
+use crate::format::foreign::table::properties::ForeignProperties;
 use crate::format::foreign::table::unpack::Unpacker;
-use crate::format::foreign::table::{ForeignFooter, ForeignFormat};
+use crate::format::foreign::table::{ForeignFooter, ForeignFormat, ForeignHandle};
+use crate::format::foreign::value::{self, BLOB_HEADER_SIZE};
 use crate::inspect::du::du_foreign;
-use crate::inspect::foreign::ForeignStore;
+use crate::inspect::foreign::written::ForeignJournals;
+use crate::inspect::foreign::{ForeignStore, doctor};
+use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
 use crate::vfs::sim::SimVfs;
+use crate::vfs::{Access, Vfs};
+use crate::{Error, Result};
 
-/// The bytes as a piece, a batch, an edit, a footer, and a block in each compression.
+const DIALECTS: [Dialect; 3] = [Dialect::LevelDb, Dialect::RocksDb, Dialect::Pebble];
+
+/// The most blocks of one index that get their checksums.
+const SEALED_MAX: usize = 64;
+
+/// The bytes as a piece, a batch, an edit, a footer, a value, and a block in each compression.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), ForeignFooter::decode(bytes, 1 << 20));
-    for dialect in [Dialect::LevelDb, Dialect::RocksDb, Dialect::Pebble] {
+    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), record::unpack(bytes));
+    let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
+    let _ = ForeignFooter::decode(bytes, 1 << 20);
+    for dialect in DIALECTS {
         let _ = ForeignEdit::decode(dialect, bytes).map(|edit| ForeignState::default().apply(edit));
         if let Ok(batch) = ForeignBatch::decode(dialect, bytes) {
-            assert!(batch.ops().map(|op| op.key.len() + op.value.len()).sum::<usize>() < bytes.len());
+            let size: usize = batch.ops().map(|op| op.key.len() + op.value.len()).sum();
+            assert!(size < bytes.len());
         }
     }
-    for compression in 0..=4 {
-        let (sealed, mut content) = (block(bytes, compression), Vec::new());
-        let _ = Unpacker::default().unpack(ForeignFormat::LEVELDB, &sealed, &mut content);
-        let mut entries = ForeignEntries::new(content).unwrap_or_default();
-        while entries.advance().is_some() {}
+    // The bytes are their own dictionary too.
+    for mut unpacker in [Unpacker::default(), Unpacker::with_dictionary(bytes.to_vec())] {
+        for (dialect, version) in DIALECTS.into_iter().zip(0..) {
+            let format = ForeignFormat { dialect, version, ..ForeignFormat::LEVELDB };
+            for compression in [1, 2, 4, 7] {
+                let sealed = [bytes, &[compression; 5]].concat();
+                let _ = unpacker.unpack(format, &sealed, &mut Vec::new());
+            }
+        }
+    }
+    let _ = ForeignProperties::decode(bytes.to_vec()).map(|it| (it.index_encoding(), it.family()));
+    for (is_delta, has_first_key) in [(false, false), (true, false), (true, true)] {
+        let encoding = IndexEncoding { is_delta, has_first_key, ..IndexEncoding::default() };
+        let mut entries = ForeignEntries::new(bytes.to_vec()).unwrap_or_default();
+        while entries.advance_index(encoding).is_some() {}
     }
 }
 
-/// The bytes as a log, a table and a manifest, also with a checksum around them. Every byte of the store has one use.
+/// The bytes as the only table and as the only log of a store; the first one says whose it is.
 pub(super) fn file(bytes: &[u8]) {
-    let (record, block) = (record(bytes), block(bytes, 0));
-    let current = ("CURRENT", &b"MANIFEST-000002\n"[..]);
-    for files in [
-        &[("000003.log", bytes)][..],
-        &[("000003.log", &record)],
-        &[("000005.ldb", bytes)],
-        &[("000005.ldb", &block)],
-        &[current, ("MANIFEST-000002", bytes)],
-        &[current, ("MANIFEST-000002", &record), ("000005.ldb", &block)],
-    ] {
-        let vfs = SimVfs::new();
-        for (name, bytes) in files {
-            let installed = vfs.install(Path::new(DIR).join(name), bytes);
-            installed.unwrap_or_else(|error| panic!("cannot install {name}: {error}"));
-        }
-        let read = || -> Result<u64> {
-            let store = ForeignStore::open(&vfs, Path::new(DIR))?;
-            store.survey(&mut |_, _| {})?;
-            Ok(du_foreign::<crate::Error>(&store, None, &mut |_| Ok(()))?.sums.total())
+    let Some((whose, bytes)) = bytes.split_first() else { return };
+    for name in ["000005.sst", "000004.log"] {
+        read(HostileFiles::from([(name.to_owned(), bytes.to_vec())]), *whose);
+    }
+}
+
+/// A store whose files come from the bytes.
+pub(super) fn store(bytes: &[u8]) {
+    let Some((whose, bytes)) = bytes.split_first() else { return };
+    let name = |kind, number| match kind % 5 {
+        0 => "CURRENT".to_owned(),
+        1 => format!("MANIFEST-{number:06}"),
+        2 => format!("{number:06}.log"),
+        3 => format!("{number:06}.sst"),
+        _ => format!("{number:06}.blob"),
+    };
+    read(plan::listed(bytes, name), *whose);
+}
+
+/// Reads the files as they are, and with their checksums corrected.
+fn read(mut files: HostileFiles, whose: u8) {
+    let sign = ["LOCK", "IDENTITY", "marker.format-version.000001.002"][usize::from(whose) % 3];
+    files.insert(sign.to_owned(), Vec::new());
+    let mut sealed = files.clone();
+    for (name, bytes) in &mut sealed {
+        let _ = match name.rsplit_once('.').map(|it| it.1) {
+            Some("sst") => seal_table(bytes),
+            Some("blob") => seal_blobs(bytes),
+            _ => seal_pieces(bytes),
         };
-        if let Ok(counted) = read() {
-            assert_eq!(counted, files.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>());
+    }
+    for files in [&files].into_iter().chain((sealed != files).then_some(&sealed)) {
+        let vfs = installed(files);
+        for name in files.keys() {
+            let _ = read_file(&vfs, &Path::new(DIR).join(name));
+        }
+        if let Ok(counted) = read_store(&vfs) {
+            let size: usize = files.values().map(Vec::len).sum();
+            assert_eq!(counted, size as u64, "every byte has one use");
         }
     }
 }
 
-fn block(bytes: &[u8], compression: u8) -> Vec<u8> {
-    let block = [bytes, &[compression]].concat();
-    [&block[..], &masked(crc32c::crc32c(&block)).to_le_bytes()].concat()
+fn read_file(vfs: &SimVfs, path: &Path) -> Result<()> {
+    if path.extension().is_some_and(|it| it == "sst") {
+        return doctor(vfs.open(path, Access::Read)?).map(drop);
+    }
+    for it in ForeignJournals::of(vfs, path)?.unwrap_or_default().files {
+        it.source.walk::<Error>(&*it.file, it.file.size()?, &mut |_| Ok(()))?;
+    }
+    Ok(())
 }
 
-fn record(bytes: &[u8]) -> Vec<u8> {
-    let summed = [&[1], bytes].concat();
-    let sum = masked(crc32c::crc32c(&summed)).to_le_bytes();
-    [&sum[..], &(bytes.len() as u16).to_le_bytes(), &summed].concat()
+/// Reads all versions, then the last key's again, and returns the bytes that `du` counts.
+fn read_store(vfs: &SimVfs) -> Result<u64> {
+    let store = ForeignStore::open(vfs, Path::new(DIR))?;
+    let _ = (store.keyspaces(), store.survey(&mut |_, _| {}));
+    let mut range = KeyRange::default();
+    for _ in 0..2 {
+        let wanted = VersionQuery { range: range.clone(), values: true, ..VersionQuery::default() };
+        let mut versions = Versions::of_foreign(&store, wanted)?;
+        while let Some(version) = versions.next()? {
+            range = KeyRange::key(version.key);
+        }
+    }
+    Ok(du_foreign::<Error>(&store, None, &mut |_| Ok(()))?.sums.total())
+}
+
+fn crc(bytes: &[u8]) -> [u8; 4] {
+    masked(crc32c::crc32c(bytes)).to_le_bytes()
+}
+
+/// Corrects the pieces of a log or manifest, up to the first padding.
+fn seal_pieces(mut bytes: &mut [u8]) -> Option<()> {
+    loop {
+        let [.., low, high, kind] = *bytes.first_chunk::<{ record::HEADER_SIZE }>()?;
+        let header = match kind {
+            0 => return None,
+            5..=8 | 11 | 131 => record::HEADER_SIZE + 4,
+            12 => record::SYNCED_SIZE,
+            _ => record::HEADER_SIZE,
+        };
+        let size = header + usize::from(u16::from_le_bytes([low, high]));
+        let (piece, rest) = bytes.split_at_mut_checked(size)?;
+        let sum = crc(&piece[6..]);
+        piece[..4].copy_from_slice(&sum);
+        bytes = rest;
+    }
+}
+
+/// Corrects the records that follow the 30 bytes at the start of a blob file.
+fn seal_blobs(bytes: &mut [u8]) -> Option<()> {
+    let mut bytes = bytes.get_mut(30..)?;
+    loop {
+        let (header, rest) = bytes.split_at_mut_checked(BLOB_HEADER_SIZE)?;
+        let mut sizes = ByteReader::new(header);
+        let size = usize::try_from(sizes.u64()?.checked_add(sizes.u64()?)?).ok()?;
+        let (pair, rest) = rest.split_at_mut_checked(size)?;
+        let sums = [crc(&header[..24]), crc(pair)];
+        header[24..].copy_from_slice(sums.as_flattened());
+        bytes = rest;
+    }
+}
+
+/// Corrects the footer, and the blocks that it leads to.
+fn seal_table(bytes: &mut [u8]) -> Option<()> {
+    let size = bytes.len() as u64;
+    if let Some(footer) = bytes.last_chunk_mut::<53>().filter(|it| it[41] >= 6 && it[2] == 0) {
+        let kind = ChecksumKind::from_repr(footer[0])?;
+        let context = ByteReader::new(&footer[9..]).u32()?;
+        footer[5..9].fill(0);
+        let sum = BlockChecksum { kind, context }.of(footer, size - 53);
+        footer[5..9].copy_from_slice(&sum.to_le_bytes());
+    }
+    let ForeignFooter { format, meta, index, .. } = ForeignFooter::decode(bytes, size).ok()?;
+    let mut seal = |handle: ForeignHandle| {
+        let sealed = bytes.get_mut(handle.offset as usize..handle.end() as usize)?;
+        let (block, sum) = sealed.split_last_chunk_mut()?;
+        *sum = format.checksum.of(block, handle.offset).to_le_bytes();
+        let mut content = Vec::new();
+        Unpacker::default().unpack(format, sealed, &mut content).ok().map(|_| content)
+    };
+    let (meta, mut encoding) = (ForeignProperties::decode(seal(meta)?)?, IndexEncoding::default());
+    for name in meta.0.keys().take(SEALED_MAX) {
+        let block = meta.handle(name).and_then(&mut seal).filter(|_| name == "rocksdb.properties");
+        let said = block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
+        encoding = said.unwrap_or(encoding);
+    }
+    let mut blocks = vec![seal(index.or(meta.handle("rocksdb.index"))?)?];
+    for _ in 0..=u8::from(encoding.has_two_levels) {
+        for mut index in std::mem::take(&mut blocks).into_iter().filter_map(ForeignEntries::new) {
+            let handles = std::iter::from_fn(|| Some(index.advance_index(encoding)?.1));
+            blocks.extend(handles.take(SEALED_MAX).filter_map(&mut seal));
+        }
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A byte of a checksum is changed in each: sealing restores it, and changes nothing else.
+    #[test]
+    fn sealing_restores_the_checksums_that_the_engines_wrote() {
+        macro_rules! fixture {
+            ($path:literal) => {
+                &include_bytes!(concat!("../../../fixtures/", $path))[..]
+            };
+        }
+        type Seal = fn(&mut [u8]) -> Option<()>;
+        let files: [(&[u8], Seal, usize); 5] = [
+            (fixture!("leveldb/small/000005.ldb"), seal_table, 0x67b - 2),
+            (fixture!("rocksdb/10.5-v7/000026.sst"), seal_table, 1893 - 48),
+            (fixture!("rocksdb/base/000013.blob"), seal_blobs, 30 + 29),
+            (fixture!("rocksdb/base/000014.log"), seal_pieces, 1),
+            (fixture!("rocksdb/recycled-log/000014.log"), seal_pieces, 1),
+        ];
+        for (sound, seal, at) in files {
+            let mut bytes = sound.to_vec();
+            bytes[at] ^= 0x55;
+            seal(&mut bytes);
+            assert!(bytes.iter().zip(sound).take(8000).all(|(a, b)| a == b), "{at}");
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::seal;
 
 /// The files of a store by name.
-type HostileFiles = BTreeMap<String, Vec<u8>>;
+pub(super) type HostileFiles = BTreeMap<String, Vec<u8>>;
 
 /// An embedded file of a store.
 macro_rules! embedded {
@@ -51,18 +51,22 @@ pub(super) fn damaged(bytes: &[u8]) -> HostileFiles {
     sealed(files, first & 0x80 != 0)
 }
 
-/// The files listed in the bytes: for each one a byte for the kind, its number, two bytes for the
-/// size, and the content. The very first byte says whether to correct the checksums.
+/// The files [`listed`] after the first byte, which says whether to correct the checksums.
 pub(super) fn unpacked(bytes: &[u8]) -> HostileFiles {
     let mut input = Input(bytes);
     let first = input.u8();
-    let mut files = HostileFiles::new();
+    sealed(listed(input.0, name), first & 0x80 != 0)
+}
+
+/// The files listed in the bytes: for each one a byte for the kind, its number, two bytes for the size, and the content.
+pub(super) fn listed(bytes: &[u8], name: fn(u8, u8) -> String) -> HostileFiles {
+    let (mut input, mut files) = (Input(bytes), HostileFiles::new());
     while !input.0.is_empty() {
         let (kind, number) = (input.u8(), input.u8());
         let size = usize::from(input.u16());
         files.insert(name(kind, number), input.take(size).to_vec());
     }
-    sealed(files, first & 0x80 != 0)
+    files
 }
 
 fn name(kind: u8, number: u8) -> String {

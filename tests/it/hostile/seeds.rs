@@ -1,5 +1,6 @@
 //! The initial examples of `fuzz/corpus`: files from `fixtures`, and their contents.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -73,6 +74,7 @@ pub(super) fn all() -> Vec<Seed> {
         seeds.push(("request", name.to_owned(), bytes.to_vec()));
     }
     stores(&mut seeds);
+    foreign(&mut seeds);
     seeds
 }
 
@@ -202,5 +204,42 @@ fn stores(seeds: &mut Vec<Seed>) {
             bytes.extend_from_slice(&content);
         }
         seeds.push(("archive", name.to_owned(), bytes));
+    }
+}
+
+/// Stores and files of other engines, after a byte for the engine: LevelDB, RocksDB or Pebble.
+fn foreign(seeds: &mut Vec<Seed>) {
+    for (engine, dir) in [
+        (0, "leveldb/small"),
+        (1, "rocksdb/base"),
+        (1, "rocksdb/ingested"),
+        (1, "rocksdb/prepared"),
+        (1, "rocksdb/timestamps"),
+    ] {
+        let listed = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(dir));
+        let mut files = BTreeSet::new();
+        for file in listed.expect("a fixture").flatten() {
+            let name = file.file_name().to_string_lossy().replace(".ldb", ".sst");
+            let kind = ["CURRENT", "MANIFEST", ".log", ".sst", ".blob"].iter().position(|it| name.contains(it));
+            let number = name.replace(|it: char| !it.is_ascii_digit(), "").parse().unwrap_or(0);
+            let content = fs::read(file.path()).expect("a fixture");
+            let size = (content.len() as u16).to_le_bytes();
+            files.extend(kind.map(|kind| [&[kind as u8, number], &size, &content[..]].concat()));
+        }
+        let bytes = [engine].into_iter().chain(files.into_iter().flatten());
+        seeds.push(("foreign_store", flat(dir), bytes.collect()));
+    }
+    for (engine, path, size_max) in [
+        (0, "leveldb/small/000009.ldb", usize::MAX),
+        (0, "leveldb/small/000010.log", usize::MAX),
+        (1, "rocksdb/10.5-v7/000026.sst", usize::MAX),
+        (1, "rocksdb/families/000018.log", usize::MAX),
+        (1, "rocksdb/families/MANIFEST-000005", usize::MAX),
+        (1, "rocksdb/compressed-log/000004.log", 600),
+        (1, "rocksdb/recycled-log/000014.log", 600),
+        (2, "pebble/000007.log", 600),
+    ] {
+        let bytes = [engine].into_iter().chain(read(path).into_iter().take(size_max));
+        seeds.push(("foreign_file", flat(path), bytes.collect()));
     }
 }
