@@ -151,7 +151,7 @@ pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let mut flips: Vec<_> = (4..7).flat_map(|byte| (0..8).map(move |bit| (byte, bit))).collect();
     flips.extend(headers(kind).iter().filter_map(|header| {
         let summed = bytes.get(6..header + usize::from(u16::from_le_bytes([low, high])))?;
-        let (byte, bit) = table::flipped_bit(&[summed, &sum].concat())?;
+        let (byte, bit) = table::ForeignFormat::LEVELDB.checksum.flipped_bit(&[summed, &sum].concat(), 0, &mut { u64::MAX })?;
         Some((byte.checked_sub(summed.len()).unwrap_or(byte + 6), bit))
     }));
     flips.into_iter().find(|&(byte, bit)| {
@@ -176,5 +176,6 @@ pub fn is_packed(data: &[u8]) -> Result<bool, Undecodable> {
 /// The content of a packed record.
 #[must_use]
 pub fn unpack(record: &[u8]) -> Option<Vec<u8>> {
-    table::zstd(record)
+    let mut content = Vec::new();
+    table::unpack::Unpacker::default().zstd(record, &mut content).map(|()| content)
 }

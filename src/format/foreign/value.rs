@@ -74,7 +74,7 @@ pub fn columns(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Undecodable> {
         let count = reader.varint()?;
         let head = |_| Some((reader.sized(usize::MAX)?, usize::try_from(reader.varint()?).ok()?));
         let heads: Vec<_> = (0..count).map(head).collect::<Option<_>>()?;
-        heads.iter().map(|(name, size)| Some((name.to_vec(), reader.take(*size)?.to_vec()))).collect()
+        heads.iter().map(|(name, size)| Some((name.to_vec(), reader.take(*size)?.to_vec()))).collect::<Option<_>>()
     };
     read().ok_or(Malformed)
 }

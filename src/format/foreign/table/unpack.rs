@@ -129,7 +129,7 @@ impl Unpacker {
         (written.ok()? == size).then_some(())
     }
 
-    fn zstd(&mut self, mut packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
+    pub(crate) fn zstd(&mut self, mut packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
         let decoder = self.zstd.get_or_insert_default();
         if self.dictionary_id.is_none() && !self.dictionary.is_empty() {
             // Without the header of a dictionary, it is raw content.
