@@ -316,3 +316,19 @@ fn a_table_of_rocksdb_is_refused_by_name() {
     let (status, printed, said) = store.beach("scan");
     assert!(status == 5 && printed.is_empty() && said.contains("RocksDB"), "{said}");
 }
+
+/// All 81 items are text, also in their deleted versions, and JSON keeps the bytes.
+#[test]
+fn local_storage_is_decoded() {
+    let store = StoreCopy::of("chromium");
+    let listed = store.beach("scan --prefix _ --decode").1;
+    let is_text = |line: &&str| line.starts_with("http://127.0.0.1:8571 ") && !line.contains(r"\x0");
+    assert_eq!(listed.lines().filter(is_text).count(), 81, "{listed}");
+    let key = r"_http://127.0.0.1:8571\x00\x01";
+    for (command, name) in [("get", "note1"), ("scan --prefix", "note1"), ("find --values", "token")] {
+        let printed = store.beach(&format!("--json --enc escape --decode chromium {command} {key}{name}")).1;
+        assert_valid(command.split(' ').next().expect("a command"), &printed);
+        let decoded = format!(r#""decoded_key":"http://127.0.0.1:8571 {name}","decoded":""#);
+        assert!(printed.contains(&decoded) && printed.contains(r#""key_b64":"X2h0"#), "{printed}");
+    }
+}
