@@ -153,6 +153,12 @@ impl ForeignFooter {
     }
 }
 
+/// The content of a frame of Zstandard.
+pub(super) fn zstd(packed: &[u8]) -> Option<Vec<u8>> {
+    let mut content = Vec::new();
+    unpack::Unpacker::default().zstd(packed, &mut content).map(|()| content)
+}
+
 fn magic(end: &[u8]) -> Option<Result<Dialect, &'static str>> {
     MAGIC.iter().find(|it| end.ends_with(&it.0.to_le_bytes())).map(|it| it.1)
 }

@@ -21,10 +21,13 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     dump.tables(paths, |dump, file, level| {
         let strangers = others.iter().filter(|other| other.path() != file.path());
         let strangers: Vec<&dyn File> = strangers.map(|other| &**other).collect();
-        let mut diagnoses = match foreign::is_table(file) {
-            true => foreign::doctor(dump.vfs.open(file.path(), Access::Read)?)?,
-            false => doctor::doctor(file, &strangers)?,
+        let mut diagnoses = match super::foreign::open(dump, file) {
+            Some(file) => foreign::doctor(file)?,
+            None => doctor::doctor(file, &strangers)?,
         };
+        for notice in diagnoses.extract_if(.., |it| !it.finding.is_damage()) {
+            dump.out.warn(&notice.finding);
+        }
         for diagnosis in &mut diagnoses {
             diagnosis.finding = diagnosis.finding.clone().in_level(level);
             tell(dump, diagnosis)?;
@@ -117,7 +120,7 @@ fn write(
         return Ok(None);
     }
     let write_fixed =
-        if foreign::is_table(file) { foreign::write_fixed } else { doctor::write_fixed };
+        if super::foreign::open(dump, file).is_some() { foreign::write_fixed } else { doctor::write_fixed };
     let left = write_fixed(&dump.vfs, file, &changes, copy)?;
     let copy = copy.display();
     match left {

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use super::print;
+use super::{foreign, print};
+use crate::Keyspace;
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, Dump, Outcome, Status, fields, plural};
 use crate::inspect::store::{self, Live};
@@ -54,7 +55,10 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> Outcome<GetTotals> 
 }
 
 fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> Outcome<GetTotals> {
-    let totals = table::get(file, user, &mut |item| print(dump, &item))?;
+    let totals = match foreign::open(dump, file) {
+        Some(file) => foreign::get(dump, &file, Keyspace::split(user).1)?,
+        None => table::get(file, user, &mut |item| print(dump, &item))?,
+    };
     if totals.false_positive {
         dump.out.line("the filter let the key pass: a false positive")?;
     }

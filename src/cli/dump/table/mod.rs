@@ -2,6 +2,7 @@
 
 mod bytes;
 mod doctor;
+mod foreign;
 mod get;
 mod histogram;
 mod print;
@@ -20,7 +21,8 @@ use print::Printer;
 /// Show a sorted table: footer, properties, filter, index, blocks, entries
 ///
 /// For a directory, show its live tables. Exit status 3 if anything is damaged; the dump continues
-/// after damaged blocks.
+/// after damaged blocks. Tables of LevelDB, RocksDB and Pebble are read too, under any name, but not
+/// with --layout, --block or `at`.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
 pub(crate) struct TableArgs {
@@ -122,15 +124,18 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> Outcome {
 fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> Outcome {
     let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
     dump.tables(paths, |dump, file, level| {
-        let mut printer = Printer::new(level);
-        let mut progress = dump.out.reading_bar("read", Some(file.size()?));
-        let totals = read_table(file, with_entries, &mut |item| {
-            if let TableItem::Block(report) = &item {
-                progress.set(report.handle.offset);
-            }
-            printer.item(dump, &item)
-        })?;
-        drop(progress);
+        let totals = if let Some(file) = foreign::open(dump, file) {
+            foreign::parts(dump, &file, (level, with_entries))?
+        } else {
+            let mut printer = Printer::new(level);
+            let mut progress = dump.out.reading_bar("read", Some(file.size()?));
+            read_table(file, with_entries, &mut |item| {
+                if let TableItem::Block(report) = &item {
+                    progress.set(report.handle.offset);
+                }
+                printer.item(dump, &item)
+            })?
+        };
         let counts =
             [(totals.blocks, "block"), (totals.entries, "entry"), (totals.tombstones, "tombstone")];
         let counts = counts.map(|(count, word)| plural(count, word)).join(", ");

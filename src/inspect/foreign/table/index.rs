@@ -43,9 +43,8 @@ impl ForeignIndex {
         head: &ForeignHead,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
-        if !std::mem::replace(&mut self.has_begun, true) {
-            self.begin(table, head, notes)?;
-        } else if self.next == self.blocks.len()
+        self.begin(table, head, notes)?;
+        if self.next == self.blocks.len()
             && self.has_more
             && self.fill(table, head, &mut ForeignNotes::default())?.is_none()
         {
@@ -94,17 +93,20 @@ impl ForeignIndex {
     }
 
     /// Lists the first blocks, and counts all bytes that are in no data block.
-    fn begin(
+    pub(super) fn begin(
         &mut self,
         table: &ForeignTable,
         head: &ForeignHead,
         notes: &mut ForeignNotes,
     ) -> Result<()> {
+        if std::mem::replace(&mut self.has_begun, true) {
+            return Ok(());
+        }
         notes.overhead.add(ByteUse::Unknown, table.file.file.size()?.saturating_sub(table.size), 0);
         let found = match &head.found {
             Some(found) => found.clone(),
             None => match self.fill(table, head, notes)? {
-                Some(sums) => return Ok(sums.count(table, head, notes)),
+                Some(sums) => { sums.count(table, head, notes); return Ok(()); }
                 None => {
                     let end = head.properties.number("rocksdb.data.size").unwrap_or(u64::MAX);
                     table
