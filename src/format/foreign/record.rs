@@ -123,7 +123,8 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
             (1..=8, _) | (_, SYNCED_SIZE) => {
                 PieceRole::Part { is_first: matches!(kind % 4, 1 | 2), is_last: kind % 4 < 2 }
             }
-            (9, _) => PieceRole::Compression,
+            (9, _) if size == 4 => PieceRole::Compression,
+            (9, _) => continue,
             (10 | 11, _) => PieceRole::TimeSizes,
             (130 | 131, _) => PieceRole::Previous,
             _ => PieceRole::Unknown(kind),

@@ -91,12 +91,16 @@ impl ForeignJournal {
                 engines.retain(|it| fits(*it));
             }
         };
+        let mut is_damaged = false;
         let unknown = RecordFile { dialect: RocksDb, is_log: true, number: None };
         unknown.walk::<Error>(&*file, size, &mut |part| {
             let (role, record) = match part {
                 ForeignPart::Record(record) => (None, record),
                 ForeignPart::Remark(role, record) => (Some(role), record),
-                _ => return Ok(()),
+                part => {
+                    is_damaged |= matches!(part, ForeignPart::Hole(hole) if hole.is_damage());
+                    return Ok(());
+                }
             };
             number = number.or(record.log);
             narrow(&|it| it != LevelDb || record.log.is_none());
@@ -110,9 +114,10 @@ impl ForeignJournal {
             }
             Ok(())
         })?;
-        // Without a whole record, only the name tells.
+        // Without a whole record, only the name tells of a log that was just begun.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
-        let is_log = is_log.or(matches!(ForeignName::of(&name), ForeignName::Log(_)).then_some(true));
+        let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_));
+ let is_log = is_log.or(is_begun.then_some(true));
         // RocksDB's reader takes the pieces of all three.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };
         let source = |is_log| RecordFile { dialect, is_log, number: number.map(u64::from) };

@@ -35,10 +35,10 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// A directory with a copy of a store, as `db`.
-struct StoreCopy(TempDir);
+pub(super) struct StoreCopy(TempDir);
 
 impl StoreCopy {
-    fn of(name: &str) -> StoreCopy {
+    pub(super) fn of(name: &str) -> StoreCopy {
         let copy = StoreCopy(tempfile::tempdir().expect("a directory"));
         fs::create_dir(copy.path("")).expect("a directory");
         for file in files(&fixture(name)) {
@@ -47,18 +47,18 @@ impl StoreCopy {
         copy
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join("db").join(name)
     }
 
-    fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut bytes = fs::read(self.path(name)).expect("a file");
         change(&mut bytes);
         fs::write(self.path(name), bytes).expect("a file");
     }
 
     /// Status, standard output and standard error.
-    fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
+    pub(super) fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
         let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
         command.current_dir(self.0.path()).env("BEACH_DB", "db").args(line.split(' '));
         let output = command.write_stdin(input).output().expect("it runs");
@@ -66,7 +66,7 @@ impl StoreCopy {
         (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr))
     }
 
-    fn beach(&self, line: &str) -> (i32, String, String) {
+    pub(super) fn beach(&self, line: &str) -> (i32, String, String) {
         self.tool("beach", line, "")
     }
 }
@@ -253,7 +253,7 @@ fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, boo
     (all, !versions.take_findings().is_empty())
 }
 
-/// All over every file: a flipped bit loses nothing outside the log, and eight bytes of nonsense lose at most two blocks, also
+/// All over every file: a flipped bit loses nothing, and eight bytes of nonsense lose at most two blocks, also
 /// of a table without a footer. No version is invented, and no loss is silent.
 #[test]
 fn no_damage_invents_a_version_or_loses_one_silently() {
@@ -261,7 +261,6 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
         files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
     let (all, _) = versions(&sound);
     for (path, bytes) in &sound {
-        let is_log = path.ends_with("000010.log");
         for (at, how) in (0..bytes.len()).step_by(bytes.len() / 90 + 1).zip((0..3).cycle()) {
             let mut bytes = bytes.clone();
             match how {
@@ -272,7 +271,7 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
             let mut files = sound.clone();
             files.insert(path.clone(), bytes);
             let (found, is_told) = versions(&files);
-            let lost_max = if how == 0 && !is_log { 0 } else { 80 };
+            let lost_max = if how == 0 { 0 } else { 80 };
             let place = format!("{}@{at}, {how}: {} left", path.display(), found.len());
             assert!(found.is_subset(&all) && found.len() + lost_max >= all.len(), "{place}");
             assert!(is_told || found == all, "{place}");

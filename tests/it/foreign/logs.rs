@@ -1,1 +1,339 @@
-//! Logs and manifests of other engines.
+//! Logs and manifests of other engines: the fixtures, and files made here for what those lack.
+#![allow(clippy::disallowed_methods, reason = "these tests make other programs' files")]
+
+use std::fs;
+use std::path::Path;
+
+use beachdb::format::coding::{put_sized, put_varint};
+use beachdb::format::foreign::dialect::Dialect;
+use beachdb::format::foreign::record::{BLOCK_SIZE, masked};
+use beachdb::inspect::foreign::records::{ForeignPart, RecordFile};
+use beachdb::inspect::frames::HoleClass;
+use beachdb::vfs::sim::SimVfs;
+use beachdb::vfs::{Access, Vfs};
+
+use super::leveldb::StoreCopy;
+use crate::inspect::schema::assert_valid;
+
+/// The type of a whole record, and the size of its header.
+type PieceLayout = (u8, usize);
+
+const PLAIN: PieceLayout = (1, 7);
+const NUMBERED: PieceLayout = (5, 11);
+const SYNCED: PieceLayout = (9, 19);
+
+fn piece((kind, header): PieceLayout, log: u32, data: &[u8]) -> Vec<u8> {
+    let head = [&[kind][..], &log.to_le_bytes(), &[0; 8]].concat();
+    let summed = [&head[..header - 6], data].concat();
+    let sum = masked(crc32c::crc32c(&summed)).to_le_bytes();
+    [&sum[..], &(data.len() as u16).to_le_bytes(), &summed].concat()
+}
+
+/// A file of these records, as the engines write it.
+fn written((whole, header): PieceLayout, log: u32, records: &[Vec<u8>]) -> Vec<u8> {
+    let mut file = Vec::new();
+    for record in records {
+        let (mut rest, mut is_first) = (&record[..], true);
+        while is_first || !rest.is_empty() {
+            if BLOCK_SIZE - file.len() % BLOCK_SIZE < header {
+                file.resize(file.len().next_multiple_of(BLOCK_SIZE), 0);
+            }
+            let data;
+            (data, rest) = rest.split_at(rest.len().min(BLOCK_SIZE - file.len() % BLOCK_SIZE - header));
+            let kind = [[2, 3], [1, 0]][usize::from(is_first)][usize::from(rest.is_empty())];
+            file.extend(piece((whole + kind, header), log, data));
+            is_first = false;
+        }
+    }
+    file
+}
+
+/// Numbers are varints; all other words are sized bytes, with `!` for a trailer.
+fn encoded(words: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for word in words.split(' ') {
+        match word.parse() {
+            Ok(number) => put_varint(&mut bytes, number),
+            Err(_) => put_sized(&mut bytes, word.replace('!', "\x01\0\0\0\0\0\0\0").as_bytes()),
+        }
+    }
+    bytes
+}
+
+fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
+    [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat()
+}
+
+fn manifest(edits: &[&str]) -> Vec<u8> {
+    written(PLAIN, 0, &edits.iter().copied().map(encoded).collect::<Vec<_>>())
+}
+
+/// The records of log 9, and the classes of its holes.
+fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Vec<HoleClass>) {
+    let (vfs, path) = (SimVfs::new(), Path::new("/db/log"));
+    vfs.install(path, bytes).expect("a file");
+    let file = vfs.open(path, Access::Read).expect("a file");
+    let (mut records, mut holes) = (Vec::new(), Vec::new());
+    let log = RecordFile { dialect: Dialect::RocksDb, is_log: true, number: Some(9) };
+    let walked = log.walk::<beachdb::Error>(&*file, bytes.len() as u64, &mut |part| {
+        match part {
+            ForeignPart::Record(record) => records.push(record.bytes.to_vec()),
+            ForeignPart::Hole(hole) => holes.push(hole.class),
+            _ => {}
+        }
+        Ok(())
+    });
+    walked.expect("it is read");
+    (records, holes)
+}
+
+/// Runs a dump, whose JSON must be valid too: status, and standard output and error.
+fn dumped(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
+    let (status, out, err) = store.tool(tool, line, "");
+    let (same, json, _) = store.tool(tool, &format!("{line} --json"), "");
+    assert_valid(if tool == "beach-walDump" { "wal-foreign" } else { "manifest-foreign" }, &json);
+    assert_eq!(status, same);
+    (status, out + &err)
+}
+
+/// The same for a file with these bytes, whose name says nothing.
+fn dumped_bytes(tool: &str, line: &str, bytes: &[u8]) -> (i32, String) {
+    let store = StoreCopy::of("small");
+    fs::write(store.path("../it"), bytes).expect("a file");
+    dumped(&store, tool, format!("{line} it").trim_start())
+}
+
+#[track_caller]
+fn assert_says((status, said): (i32, String), expected: i32, parts: &[&str]) {
+    parts.iter().for_each(|part| assert!(said.contains(part), "{part}\nis not in\n{said}"));
+    assert_eq!(status, expected, "{said}");
+}
+
+fn filled(sizes: &[usize]) -> Vec<Vec<u8>> {
+    sizes.iter().zip(0xe0..).map(|(size, byte)| vec![byte; *size]).collect()
+}
+
+/// In checksum, size, type, number and data, for each size of header; also of the last record, which a larger size makes look torn.
+#[test]
+fn every_flipped_bit_is_restored_and_no_cut_is_damage() {
+    let records = filled(&[3, 0, 20]);
+    for layout in [PLAIN, NUMBERED, SYNCED] {
+        let sound = written(layout, 9, &records);
+        for at in 0..sound.len() {
+            for bit in 0..8 {
+                let mut bytes = sound.clone();
+                bytes[at] ^= 1 << bit;
+                assert_eq!(read(&bytes), (records.clone(), vec![HoleClass::FlippedBit]), "{layout:?} {at} {bit}");
+                bytes[at] ^= 1 << ((bit + 1) % 8);
+                let (left, holes) = read(&bytes);
+                assert!(left.len() == 2 && !holes.contains(&HoleClass::FlippedBit), "{layout:?} {at} {bit}");
+            }
+            let (left, holes) = read(&sound[..at]);
+            assert!(records.starts_with(&left) && holes.iter().all(|it| *it == HoleClass::TornTail), "{layout:?} {at}");
+        }
+    }
+}
+
+/// The first record leaves every number of bytes in its block that could be padding or an empty piece.
+#[test]
+fn records_cross_blocks_and_a_mended_piece_does_not_save_a_broken_record() {
+    for layout in [PLAIN, NUMBERED, SYNCED] {
+        for left in 0..22 {
+            let records = filled(&[BLOCK_SIZE - layout.1 - left, 70_000, 5]);
+            assert_eq!(read(&written(layout, 9, &records)), (records, vec![]), "{layout:?} {left}");
+        }
+        let records = filled(&[5, 70_000, 5]);
+        let mut bytes = written(layout, 9, &records);
+        bytes[40_000] ^= 8;
+        assert_eq!(read(&bytes), (records.clone(), vec![HoleClass::FlippedBit]));
+        bytes[66_000] ^= 3;
+        assert_eq!(read(&bytes), (vec![records[0].clone(), records[2].clone()], vec![HoleClass::Hole]));
+    }
+}
+
+/// Log 9 is written over log 4, up to every byte.
+#[test]
+fn a_reused_file_ends_where_the_older_log_is_left() {
+    let (records, older) = (filled(&[30, 7, 30]), written(NUMBERED, 4, &vec![vec![7; 19]; 1200]));
+    let own = written(NUMBERED, 9, &records);
+    let over = |own: &[u8]| [own, &older[own.len()..]].concat();
+    for end in 11..own.len() {
+        let (left, holes) = read(&over(&own[..end]));
+        assert!(records.starts_with(&left) && !holes.contains(&HoleClass::Hole), "{end}: {holes:?}");
+    }
+    assert_eq!((read(&older), read(&over(&own))), ((vec![], vec![]), (records.clone(), vec![])));
+    // Damage shows by what follows it: a record of the log, Pebble's last piece, or nothing at all.
+    let closed = [&own[..], b"\0\0\0\0\0\0\x05\x0a\0\0\0"].concat();
+    assert_eq!(read(&over(&closed)), (records, vec![]));
+    for (mut bytes, at) in [(over(&own), 55), (over(&closed), 90), (own.clone(), 90)] {
+        bytes[at] ^= 3;
+        let (left, holes) = read(&bytes);
+        assert_eq!((left.len(), holes), (2, vec![HoleClass::Hole]), "{at}");
+    }
+}
+
+/// The counts are those of the engines' own tools.
+#[test]
+fn the_logs_of_the_fixtures_are_dumped() {
+    for (name, line, parts) in [
+        ("small", "db", &["WAL 10 of LevelDB, 607 bytes"][..]),
+        ("small", "--ops --key k00002 db/000010.log", &["of LevelDB, RocksDB or Pebble", "\"k00002\"#428,DEL\n"]),
+        ("../rocksdb/compressed-log", "db/000004.log", &["of RocksDB", "Zstandard", "202 operations (seqno 1..202)"]),
+        ("../rocksdb/recycled-log", "db", &["WAL 14 of RocksDB", "left by log 4,"]),
+        ("../rocksdb/families", "--ops db", &["\"m00001\"#1277,MERGE", "#1278,DEL_RANGE up to \"k00210\"", "[blobs] \""]),
+        ("../rocksdb/timestamps", "--ops --key k00001 db", &["in the log"]),
+        ("../rocksdb/prepared", "--ops --key b db", &["\"b\"#?,PUT", "commit \"committed\", seqno 3..3"]),
+        ("../pebble", "--ops --old db", &["old WAL 4 of Pebble", "(already flushed)", "the log was closed", "WAL 7"]),
+    ] {
+        assert_says(dumped(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
+    }
+    let store = StoreCopy::of("../rocksdb/killed");
+    let (_, said) = dumped(&store, "beach-walDump", "--ops --from-seq 15000 --to-seq 15002 db");
+    assert_eq!(said.lines().filter(|line| line.starts_with("    ")).count(), 3, "{said}");
+}
+
+/// Also the piece that says that the others are packed.
+#[test]
+fn damage_in_a_log_is_named_in_its_place() {
+    let store = StoreCopy::of("../rocksdb/compressed-log");
+    store.change("000004.log", |it| {
+        it[..4].fill(1);
+        it[0x70] ^= 3;
+        it[0xb0] ^= 16;
+    });
+    let parts = [
+        "0x00000000       11 hole  DAMAGED BW004",
+        "0x00000059       78 hole  DAMAGED BW004",
+        "(bit 4 at 0xb0)",
+        "seqno 3, 1 op; its engine skips it",
+        "between seqno 1 and 3, 1 operation missing",
+        "201 operations",
+        "3 damaged places",
+    ];
+    assert_says(dumped(&store, "beach-walDump", "db"), 3, &parts);
+}
+
+/// The second batch is several that were written at once: a commit in it moves the numbers after it.
+#[test]
+fn every_item_of_a_batch_is_shown() {
+    let mut log = piece((10, 7), 0, b"\x03\0\0\0\x02\0");
+    log.extend(piece((200, 7), 0, b"later"));
+    let records = [
+        batch(1, 8, "4 1 a 5 1 a v 6 2 a v 8 1 a 14 1 a b 16 1 a v 23 1 a v 25 3 att v 3 hello"),
+        batch(9, 4, "13 9 1 p v 7 q 10 tx 1 r v 21 at tx 0 s"),
+        batch(13, 1, "12 other 11 earlier 0 t"),
+    ];
+    log.extend(written(PLAIN, 0, &records));
+    let listed = r#"    [family 1] "a"#.to_owned() + "\"#1,DEL\n";
+    let parts = [
+        &listed,
+        "[family 2] \"a\"#3,MERGE = \"v\"",
+        "#4,DEL\n",
+        "#5,DEL_RANGE up to \"b\"",
+        "#6,BLOB",
+        "#7,COLUMNS",
+        "#8,PUT_TIMED",
+        "note \"hello\"",
+        "begin\n    \"p\"#?,PUT = \"v\"\n    \"q\"#?,DEL\n    prepare \"tx\"\n    \"r\"#9,PUT",
+        "commit \"tx\" \"at\", seqno 10..11\n    \"s\"#12,DEL",
+        "rollback \"other\"\n    commit \"earlier\"\n    \"t\"#?,DEL",
+        "2 bytes in family 3",
+    ];
+    assert_says(dumped_bytes("beach-walDump", "--ops", &log), 0, &parts);
+    assert_says(dumped_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);
+    let pebble = written(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
+    assert_says(dumped_bytes("beach-walDump", "--ops", &pebble), 3, &["of Pebble", "#1,DEL\n", "BW008"]);
+}
+
+/// As `ldb manifest_dump` shows it.
+#[test]
+fn the_manifests_of_the_fixtures_are_dumped() {
+    let store = StoreCopy::of("../rocksdb/families");
+    let parts = [
+        "+ L0 table 20: 1757 bytes, seqno 406..465, \"b00000\" .. \"b00059\"",
+        "- family 4",
+        "next file 26, last seqno 1266\n",
+        "family 2, reverse: order example.ReverseOrder, logs count from 18",
+        "blob file 21: 40 values, 8934 bytes; garbage: 0 values",
+    ];
+    assert_says(dumped(&store, "beach-manifest", "db"), 0, &parts);
+    let (status, said) = dumped(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
+    assert!(status == 0 && said.contains("after edit 2,") && !said.contains("blobs"), "{said}");
+    assert_eq!(dumped(&store, "beach-manifest", "--at 999 db").0, 2);
+    assert_says(dumped(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"), 0, &["of Pebble", "logs count from 7"]);
+    type Harm = fn(&mut Vec<u8>);
+    for (harm, parts) in [
+        ((|it| it[20] ^= 4) as Harm, ["BM002", "logs count from 10"]),
+        (|it| it[20] ^= 5, ["BM004", "later edits could not be applied"]),
+        (|it| it.truncate(112), ["BM011", "BM007"]),
+    ] {
+        let store = StoreCopy::of("small");
+        store.change("MANIFEST-000008", harm);
+        assert_says(dumped(&store, "beach-manifest", "db"), 3, &parts);
+    }
+}
+
+#[test]
+fn every_tag_adds_up_and_a_group_counts_only_whole() {
+    let edits = [
+        "1 order 2 4 3 20 4 7 5 1 k! 9 0 10 3 203 2 8193 me 8300 skipped",
+        "200 1 201 second 1 other 2 5",
+        "7 0 10 99 a! b! 100 1 11 99 c! d! 1 2 102 2 12 1 99 e! f! 3 4 103 3 13 99 g! h! 5 6 4 \x0e 40 skipped 65 \x01 1",
+        "400 14 5 50 crc sum 2 skipped 0 8194 15 2 20 crc sum 0 401 14 1 10 0 8195 15 2 20 0",
+        "8196 3 1 8199 \x04\x02\x21\x01 8196 5 1 8197 2 8200 \x04",
+        "6 0 10 300 1",
+        "200 1 7 0 16 99 i! j! 300 0",
+        "6 1 11 300 2",
+        "200 1 202 300 1",
+    ];
+    let (status, said) = dumped_bytes("beach-manifest", "lsm", &manifest(&edits));
+    let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    let version = "next file 20, last seqno 7 without 2 edits of a group that is not whole \
+        family 0, default: order order, logs count from 4 level table size keys \
+        L1 11 99 B \"c\" .. \"d\" L2 12 99 B \"e\" .. \"f\" L3 13 99 B \"g\" .. \"h\" \
+        blob file 14: 5 values, 50 bytes; garbage: 1 value, 10 bytes \
+        family 1, second: order other, logs count from 5 level table size keys L0 16 99 B \"i\" .. \"j\" \
+        log 4 is synced up to 0x21 log 5 is tracked it: 9 edits, no damage";
+    assert_says((status, said), 0, &[version]);
+    for wrong in ["4 8", "4 8 300 5"] {
+        let broken = manifest(&[&edits[..], &[wrong]].concat());
+        assert_says(dumped_bytes("beach-manifest", "", &broken), 3, &["BM008", "last seqno 7\n"]);
+    }
+    assert_says(dumped_bytes("beach-manifest", "", &manifest(&[edits[0], "200 7 2 5"])), 3, &["BM008"]);
+    let pebble = manifest(&["1 order 3 9 4 0", "104 0 5 99 1 a! b! c! d! 1 2 6 \x07 1 11 0 5 10 a b 0 7"]);
+    assert_says(dumped_bytes("beach-manifest", "", &pebble), 0, &["of Pebble", "seqno 1..2, \"a\" .. \"b\""]);
+}
+
+/// Each edit replaces a table and tracks a log.
+#[test]
+fn a_hundred_thousand_edits_leave_a_small_version() {
+    let edit = |n: u64| encoded(&format!("2 {n} 3 {n} 4 {n} 6 1 {} 100 1 {n} 9 a! b! 1 2 8196 {n} 1 8197 {n}", n - 1));
+    let bytes = written(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
+    let (status, said) = dumped_bytes("beach-manifest", "lsm", &bytes);
+    assert!(status == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"), "{said}");
+}
+
+#[test]
+fn what_cannot_be_read_or_does_not_apply_is_refused_by_name() {
+    let log = |items| written(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
+    let edit = |edit| manifest(&["1 order", edit]);
+    for (tool, line, bytes, what) in [
+        ("beach-walDump", "", log("19 a b"), "a range key of Pebble"),
+        ("beach-walDump", "", log("26 a"), "ingested"),
+        ("beach-walDump", "", log("99 a"), "an operation of type 99"),
+        ("beach-walDump", "", piece((9, 7), 0, b"\x04\0\0\0"), "compression 4"),
+        ("beach-walDump", "", piece((14, 7), 0, b"new"), "a record of type 14"),
+        ("beach-walDump", "", edit("2 4"), "run: beach-manifest it"),
+        ("beach-walDump", "--since 5m", log("0 b"), "RocksDB or Pebble wrote it, and selecting by time"),
+        ("beach-walDump", "--follow", log("0 b"), "following is only for"),
+        ("beach-walDump", "salvage --dry-run", log("0 b"), "salvage is only for"),
+        ("beach-manifest", "", edit("105 7 99"), "virtual tables of Pebble"),
+        ("beach-manifest", "", edit("107 1 1 9 9 0"), "blob files of Pebble"),
+        ("beach-manifest", "", edit("103 0 5 99 a! b! 1 2 90 new 1"), "field 90"),
+        ("beach-manifest", "", edit("500 1"), "tag 500"),
+        ("beach-manifest", "", log("0 b"), "run: beach-walDump it"),
+        ("beach-manifest", "html", edit("2 4"), "every command but lsm"),
+    ] {
+        assert_says(dumped_bytes(tool, line, &bytes), 5, &[what]);
+    }
+}
