@@ -259,6 +259,7 @@ codes! {
     TableForeign = "BT012", Damage, Repair, "a table is not the one the manifest names";
     TableMissing = "BT013", Damage, Repair, "a table is missing";
     TableDisagrees = "BT014", Damage, Repair, "a table does not match the manifest";
+    TableUnchecked = "BT015", Notice, Nothing, "a table has no checksums";
 
     LogHeader = "BW001", Damage, Salvage, "a log's header is damaged";
     LogFlip = "BW002", Damage, Salvage, "one flipped bit in a log";
@@ -286,6 +287,8 @@ codes! {
     Leftover = "BS008", Notice, Nothing, "a temporary file was left over";
     Unexplained = "BS009", Damage, Check, "unexplained bytes";
     Moved = "BS010", Notice, Check, "the store changed while it was read";
+    Uncertain = "BS011", Notice, Nothing, "only the store's own program can tell what counts";
+    BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is damaged or missing";
 }
 
 impl Code {

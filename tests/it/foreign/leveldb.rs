@@ -47,6 +47,10 @@ impl StoreCopy {
         copy
     }
 
+    pub(super) fn files(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        files(&self.path(""))
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join("db").join(name)
     }
@@ -128,11 +132,15 @@ fn single_keys_and_ranges_agree_with_the_list() {
     }
 }
 
-/// Bytes and all three times of every file are the same after every command; so are the directory's names and its time of change.
 #[test]
 fn nothing_changes_and_what_would_write_says_how_to_move() {
-    for lost in [&[][..], &["CURRENT", "MANIFEST-000008"]] {
-        let store = StoreCopy::of("small");
+    nothing_changes("small", "MANIFEST-000008");
+}
+
+/// Bytes and all three times of every file are the same after every command; so are the directory's names and its time of change.
+pub(super) fn nothing_changes(name: &str, manifest: &str) {
+    for lost in [&[][..], &["CURRENT", manifest]] {
+        let store = StoreCopy::of(name);
         lost.iter().for_each(|name| fs::remove_file(store.path(name)).expect("removed"));
         let content = || -> BTreeMap<_, _> {
             files(&store.path("")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect()
@@ -161,6 +169,7 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
             "check",
             "lsm",
             "stats",
+            "keyspaces",
         ] {
             let (status, printed, said) = store.beach(&format!("--json {line}"));
             assert_eq!(status, if lost.is_empty() { 0 } else { 3 }, "{line}: {said}");
@@ -178,7 +187,7 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
             "repair",
             "repair -o new",
             "checkpoint new",
-            "keyspaces",
+            "keyspaces --drop default",
             "ttl x",
             "explain get x",
             "check --coverage",
