@@ -290,9 +290,10 @@ impl ForeignState {
 
     /// Whether the engine would read the log with this number.
     #[must_use]
-    pub fn needs(&self, log: u64) -> bool {
-        let first = self.families.values().map(|family| family.log).min().flatten();
-        Some(log) >= self.log_to_keep.filter(|it| *it > 0).or(first) || log == self.previous_log
+    pub fn needs(&self, dialect: Dialect, log: u64) -> bool {
+        // RocksDB may need a log that all families have flushed, for a prepared transaction.
+        let first = if dialect == RocksDb { self.log_to_keep } else { self.families[&0].log };
+        Some(log) >= first || log == self.previous_log
     }
 
     /// Whether it has what the engine needs to open the store.

@@ -3,7 +3,7 @@
 //! RocksDB and Pebble use some types differently, but with headers of different sizes: so the checksum tells whose piece it is.
 
 use super::content::Undecodable;
-use super::table;
+use super::table::ForeignFormat;
 use crate::format::coding::ByteReader;
 
 /// Size of a block in bytes.
@@ -152,7 +152,7 @@ pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let mut flips: Vec<_> = (4..7).flat_map(|byte| (0..8).map(move |bit| (byte, bit))).collect();
     flips.extend(headers(kind).iter().filter_map(|header| {
         let summed = bytes.get(6..header + usize::from(u16::from_le_bytes([low, high])))?;
-        let (byte, bit) = table::ForeignFormat::LEVELDB.checksum.flipped_bit(&[summed, &sum].concat(), 0, &mut { u64::MAX })?;
+        let (byte, bit) = ForeignFormat::LEVELDB.checksum.flipped_bit(&[summed, &sum].concat(), 0, &mut 0)?;
         Some((byte.checked_sub(summed.len()).unwrap_or(byte + 6), bit))
     }));
     flips.into_iter().find(|&(byte, bit)| {
@@ -172,11 +172,4 @@ pub fn is_packed(data: &[u8]) -> Result<bool, Undecodable> {
         number @ (0 | 7) => Ok(number == 7),
         number => Err(Undecodable::Unknown(format!("records with compression {number}"))),
     }
-}
-
-/// The content of a packed record.
-#[must_use]
-pub fn unpack(record: &[u8]) -> Option<Vec<u8>> {
-    let mut content = Vec::new();
-    table::unpack::Unpacker::default().zstd(record, &mut content).map(|()| content)
 }

@@ -9,6 +9,7 @@ use crate::format::foreign::content::Undecodable;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::record::{self, BLOCK_SIZE, HEADER_SIZE, PieceRole, RecordPiece};
 use crate::format::foreign::table::SIZE_MAX;
+use crate::format::foreign::table::unpack::Unpacker;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{Hole, HoleClass};
@@ -169,6 +170,8 @@ struct WalkState {
     bytes: Vec<u8>,
     flips: Vec<Hole>,
     has_record: bool,
+    unpacker: Unpacker,
+    unpacked: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -301,12 +304,14 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             PieceRole::Part { .. } => {
                 // The piece that names the compression may be lost.
                 let may_be_packed = is_first && is_after_damage && source.dialect == Dialect::RocksDb;
-                let unpacked = (at.is_packed || may_be_packed).then(|| record::unpack(record.bytes));
-                at.is_packed |= matches!(unpacked, Some(Some(_)));
-                let bytes = match &unpacked {
+                let is_unpacked = (at.is_packed || may_be_packed)
+                    && at.unpacker.zstd(record.bytes, &mut at.unpacked).is_some();
+                at.is_packed |= is_unpacked;
+                let bytes = match at.is_packed {
+                    true if is_unpacked => &at.unpacked,
                     // No batch is empty.
-                    Some(unpacked) if at.is_packed => unpacked.as_deref().unwrap_or_default(),
-                    _ => record.bytes,
+                    true => &[][..],
+                    false => record.bytes,
                 };
                 return visit(ForeignPart::Record(ForeignRecord { bytes, ..record }));
             }

@@ -59,23 +59,34 @@ impl ForeignJournals {
     fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
         let names = store::list(vfs, dir)?;
         let mut notes = ForeignNotes::default();
-        let (state, manifest) = look::manifest(vfs, dir, &names, dialect, &mut notes)?;
+        let (state, manifest) = match look::manifest(vfs, dir, &names, dialect, &mut notes) {
+            Ok((state, manifest)) => (Some(state), manifest),
+            // The logs can be read all the same, and so can the edits before that one.
+            Err(Error::Unsupported { path, .. }) => (None, Some(path)),
+            Err(error) => return Err(error),
+        };
         let findings = notes.findings;
-        let state = Some(state).filter(|_| !findings.iter().any(look::is_lost));
+        let state = state.filter(|_| !findings.iter().any(look::is_lost));
         let mut files = Vec::new();
         for name in &names {
             let path = dir.join(name);
-            let (source, is_live) = match ForeignName::of(name) {
+            let known = match ForeignName::of(name) {
+                _ if store::is_dir(vfs, &path) => continue,
                 ForeignName::Log(number) => {
-                    (RecordFile::log(dialect, number), state.as_ref().is_none_or(|it| it.needs(number)))
+                    let is_live = state.as_ref().is_none_or(|it| it.needs(dialect, number));
+                    Some((RecordFile::log(dialect, number), is_live))
                 }
                 ForeignName::Manifest => {
-                    (RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path))
+                    Some((RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path)))
                 }
+                ForeignName::Random => None,
                 _ => continue,
             };
-            let file = open_if_there(vfs, &path)?;
-            files.extend(file.map(|file| ForeignJournal { file, source, engines: vec![dialect], is_live }));
+            let Some(file) = open_if_there(vfs, &path)? else { continue };
+            files.extend(match known {
+                Some((source, is_live)) => Some(ForeignJournal { file, source, engines: vec![dialect], is_live }),
+                None => ForeignJournal::recognise(file)?,
+            });
         }
         files.sort_by_key(|it| it.source.number);
         Ok(ForeignJournals { files, state, findings })
@@ -85,7 +96,7 @@ impl ForeignJournals {
 impl ForeignJournal {
     fn recognise(file: Arc<dyn File>) -> Result<Option<ForeignJournal>> {
         let size = file.size()?.min(TELLING_SIZE);
-        if identify(&*file)? != FileType::Unknown {
+        if identify(&*file)? != FileType::Unknown || super::is_table(&*file) {
             return Ok(None);
         }
         let (mut engines, mut is_log, mut number) = (vec![LevelDb, RocksDb, Pebble], None, None);

@@ -190,11 +190,13 @@ fn every_tool_refuses_another_database() {
                 refuses("beach", &[&["--db", "."], words].concat());
             }
         }
-        for tool in ["beach-walDump", "beach-sstDump", "beach-manifest"] {
-            refuses(tool, &["."]);
+        if DATABASES[..3].iter().all(|it| it.0 != name) {
+            for tool in ["beach-walDump", "beach-sstDump", "beach-manifest"] {
+                refuses(tool, &["."]);
+            }
+            refuses("beach-walDump", &["--follow", "."]);
+            refuses("beach-manifest", &["check", "."]);
         }
-        refuses("beach-walDump", &["--follow", "."]);
-        refuses("beach-manifest", &["check", "."]);
         if let [(file, _)] = files {
             refuses("beach", &["--db", file, "get", "k"]);
             refuses("beach", &["--db", file, "check"]);
