@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::table::{ForeignTable, ForeignWalk};
-use super::{ForeignNotes, is_table};
+use super::{ForeignNotes, ForeignStore, is_table};
 use crate::error::{Error, Result};
 use crate::format::foreign::dialect::ForeignKind;
 use crate::format::foreign::table::ForeignHandle;
@@ -13,7 +13,7 @@ use crate::inspect::finding::Finding;
 use crate::inspect::table::TableTotals;
 use crate::inspect::view::StoreTable;
 use crate::inspect::{FileType, identify};
-use crate::types::{FileNumber, SeqNo};
+use crate::types::{FileNumber, Level, SeqNo};
 use crate::vfs::File;
 
 pub use super::table::ForeignHead;
@@ -61,6 +61,14 @@ pub struct ForeignEntry<'a> {
     pub value: &'a [u8],
 }
 
+impl ForeignStore {
+    /// The tables that count, in the order of a read, with their levels if a manifest says them.
+    pub fn live_tables(&self) -> impl Iterator<Item = (&Arc<dyn File>, Option<Level>)> {
+        let tables = self.tables.iter().rev().map(|it| &it.table.file);
+        tables.filter(|it| it.is_live).map(|it| (&it.file, it.level))
+    }
+}
+
 /// Whether a file is a table of another engine: by its end, or if that is lost, by its first block.
 #[must_use]
 pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
@@ -76,7 +84,7 @@ fn lone(file: &Arc<dyn File>) -> Result<ForeignTable> {
 /// A walk that checks the order of keys, if the table says that it is that of bytes.
 pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
     let mut walk = ForeignWalk::open(lone(file)?, false, notes)?;
-    walk.is_ordered = walk.head.properties.comparator().is_some_and(|it| it == super::BYTEWISE);
+    walk.is_ordered = walk.head.properties.comparator().is_some_and(|it| it == "leveldb.BytewiseComparator");
     Ok(walk)
 }
 

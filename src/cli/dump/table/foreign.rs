@@ -1,20 +1,42 @@
 //! `beach-sstDump` on the tables of LevelDB, RocksDB and Pebble.
 
 use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
 
 use super::print;
-use crate::cli::dump::verdict;
-use crate::cli::{ByteString, Dump, Outcome, fields, finding, plural};
+use crate::cli::dump::{OpenedFile, verdict};
+use crate::cli::{ByteString, Dump, Outcome, Status, fields, finding, plural, waiting};
 use crate::format::foreign::dialect::ForeignKind;
 use crate::format::foreign::table::ForeignHandle;
-use crate::inspect::Finding;
+use crate::inspect::foreign::{ForeignStore, dialect_of};
+use crate::inspect::{Finding, store};
 use crate::inspect::foreign::parts::{
     ForeignBlock, ForeignEntry, ForeignHead, ForeignItem, is_foreign_table, read_foreign_table,
 };
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Level, SeqNo};
+
+impl Dump<'_> {
+    pub(in crate::cli::dump) fn is_foreign_store(&self, path: &Path) -> bool {
+        store::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
+    }
+
+    /// Opens the live tables of such a store, and tells of damage elsewhere in it.
+    pub(in crate::cli::dump) fn foreign_tables(
+        &mut self,
+        dir: &Path,
+    ) -> crate::Result<Vec<OpenedFile<Option<Level>>>> {
+        let store = waiting::while_moved(|| ForeignStore::glance(&self.vfs, dir))?;
+        for found in store.findings().iter().filter(|it| it.is_damage()) {
+            self.status = self.status.combine(Status::Damage);
+            self.out.error(found);
+            self.elsewhere.push(found.clone());
+        }
+        Ok(store.live_tables().map(|(file, level)| (Ok(Arc::clone(file)), level)).collect())
+    }
+}
 
 /// The file once more, if it is a table of another engine.
 pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {

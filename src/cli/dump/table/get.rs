@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{foreign, print};
-use crate::Keyspace;
+use crate::{Error, Keyspace};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, Dump, Outcome, Status, fields, plural};
 use crate::inspect::store::{self, Live};
@@ -12,6 +12,13 @@ use crate::vfs::{Access, File, Vfs};
 
 /// Looks a key up in one table, or in those of a store.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
+    if dump.is_foreign_store(path) {
+        let detail = format!(
+            "another engine wrote it, and `get` takes only one of its tables; run: beach --db {} find KEY",
+            path.display()
+        );
+        return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
+    }
     let totals = match store::is_dir(&dump.vfs, path) {
         true => in_store(&mut dump, path, user)?,
         false => {
