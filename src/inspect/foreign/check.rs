@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 
 use super::versions::ForeignVersions;
-use super::{ForeignNotes, ForeignStore, finding};
+use super::{ForeignNotes, ForeignStore, PlacedTable, finding};
 use crate::error::Result;
+use crate::format::keyspace::Keyspace;
 use crate::format::table::TableMeta;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::CheckReport;
@@ -40,11 +41,11 @@ impl ForeignStore {
         let mut notes = ForeignNotes { findings: self.findings.clone(), ..ForeignNotes::default() };
         let mut survey = ForeignSurvey::default();
         let mut last = SeqNo(self.last_seqno.unwrap_or(0));
-        let tables = || self.tables.iter().rev().map(|it| &it.table).filter(|it| it.file.is_live);
-        let total = tables().map(|table| table.size).sum();
-        for table in tables() {
+        let tables = || self.tables.iter().rev().filter(|it| it.table.file.is_live);
+        let total = tables().map(|it| it.table.size).sum();
+        for PlacedTable { table, shape, .. } in tables() {
             let before = notes.findings.len();
-            let meta = table.survey(table.keys.is_some(), &mut notes)?;
+            let mut meta = table.survey(table.keys.is_some(), &mut notes)?;
             let keys = (meta.smallest.user.clone(), meta.largest.user.clone());
             // Range deletions may reach beyond them.
             if notes.findings.len() == before && table.keys.as_ref().is_some_and(|it| *it != keys) && table.head(&mut notes)?.ranges().is_none() {
@@ -52,6 +53,9 @@ impl ForeignStore {
                 notes.findings.push(table.finding(Code::TableDisagrees, what));
             }
             table.check_filters(&mut notes)?;
+            for key in [&mut meta.smallest.user, &mut meta.largest.user] {
+                *key = shape.keyspace.key(shape.split(Keyspace::split(key).1).0).into_stored();
+            }
             last = last.max(meta.max_seqno);
             survey.report.entries += meta.entries;
             survey.tables.push((table.file.level, meta));
@@ -90,7 +94,7 @@ impl ForeignStore {
         let tables = self.tables.iter().filter(|it| it.table.file.level > Some(Level(0)));
         let mut tables: Vec<_> = tables.filter(|it| it.span.from.is_some() && it.span != it.shape.all()).collect();
         tables.sort_by_key(|it| (it.table.file.level, &it.span.from, &it.span.to));
-        let overlap = |[a, b]: &[&super::PlacedTable; 2]| {
+        let overlap = |[a, b]: &[&PlacedTable; 2]| {
             let second = [b.span.from.as_deref()?, &[0]].concat();
             let what = format!("its keys overlap those of {}", a.table.file.path().display());
             let is_inside = a.table.file.level == b.table.file.level && !a.span.is_passed(&second);

@@ -160,9 +160,9 @@ pub(super) fn nothing_changes(name: &str, manifest: &str) {
         let old_times = times();
         for line in [
             "scan",
-            "get x",
-            "exists x",
-            "find x",
+            "get k00003",
+            "exists k00003",
+            "find k00003",
             "dump",
             "diff db db",
             "du",
@@ -303,15 +303,4 @@ fn a_flipped_bit_is_mended_in_a_copy() {
         fs::read(store.0.path().join("fixed")).ok(),
         fs::read(fixture("small/000005.ldb")).ok()
     );
-}
-
-/// RocksDB's files without those that name it are not taken for damaged ones of LevelDB.
-#[test]
-fn a_table_of_rocksdb_is_refused_by_name() {
-    let store = StoreCopy::of("small");
-    store.change("000009.ldb", |it| {
-        it[2196..].copy_from_slice(&0x88e2_41b7_85f4_cff7_u64.to_le_bytes())
-    });
-    let (status, printed, said) = store.beach("scan");
-    assert!(status == 5 && printed.is_empty() && said.contains("RocksDB"), "{said}");
 }

@@ -36,26 +36,30 @@ fn digest(mut lines: Vec<String>) -> Digest {
     (lines.len(), crc32fast::hash(lines.concat().as_bytes()))
 }
 
-/// Keyspace and fields of each line that a command prints in any keyspace.
-fn in_each_keyspace(store: &StoreCopy, command: &str, line: fn(&[&str]) -> String) -> Vec<String> {
+/// For each line that a command prints in any keyspace: the keyspace, and what `line` makes of it.
+fn in_each_keyspace(store: &StoreCopy, command: &str, line: fn(&str) -> Option<String>) -> Vec<String> {
     let mut lines = Vec::new();
     for name in store.beach("keyspaces").1.lines() {
-        let printed = store.beach(&format!("--enc hex --in {name} {command}")).1;
-        let printed = printed.replace(&format!("[{name}] "), "");
-        let fields = printed.lines().map(|it| it.split('\t').collect::<Vec<_>>());
-        lines.extend(fields.map(|it| format!("{name} {} {}\n", it[0], line(&it))));
+        let printed = store.beach(&format!("--in {name} {command}")).1;
+        lines.extend(printed.lines().filter_map(line).map(|it| format!("{name} {it}\n")));
     }
     lines
 }
 
 /// Family, key in hexadecimal, and the CRC-32 of the value.
 fn pairs(store: &StoreCopy) -> Vec<String> {
-    in_each_keyspace(store, "scan", |it| format!("{:08x}", crc32fast::hash(&hex::decode(it[1]).expect("hexadecimal"))))
+    in_each_keyspace(store, "--enc hex scan", |line| {
+        let (key, value) = line.split_once('\t')?;
+        Some(format!("{key} {:08x}", crc32fast::hash(&hex::decode(value).ok()?)))
+    })
 }
 
-/// Family, key, sequence number and kind. The empty word at the end is the prefix.
+/// Family, key, sequence number and kind; RocksDB lists none that a range deletion covers. The empty last word is the prefix.
 fn versions(store: &StoreCopy) -> Vec<String> {
-    in_each_keyspace(store, "find --prefix ", |it| format!("{} {}", &it[1][1..], it[2].to_lowercase()))
+    in_each_keyspace(store, "--json find --prefix ", |line| {
+        let it = serde_json::from_str(line).ok().filter(|it: &Value| it["deleted_by"].is_null())?;
+        Some(format!("{} {} {}", hex::encode(it["key"].as_str()?), it["seqno"], it["kind"].as_str()?))
+    })
 }
 
 /// Also after a move into a new store, which `diff` finds equal.
@@ -93,7 +97,7 @@ fn damage_is_named_and_the_rest_is_read() {
     let harms: [(&str, Harm, usize, &str); 9] = [
         ("000011.sst", |it| it[992] ^= 4, 311, "BT005 damage L"),
         ("000011.sst", |it| it[7990] ^= 4, 311, "BT004"),
-        ("000011.sst", |it| it[2048..2560].fill(0), 289, "db/000011.sst@0x7cf+279"),
+        ("000011.sst", |it| it[2048..2560].fill(0), 297, "db/000011.sst@0x7cf+279"),
         ("000011.sst", |it| it.truncate(8439), 311, "BT011"),
         ("000013.blob", |it| it[100] ^= 4, 310, "BS012 damage db/000013.blob@0x1e+"),
         ("000013.blob", |it| it.truncate(2800), 310, "BS012"),
@@ -124,10 +128,20 @@ fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
     }
 }
 
+/// The next log does not go on where the tables end.
+#[test]
+fn a_missing_first_log_is_noticed() {
+    let store = copy("killed");
+    fs::remove_file(store.path("000017.log")).expect("removed");
+    let (status, _, said) = store.beach("get a/00000");
+    assert!(status == 3 && said.contains("BW013 damage db/000017.log"), "{said}");
+}
+
 /// As in a checkpoint of Flink; and with more tables than files may be open.
 #[test]
 fn tables_alone_tell_their_families() {
     let store = copy("families");
+    fs::remove_file(store.path("000018.log")).expect("removed");
     let sound = store.beach("scan --in dictionary").1;
     for (count, path) in store.files().collect::<Vec<_>>().into_iter().enumerate() {
         let copies = if path.ends_with("000020.sst") { 200 } else { 1 };
