@@ -72,10 +72,6 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
             .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. })),
         name => matches!(name, ForeignName::Marker(..)),
     };
-    if !(foreign::is_plain_current(&current) || names.iter().any(tells)) || names.iter().any(is_ours)
-    {
-        return None;
-    }
     let by_name = |name: &String| match ForeignName::of(name) {
         ForeignName::Marker(..) => Some(Dialect::Pebble),
         ForeignName::Options if head(name, 64)?.starts_with(b"[Version]") => Some(Dialect::Pebble),
@@ -96,8 +92,12 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         Err(Error::Unsupported { .. }) => Dialect::RocksDb,
         _ => Dialect::LevelDb,
     };
-    // RocksDB can go on with the tables of LevelDB, so the newest files are asked first.
-    let told = (names.iter().rev().find_map(by_name))
+    let (is_plain, named) = (foreign::is_plain_current(&current), names.iter().rev().find_map(by_name));
+    // With two such signs, thousands of tables need not be asked.
+    if !(is_plain && named.is_some()) && (!(is_plain || names.iter().any(tells)) || names.iter().any(is_ours)) {
+        return None;
+    }
+    let told = named
         .or_else(|| names.iter().any(|name| name == "IDENTITY").then_some(Dialect::RocksDb))
         .or_else(|| names.iter().rev().find_map(by_table));
     Some(told.unwrap_or_else(by_manifest))

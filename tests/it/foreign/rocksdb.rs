@@ -54,10 +54,11 @@ fn pairs(store: &StoreCopy) -> Vec<String> {
     })
 }
 
-/// Family, key, sequence number and kind; RocksDB lists none that a range deletion covers. The empty last word is the prefix.
+/// Family, key, sequence number and kind; RocksDB lists none that is dead or that a range deletion covers. The empty last word is
+/// the prefix.
 fn versions(store: &StoreCopy) -> Vec<String> {
     in_each_keyspace(store, "--json find --prefix ", |line| {
-        let it = serde_json::from_str(line).ok().filter(|it: &Value| it["deleted_by"].is_null())?;
+        let it = serde_json::from_str(line).ok().filter(|it: &Value| it["deleted_by"].is_null() && it["dead"].is_null())?;
         Some(format!("{} {} {}", hex::encode(it["key"].as_str()?), it["seqno"], it["kind"].as_str()?))
     })
 }
