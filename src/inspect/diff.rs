@@ -127,7 +127,8 @@ pub fn diff<E: From<Error>>(
         let key = if order.is_le() { &a.key } else { &b.key };
         let old = order.is_le().then_some((&*a.value, a.attributes));
         let new = order.is_ge().then_some((&*b.value, b.attributes));
-        let either = |has: fn(&Latest) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
+        let either =
+            |has: fn(&Latest) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
         let is_unmerged = either(|it| it.is_unmerged);
         totals.left_out.wide += u64::from(either(|it| it.is_wide));
         let count = match (old, new) {
@@ -205,7 +206,8 @@ impl Latest {
             self.key.clear();
             self.key.extend_from_slice(version.key);
             if version.is_value() && Keyspace::split(version.key).0 != Keyspace::SYSTEM {
-                (self.attributes, self.is_unmerged) = (version.attributes, version.detail.is_operand);
+                (self.attributes, self.is_unmerged) =
+                    (version.attributes, version.detail.is_operand);
                 self.is_wide = !version.detail.columns.is_empty();
                 self.value.clear();
                 self.value.extend_from_slice(version.value);

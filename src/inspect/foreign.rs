@@ -55,14 +55,16 @@ pub struct ForeignStore {
     tables: Arc<Vec<PlacedTable>>,
     /// Oldest first.
     logs: Vec<StoreLog>,
-    /// By number, and whether each counts.
-    blobs: Arc<BTreeMap<u64, (Arc<dyn File>, bool)>>,
+    blobs: Arc<BlobFiles>,
     /// All other files, with their sizes.
     others: Vec<(ByteUse, u64)>,
     /// The lines of its options that name other directories.
     elsewhere: Vec<String>,
     findings: Vec<Finding>,
 }
+
+/// By number, and whether each counts.
+type BlobFiles = BTreeMap<u64, (Arc<dyn File>, bool)>;
 
 /// A table, and where its keys belong.
 #[derive(Clone, Debug)]
@@ -116,7 +118,8 @@ impl ForeignStore {
         }
         // What the manifest does not say, the files do.
         let mut tables = Arc::unwrap_or_clone(std::mem::take(&mut store.tables));
-        let is_unplaced = |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
+        let is_unplaced =
+            |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
         for it in tables.iter_mut().filter(is_unplaced) {
             if let Some((number, family)) = store.ask(it)? {
                 store.families.entry(number).or_insert(family);
@@ -125,7 +128,9 @@ impl ForeignStore {
         store.tables = Arc::new(tables);
         if !store.has_manifest() {
             let mut logged = HashSet::new();
-            store.replay(false, &mut ForeignNotes::default(), &mut |op, _, _| _ = logged.insert(op.family))?;
+            store.replay(false, &mut ForeignNotes::default(), &mut |op, _, _| {
+                _ = logged.insert(op.family)
+            })?;
             logged.into_iter().for_each(|number| _ = store.families.entry(number).or_default());
         }
         Ok(store)
@@ -134,9 +139,14 @@ impl ForeignStore {
     /// Places a table by its own properties, and returns the family that they name.
     fn ask(&self, placed: &mut PlacedTable) -> Result<Option<(u32, ColumnFamily)>> {
         let properties = placed.table.head(&mut ForeignNotes::default())?.properties;
-        let family = ColumnFamily { name: properties.family_name(), comparator: properties.comparator(), log: 0 };
+        let family = ColumnFamily {
+            name: properties.family_name(),
+            comparator: properties.comparator(),
+            log: 0,
+        };
         if family.comparator.is_some() {
-            placed.shape = family.shape(properties.family().map_or(placed.shape.keyspace, family::keyspace));
+            placed.shape =
+                family.shape(properties.family().map_or(placed.shape.keyspace, family::keyspace));
         }
         (placed.table.keyspace, placed.span) = (placed.shape.keyspace, placed.shape.all());
         Ok(properties.family().zip(Some(family)))
@@ -144,7 +154,10 @@ impl ForeignStore {
 
     /// How the keys of a family are written in the logs.
     fn shape(&self, number: u32) -> KeyShape {
-        self.families.get(&number).unwrap_or(&ColumnFamily::default()).shape(family::keyspace(number))
+        self.families
+            .get(&number)
+            .unwrap_or(&ColumnFamily::default())
+            .shape(family::keyspace(number))
     }
 
     /// Its column families by their numbers. One whose name is lost, unfit or taken by a later one is called like `#2`.

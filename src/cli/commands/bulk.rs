@@ -276,19 +276,19 @@ fn dump_foreign(
         None => reader.store.keyspaces(),
     };
     for (name, keyspace) in keyspaces {
-    let name = (args.store.keyspace.is_none() && keyspace != Keyspace::DEFAULT).then_some(name);
-    reader.keyspace = keyspace;
-    reader.forwards(KeyRange::default(), out, &mut |key, value, out| {
-        let (key, value, attributes) = (key.to_vec(), value.to_vec(), Attributes::default());
-        let record = Record { keyspace: name.clone(), key, value, attributes };
-        writer.record(&record).map_err(CommandError::output)?;
-        count += 1;
-        if count % BATCH_COUNT as u64 == 0 {
-            progress.set(count);
-        }
-        out.bytes(writer.out.drain(..).as_slice()).map(|()| true)
-    })?;
-}
+        let name = (args.store.keyspace.is_none() && keyspace != Keyspace::DEFAULT).then_some(name);
+        reader.keyspace = keyspace;
+        reader.forwards(KeyRange::default(), out, &mut |key, value, out| {
+            let (key, value, attributes) = (key.to_vec(), value.to_vec(), Attributes::default());
+            let record = Record { keyspace: name.clone(), key, value, attributes };
+            writer.record(&record).map_err(CommandError::output)?;
+            count += 1;
+            if count % BATCH_COUNT as u64 == 0 {
+                progress.set(count);
+            }
+            out.bytes(writer.out.drain(..).as_slice()).map(|()| true)
+        })?;
+    }
     let total = writer.finish().map_err(CommandError::output)?;
     out.bytes(&writer.out)?;
     out.finish()?;

@@ -50,7 +50,10 @@ fn refusal(dir: &Path, dialect: Dialect) -> Error {
 }
 
 /// Opens the command's store, if it is a foreign one. With it come the keyspace of `--in`, and the time.
-pub(super) fn open(args: &Args, out: &mut Output) -> Outcome<Option<(ForeignStore, (Keyspace, u64))>> {
+pub(super) fn open(
+    args: &Args,
+    out: &mut Output,
+) -> Outcome<Option<(ForeignStore, (Keyspace, u64))>> {
     if out.engine.is_none() {
         return Ok(None);
     }
@@ -146,7 +149,12 @@ impl PairReader {
     }
 
     /// Prints what the program would merge, newest first; with `raw`, where it could pass for the value, nothing.
-    pub(super) fn print_operands(&mut self, key: &[u8], raw: bool, out: &mut Output) -> Outcome<()> {
+    pub(super) fn print_operands(
+        &mut self,
+        key: &[u8],
+        raw: bool,
+        out: &mut Output,
+    ) -> Outcome<()> {
         self.left_out.unmerged += 1;
         let (mut versions, mut last) = (self.versions(KeyRange::key(key))?, None);
         while let Some(it) = versions.next()?.filter(|_| !raw) {
@@ -157,7 +165,8 @@ impl PairReader {
             }
             if it.is_value() {
                 let t = if it.detail.is_operand { "operand" } else { "base" };
-                let (key, value, decoded) = (ByteString(key), ByteString(it.value), out.decoded(it.value));
+                let (key, value, decoded) =
+                    (ByteString(key), ByteString(it.value), out.decoded(it.value));
                 out.report(fields!(t, key, seqno: it.seqno, value, decoded))?;
                 out.line(format!("{t}\t#{}\t{}", it.seqno, out.value(it.value)))?;
             }
@@ -228,6 +237,10 @@ impl PairReader {
             out.finish()?;
             out.warn("this is the newest that is left: keys may be missing, have older values, or have been deleted");
         }
-        Ok(self.told.iter().map(finding::status).fold(tell_left_out(self.left_out, out)?, Status::combine))
+        Ok(self
+            .told
+            .iter()
+            .map(finding::status)
+            .fold(tell_left_out(self.left_out, out)?, Status::combine))
     }
 }

@@ -220,16 +220,12 @@ pub(super) fn exists(args: &Args, keys: &[OsString], out: &mut Output) -> Outcom
 }
 
 /// Prints each value if it is for `get`; an absent key leads to [`Status::Negative`].
-fn look_up(
-    args: &Args,
-    keys: &[OsString],
-    get: Option<&GetArgs>,
-    out: &mut Output,
-) -> Outcome {
+fn look_up(args: &Args, keys: &[OsString], get: Option<&GetArgs>, out: &mut Output) -> Outcome {
     let decode = |key: &OsString| args.common.decode("KEY", key);
     let keys = keys.iter().map(decode).collect::<Outcome<Vec<_>>>()?;
     let mut reader = PairReader::open(args, out)?;
-    let mut values = if reader.is_none() { read(args, &keys, out)?.0 } else { Vec::new() }.into_iter();
+    let mut values =
+        if reader.is_none() { read(args, &keys, out)?.0 } else { Vec::new() }.into_iter();
     let mut absent = 0;
     for key in &keys {
         let value = match &mut reader {
@@ -397,7 +393,11 @@ fn print_pair(
     }
     let is_plain = wanted.null && args.common.enc.is_none();
     let mut line = Vec::with_capacity(key.len() + value.map_or(0, <[u8]>::len) + 1);
-    if is_plain { line.extend(key) } else { out.user_key_into(&mut line, key) }
+    if is_plain {
+        line.extend(key)
+    } else {
+        out.user_key_into(&mut line, key)
+    }
     if let Some(value) = value {
         line.push(b'\t');
         if is_plain { line.extend(value) } else { out.value_into(&mut line, value) }

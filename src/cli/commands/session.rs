@@ -110,7 +110,9 @@ impl Catalog {
     /// Reads the catalog of a store, which may be damaged.
     pub(super) fn by(dir: &Path) -> Outcome<Catalog> {
         if dialect_of(&OsVfs, dir).is_some() {
-            return Ok(Catalog::of_foreign(&waiting::while_moved(|| ForeignStore::glance(&OsVfs, dir))?));
+            return Ok(Catalog::of_foreign(&waiting::while_moved(|| {
+                ForeignStore::glance(&OsVfs, dir)
+            })?));
         }
         let read = || {
             let db = Db::open_read_only(dir)?;

@@ -251,7 +251,8 @@ fn version_line(
             format!("{path}{level} block {block} at {offset:#x} entry {position}")
         }
     };
-    let is_gone = matches!(fate, VersionFate::Shadowed | VersionFate::Dead(Dead::OldLog | Dead::NoManifest));
+    let is_gone =
+        matches!(fate, VersionFate::Shadowed | VersionFate::Dead(Dead::OldLog | Dead::NoManifest));
     let by = version.deleted_by.filter(|_| is_gone);
     let by = by.map_or(String::new(), |seqno| {
         let hidden = if fate == VersionFate::Shadowed { "" } else { ", shadowed" };

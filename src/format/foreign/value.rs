@@ -61,11 +61,14 @@ pub fn blob<'a>(record: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     (is_intact && header.starts_with(sizes.as_flattened())).then_some(value)
 }
 
-/// The names and values of wide columns. The one without a name, if any, is the first.
+/// Names and values. The column without a name, if any, is the first.
+pub type WideColumns = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Decodes wide columns.
 ///
 /// # Errors
 /// If they are malformed, or of a later version.
-pub fn columns(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Undecodable> {
+pub fn columns(bytes: &[u8]) -> Result<WideColumns, Undecodable> {
     let mut reader = ByteReader::new(bytes);
     if let version @ 2.. = reader.varint().ok_or(Malformed)? {
         return Err(Unknown(format!("wide columns of version {version}")));
@@ -74,7 +77,10 @@ pub fn columns(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Undecodable> {
         let count = reader.varint()?;
         let head = |_| Some((reader.sized(usize::MAX)?, usize::try_from(reader.varint()?).ok()?));
         let heads: Vec<_> = (0..count).map(head).collect::<Option<_>>()?;
-        heads.iter().map(|(name, size)| Some((name.to_vec(), reader.take(*size)?.to_vec()))).collect::<Option<_>>()
+        heads
+            .iter()
+            .map(|(name, size)| Some((name.to_vec(), reader.take(*size)?.to_vec())))
+            .collect::<Option<_>>()
     };
     read().ok_or(Malformed)
 }

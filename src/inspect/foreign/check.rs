@@ -48,7 +48,10 @@ impl ForeignStore {
             let mut meta = table.survey(table.keys.is_some(), &mut notes)?;
             let keys = (meta.smallest.user.clone(), meta.largest.user.clone());
             // Range deletions may reach beyond them.
-            if notes.findings.len() == before && table.keys.as_ref().is_some_and(|it| *it != keys) && table.head(&mut notes)?.ranges().is_none() {
+            if notes.findings.len() == before
+                && table.keys.as_ref().is_some_and(|it| *it != keys)
+                && table.head(&mut notes)?.ranges().is_none()
+            {
                 let what = "its first or last key is not what the manifest says";
                 notes.findings.push(table.finding(Code::TableDisagrees, what));
             }
@@ -75,10 +78,14 @@ impl ForeignStore {
             }
         }
         notes.findings.extend(self.overlaps());
-        let mut sizes = self.data_files(true).map(|file| file.size()).collect::<Result<Vec<_>>>()?;
+        let mut sizes =
+            self.data_files(true).map(|file| file.size()).collect::<Result<Vec<_>>>()?;
         sizes.extend(self.others.iter().filter(|it| it.0 == ByteUse::Manifest).map(|it| it.1));
-        let what = format!("the manifest does not name it; {} would remove it", self.dialect.name());
-        notes.findings.extend(self.data_files(false).map(|file| finding(Code::Orphan, file.path(), &what)));
+        let what =
+            format!("the manifest does not name it; {} would remove it", self.dialect.name());
+        notes
+            .findings
+            .extend(self.data_files(false).map(|file| finding(Code::Orphan, file.path(), &what)));
         let mut told = HashSet::new();
         notes.findings.retain(|it| told.insert(it.clone()));
         let report = &mut survey.report;
@@ -92,7 +99,8 @@ impl ForeignStore {
     /// Tables of a level below L0 that have more than one key in common, where the order of keys is known.
     fn overlaps(&self) -> Vec<Finding> {
         let tables = self.tables.iter().filter(|it| it.table.file.level > Some(Level(0)));
-        let mut tables: Vec<_> = tables.filter(|it| it.span.from.is_some() && it.span != it.shape.all()).collect();
+        let mut tables: Vec<_> =
+            tables.filter(|it| it.span.from.is_some() && it.span != it.shape.all()).collect();
         tables.sort_by_key(|it| (it.table.file.level, &it.span.from, &it.span.to));
         let overlap = |[a, b]: &[&PlacedTable; 2]| {
             let second = [b.span.from.as_deref()?, &[0]].concat();

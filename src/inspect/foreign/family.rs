@@ -85,24 +85,27 @@ impl KeyShape {
     }
 }
 
+/// The sequence number of a range deletion, and the key after its last.
+type DeletionEnd = (SeqNo, Vec<u8>);
+
 /// Range deletions, for keys that ascend. They may be added at any time before their first key, and are forgotten after their last.
 #[derive(Debug, Default)]
 pub(super) struct DeletionSweep {
     /// Those that have not begun, the next one first; and those that have, the newest first.
-    ahead: BinaryHeap<Reverse<(Vec<u8>, SeqNo, Vec<u8>)>>,
-    begun: BinaryHeap<(SeqNo, Vec<u8>)>,
+    ahead: BinaryHeap<Reverse<(Vec<u8>, DeletionEnd)>>,
+    begun: BinaryHeap<DeletionEnd>,
 }
 
 impl DeletionSweep {
     pub(super) fn add(&mut self, range: KeyRange, seqno: SeqNo) {
         let ends = range.from.zip(range.to).filter(|(from, to)| from < to);
-        self.ahead.extend(ends.map(|(from, to)| Reverse((from, seqno, to))));
+        self.ahead.extend(ends.map(|(from, to)| Reverse((from, (seqno, to)))));
     }
 
     /// The newest one over this key.
     pub(super) fn over(&mut self, key: &[u8]) -> Option<SeqNo> {
         while self.ahead.peek().is_some_and(|next| *next.0.0 <= *key) {
-            self.begun.extend(self.ahead.pop().map(|Reverse((_, seqno, to))| (seqno, to)));
+            self.begun.extend(self.ahead.pop().map(|Reverse((_, end))| end));
         }
         while self.begun.peek().is_some_and(|(_, to)| **to <= *key) {
             self.begun.pop();
@@ -118,9 +121,13 @@ mod tests {
     /// Every two deletions among four keys, in both orders, against the definition.
     #[test]
     fn the_newest_deletion_over_a_key_is_found_in_both_orders() {
-        for (order, ends) in [KeyOrder::Bytes, KeyOrder::Reversed].into_iter().flat_map(|it| (0..=255u8).map(move |ends| (it, ends))) {
+        for (order, ends) in [KeyOrder::Bytes, KeyOrder::Reversed]
+            .into_iter()
+            .flat_map(|it| (0..=255u8).map(move |ends| (it, ends)))
+        {
             let shape = KeyShape { keyspace: keyspace(3), order, has_times: false };
-            let deletions = [(ends & 3, ends >> 2 & 3, SeqNo(1)), (ends >> 4 & 3, ends >> 6, SeqNo(2))];
+            let deletions =
+                [(ends & 3, ends >> 2 & 3, SeqNo(1)), (ends >> 4 & 3, ends >> 6, SeqNo(2))];
             let mut sweep = DeletionSweep::default();
             for (from, to, seqno) in deletions {
                 sweep.add(shape.range(&[from], &[to], false), seqno);
@@ -131,7 +138,11 @@ mod tests {
                     _ => *from >= key && key > *to,
                 };
                 let newest = deletions.iter().filter(covers).map(|it| it.2).max();
-                assert_eq!(sweep.over(&shape.keyspace.key([key]).into_stored()), newest, "{order:?} {deletions:?}");
+                assert_eq!(
+                    sweep.over(&shape.keyspace.key([key]).into_stored()),
+                    newest,
+                    "{order:?} {deletions:?}"
+                );
             }
         }
     }

@@ -88,13 +88,17 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         }
         _ => None,
     };
-    let by_manifest = || match look::manifest(vfs, dir, &names, Dialect::LevelDb, &mut ForeignNotes::default()) {
-        Err(Error::Unsupported { .. }) => Dialect::RocksDb,
-        _ => Dialect::LevelDb,
-    };
-    let (is_plain, named) = (foreign::is_plain_current(&current), names.iter().rev().find_map(by_name));
+    let by_manifest =
+        || match look::manifest(vfs, dir, &names, Dialect::LevelDb, &mut ForeignNotes::default()) {
+            Err(Error::Unsupported { .. }) => Dialect::RocksDb,
+            _ => Dialect::LevelDb,
+        };
+    let (is_plain, named) =
+        (foreign::is_plain_current(&current), names.iter().rev().find_map(by_name));
     // With two such signs, thousands of tables need not be asked.
-    if !(is_plain && named.is_some()) && (!(is_plain || names.iter().any(tells)) || names.iter().any(is_ours)) {
+    if !(is_plain && named.is_some())
+        && (!(is_plain || names.iter().any(tells)) || names.iter().any(is_ours))
+    {
         return None;
     }
     let told = named
@@ -145,7 +149,8 @@ impl File for ClosedFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
         let mut recent = self.opener.recent.lock();
-        if let Some(file) = recent.iter().find(|it| it.path().as_os_str() == self.path.as_os_str()) {
+        if let Some(file) = recent.iter().find(|it| it.path().as_os_str() == self.path.as_os_str())
+        {
             return file.read_at(buffer, offset);
         }
         let file = open_if_there(&*self.opener.vfs, &self.path)?;

@@ -57,14 +57,18 @@ pub(super) fn manifest(
     let mut state = ForeignState::default();
     let mut read = |file: &dyn File, notes: &mut ForeignNotes| {
         let source = RecordFile::manifest(dialect);
-        records::read(file, source, notes, &mut |it| state.apply(ForeignEdit::decode(dialect, it.bytes)?))
+        records::read(file, source, notes, &mut |it| {
+            state.apply(ForeignEdit::decode(dialect, it.bytes)?)
+        })
     };
     let file = match current(vfs, dir, names)? {
         Ok(file) => file,
         Err(found) => {
             notes.findings.push(found);
             let newest = names.iter().rfind(|it| ForeignName::of(it) == ForeignName::Manifest);
-            if let Some(Some(file)) = newest.map(|it| open_if_there(vfs, &dir.join(it))).transpose()? {
+            if let Some(Some(file)) =
+                newest.map(|it| open_if_there(vfs, &dir.join(it))).transpose()?
+            {
                 read(&*file, &mut ForeignNotes::default())?;
             }
             return Ok((state, None));
@@ -128,7 +132,8 @@ pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Foreig
         let mut missing = store.missing_tables(&state, &files);
         let logs = store.missing_logs(&state, &files.logs, was_opened)?;
         // A store that is running has later tables too, and may have its logs elsewhere.
-        let is_gone = !missing.is_empty() || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
+        let is_gone = !missing.is_empty()
+            || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
         missing.extend(logs);
         if is_gone && files.tables.keys().next_back().copied() >= state.next_file {
             let what = "it names files that are gone, and does not know later tables";
@@ -142,7 +147,12 @@ pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Foreig
 }
 
 impl ForeignStore {
-    fn sort_files(&mut self, vfs: &dyn Vfs, names: &[String], manifest: Option<&Path>) -> Result<DataFiles> {
+    fn sort_files(
+        &mut self,
+        vfs: &dyn Vfs,
+        names: &[String],
+        manifest: Option<&Path>,
+    ) -> Result<DataFiles> {
         let (mut files, opener) = (DataFiles::default(), FileOpener::new(vfs, &self.dir)?);
         // The newest files are the first to be removed, so they are the ones to hold open.
         for (count, name) in (0..).zip(names.iter().rev()) {
@@ -179,12 +189,17 @@ impl ForeignStore {
         let ending = if self.dialect == Dialect::LevelDb { "ldb" } else { "sst" };
         let mut found = Vec::new();
         for (id, family) in &state.families {
-            for ((level, number), named) in family.tables.iter().filter(|it| !files.tables.contains_key(&it.0.1)) {
-                let mut table = self.missing(Code::TableMissing, &format!("{number:06}.{ending}"), "_paths=");
+            for ((level, number), named) in
+                family.tables.iter().filter(|it| !files.tables.contains_key(&it.0.1))
+            {
+                let mut table =
+                    self.missing(Code::TableMissing, &format!("{number:06}.{ending}"), "_paths=");
                 if named.path > 0 {
-                    table.what += &format!("; it is kept in directory {} of db_paths", named.path + 1);
+                    table.what +=
+                        &format!("; it is kept in directory {} of db_paths", named.path + 1);
                 }
-                let [first, last] = [&named.keys.0, &named.keys.1].map(|it| self.shape(*id).keyspace.key(it).into_stored());
+                let [first, last] = [&named.keys.0, &named.keys.1]
+                    .map(|it| self.shape(*id).keyspace.key(it).into_stored());
                 found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
             }
             let blobs = family.blobs().filter(|it| !files.blobs.contains_key(&it.0));
@@ -194,7 +209,12 @@ impl ForeignStore {
     }
 
     /// A checkpoint may have no log at all, but a store that `was_opened` has.
-    fn missing_logs(&self, state: &ForeignState, logs: &NumberedFiles, was_opened: bool) -> Result<Vec<Finding>> {
+    fn missing_logs(
+        &self,
+        state: &ForeignState,
+        logs: &NumberedFiles,
+        was_opened: bool,
+    ) -> Result<Vec<Finding>> {
         let (mut found, mut missing) = (Vec::new(), Vec::new());
         let newest = self.families.values().map(|it| it.log).max().unwrap_or(0);
         // RocksDB may name a number that only comes before its log's. Then that log goes on where the tables end.
@@ -205,14 +225,18 @@ impl ForeignStore {
                 let first = first_seqno(RecordFile::log(self.dialect, *number), &**file)?;
                 newest > 0 && first.map(|it| it.saturating_sub(1)) > state.last_seqno
             }
-            None => was_opened && (newest > 0 || self.elsewhere.iter().any(|it| it.starts_with("wal_dir"))),
+            None => {
+                was_opened
+                    && (newest > 0 || self.elsewhere.iter().any(|it| it.starts_with("wal_dir")))
+            }
         };
         missing.extend(is_missing.then_some(newest));
         for (number, synced) in state.tracked_logs.range(state.log_to_keep.unwrap_or(0)..) {
             match (logs.get(number), *synced) {
                 (None, Some(_)) if !missing.contains(number) => missing.push(*number),
                 (Some(file), Some(synced)) if file.size()? < synced => {
-                    let (size, what) = (file.size()?, format!("the manifest says that it had {synced} bytes"));
+                    let (size, what) =
+                        (file.size()?, format!("the manifest says that it had {synced} bytes"));
                     found.push(finding(Code::LogCut, file.path(), what).at(size, synced - size));
                 }
                 _ => {}
@@ -227,22 +251,34 @@ impl ForeignStore {
     fn arrange(&mut self, state: &ForeignState, mut files: DataFiles) -> Result<()> {
         let (is_ruled, dialect, mut tables) = (self.has_manifest(), self.dialect, Vec::new());
         let place = |file: StoreTable, shape: KeyShape| -> Result<PlacedTable> {
-            let table = ForeignTable { dialect: Some(dialect), keyspace: shape.keyspace, ..ForeignTable::new(file)? };
+            let table = ForeignTable {
+                dialect: Some(dialect),
+                keyspace: shape.keyspace,
+                ..ForeignTable::new(file)?
+            };
             Ok(PlacedTable { table, shape, span: KeyRange::default(), is_ordered: false })
         };
-        let all = state.families.iter().flat_map(|(id, it)| it.tables.iter().map(move |table| (*id, table)));
+        let all = state
+            .families
+            .iter()
+            .flat_map(|(id, it)| it.tables.iter().map(move |table| (*id, table)));
         let mut all: Vec<_> = all.collect();
-        all.sort_by_key(|(_, ((level, number), named))| (*level, Reverse((named.seqnos.map(|it| it.1), *number))));
+        all.sort_by_key(|(_, ((level, number), named))| {
+            (*level, Reverse((named.seqnos.map(|it| it.1), *number)))
+        });
         for (position, (id, ((level, number), named))) in all.into_iter().enumerate() {
             let Some(file) = files.tables.remove(number) else { continue };
             // Only in LevelDB does the manifest give the order in which a read goes through L0.
             let position = if dialect == Dialect::LevelDb { position } else { 0 };
-            let (file, level) = (StoreTable::new(FileNumber(*number), file), is_ruled.then_some(Level(*level)));
+            let (file, level) =
+                (StoreTable::new(FileNumber(*number), file), is_ruled.then_some(Level(*level)));
             let mut it = place(StoreTable { level, position, ..file }, self.shape(id))?;
-            let wrong = is_ruled.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
+            let wrong =
+                is_ruled.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
             it.table.seqnos = named.seqnos.filter(|_| it.table.size == named.size);
             if wrong == Some(None) {
-                let shape = KeyShape { has_times: it.shape.has_times && !named.lacks_times, ..it.shape };
+                let shape =
+                    KeyShape { has_times: it.shape.has_times && !named.lacks_times, ..it.shape };
                 it.span = shape.range(&named.keys.0, &named.keys.1, !named.is_end_excluded);
                 it.is_ordered = shape.order == KeyOrder::Bytes;
             }
@@ -251,18 +287,26 @@ impl ForeignStore {
         }
         let nameless = files.nameless.into_iter().map(|file| (0, file));
         for (number, file) in files.tables.into_iter().rev().chain(nameless) {
-            let file = StoreTable { is_live: !is_ruled, ..StoreTable::new(FileNumber(number), file) };
+            let file =
+                StoreTable { is_live: !is_ruled, ..StoreTable::new(FileNumber(number), file) };
             tables.push(place(file, self.shape(0))?);
         }
         tables.reverse();
         self.tables = Arc::new(tables);
         // RocksDB may need a log that all families have flushed, for a prepared transaction.
-        let first = if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
+        let first =
+            if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
         for (number, file) in files.logs {
             let is_live = !is_ruled || Some(number) >= first || number == state.previous_log;
-            self.logs.push(StoreLog { number: FileNumber(number), file, expect: Expect::default(), is_live });
+            self.logs.push(StoreLog {
+                number: FileNumber(number),
+                file,
+                expect: Expect::default(),
+                is_live,
+            });
         }
-        let mut blobs: BTreeMap<_, _> = files.blobs.into_iter().map(|(number, file)| (number, (file, !is_ruled))).collect();
+        let mut blobs: BTreeMap<_, _> =
+            files.blobs.into_iter().map(|(number, file)| (number, (file, !is_ruled))).collect();
         for (number, ..) in state.families.values().flat_map(|it| it.blobs()) {
             blobs.entry(number).and_modify(|it| it.1 = true);
         }
@@ -274,9 +318,16 @@ impl ForeignStore {
 /// The lines of a file of options that name other directories.
 fn elsewhere(file: &dyn File) -> Result<Vec<String>> {
     let text = super::read(file, 0, file.size()?.min(HEAD_MAX))?;
-    let is_set = |line: &&str| line.split_once('=').is_some_and(|(name, dir)| ELSEWHERE.contains(&name) && !dir.is_empty());
+    let is_set = |line: &&str| {
+        line.split_once('=').is_some_and(|(name, dir)| ELSEWHERE.contains(&name) && !dir.is_empty())
+    };
     let text = String::from_utf8_lossy(&text);
-    Ok(text.lines().map(str::trim).filter(is_set).map(|line| line.escape_debug().to_string()).collect())
+    Ok(text
+        .lines()
+        .map(str::trim)
+        .filter(is_set)
+        .map(|line| line.escape_debug().to_string())
+        .collect())
 }
 
 /// The sequence number that a log begins with, unless its first batch is damaged or very large.

@@ -45,7 +45,12 @@ struct LogReplay<'r> {
 impl ForeignStore {
     /// Visits the operations in the logs that count, or in `all`. Returns the size of the intact records. Problems in a log that
     /// does not count lose nothing, and are not noted.
-    pub(super) fn replay(&self, all: bool, notes: &mut ForeignNotes, visit: &mut OpVisitor<'_>) -> Result<u64> {
+    pub(super) fn replay(
+        &self,
+        all: bool,
+        notes: &mut ForeignNotes,
+        visit: &mut OpVisitor<'_>,
+    ) -> Result<u64> {
         let (prepared, mut total) = (BTreeMap::new(), 0);
         let mut replay = LogReplay { store: self, visit, prepared, early: None, is_skipped: false };
         for (index, log) in self.logs.iter().enumerate().filter(|(_, log)| log.is_live || all) {
@@ -81,7 +86,8 @@ impl LogReplay<'_> {
         while let Some(item) = batch.next() {
             match item {
                 BatchItem::Op(op) => {
-                    at.bytes = (op.key.len() + op.value.len()) as u64 * at.size.min(unpacked) / unpacked;
+                    at.bytes =
+                        (op.key.len() + op.value.len()) as u64 * at.size.min(unpacked) / unpacked;
                     if op.is_prepared {
                         let rest = ForeignOp { key: &[], value: &[], ..op };
                         begun.push((rest, op.key.to_vec(), op.value.to_vec(), at));
@@ -92,7 +98,9 @@ impl LogReplay<'_> {
                     counted += if op.kind == ForeignKind::RangeDeletion { 0 } else { at.bytes };
                     at.position += 1;
                 }
-                BatchItem::Begin { is_early } => self.early = self.early.or(is_early.then_some(at.log)),
+                BatchItem::Begin { is_early } => {
+                    self.early = self.early.or(is_early.then_some(at.log))
+                }
                 BatchItem::Prepared(name) => {
                     self.prepared.entry(name.to_vec()).or_default().append(&mut begun);
                 }
@@ -140,7 +148,9 @@ impl LogReplay<'_> {
             _ if !store.has_manifest() => Some(Dead::NoManifest),
             _ if !log.is_live => Some(Dead::DroppedLog),
             None => Some(Dead::DroppedFamily),
-            Some(it) if store.dialect == Dialect::RocksDb && log.number.0 < it.log => Some(Dead::Flushed),
+            Some(it) if store.dialect == Dialect::RocksDb && log.number.0 < it.log => {
+                Some(Dead::Flushed)
+            }
             Some(_) => is_skipped.then_some(Dead::BehindDamage),
         };
         (self.visit)(op, at, dead);

@@ -17,7 +17,8 @@ use crate::vfs::File;
 const FINDINGS_MAX: u64 = 100;
 
 /// Blobs are packed like the blocks of this format.
-const BLOB_FORMAT: ForeignFormat = ForeignFormat { dialect: Dialect::RocksDb, version: 2, ..ForeignFormat::LEVELDB };
+const BLOB_FORMAT: ForeignFormat =
+    ForeignFormat { dialect: Dialect::RocksDb, version: 2, ..ForeignFormat::LEVELDB };
 
 #[derive(Debug, Default)]
 pub(super) struct ValueReader {
@@ -27,7 +28,7 @@ pub(super) struct ValueReader {
     pub(super) garbage: u64,
     unpacker: Unpacker,
     blob: Vec<u8>,
-    columns: Vec<(Vec<u8>, Vec<u8>)>,
+    columns: value::WideColumns,
     /// The number of damaged values in each file.
     damaged: HashMap<u64, u64>,
 }
@@ -79,7 +80,8 @@ impl ValueReader {
         let time = it.detail.timestamp.map(u64::to_le_bytes);
         let key = [Keyspace::split(it.key).1, time.as_ref().map_or(&[], |it| it)].concat();
         let before = (BLOB_HEADER_SIZE + key.len()) as u64;
-        let (offset, size) = (place.offset.saturating_sub(before), place.size.saturating_add(before));
+        let (offset, size) =
+            (place.offset.saturating_sub(before), place.size.saturating_add(before));
         let bytes = size.min(self.garbage);
         (it.bytes, self.garbage) = (it.bytes + bytes, self.garbage - bytes);
         let file = store.blobs.get(&place.file).map(|(file, _)| &**file);
@@ -93,7 +95,8 @@ impl ValueReader {
             set(it, None);
             return Ok(());
         };
-        let record = read(file, offset, size.min(file.size()?.saturating_sub(offset)).min(SIZE_MAX as u64))?;
+        let record =
+            read(file, offset, size.min(file.size()?.saturating_sub(offset)).min(SIZE_MAX as u64))?;
         let is_read = match value::blob(&record, &key) {
             Some(packed) => {
                 let sealed = [packed, &[place.compression, 0, 0, 0, 0]].concat();
@@ -105,7 +108,9 @@ impl ValueReader {
             let count = self.damaged.entry(place.file).and_modify(|it| *it += 1).or_insert(1);
             let found = |what| finding(Code::BlobDamaged, file.path(), what);
             notes.findings.push(match *count {
-                ..=FINDINGS_MAX => found("no intact value is here").at(offset, size).of_keys(it.key, it.key),
+                ..=FINDINGS_MAX => {
+                    found("no intact value is here").at(offset, size).of_keys(it.key, it.key)
+                }
                 _ => found("more of its values are damaged than are listed"),
             });
         }

@@ -18,7 +18,9 @@ use crate::format::keyspace::Keyspace;
 use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::window::SortWindow;
-use crate::inspect::versions::{Dead, KeyRange, KeyVersion, LastKey, Progress, VersionDetail, VersionPlace, VersionQuery};
+use crate::inspect::versions::{
+    Dead, KeyRange, KeyVersion, LastKey, Progress, VersionDetail, VersionPlace, VersionQuery,
+};
 use crate::types::{SeqNo, ValueKind};
 
 /// Size in bytes of the versions kept in memory, and what each takes beyond its key and value.
@@ -34,7 +36,7 @@ pub(in crate::inspect) struct ForeignVersions {
     order: VecDeque<usize>,
     /// The tables that must be sorted, and whether each was read before.
     unordered: Vec<(usize, bool)>,
-    window: SortWindow<(Vec<u8>, Reverse<VersionAge>), (VersionFacts, Vec<u8>)>,
+    window: SortWindow<VersionOrder, (VersionFacts, Vec<u8>)>,
     /// Whether the last version came from the first run or from the window; none before the first and after the last.
     is_from_run: Option<bool>,
     has_begun: bool,
@@ -71,6 +73,8 @@ struct TableVersions {
     timeless: Vec<u8>,
     age: VersionAge,
 }
+
+type VersionOrder = (Vec<u8>, Reverse<VersionAge>);
 
 /// Which of the versions of a key is the newer one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,13 +118,20 @@ impl TableVersions {
                 notes.findings.push(unapplied(walk.table.file.path(), ranges.len()));
             }
             for it in ranges.iter().filter(|_| shape.order != KeyOrder::Unknown) {
-                let KeyRange { from, to } = shape.range(Keyspace::split(&it.from).1, Keyspace::split(&it.to).1, false);
+                let KeyRange { from, to } =
+                    shape.range(Keyspace::split(&it.from).1, Keyspace::split(&it.to).1, false);
                 // Beyond its table it may cover newer versions, whose numbers a compaction has set to 0.
                 let to = to.into_iter().chain(span.to.clone()).min();
-                deletions.add(KeyRange { from: from.max(span.from.clone()), to }, it.trailer.seqno());
+                deletions
+                    .add(KeyRange { from: from.max(span.from.clone()), to }, it.trailer.seqno());
             }
         }
-        Ok(TableVersions { walk, shape, timeless: Vec::new(), age: VersionAge { file, ..VersionAge::default() } })
+        Ok(TableVersions {
+            walk,
+            shape,
+            timeless: Vec::new(),
+            age: VersionAge { file, ..VersionAge::default() },
+        })
     }
 
     fn advance(&mut self, notes: &mut ForeignNotes) -> Result<bool> {
@@ -143,13 +154,19 @@ impl TableVersions {
     fn facts(&self) -> VersionFacts {
         let ForeignWalk { kind, bytes, ref table, .. } = self.walk;
         let ((handle, block, _), value_size) = (self.walk.place(), self.walk.value().len() as u64);
-        let dead = if table.file.is_live { table.file.level.is_none().then_some(Dead::NoManifest) } else { Some(Dead::Orphan) };
+        let dead = if table.file.is_live {
+            table.file.level.is_none().then_some(Dead::NoManifest)
+        } else {
+            Some(Dead::Orphan)
+        };
         VersionFacts { kind, size: handle.size, block, value_size, bytes, dead }
     }
 }
 
 fn unapplied(path: &Path, count: usize) -> Finding {
-    let what = format!("range deletions are not applied, since the order of keys is unknown: {count} in this file");
+    let what = format!(
+        "range deletions are not applied, since the order of keys is unknown: {count} in this file"
+    );
     finding(Code::Uncertain, path, what)
 }
 
@@ -180,32 +197,46 @@ impl ForeignRun {
 
 /// Whether two ranges may have a key in common.
 fn meet(a: &KeyRange, b: &KeyRange) -> bool {
-    let is_before = |a: &KeyRange, b: &KeyRange| b.from.as_ref().is_some_and(|from| a.is_passed(from));
+    let is_before =
+        |a: &KeyRange, b: &KeyRange| b.from.as_ref().is_some_and(|from| a.is_passed(from));
     !is_before(a, b) && !is_before(b, a)
 }
 
 impl ForeignVersions {
-    pub(in crate::inspect) fn new(store: &ForeignStore, wanted: VersionQuery) -> Result<ForeignVersions> {
-        let is_wanted = |(_, it): &(usize, &PlacedTable)| (it.table.file.is_live || wanted.dead_files) && meet(&it.span, &wanted.range);
+    pub(in crate::inspect) fn new(
+        store: &ForeignStore,
+        wanted: VersionQuery,
+    ) -> Result<ForeignVersions> {
+        let is_wanted = |(_, it): &(usize, &PlacedTable)| {
+            (it.table.file.is_live || wanted.dead_files) && meet(&it.span, &wanted.range)
+        };
         let mut tables: Vec<_> = store.tables.iter().enumerate().filter(is_wanted).collect();
         tables.sort_by_key(|(_, it)| &it.span.from);
         let (mut runs, mut unordered) = (Vec::<ForeignRun>::new(), Vec::new());
         for (file, table) in &tables {
-            let fits = |run: &&mut ForeignRun| run.tables.back().is_some_and(|last| !meet(&store.tables[*last].span, &table.span));
+            let fits = |run: &&mut ForeignRun| {
+                run.tables.back().is_some_and(|last| !meet(&store.tables[*last].span, &table.span))
+            };
             match table.is_ordered.then(|| runs.iter_mut().find(fits)) {
                 None => unordered.push((*file, false)),
                 Some(Some(run)) => run.tables.push_back(*file),
                 Some(None) => runs.push(ForeignRun { tables: [*file].into(), walk: None }),
             }
         }
-        let blobs = store.blobs.values().filter(|(_, is_live)| *is_live).map(|(file, _)| file.size());
+        let blobs =
+            store.blobs.values().filter(|(_, is_live)| *is_live).map(|(file, _)| file.size());
         let mut values = ValueReader::default();
         (values.now_ms, values.garbage) = (wanted.now_ms, blobs.sum::<Result<_>>()?);
         let notes = ForeignNotes { findings: store.findings.clone(), ..ForeignNotes::default() };
         Ok(ForeignVersions {
             total: tables.iter().map(|(_, it)| it.table.size).sum(),
             wants_all_blobs: wanted.dead_files,
-            reading: ForeignReading { store: store.clone(), wanted, deletions: DeletionSweep::default(), notes },
+            reading: ForeignReading {
+                store: store.clone(),
+                wanted,
+                deletions: DeletionSweep::default(),
+                notes,
+            },
             runs,
             order: VecDeque::new(),
             unordered,
@@ -251,7 +282,8 @@ impl ForeignVersions {
         let VersionFacts { kind, size, block, value_size, bytes, dead } = facts;
         let VersionAge { time, seqno, file, offset, position } = age;
         let table = store.tables.get(file).map(|it| &it.table.file);
-        let file = &**table.map_or_else(|| &store.logs[file - store.tables.len()].file, |it| &it.file);
+        let file =
+            &**table.map_or_else(|| &store.logs[file - store.tables.len()].file, |it| &it.file);
         let mut version = KeyVersion {
             key,
             seqno,
@@ -263,13 +295,26 @@ impl ForeignVersions {
             bytes,
             dead,
             deleted_by: deletions.over(key).filter(|newest| *newest > seqno),
-            detail: VersionDetail { is_operand: kind == ForeignKind::Merge, timestamp: time, ..VersionDetail::default() },
-            place: VersionPlace { path: file.path(), offset, size, position, table: table.map(|it| (it, block)) },
+            detail: VersionDetail {
+                is_operand: kind == ForeignKind::Merge,
+                timestamp: time,
+                ..VersionDetail::default()
+            },
+            place: VersionPlace {
+                path: file.path(),
+                offset,
+                size,
+                position,
+                table: table.map(|it| (it, block)),
+            },
         };
         if matches!(kind, ForeignKind::Blob | ForeignKind::Columns | ForeignKind::TimedValue) {
             let counts = dead.is_none_or(Dead::counts_if_foreign);
             let is_wanted = self.wants_all_blobs
-                || wanted.values && counts && version.deleted_by.is_none() && self.blob_key.move_to(key);
+                || wanted.values
+                    && counts
+                    && version.deleted_by.is_none()
+                    && self.blob_key.move_to(key);
             let notes = if counts { notes } else { &mut ForeignNotes::default() };
             self.values.resolve(store, (&mut version, kind, file), is_wanted, notes)?;
         }
@@ -304,7 +349,11 @@ impl ForeignVersions {
     fn fill(&mut self, is_first: bool) -> Result<()> {
         let ForeignVersions { reading, unordered, window, .. } = self;
         let wanted = reading.wanted.clone();
-        let offer = |window: &mut SortWindow<_, _>, key: Vec<u8>, age, facts: VersionFacts, value: &[u8]| {
+        let offer = |window: &mut SortWindow<_, _>,
+                     key: Vec<u8>,
+                     age,
+                     facts: VersionFacts,
+                     value: &[u8]| {
             let is_plain = matches!(facts.kind, ForeignKind::Value | ForeignKind::Merge);
             let value = if is_plain && !wanted.values { &[] } else { value };
             let size = (key.len() + value.len()) as u64 + VERSION_SIZE;
@@ -319,13 +368,23 @@ impl ForeignVersions {
             let (shape, seqno) = (store.shape(op.family), op.trailer.seqno());
             if op.kind != ForeignKind::RangeDeletion {
                 let ((key, time), file) = (shape.split(op.key), store.tables.len() + at.log);
-                let age = VersionAge { time, seqno, file, offset: at.offset, position: at.position };
+                let age =
+                    VersionAge { time, seqno, file, offset: at.offset, position: at.position };
                 let value_size = op.value.len() as u64;
-                let facts = VersionFacts { kind: op.kind, size: at.size, block: 0, value_size, bytes: at.bytes, dead };
+                let facts = VersionFacts {
+                    kind: op.kind,
+                    size: at.size,
+                    block: 0,
+                    value_size,
+                    bytes: at.bytes,
+                    dead,
+                };
                 return offer(window, shape.keyspace.key(key).into_stored(), age, facts, op.value);
             }
             // `find` tells what the engine would do, and that stops at damage.
-            let counts = |dead: Dead| dead == Dead::NoManifest || dead.counts_if_foreign() && !wanted.dead_files;
+            let counts = |dead: Dead| {
+                dead == Dead::NoManifest || dead.counts_if_foreign() && !wanted.dead_files
+            };
             let range = shape.range(op.key, op.value, false);
             if is_first && dead.is_none_or(counts) && meet(&range, &wanted.range) {
                 match shape.order {
@@ -334,11 +393,15 @@ impl ForeignVersions {
                 }
             }
         })?;
-        notes.findings.extend(unknown.into_iter().map(|(log, count)| unapplied(store.logs[log].file.path(), count)));
+        notes.findings.extend(
+            unknown.into_iter().map(|(log, count)| unapplied(store.logs[log].file.path(), count)),
+        );
         for (file, was_read) in unordered {
             let PlacedTable { span, table, .. } = &reading.store.tables[*file];
             let is_later = window.limit.as_ref().is_some_and(|it| span.from.as_ref() > Some(&it.0));
-            if is_later || *was_read && window.floor.as_ref().is_some_and(|it| span.is_passed(&it.0)) {
+            if is_later
+                || *was_read && window.floor.as_ref().is_some_and(|it| span.is_passed(&it.0))
+            {
                 continue;
             }
             // Problems in a table that does not count lose nothing.
@@ -369,7 +432,8 @@ mod tests {
                 let (mut versions, mut all) = (ForeignVersions::new(&store, wanted)?, Vec::new());
                 versions.window = SortWindow::new(budget);
                 while let Some(it) = versions.next()? {
-                    let version = (it.key.to_vec(), Reverse(it.seqno), it.value.to_vec(), it.deleted_by);
+                    let version =
+                        (it.key.to_vec(), Reverse(it.seqno), it.value.to_vec(), it.deleted_by);
                     all.extend(it.dead.is_none().then_some(version));
                 }
                 Ok(all)

@@ -245,7 +245,12 @@ impl Logs {
                 ValueKind::Put | ValueKind::Delete => &[],
             };
             let (dead, size) = (dead.or(flushed), (key.user.len() + value.len()) as u64 + OP_SIZE);
-            self.window.offer(key, size, || OpAt { frame_size, dead, value_size, value: value.to_vec() });
+            self.window.offer(key, size, || OpAt {
+                frame_size,
+                dead,
+                value_size,
+                value: value.to_vec(),
+            });
         }
         bytes
     }

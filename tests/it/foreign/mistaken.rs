@@ -186,7 +186,8 @@ fn every_tool_refuses_another_database() {
             &["diff", ".", "."],
         ] {
             // The stores of the first three are read.
-            if DATABASES[..3].iter().all(|it| it.0 != name) || ["put", "repair"].contains(&words[0]) {
+            if DATABASES[..3].iter().all(|it| it.0 != name) || ["put", "repair"].contains(&words[0])
+            {
                 refuses("beach", &[&["--db", "."], words].concat());
             }
         }

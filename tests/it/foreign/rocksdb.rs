@@ -37,7 +37,11 @@ fn digest(mut lines: Vec<String>) -> Digest {
 }
 
 /// For each line that a command prints in any keyspace: the keyspace, and what `line` makes of it.
-fn in_each_keyspace(store: &StoreCopy, command: &str, line: fn(&str) -> Option<String>) -> Vec<String> {
+fn in_each_keyspace(
+    store: &StoreCopy,
+    command: &str,
+    line: fn(&str) -> Option<String>,
+) -> Vec<String> {
     let mut lines = Vec::new();
     for name in store.beach("keyspaces").1.lines() {
         let printed = store.beach(&format!("--in {name} {command}")).1;
@@ -58,8 +62,15 @@ fn pairs(store: &StoreCopy) -> Vec<String> {
 /// the prefix.
 fn versions(store: &StoreCopy) -> Vec<String> {
     in_each_keyspace(store, "--json find --prefix ", |line| {
-        let it = serde_json::from_str(line).ok().filter(|it: &Value| it["deleted_by"].is_null() && it["dead"].is_null())?;
-        Some(format!("{} {} {}", hex::encode(it["key"].as_str()?), it["seqno"], it["kind"].as_str()?))
+        let it = serde_json::from_str(line)
+            .ok()
+            .filter(|it: &Value| it["deleted_by"].is_null() && it["dead"].is_null())?;
+        Some(format!(
+            "{} {} {}",
+            hex::encode(it["key"].as_str()?),
+            it["seqno"],
+            it["kind"].as_str()?
+        ))
     })
 }
 
@@ -82,7 +93,10 @@ fn every_store_is_listed_as_its_engine_lists_it() {
         let summary: Value = serde_json::from_str(&differences).expect("only a summary");
         assert_eq!((status, &summary["equal"]), (expected, &listed.0.into()), "{name}");
         let size: u64 = store.files().map(|it| it.metadata().expect("a file").len()).sum();
-        assert!(store.beach("--json du").1.contains(&format!(r#""summary","bytes":{size},"#)), "{name}");
+        assert!(
+            store.beach("--json du").1.contains(&format!(r#""summary","bytes":{size},"#)),
+            "{name}"
+        );
     }
 }
 
@@ -119,7 +133,9 @@ fn damage_is_named_and_the_rest_is_read() {
 
 #[test]
 fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
-    for (name, finding) in [("000011.sst", "BT013"), ("000013.blob", "BS012"), ("000014.log", "BW013")] {
+    for (name, finding) in
+        [("000011.sst", "BT013"), ("000013.blob", "BS012"), ("000014.log", "BW013")]
+    {
         let store = copy("base");
         fs::remove_file(store.path(name)).expect("removed");
         store.change("OPTIONS-000009", |it| it.extend(b"  wal_dir=/fast/logs\n"));
@@ -152,7 +168,8 @@ fn tables_alone_tell_their_families() {
         }
         fs::remove_file(path).expect("removed");
     }
-    let script = r#"ulimit -n 100; "$0" keyspaces; "$0" scan --in dictionary; "$0" check | tail -1"#;
+    let script =
+        r#"ulimit -n 100; "$0" keyspaces; "$0" scan --in dictionary; "$0" check | tail -1"#;
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", script, env!("CARGO_BIN_EXE_beach")]).env("BEACH_DB", store.path(""));
     let printed = String::from_utf8(shell.output().expect("it runs").stdout).expect("text");
@@ -258,7 +275,11 @@ fn range_deletions_follow_the_order_of_their_family() {
         store.edit(&format!("200 1 201 other 1 {order} 2 4"));
         store.log(10, 100, 6, "5 1 a v 5 1 b v 5 1 c v 5 1 d v 14 1 a c 14 1 d c");
         let (ended, printed, said) = store.beach("--in other scan --keys-only");
-        assert_eq!((ended, &*printed, said.contains("BS011")), (status, left, status == 6), "{order}");
+        assert_eq!(
+            (ended, &*printed, said.contains("BS011")),
+            (status, left, status == 6),
+            "{order}"
+        );
         assert_eq!(store.beach("scan").0, 0);
     }
 }
@@ -273,7 +294,8 @@ fn a_range_deletion_ends_with_its_table() {
         store.edit(&format!("100 1 2 {size} a! {largest} 1 9999"));
         store.log(10, 0, 1, "1 key/00065 v");
         let found = store.beach("find key/00065").1;
-        let is_deleted = found.lines().find(|it| it.contains("\t#0\t")).map(|it| it.contains("range"));
+        let is_deleted =
+            found.lines().find(|it| it.contains("\t#0\t")).map(|it| it.contains("range"));
         assert_eq!(is_deleted, Some(status == 1), "{found}");
     }
 }

@@ -6,8 +6,8 @@ use crate::cli::commands::{foreign, range, session};
 use crate::cli::{
     Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size,
 };
-use crate::inspect::TableMeta;
 use crate::format::keyspace::Keyspace;
+use crate::inspect::TableMeta;
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
 use crate::{Db, Level, LevelStats, Result, Stats};
