@@ -53,7 +53,8 @@ impl Dump<'_> {
         let wanted = || all.files.iter().filter(is_wanted).filter(|it| it.is_live || with_old);
         // A file that is dumped shows its own damage.
         let is_elsewhere = |found: &&Finding| wanted().all(|it| it.file.path() != found.path);
-        for found in all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere) {
+        let lost = all.lost_logs.iter().filter(|_| kind == FileKind::Wal);
+        for found in all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost) {
             self.status = self.status.combine(Status::Damage);
             self.out.error(found);
             self.finding(Some(found))?;

@@ -100,7 +100,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
             return salvage(bad, good.as_deref().filter(|_| !dry_run), out);
         }
         Some(WalVerb::At { file, offset }) => {
- journal::refuse(file, "at")?;
+ journal::refuse(file, "explaining a byte")?;
  return at(file, *offset, out);
 }
         None => {}

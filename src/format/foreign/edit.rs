@@ -288,14 +288,6 @@ impl ForeignState {
         self.group.len()
     }
 
-    /// Whether the engine would read the log with this number.
-    #[must_use]
-    pub fn needs(&self, dialect: Dialect, log: u64) -> bool {
-        // RocksDB may need a log that all families have flushed, for a prepared transaction.
-        let first = if dialect == RocksDb { self.log_to_keep } else { self.families[&0].log };
-        Some(log) >= first || log == self.previous_log
-    }
-
     /// Whether it has what the engine needs to open the store.
     #[must_use]
     pub fn is_complete(&self, dialect: Dialect) -> bool {

@@ -1,18 +1,19 @@
 //! Foreign logs and manifests for the dumps: those of a directory, and what a single file is by its content.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
-use super::{ForeignNotes, look};
+use super::{ForeignNotes, ForeignStore, look};
 use crate::error::{Error, Result};
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::content::Undecodable;
 use crate::format::foreign::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::record::PieceRole;
-use crate::inspect::{FileType, Finding, identify, store};
+use crate::inspect::{Code, FileType, Finding, identify, store};
 use crate::vfs::{Access, File, Vfs, open_if_there};
 
 /// So many bytes at the start of a file tell what it is.
@@ -40,6 +41,8 @@ pub struct ForeignJournals {
     pub state: Option<ForeignState>,
     /// What is wrong with CURRENT and the manifest.
     pub findings: Vec<Finding>,
+    /// The logs that are missing, or shorter than the manifest says.
+    pub lost_logs: Vec<Finding>,
 }
 
 impl ForeignJournals {
@@ -67,15 +70,20 @@ impl ForeignJournals {
         };
         let findings = notes.findings;
         let state = state.filter(|_| !findings.iter().any(look::is_lost));
+        let store = match state.as_ref().map(|_| ForeignStore::glance(vfs, dir)) {
+            Some(Err(Error::Unsupported { .. })) => None,
+            store => store.transpose()?,
+        };
+        let logs = store.iter().flat_map(|it| &it.logs);
+        let old: HashSet<_> = logs.filter(|it| !it.is_live).map(|it| it.number.0).collect();
+        let mut lost_logs = store.map(|it| it.findings).unwrap_or_default();
+        lost_logs.retain(|it| matches!(it.code, Code::LogMissing | Code::LogCut));
         let mut files = Vec::new();
         for name in &names {
             let path = dir.join(name);
             let known = match ForeignName::of(name) {
                 _ if store::is_dir(vfs, &path) => continue,
-                ForeignName::Log(number) => {
-                    let is_live = state.as_ref().is_none_or(|it| it.needs(dialect, number));
-                    Some((RecordFile::log(dialect, number), is_live))
-                }
+                ForeignName::Log(number) => Some((RecordFile::log(dialect, number), !old.contains(&number))),
                 ForeignName::Manifest => {
                     Some((RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path)))
                 }
@@ -89,7 +97,7 @@ impl ForeignJournals {
             });
         }
         files.sort_by_key(|it| it.source.number);
-        Ok(ForeignJournals { files, state, findings })
+        Ok(ForeignJournals { files, state, findings, lost_logs })
     }
 }
 

@@ -179,11 +179,11 @@ fn the_logs_of_the_fixtures_are_dumped() {
         ("small", "db", &["WAL 10 of LevelDB, 607 bytes"][..]),
         ("small", "--ops --key k00002 db/000010.log", &["of LevelDB, RocksDB or Pebble", "\"k00002\"#428,DEL\n"]),
         ("../rocksdb/compressed-log", "db/000004.log", &["of RocksDB", "Zstandard", "202 operations (seqno 1..202)"]),
-        ("../rocksdb/recycled-log", "db", &["WAL 14 of RocksDB", "left by log 4,"]),
+        ("../rocksdb/recycled-log", "db", &["WAL 14 of RocksDB", "40036 batch ok  seqno 1241"]),
         ("../rocksdb/families", "--ops db", &["\"m00001\"#1277,MERGE", "#1278,DEL_RANGE up to \"k00210\"", "[blobs] \""]),
         ("../rocksdb/timestamps", "--ops --key k00001 db", &["in the log"]),
         ("../rocksdb/prepared", "--ops --key b db", &["\"b\"#?,PUT", "commit \"committed\", seqno 3..3"]),
-        ("../pebble", "--ops --old db", &["old WAL 4 of Pebble", "(already flushed)", "the log was closed", "WAL 7"]),
+        ("../pebble", "--ops --old db", &["old WAL 4 of Pebble", "(already flushed)", "the log was closed", "186039 left by log 2,"]),
     ] {
         assert_says(dumped(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
     }
@@ -199,18 +199,21 @@ fn damage_in_a_log_is_named_in_its_place() {
     store.change("000004.log", |it| {
         it[..4].fill(1);
         it[0x70] ^= 3;
-        it[0xb0] ^= 16;
+        it[0x110] ^= 16;
     });
     let parts = [
         "0x00000000       11 hole  DAMAGED BW004",
         "0x00000059       78 hole  DAMAGED BW004",
-        "(bit 4 at 0xb0)",
+        "(bit 4 at 0x110)",
         "seqno 3, 1 op; its engine skips it",
         "between seqno 1 and 3, 1 operation missing",
         "201 operations",
         "3 damaged places",
     ];
     assert_says(dumped(&store, "beach-walDump", "db"), 3, &parts);
+    let store = StoreCopy::of("small");
+    fs::remove_file(store.path("000010.log")).expect("removed");
+    assert_says(dumped(&store, "beach-walDump", "db"), 3, &["db/000010.log: it is missing"]);
 }
 
 /// The second batch is several that were written at once: a commit in it moves the numbers after it.
@@ -252,7 +255,7 @@ fn the_manifests_of_the_fixtures_are_dumped() {
     let parts = [
         "+ L0 table 20: 1757 bytes, seqno 406..465, \"b00000\" .. \"b00059\"",
         "- family 4",
-        "next file 26, last seqno 1266\n",
+        "next file 25, last seqno 1266\n",
         "family 2, reverse: order example.ReverseOrder, logs count from 18",
         "blob file 21: 40 values, 8934 bytes; garbage: 0 values",
     ];
@@ -280,7 +283,7 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
         "200 1 201 second 1 other 2 5",
         "7 0 10 99 a! b! 100 1 11 99 c! d! 1 2 102 2 12 1 99 e! f! 3 4 103 3 13 99 g! h! 5 6 4 \x0e 40 skipped 65 \x01 1",
         "400 14 5 50 crc sum 2 skipped 0 8194 15 2 20 crc sum 0 401 14 1 10 0 8195 15 2 20 0",
-        "8196 3 1 8199 \x04\x02\x21\x01 8196 5 1 8197 2 8200 \x04",
+        "8196 3 1 8199 \x04\x02\x22\x01 8196 5 1 8197 2 8200 \x04",
         "6 0 10 300 1",
         "200 1 7 0 16 99 i! j! 300 0",
         "6 1 11 300 2",
@@ -293,7 +296,7 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
         L1 11 99 B \"c\" .. \"d\" L2 12 99 B \"e\" .. \"f\" L3 13 99 B \"g\" .. \"h\" \
         blob file 14: 5 values, 50 bytes; garbage: 1 value, 10 bytes \
         family 1, second: order other, logs count from 5 level table size keys L0 16 99 B \"i\" .. \"j\" \
-        log 4 is synced up to 0x21 log 5 is tracked it: 9 edits, no damage";
+        log 4 is synced up to 0x22 log 5 is tracked it: 9 edits, no damage";
     assert_says((status, said), 0, &[version]);
     for wrong in ["4 8", "4 8 300 5"] {
         let broken = manifest(&[&edits[..], &[wrong]].concat());
@@ -332,7 +335,7 @@ fn what_cannot_be_read_or_does_not_apply_is_refused_by_name() {
         ("beach-manifest", "", edit("103 0 5 99 a! b! 1 2 90 new 1"), "field 90"),
         ("beach-manifest", "", edit("500 1"), "tag 500"),
         ("beach-manifest", "", log("0 b"), "run: beach-walDump it"),
-        ("beach-manifest", "html", edit("2 4"), "every command but lsm"),
+        ("beach-manifest", "summarize", edit("2 4"), "every command but lsm"),
     ] {
         assert_says(dumped_bytes(tool, line, &bytes), 5, &[what]);
     }
