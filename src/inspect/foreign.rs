@@ -12,6 +12,7 @@ mod doctor;
 mod family;
 mod files;
 mod look;
+pub mod parts;
 pub mod records;
 mod replay;
 mod table;

@@ -304,6 +304,7 @@ fn report_version(
         kind: if is_operand { json!("merge") } else { json!(version.kind) },
         value_size: version.value_size,
         value: value.map(ByteString),
+        decoded_key: out.decoded_key(Keyspace::split(version.key).1),
         decoded: value.and_then(|value| out.decoded(value)),
         ..attributes: version.attributes,
         ..fate,

@@ -78,26 +78,30 @@ impl<'o> Dump<'o> {
         mut one: impl FnMut(&mut Dump<'_>, &dyn File, X) -> Outcome<bool>,
     ) -> Outcome<()> {
         for path in paths {
-            let targets = match self.targets(path, &pick) {
-                Ok(targets) => targets,
-                Err(error) => {
-                    self.failed(error)?;
-                    continue;
-                }
-            };
-            for found in std::mem::take(&mut self.elsewhere) {
-                self.finding(Some(&found))?;
-            }
-            for (file, extra) in targets {
-                let dumped = match file {
-                    Ok(file) => one(self, &*file, extra),
-                    Err(error) => Err(error.into()),
-                };
-                match dumped {
-                    Ok(is_sound) => self.read(is_sound),
-                    Err(CommandError::Engine(error)) => self.failed(error)?,
-                    Err(failure) => return Err(failure),
-                }
+            let targets = self.targets(path, &pick);
+            self.each(targets, &mut one)?;
+        }
+        Ok(())
+    }
+
+    /// Dumps the files that one path stands for.
+    fn each<X>(
+        &mut self,
+        targets: Result<Vec<OpenedFile<X>>>,
+        mut one: impl FnMut(&mut Dump<'_>, &dyn File, X) -> Outcome<bool>,
+    ) -> Outcome<()> {
+        let targets = match targets {
+            Ok(targets) => targets,
+            Err(error) => return self.failed(error),
+        };
+        for found in std::mem::take(&mut self.elsewhere) {
+            self.finding(Some(&found))?;
+        }
+        for (file, extra) in targets {
+            match file.map_err(CommandError::from).and_then(|file| one(self, &*file, extra)) {
+                Ok(is_sound) => self.read(is_sound),
+                Err(CommandError::Engine(error)) => self.failed(error)?,
+                Err(failure) => return Err(failure),
             }
         }
         Ok(())
@@ -107,9 +111,15 @@ impl<'o> Dump<'o> {
     fn tables(
         &mut self,
         paths: &[PathBuf],
-        one: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> Outcome<bool>,
+        mut one: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> Outcome<bool>,
     ) -> Outcome<()> {
-        self.all(paths, |live| live.tables, one)
+        paths.iter().try_for_each(|path| {
+            let targets = match self.is_foreign_store(path) {
+                true => self.foreign_tables(path),
+                false => self.targets(path, &|live| live.tables),
+            };
+            self.each(targets, &mut one)
+        })
     }
 
     /// Opens the files that a path stands for. All are opened before the first is read, so a writer that

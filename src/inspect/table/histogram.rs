@@ -24,7 +24,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    fn add(&mut self, size: u64) {
+    pub(crate) fn add(&mut self, size: u64) {
         let bucket = (u64::BITS - size.leading_zeros()) as usize;
         if self.buckets.len() <= bucket {
             self.buckets.resize(bucket + 1, 0);
@@ -100,7 +100,7 @@ impl Histogram {
         Ok(totals)
     }
 
-    fn count(&mut self, prefix: &[u8], run: u64) {
+    pub(crate) fn count(&mut self, prefix: &[u8], run: u64) {
         if run == 0 {
             return;
         }

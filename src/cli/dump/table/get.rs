@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use super::print;
+use super::{foreign, print};
+use crate::{Error, Keyspace};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, Dump, Outcome, Status, fields, plural};
 use crate::inspect::store::{self, Live};
@@ -11,6 +12,13 @@ use crate::vfs::{Access, File, Vfs};
 
 /// Looks a key up in one table, or in those of a store.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
+    if dump.is_foreign_store(path) {
+        let detail = format!(
+            "another engine wrote it, and `get` takes only one of its tables; run: beach --db {} find KEY",
+            path.display()
+        );
+        return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
+    }
     let totals = match store::is_dir(&dump.vfs, path) {
         true => in_store(&mut dump, path, user)?,
         false => {
@@ -54,7 +62,10 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> Outcome<GetTotals> 
 }
 
 fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> Outcome<GetTotals> {
-    let totals = table::get(file, user, &mut |item| print(dump, &item))?;
+    let totals = match foreign::open(dump, file) {
+        Some(file) => foreign::get(dump, &file, Keyspace::split(user).1)?,
+        None => table::get(file, user, &mut |item| print(dump, &item))?,
+    };
     if totals.false_positive {
         dump.out.line("the filter let the key pass: a false positive")?;
     }

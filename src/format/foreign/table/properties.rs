@@ -112,7 +112,13 @@ impl ForeignProperties {
     #[must_use]
     pub fn lacks_timestamps(&self) -> bool {
         self.0.get("rocksdb.user.defined.timestamps.persisted").is_some_and(|it| *it == [0])
-            && self.comparator().is_some_and(|it| it.ends_with(".u64ts"))
+            && self.has_timestamps()
+    }
+
+    /// Whether keys end with eight bytes of time.
+    #[must_use]
+    pub fn has_timestamps(&self) -> bool {
+        self.comparator().is_some_and(|it| it.ends_with(".u64ts"))
     }
 
     /// Whether only Pebble writes these.

@@ -36,7 +36,7 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
     /// How the current block is packed, and the size of its content; none if it is lost.
     pub(in crate::inspect::foreign) packing: Option<(ForeignCompression, usize)>,
     /// Entries that are out of the order of bytes are reported, and left out with the rest of their block.
-    is_ordered: bool,
+    pub(in crate::inspect::foreign) is_ordered: bool,
     index: ForeignIndex,
     blocks: ForeignBlocks,
     entries: ForeignEntries,
@@ -103,6 +103,11 @@ impl ForeignWalk {
         to: Option<&Vec<u8>>,
     ) {
         self.index.bounds = (from.cloned(), to.cloned());
+    }
+
+    /// Reads the index now; otherwise the first step does.
+    pub(in crate::inspect::foreign) fn read_index(&mut self, notes: &mut ForeignNotes) -> Result<()> {
+        self.index.begin(&self.table, &self.head, notes)
     }
 
     /// The current block, and its position in the table.

@@ -1,0 +1,182 @@
+//! One table of another engine on its own, part by part.
+
+use std::sync::Arc;
+
+use super::table::{ForeignTable, ForeignWalk};
+use super::{ForeignNotes, ForeignStore, is_table};
+use crate::error::{Error, Result};
+use crate::format::foreign::dialect::ForeignKind;
+use crate::format::foreign::table::ForeignHandle;
+use crate::format::foreign::table::unpack::ForeignCompression;
+use crate::format::keyspace::Keyspace;
+use crate::inspect::finding::Finding;
+use crate::inspect::table::TableTotals;
+use crate::inspect::view::StoreTable;
+use crate::inspect::{FileType, identify};
+use crate::types::{FileNumber, Level, SeqNo};
+use crate::vfs::File;
+
+pub use super::table::ForeignHead;
+
+/// What is met in a table, in this order: the head, then each block with its entries, the range deletions last.
+#[derive(Debug)]
+pub enum ForeignItem<'a> {
+    /// What the table says of itself, and all problems outside the blocks that follow.
+    Head(&'a ForeignHead, &'a [Finding]),
+    /// A data block, or that of the range deletions.
+    Block(&'a ForeignBlock),
+    /// An entry of that block.
+    Entry(ForeignEntry<'a>),
+}
+
+/// A block with entries.
+#[derive(Debug, Default)]
+pub struct ForeignBlock {
+    /// Its position among the data blocks; none for the range deletions.
+    pub position: Option<u64>,
+    /// Where it is.
+    pub handle: ForeignHandle,
+    /// How a data block is packed, and the size of its content, if it can be read.
+    pub packing: Option<(ForeignCompression, usize)>,
+    /// The number of its entries that are wanted.
+    pub entries: u64,
+    /// The first and the last of them: user key, sequence number, kind.
+    pub bounds: Option<[(Vec<u8>, SeqNo, ForeignKind); 2]>,
+    /// Its problems.
+    pub findings: Vec<Finding>,
+}
+
+/// A version, or a range deletion.
+#[derive(Clone, Copy, Debug)]
+pub struct ForeignEntry<'a> {
+    /// Its position in its block.
+    pub position: u64,
+    /// The user key, with its time if it has one.
+    pub key: &'a [u8],
+    /// Its sequence number; in an ingested table 0, unless the table has it in its properties.
+    pub seqno: SeqNo,
+    /// What it is.
+    pub kind: ForeignKind,
+    /// Its value, or the end of its range.
+    pub value: &'a [u8],
+}
+
+impl ForeignStore {
+    /// The tables that count, in the order of a read, with their levels if a manifest says them.
+    pub fn live_tables(&self) -> impl Iterator<Item = (&Arc<dyn File>, Option<Level>)> {
+        let tables = self.tables.iter().rev().map(|it| &it.table.file);
+        tables.filter(|it| it.is_live).map(|it| (&it.file, it.level))
+    }
+}
+
+/// Whether a file is a table of another engine: by its end, or if that is lost, by its first block.
+#[must_use]
+pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
+    is_table(&**file)
+        || identify(&**file).is_ok_and(|it| it == FileType::Unknown)
+            && lone(file).and_then(|it| it.begins_with_block()).unwrap_or(false)
+}
+
+fn lone(file: &Arc<dyn File>) -> Result<ForeignTable> {
+    ForeignTable::new(StoreTable::new(FileNumber(0), Arc::clone(file)))
+}
+
+/// A walk that checks the order of keys, if the table says that it is that of bytes.
+pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
+    let mut walk = ForeignWalk::open(lone(file)?, false, notes)?;
+    walk.is_ordered = walk.head.properties.comparator().is_some_and(|it| it == "leveldb.BytewiseComparator");
+    Ok(walk)
+}
+
+/// Reads all of a table; or with a key, only the blocks that may hold it, and its versions, at any time. Entries are visited only
+/// `with_entries`. Of the totals, only the numbers of blocks, entries, tombstones and damaged places are set.
+///
+/// # Errors
+/// [`Error::Unsupported`], [`Error::Io`], and those of `visit`.
+pub fn read_foreign_table<E: From<Error>>(
+    file: &Arc<dyn File>,
+    (key, with_entries): (Option<&[u8]>, bool),
+    visit: &mut dyn FnMut(ForeignItem<'_>) -> Result<(), E>,
+) -> Result<TableTotals, E> {
+    let open = |notes: &mut ForeignNotes| -> Result<ForeignWalk> {
+        let mut walk = walk(file, notes)?;
+        let key = key.filter(|_| walk.is_ordered).map(|it| Keyspace::DEFAULT.key(it).into_stored());
+        walk.narrow(key.as_ref(), key.as_ref().map(|it| [it, &[0][..]].concat()).as_ref());
+        Ok(walk)
+    };
+    let (notes, unheard) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
+    // A block is summed up before its entries are listed, so a second walk follows the first.
+    let (mut walk, mut second) = (open(notes)?, with_entries.then(|| open(unheard)).transpose()?);
+    let is_timed = walk.head.properties.has_timestamps();
+    let is_wanted = |entry: &ForeignEntry<'_>| {
+        let untimed = entry.key.split_last_chunk::<8>().filter(|_| is_timed).map(|it| it.0);
+        key.is_none_or(|key| key == entry.key || Some(key) == untimed)
+    };
+    walk.read_index(notes)?;
+    if key.is_none() {
+        walk.table.check_filters_of(&walk.head, notes)?;
+    }
+    let mut totals = TableTotals::default();
+    totals.damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
+    visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)))?;
+    while walk.next_block(notes)? {
+        let ((handle, position), packing) = (walk.block(), walk.packing);
+        let mut block = ForeignBlock { position: Some(position), handle, packing, ..ForeignBlock::default() };
+        while walk.next_entry(notes)? {
+            Some(entry_of(&walk)).filter(is_wanted).inspect(|it| block.add(it, &mut totals));
+        }
+        totals.blocks += 1;
+        visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
+        if let Some(second) = &mut second && second.next_block(unheard)? {
+            while block.entries > 0 && second.next_entry(unheard)? {
+                Some(entry_of(second)).filter(is_wanted).map_or(Ok(()), |it| visit(ForeignItem::Entry(it)))?;
+            }
+        }
+    }
+    let Some(handle) = walk.head.ranges() else { return Ok(totals) };
+    let ranges = walk.table.range_deletions(&walk.head, notes)?;
+    let entries = (0..).zip(&ranges).map(|(position, range)| {
+        let [key, value] = [&range.from, &range.to].map(|it| Keyspace::split(it).1);
+        ForeignEntry { position, key, seqno: range.trailer.seqno(), kind: ForeignKind::RangeDeletion, value }
+    });
+    let covers = |it: &ForeignEntry<'_>| key.is_some_and(|key| (it.key..it.value).contains(&key));
+    let mut entries = entries.filter(|it| is_wanted(it) || walk.is_ordered && covers(it));
+    let mut block = ForeignBlock { handle, ..ForeignBlock::default() };
+    entries.clone().for_each(|it| block.add(&it, &mut totals));
+    visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
+    if with_entries {
+        entries.try_for_each(|it| visit(ForeignItem::Entry(it)))?;
+    }
+    Ok(totals)
+}
+
+fn entry_of(walk: &ForeignWalk) -> ForeignEntry<'_> {
+    let (key, seqno) = (Keyspace::split(&walk.key).1, walk.trailer.seqno());
+    ForeignEntry { position: walk.place().2, key, seqno, kind: walk.kind, value: walk.value() }
+}
+
+impl ForeignEntry<'_> {
+    /// Whether it deletes a key or a range.
+    #[must_use]
+    pub fn is_tombstone(&self) -> bool {
+        matches!(self.kind, ForeignKind::Deletion | ForeignKind::RangeDeletion)
+    }
+}
+
+impl ForeignBlock {
+    fn add(&mut self, entry: &ForeignEntry<'_>, totals: &mut TableTotals) {
+        let owned = |_| (entry.key.to_vec(), entry.seqno, entry.kind);
+        let [_, last] = self.bounds.get_or_insert_with(|| std::array::from_fn(owned));
+        entry.key.clone_into(&mut last.0);
+        (last.1, last.2) = (entry.seqno, entry.kind);
+        self.entries += 1;
+        totals.tombstones += u64::from(entry.is_tombstone());
+    }
+
+    fn close(&mut self, notes: &mut ForeignNotes, totals: &mut TableTotals) -> &ForeignBlock {
+        self.findings = std::mem::take(&mut notes.findings);
+        totals.entries += self.entries;
+        totals.damaged += self.findings.len() as u64;
+        self
+    }
+}
