@@ -4,31 +4,29 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::ForeignNotes;
-use super::table::ForeignTable;
+use super::{ForeignNotes, parts};
 use crate::error::Result;
 use crate::inspect::finding::Finding;
 use crate::inspect::flipped_back;
 use crate::inspect::salvage::write_new;
 use crate::inspect::table::doctor::{Cure, DamageCause, Diagnosis, copy_changed};
-use crate::inspect::view::StoreTable;
-use crate::types::FileNumber;
 use crate::vfs::{File, Vfs};
 
-/// Diagnoses a table of LevelDB. Only single flipped bits in blocks have a cure.
+/// Diagnoses a table of another engine. Only single flipped bits under a checksum have a cure. Notices are among the results.
 ///
 /// # Errors
 /// As [`ForeignStore::open`].
 pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
-    let table = ForeignTable::new(StoreTable::new(FileNumber(0), file))?;
     let mut notes = ForeignNotes::default();
-    table.survey(false, &mut notes)?;
-    table.check_filters(&mut notes)?;
+    let mut walk = parts::walk(&file, &mut notes)?;
+    while walk.advance(&mut notes)? {}
+    walk.table.range_deletions(&walk.head, &mut notes)?;
+    walk.table.check_filters_of(&walk.head, &mut notes)?;
     let diagnosis = |finding: Finding| {
         let Some(&(offset, bit)) = finding.offset.and_then(|it| notes.flips.get(&it)) else {
             return Ok(Diagnosis { finding, causes: Vec::new(), cure: None });
         };
-        let bytes = flipped_back(&*table.file.file, (offset, bit))?;
+        let bytes = flipped_back(&*file, (offset, bit))?;
         let cure = Some(Cure { offset, bytes, from: "the checksum" });
         let causes = vec![DamageCause::FlippedBit { offset, bit }];
         Ok(Diagnosis { finding: finding.because(""), causes, cure })
@@ -36,7 +34,7 @@ pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
     notes.findings.into_iter().map(diagnosis).collect()
 }
 
-/// As [`crate::inspect::table::doctor::write_fixed`], for a table of LevelDB.
+/// As [`crate::inspect::table::doctor::write_fixed`], for a table of another engine.
 ///
 /// # Errors
 /// The same.
@@ -48,6 +46,6 @@ pub fn write_fixed(
 ) -> Result<u64> {
     write_new(vfs, copy, |copy| {
         copy_changed(file, changes, &**copy)?;
-        Ok(doctor(Arc::clone(copy))?.len() as u64)
+        Ok(doctor(Arc::clone(copy))?.iter().filter(|it| it.finding.is_damage()).count() as u64)
     })
 }

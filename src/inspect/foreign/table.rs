@@ -18,6 +18,7 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::view::StoreTable;
 use crate::types::SeqNo;
 
+pub use head::ForeignHead;
 pub(super) use walk::ForeignWalk;
 
 /// A table of a foreign store. What the store knows of it is set in its fields; [`ForeignTable::head`] reads what it says itself.

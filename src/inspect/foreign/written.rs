@@ -1,18 +1,19 @@
 //! Foreign logs and manifests for the dumps: those of a directory, and what a single file is by its content.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
-use super::{ForeignNotes, look};
+use super::{ForeignNotes, ForeignStore, look};
 use crate::error::{Error, Result};
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::content::Undecodable;
 use crate::format::foreign::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::record::PieceRole;
-use crate::inspect::{FileType, Finding, identify, store};
+use crate::inspect::{Code, FileType, Finding, identify, store};
 use crate::vfs::{Access, File, Vfs, open_if_there};
 
 /// So many bytes at the start of a file tell what it is.
@@ -40,6 +41,8 @@ pub struct ForeignJournals {
     pub state: Option<ForeignState>,
     /// What is wrong with CURRENT and the manifest.
     pub findings: Vec<Finding>,
+    /// The logs that are missing, or shorter than the manifest says.
+    pub lost_logs: Vec<Finding>,
 }
 
 impl ForeignJournals {
@@ -59,33 +62,49 @@ impl ForeignJournals {
     fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
         let names = store::list(vfs, dir)?;
         let mut notes = ForeignNotes::default();
-        let (state, manifest) = look::manifest(vfs, dir, &names, dialect, &mut notes)?;
+        let (state, manifest) = match look::manifest(vfs, dir, &names, dialect, &mut notes) {
+            Ok((state, manifest)) => (Some(state), manifest),
+            // The logs can be read all the same, and so can the edits before that one.
+            Err(Error::Unsupported { path, .. }) => (None, Some(path)),
+            Err(error) => return Err(error),
+        };
         let findings = notes.findings;
-        let state = Some(state).filter(|_| !findings.iter().any(look::is_lost));
+        let state = state.filter(|_| !findings.iter().any(look::is_lost));
+        let store = match state.as_ref().map(|_| ForeignStore::glance(vfs, dir)) {
+            Some(Err(Error::Unsupported { .. })) => None,
+            store => store.transpose()?,
+        };
+        let logs = store.iter().flat_map(|it| &it.logs);
+        let old: HashSet<_> = logs.filter(|it| !it.is_live).map(|it| it.number.0).collect();
+        let mut lost_logs = store.map(|it| it.findings).unwrap_or_default();
+        lost_logs.retain(|it| matches!(it.code, Code::LogMissing | Code::LogCut));
         let mut files = Vec::new();
         for name in &names {
             let path = dir.join(name);
-            let (source, is_live) = match ForeignName::of(name) {
-                ForeignName::Log(number) => {
-                    (RecordFile::log(dialect, number), state.as_ref().is_none_or(|it| it.needs(number)))
-                }
+            let known = match ForeignName::of(name) {
+                _ if store::is_dir(vfs, &path) => continue,
+                ForeignName::Log(number) => Some((RecordFile::log(dialect, number), !old.contains(&number))),
                 ForeignName::Manifest => {
-                    (RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path))
+                    Some((RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path)))
                 }
+                ForeignName::Random => None,
                 _ => continue,
             };
-            let file = open_if_there(vfs, &path)?;
-            files.extend(file.map(|file| ForeignJournal { file, source, engines: vec![dialect], is_live }));
+            let Some(file) = open_if_there(vfs, &path)? else { continue };
+            files.extend(match known {
+                Some((source, is_live)) => Some(ForeignJournal { file, source, engines: vec![dialect], is_live }),
+                None => ForeignJournal::recognise(file)?,
+            });
         }
         files.sort_by_key(|it| it.source.number);
-        Ok(ForeignJournals { files, state, findings })
+        Ok(ForeignJournals { files, state, findings, lost_logs })
     }
 }
 
 impl ForeignJournal {
     fn recognise(file: Arc<dyn File>) -> Result<Option<ForeignJournal>> {
         let size = file.size()?.min(TELLING_SIZE);
-        if identify(&*file)? != FileType::Unknown {
+        if identify(&*file)? != FileType::Unknown || super::is_table(&*file) {
             return Ok(None);
         }
         let (mut engines, mut is_log, mut number) = (vec![LevelDb, RocksDb, Pebble], None, None);
@@ -94,12 +113,16 @@ impl ForeignJournal {
                 engines.retain(|it| fits(*it));
             }
         };
+        let mut is_damaged = false;
         let unknown = RecordFile { dialect: RocksDb, is_log: true, number: None };
         unknown.walk::<Error>(&*file, size, &mut |part| {
             let (role, record) = match part {
                 ForeignPart::Record(record) => (None, record),
                 ForeignPart::Remark(role, record) => (Some(role), record),
-                _ => return Ok(()),
+                part => {
+                    is_damaged |= matches!(part, ForeignPart::Hole(hole) if hole.is_damage());
+                    return Ok(());
+                }
             };
             number = number.or(record.log);
             narrow(&|it| it != LevelDb || record.log.is_none());
@@ -113,9 +136,10 @@ impl ForeignJournal {
             }
             Ok(())
         })?;
-        // Without a whole record, only the name tells.
+        // Without a whole record, only the name tells of a log that was just begun.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
-        let is_log = is_log.or(matches!(ForeignName::of(&name), ForeignName::Log(_)).then_some(true));
+        let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_));
+ let is_log = is_log.or(is_begun.then_some(true));
         // RocksDB's reader takes the pieces of all three.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };
         let source = |is_log| RecordFile { dialect, is_log, number: number.map(u64::from) };

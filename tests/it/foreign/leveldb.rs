@@ -160,9 +160,9 @@ pub(super) fn nothing_changes(name: &str, manifest: &str) {
         let old_times = times();
         for line in [
             "scan",
-            "get x",
-            "exists x",
-            "find x",
+            "get k00003",
+            "exists k00003",
+            "find k00003",
             "dump",
             "diff db db",
             "du",
@@ -262,7 +262,7 @@ fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, boo
     (all, !versions.take_findings().is_empty())
 }
 
-/// All over every file: a flipped bit loses nothing outside the log, and eight bytes of nonsense lose at most two blocks, also
+/// All over every file: a flipped bit loses nothing, and eight bytes of nonsense lose at most two blocks, also
 /// of a table without a footer. No version is invented, and no loss is silent.
 #[test]
 fn no_damage_invents_a_version_or_loses_one_silently() {
@@ -270,7 +270,6 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
         files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
     let (all, _) = versions(&sound);
     for (path, bytes) in &sound {
-        let is_log = path.ends_with("000010.log");
         for (at, how) in (0..bytes.len()).step_by(bytes.len() / 90 + 1).zip((0..3).cycle()) {
             let mut bytes = bytes.clone();
             match how {
@@ -281,7 +280,7 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
             let mut files = sound.clone();
             files.insert(path.clone(), bytes);
             let (found, is_told) = versions(&files);
-            let lost_max = if how == 0 && !is_log { 0 } else { 80 };
+            let lost_max = if how == 0 { 0 } else { 80 };
             let place = format!("{}@{at}, {how}: {} left", path.display(), found.len());
             assert!(found.is_subset(&all) && found.len() + lost_max >= all.len(), "{place}");
             assert!(is_told || found == all, "{place}");
@@ -304,17 +303,6 @@ fn a_flipped_bit_is_mended_in_a_copy() {
         fs::read(store.0.path().join("fixed")).ok(),
         fs::read(fixture("small/000005.ldb")).ok()
     );
-}
-
-/// RocksDB's files without those that name it are not taken for damaged ones of LevelDB.
-#[test]
-fn a_table_of_rocksdb_is_refused_by_name() {
-    let store = StoreCopy::of("small");
-    store.change("000009.ldb", |it| {
-        it[2196..].copy_from_slice(&0x88e2_41b7_85f4_cff7_u64.to_le_bytes())
-    });
-    let (status, printed, said) = store.beach("scan");
-    assert!(status == 5 && printed.is_empty() && said.contains("RocksDB"), "{said}");
 }
 
 /// All 81 items are text, also in their deleted versions, and JSON keeps the bytes.

@@ -1,1 +1,330 @@
-//! Tables of other engines.
+//! Single tables of other engines: `fixtures/rocksdb/tables`, and some that are built here.
+#![allow(clippy::disallowed_methods, reason = "these tests copy and damage other programs' files")]
+
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use beachdb::format::coding::put_varint;
+use beachdb::inspect::foreign::doctor;
+use beachdb::inspect::foreign::parts::{ForeignItem, is_foreign_table, read_foreign_table};
+use beachdb::vfs::sim::SimVfs;
+use beachdb::vfs::{Access, File, Vfs};
+
+use crate::inspect::schema::assert_valid;
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
+}
+
+fn table(name: &str) -> Vec<u8> {
+    fs::read(fixture(&format!("rocksdb/tables/{name}.sst"))).expect("a fixture")
+}
+
+/// All tables that are read, by name.
+fn tables() -> Vec<(String, Vec<u8>)> {
+    let all = fs::read_dir(fixture("rocksdb/tables")).expect("a directory");
+    let names = all.map(|it| it.expect("an entry").file_name().to_string_lossy().replace(".sst", ""));
+    let all: Vec<_> = names.filter(|it| !it.contains("bzip2")).map(|it| (it.clone(), table(&it))).collect();
+    assert_eq!(all.len(), 22);
+    all
+}
+
+fn file(bytes: &[u8]) -> Arc<dyn File> {
+    let vfs = SimVfs::new();
+    vfs.install("/table", bytes).expect("a file");
+    vfs.open(Path::new("/table"), Access::Read).expect("a file")
+}
+
+/// What is read of a table.
+#[derive(Debug, Default)]
+struct Listing {
+    /// Each data block's place with its trailer, and a line for each entry: key, number, kind, the CRC-32 of the value.
+    blocks: Vec<(Range<usize>, String)>,
+    ranges: Vec<String>,
+    damaged: u64,
+}
+
+impl Listing {
+    fn of(bytes: &[u8], key: Option<&[u8]>) -> beachdb::Result<Listing> {
+        let mut all = Listing::default();
+        let totals = read_foreign_table::<beachdb::Error>(&file(bytes), (key, true), &mut |item| {
+            match item {
+                ForeignItem::Block(it) if it.position.is_some() => {
+                    all.blocks.push((it.handle.offset as usize..it.handle.end() as usize, String::new()));
+                }
+                ForeignItem::Entry(it) if it.kind.id() == "del_range" => {
+                    all.ranges.push(format!("{}..{}", it.key.escape_ascii(), it.value.escape_ascii()));
+                }
+                ForeignItem::Entry(it) => {
+                    let line = line(it.key, it.seqno.0, it.kind.id(), it.value);
+                    all.blocks.last_mut().expect("a block").1 += &line;
+                }
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(Listing { damaged: totals.damaged, ..all })
+    }
+
+    fn lines(&self) -> String {
+        self.lines_outside(&(0..0))
+    }
+
+    fn lines_outside(&self, lost: &Range<usize>) -> String {
+        let intact = self.blocks.iter().filter(|(it, _)| it.end <= lost.start || lost.end <= it.start);
+        intact.map(|it| &*it.1).collect()
+    }
+}
+
+fn line(key: &[u8], seqno: u64, kind: &str, value: &[u8]) -> String {
+    format!("{} {seqno} {kind} {:08x}\n", key.escape_ascii(), crc32fast::hash(value))
+}
+
+/// Runs `beach-sstDump` beside a file `it` with these bytes: status, standard output and error, and the file `fixed`.
+fn tool(bytes: &[u8], line: &str) -> (i32, String, String, Option<Vec<u8>>) {
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::write(dir.path().join("it"), bytes).expect("a file");
+    let mut command = assert_cmd::Command::cargo_bin("beach-sstDump").expect("the tool");
+    let words = line.split(' ').map(|it| it.strip_prefix('@').map_or(it.into(), fixture));
+    let output = command.current_dir(&dir).args(words).output().expect("it runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let fixed = fs::read(dir.path().join("fixed")).ok();
+    (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr), fixed)
+}
+
+/// The digests are of what RocksDB lists, or was given. Each key is also found through the index, in few blocks.
+#[test]
+fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
+    for (name, bytes) in tables() {
+        let all = Listing::of(&bytes, None)?;
+        let digest = match &name[..2] {
+            _ if name.ends_with("samekeys") => 0xdf86_6854,
+            "v6" | "v7" => 0x46e9_84a3,
+            _ => 0xc908_af86,
+        };
+        let lines = all.lines();
+        assert_eq!((crc32fast::hash(lines.as_bytes()), all.damaged), (digest, 0), "{name}");
+        assert!(all.ranges[0].starts_with("key/00050..key/000"), "{name}: {:?}", all.ranges);
+        for (_, block) in &all.blocks {
+            let key = block.split(' ').next().expect("a key");
+            let found = Listing::of(&bytes, Some(key.as_bytes()))?;
+            let versions = lines.split_inclusive('\n').filter(|it| it.starts_with(&format!("{key} ")));
+            assert_eq!(found.lines(), versions.collect::<String>(), "{name}");
+            assert!(found.blocks.iter().filter(|it| it.1.is_empty()).count() <= 2, "{name} {key}");
+        }
+    }
+    Ok(())
+}
+
+/// In a data block and its trailer, and every so many bytes after the data. Older footers have no checksum.
+#[test]
+fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
+    for (name, sound) in tables().into_iter().filter(|it| &it.0[2..7] != "-none") {
+        let all = Listing::of(&sound, None)?;
+        let (block, data_end) = (&all.blocks[1].0, all.blocks.last().expect("a block").0.end);
+        let end = sound.len() - if *name < *"v6" { 53 } else { 0 };
+        let others = (data_end..end).rev().step_by(173).filter(|_| !name.ends_with("aligned"));
+        for at in [block.start, block.end - 5, block.end - 2].into_iter().chain(others) {
+            let mut bytes = sound.clone();
+            bytes[at] ^= 1 << (at % 8);
+            let found = doctor(file(&bytes))?;
+            let cures: Vec<_> = found.iter().map(|it| it.cure.as_ref().map(|it| (it.offset, &*it.bytes))).collect();
+            assert_eq!(cures, [Some((at as u64, &sound[at..=at]))], "{name} {found:?}");
+        }
+        let mut bytes = sound.clone();
+        bytes[block.start + 9] ^= 4;
+        let read = Listing::of(&bytes, None)?;
+        assert_eq!((read.lines(), read.damaged), (all.lines(), 1), "{name}");
+    }
+    for name in ["v0-crc32c-lz4", "v1-xxhash-lz4", "v4-xxhash64-zstd-restart16", "v7-xxh3-zstd-trained"] {
+        let mut bytes = table(name);
+        bytes[100] ^= 1;
+        let (status, printed, _, fixed) = tool(&bytes, "--json doctor it --write-fixed fixed");
+        assert_valid("sstDump-doctor", &printed);
+        assert_eq!((status, fixed), (0, Some(table(name))), "{name}");
+    }
+    Ok(())
+}
+
+/// The footer is cut off, or all after the data; the first block may be damaged too; or only the index is lost.
+#[test]
+fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
+    for (name, sound) in tables() {
+        let all = Listing::of(&sound, None)?;
+        let data_end = all.blocks.last().expect("a block").0.end;
+        let has_dictionary = name.ends_with("dictionary") || name.ends_with("trained");
+        for (size, lost) in [
+            (sound.len() - 53, 0..0),
+            (sound.len() - 53, 20..60),
+            (data_end, 0..0),
+            (sound.len(), data_end + 3..data_end + 9),
+            (sound.len(), sound.len() - 70..sound.len() - 64),
+        ] {
+            // Without a checksum, damage goes unnoticed; without its dictionary, a block cannot be read.
+            if name.contains("-none-") && !lost.is_empty() || has_dictionary && size == data_end || name.ends_with("aligned") && lost.start > data_end && lost.end < data_end + 10 {
+                continue;
+            }
+            let mut bytes = sound[..size].to_vec();
+            bytes[lost.clone()].fill(0x55);
+            let read = Listing::of(&bytes, None)?;
+            assert_eq!(read.lines(), all.lines_outside(&lost), "{name} {size} {lost:?}");
+            assert!(read.damaged > 0 && (size == data_end || read.ranges == all.ranges), "{name} {size} {lost:?}");
+            assert!(lost.start == 20 || has_dictionary || is_foreign_table(&file(&bytes)), "{name}");
+        }
+    }
+    Ok(())
+}
+
+/// A table that is built here: without checksums and compression, and with one restart in each block.
+#[derive(Default)]
+struct BuiltTable {
+    bytes: Vec<u8>,
+    index: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+fn varints(numbers: &[usize]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    numbers.iter().for_each(|it| put_varint(&mut bytes, *it as u64));
+    bytes
+}
+
+fn versioned(key: &str, seqno: u64, kind: u64) -> Vec<u8> {
+    [key.as_bytes(), &(seqno << 8 | kind).to_le_bytes()].concat()
+}
+
+impl BuiltTable {
+    /// Appends a block, and returns its handle.
+    fn raw(&mut self, content: &[u8]) -> Vec<u8> {
+        let handle = varints(&[self.bytes.len(), content.len()]);
+        self.bytes.extend([content, &[0; 5]].concat());
+        handle
+    }
+
+    fn block(&mut self, entries: &[(Vec<u8>, Vec<u8>)]) -> Vec<u8> {
+        let entry = |(key, value): &(Vec<u8>, Vec<u8>)| [&varints(&[0, key.len(), value.len()])[..], key, value].concat();
+        self.raw(&entries.iter().flat_map(entry).chain([0, 0, 0, 0, 1, 0, 0, 0]).collect::<Vec<_>>())
+    }
+
+    fn data(&mut self, entries: &[(Vec<u8>, Vec<u8>)]) {
+        let handle = self.block(entries);
+        self.index.push((entries.last().expect("an entry").0.clone(), handle));
+    }
+
+    /// Ends it as a table of Pebble.
+    fn finish(mut self, version: u32, mut meta: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<u8> {
+        let index = self.block(&self.index.clone());
+        let order = (b"rocksdb.comparator".into(), b"leveldb.BytewiseComparator".into());
+        meta.push((b"rocksdb.properties".into(), self.block(&[order])));
+        let mut footer = [vec![0], self.block(&meta), index].concat();
+        footer.resize(41, 0);
+        [&self.bytes[..], &footer, &version.to_le_bytes(), "🪳🪳".as_bytes()].concat()
+    }
+}
+
+/// As Pebble's sources describe them: only a plain value has a prefix, and bit 64 of a kind marks a hidden version.
+#[test]
+fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
+    let mut built = BuiltTable::default();
+    built.data(&[
+        (versioned("a", 9, 1), b"\0new".into()),
+        (versioned("a", 8, 65), vec![0xa0, 3, 1, 2]),
+        (versioned("a", 7, 65), vec![0xa1, 5, 0, 0]),
+        (versioned("b", 6, 18), b"\x80whole".into()),
+        (versioned("c", 5, 23), vec![7]),
+    ]);
+    let rows = [(0, &b"older"[..]), (1, b"..old")].map(|(number, values)| {
+        let handle = built.raw(values);
+        [number, handle[0], 0, handle[1]]
+    });
+    let values = (b"pebble.value_index".into(), [built.raw(rows.as_flattened()), vec![1, 2, 1]].concat());
+    let read = Listing::of(&built.finish(4, vec![values]), None)?;
+    let expected = [
+        line(b"a", 9, "put", b"new"),
+        line(b"a", 8, "put", b"old"),
+        line(b"a", 7, "put", b"older"),
+        line(b"b", 6, "put", b"\x80whole"),
+        line(b"c", 5, "del", b""),
+    ];
+    assert_eq!((read.lines(), read.damaged), (expected.concat(), 0));
+    Ok(())
+}
+
+/// Its index has three times the size that is kept in memory.
+#[test]
+fn a_large_index_is_read_in_parts() -> beachdb::Result<()> {
+    let (mut built, key) = (BuiltTable::default(), |it: u64| format!("{it:0200}"));
+    (0..3500).for_each(|it| built.data(&[(versioned(&key(it), it, 1), Vec::new())]));
+    let bytes = built.finish(2, Vec::new());
+    let line = |it| line(key(it).as_bytes(), it, "put", b"");
+    let read = Listing::of(&bytes, None)?;
+    assert!(read.damaged == 0 && read.lines() == (0..3500).map(line).collect::<String>());
+    let found = Listing::of(&bytes, Some(key(3000).as_bytes()))?;
+    assert_eq!((found.lines(), found.blocks.len()), (line(3000), 2));
+    Ok(())
+}
+
+#[test]
+fn what_is_not_read_is_refused_by_name() {
+    let changed = |name: &str, at: Option<usize>, byte| {
+        let mut bytes = table(name);
+        let at = at.unwrap_or(bytes.len() - 12);
+        bytes[at] = byte;
+        bytes
+    };
+    let trailer = Listing::of(&table("v5-none-none"), None).expect("a table").blocks[0].0.end - 5;
+    let range_key = vec![(b"pebble.range_key".into(), vec![0, 0])];
+    for (bytes, line, name) in [
+        (table("v2-xxhash64-bzip2"), "it", "bzip2"),
+        (changed("v5-none-none", Some(trailer), 6), "it", "Xpress"),
+        (changed("v5-none-none", Some(trailer), 0x81), "doctor it", "its program's own"),
+        (changed("v5-xxh3-lz4", None, 9), "it", "RocksDB in format 9"),
+        (BuiltTable::default().finish(5, Vec::new()), "it", "Pebble in columns"),
+        (BuiltTable::default().finish(2, range_key), "it", "a range key of Pebble"),
+        (Vec::new(), "@rocksdb/plain-table/000009.sst", "the plain format of RocksDB"),
+        (table("v5-xxh3-lz4"), "--layout it", "--layout is only for BeachDB's own"),
+        (table("v5-xxh3-lz4"), "--block 0 it", "--block is only for BeachDB's own"),
+        (table("v5-xxh3-lz4"), "at it 0", "`at` is only for BeachDB's own"),
+        (Vec::new(), "get @rocksdb/base k", "find KEY"),
+    ] {
+        let (status, _, said, _) = tool(&bytes, line);
+        assert!(status == 5 && said.contains(name) && said.lines().count() == 1, "{line}: {status} {said}");
+    }
+}
+
+/// Text and JSON of each command, for each engine, under a name that tells nothing.
+#[test]
+fn the_tool_shows_a_table_of_any_engine() {
+    let (sound, mut damaged) = (table("v5-xxh3-partitioned"), table("v5-xxh3-partitioned"));
+    damaged[20..30].fill(0);
+    let read = |name| fs::read(fixture(name)).expect("a fixture");
+    for (bytes, line, status, shown) in [
+        (&sound[..], "it", 0, "it: table of RocksDB, format 5, checksum xxh3, 9099 bytes\n"),
+        (&sound, "it", 0, "    rocksdb.column.family.name \"default\"\n"),
+        (&sound, "--entries it", 0, "    \"key/00000\"#1,PUT = \"kelp crab gull dune wave gull gull sand\"\n"),
+        (&sound, "get it key/00052", 0, ",DEL_RANGE up to \"key/000"),
+        (&sound, "get it nowhere", 1, "\"nowhere\" is not in the table; searched 0 blocks\n"),
+        (&sound, "histogram it", 0, "key sizes in bytes: 24"),
+        (&damaged, "it", 3, "block 0     DAMAGED  BT005: data block 0: checksum mismatch"),
+        (&damaged, "get it key/00000", 3, "DAMAGED BT005"),
+        (&sound[..3000], "it", 3, "it: table of LevelDB, RocksDB or Pebble, checksum xxh3"),
+        (&table("v7-none-snappy"), "it", 0, "notice BT015: it was written without checksums"),
+        (&read("pebble/000006.sst"), "it", 0, "it: table of Pebble, format 2"),
+        (&read("leveldb/small/000005.ldb"), "get it k00002", 0, "entry 2: \"k00002\"#3,PUT"),
+        (&[], "--entries @rocksdb/ingested/000008.sst", 0, "no damage"),
+        (&[], "--entries @rocksdb/families", 0, ",BLOB = "),
+        (&[], "--entries @leveldb/minecraft", 0, "  deflate, "),
+    ] {
+        let (ended, printed, said, _) = tool(bytes, line);
+        assert!(ended == status && printed.contains(shown), "{line}: {ended} {said}\n{printed}");
+        let (ended, printed, ..) = tool(bytes, &format!("--json {line}"));
+        assert_eq!(ended, status, "{line}");
+        let verb = ["get", "histogram"].into_iter().find(|it| line.starts_with(it));
+        // One object of each shape is enough.
+        let mut lines: Vec<_> = printed.lines().collect();
+        lines.sort_by_key(|it| (it.get(..12), it.matches("\":").count()));
+        lines.dedup_by_key(|it| (it.get(..12), it.matches("\":").count()));
+        assert_valid(&verb.map_or("sstDump".to_owned(), |it| format!("sstDump-{it}")), &lines.join("\n"));
+    }
+}

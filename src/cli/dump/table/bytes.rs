@@ -16,6 +16,7 @@ const LINE_SIZE: usize = 16;
 pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> Outcome {
     let (mut regions, mut unexplained) = (0, 0);
     dump.tables(paths, |dump, file, _level| {
+        super::foreign::refuse(dump, file, "--layout")?;
         let mut part = String::new();
         let mut is_sound = true;
         header(dump, file.path(), file.size()?)?;
@@ -63,6 +64,7 @@ fn region_line(region: &Region) -> String {
 pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> Outcome {
     let mut missing = 0;
     dump.tables(paths, |dump, file, _level| {
+        super::foreign::refuse(dump, file, "--block")?;
         let Some(part) = table::part(file, name)? else {
             missing += 1;
             dump.out.error(format!("no {name} found in {}", file.path().display()));
@@ -145,6 +147,7 @@ fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool
 /// Explains one byte.
 pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> Outcome {
     let file = dump.vfs.open(path, Access::Read)?;
+    super::foreign::refuse(dump, &*file, "`at`")?;
     let Some(place) = table::at(&*file, offset)? else {
         let size = file.size()?;
         let text = format!("{} has only {size} bytes, none at {offset:#x}", path.display());

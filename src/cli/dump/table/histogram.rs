@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::foreign;
 use crate::cli::{Dump, KeyFields, Outcome, TextTable, fields, plural};
 use crate::inspect::table::{Histogram, Sizes};
 
@@ -16,9 +17,11 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
     let mut counts = Histogram::default();
     let (mut entries, mut damaged) = (0, 0);
     dump.tables(paths, |dump, file, level| {
-        let totals = counts.add(file, prefix_size, &mut |found| {
+        let totals = match foreign::open(dump, file) {
+            Some(file) => foreign::count(dump, (&file, level), &mut counts, prefix_size)?,
+            None => counts.add(file, prefix_size, &mut |found| {
             dump.finding(Some(&found.clone().in_level(level)))
-        })?;
+        })?};
         entries += totals.entries;
         damaged += totals.damaged;
         if totals.damaged > 0 {

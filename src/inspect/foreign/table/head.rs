@@ -24,14 +24,15 @@ const INDEX: &str = "rocksdb.index";
 
 /// What is known of a table before its data are read.
 #[derive(Clone, Debug)]
-pub(in crate::inspect::foreign) struct ForeignHead {
-    /// Without a footer, it is what fits the blocks.
-    pub(in crate::inspect::foreign) format: ForeignFormat,
-    pub(in crate::inspect::foreign) footer: Option<ForeignFooter>,
+pub struct ForeignHead {
+    /// How it is read. Without a footer, it is what fits the blocks.
+    pub format: ForeignFormat,
+    /// None if it is lost.
+    pub footer: Option<ForeignFooter>,
     /// Empty if they are lost, and in LevelDB.
-    pub(in crate::inspect::foreign) properties: ForeignProperties,
+    pub properties: ForeignProperties,
     /// The meta index.
-    pub(in crate::inspect::foreign) meta: ForeignProperties,
+    pub meta: ForeignProperties,
     /// The data blocks, if they had to be searched for.
     pub(super) found: Option<Vec<ForeignHandle>>,
 }
@@ -53,17 +54,27 @@ impl ForeignHead {
         ForeignHead { format, footer, properties, meta, found: None }
     }
 
-    pub(in crate::inspect::foreign) fn index(&self) -> Option<ForeignHandle> {
+    /// The engine that wrote it, if footer or properties tell.
+    #[must_use]
+    pub fn engine(&self) -> Option<Dialect> {
+        (self.footer.is_some() || !self.properties.0.is_empty()).then_some(self.format.dialect)
+    }
+
+    /// The index, or its upper level.
+    #[must_use]
+    pub fn index(&self) -> Option<ForeignHandle> {
         self.footer?.index.or_else(|| self.meta.handle(INDEX))
     }
 
     /// The block of range deletions, if there is one.
-    pub(in crate::inspect::foreign) fn ranges(&self) -> Option<ForeignHandle> {
+    #[must_use]
+    pub fn ranges(&self) -> Option<ForeignHandle> {
         RANGES.iter().find_map(|name| self.meta.handle(name))
     }
 
     /// The blocks that the meta index names, but for the index, in the order of the file.
-    pub(in crate::inspect::foreign) fn meta_blocks(&self) -> Vec<(ForeignHandle, &str)> {
+    #[must_use]
+    pub fn meta_blocks(&self) -> Vec<(ForeignHandle, &str)> {
         let names = self.meta.0.keys().filter(|name| *name != INDEX);
         let mut all: Vec<_> = names.filter_map(|it| Some((self.meta.handle(it)?, &**it))).collect();
         all.sort_unstable();
@@ -71,7 +82,9 @@ impl ForeignHead {
         all
     }
 
-    pub(in crate::inspect::foreign) fn properties_block(&self) -> Option<ForeignHandle> {
+    /// The block of properties.
+    #[must_use]
+    pub fn properties_block(&self) -> Option<ForeignHandle> {
         PROPERTIES.iter().find_map(|name| self.meta.handle(name))
     }
 }

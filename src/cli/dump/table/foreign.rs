@@ -1,0 +1,273 @@
+//! `beach-sstDump` on the tables of LevelDB, RocksDB and Pebble.
+
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::print;
+use crate::cli::dump::{OpenedFile, verdict};
+use crate::cli::{ByteString, Dump, Outcome, Status, fields, finding, plural, waiting};
+use crate::format::foreign::dialect::ForeignKind;
+use crate::format::foreign::table::ForeignHandle;
+use crate::inspect::foreign::{ForeignStore, dialect_of};
+use crate::inspect::{Finding, store};
+use crate::inspect::foreign::parts::{
+    ForeignBlock, ForeignEntry, ForeignHead, ForeignItem, is_foreign_table, read_foreign_table,
+};
+use crate::inspect::table::{GetTotals, Histogram, TableTotals};
+use crate::vfs::{Access, File, Vfs};
+use crate::{Error, Level, SeqNo};
+
+impl Dump<'_> {
+    pub(in crate::cli::dump) fn is_foreign_store(&self, path: &Path) -> bool {
+        store::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
+    }
+
+    /// Opens the live tables of such a store, and tells of damage elsewhere in it.
+    pub(in crate::cli::dump) fn foreign_tables(
+        &mut self,
+        dir: &Path,
+    ) -> crate::Result<Vec<OpenedFile<Option<Level>>>> {
+        let store = waiting::while_moved(|| ForeignStore::glance(&self.vfs, dir))?;
+        for found in store.findings().iter().filter(|it| it.is_damage()) {
+            self.status = self.status.combine(Status::Damage);
+            self.out.error(found);
+            self.elsewhere.push(found.clone());
+        }
+        Ok(store.live_tables().map(|(file, level)| (Ok(Arc::clone(file)), level)).collect())
+    }
+}
+
+/// The file once more, if it is a table of another engine.
+pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {
+    dump.vfs.open(file.path(), Access::Read).ok().filter(is_foreign_table)
+}
+
+/// Refuses such a table for something that explains its bytes.
+pub(super) fn refuse(dump: &Dump<'_>, file: &dyn File, what: &str) -> Outcome<()> {
+    let Some(file) = open(dump, file) else { return Ok(()) };
+    let detail = format!(
+        "LevelDB, RocksDB or Pebble wrote it, and {what} is only for BeachDB's own; run: beach-sstDump --entries {}",
+        file.path().display()
+    );
+    Err(Error::NotOurs { path: file.path().to_owned(), expected: "table", detail }.into())
+}
+
+/// Dumps its parts.
+pub(super) fn parts(
+    dump: &mut Dump<'_>,
+    file: &Arc<dyn File>,
+    (level, with_entries): (Option<Level>, bool),
+) -> Outcome<TableTotals> {
+    let (mut progress, mut line) = (dump.out.reading_bar("read", Some(file.size()?)), Vec::new());
+    read_foreign_table(file, (None, with_entries), &mut |item| match item {
+        ForeignItem::Head(it, findings) => head(dump, &**file, it, (findings, level)),
+        ForeignItem::Block(it) => {
+            progress.set(it.handle.offset);
+            block(dump, it, level)
+        }
+        ForeignItem::Entry(it) => entry(dump, &mut line, &it, None),
+    })
+}
+
+/// Looks up a user key. No filter is asked.
+pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outcome<GetTotals> {
+    let tell = |dump: &mut Dump<'_>, findings: &[Finding]| {
+        findings.iter().try_for_each(|found| {
+            dump.finding(Some(found))?;
+            dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))
+        })
+    };
+    let totals = read_foreign_table(file, (Some(key), true), &mut |item| match item {
+        ForeignItem::Head(head, findings) => {
+            dump.out.engine = head.engine().map(|it| it.id());
+            tell(dump, findings)
+        }
+        ForeignItem::Block(ForeignBlock { position, handle, entries, findings, .. }) => {
+            if *entries > 0 {
+                let t = if position.is_some() { "block" } else { "range_deletions" };
+                dump.out.report(fields!(t, block: position, ..handle, versions: entries))?;
+                let (name, versions) = (name(*position), plural(*entries, "version"));
+                dump.out.line(format!("{name} at {:#x}, {} bytes: {versions}", handle.offset, handle.size))?;
+            }
+            tell(dump, findings)
+        }
+        ForeignItem::Entry(it) => entry(dump, &mut Vec::new(), &it, Some(it.position)),
+    })?;
+    let TableTotals { entries: versions, blocks, damaged, .. } = totals;
+    Ok(GetTotals { versions, blocks, damaged, false_positive: false })
+}
+
+/// Counts its entries.
+pub(super) fn count(
+    dump: &mut Dump<'_>,
+    (file, level): (&Arc<dyn File>, Option<Level>),
+    counts: &mut Histogram,
+    prefix_size: usize,
+) -> Outcome<TableTotals> {
+    read_foreign_table(file, (None, true), &mut |item| match item {
+        ForeignItem::Head(_, findings) => report(dump, findings, level),
+        ForeignItem::Block(block) => {
+            if block.position.is_some() && block.entries > 0 {
+                counts.blocks.add(block.entries);
+            }
+            report(dump, &block.findings, level)
+        }
+        ForeignItem::Entry(entry) => {
+            counts.keys.add(entry.key.len() as u64);
+            if !entry.is_tombstone() {
+                counts.values.add(entry.value.len() as u64);
+            }
+            let prefix = &entry.key[..prefix_size.min(entry.key.len())];
+            counts.count(&crate::Key::stored(prefix), 1);
+            Ok(())
+        }
+    })
+}
+
+fn report(dump: &mut Dump<'_>, findings: &[Finding], level: Option<Level>) -> Outcome<()> {
+    findings.iter().try_for_each(|found| dump.finding(Some(&found.clone().in_level(level))))
+}
+
+fn head(
+    dump: &mut Dump<'_>,
+    file: &dyn File,
+    head: &ForeignHead,
+    (findings, level): (&[Finding], Option<Level>),
+) -> Outcome<()> {
+    let (path, size, checksum) = (file.path(), file.size()?, head.format.checksum.kind);
+    let (engine, version) = (head.engine(), head.footer.map(|it| it.format.version));
+    dump.out.engine = engine.map(|it| it.id());
+    dump.out.report(fields!(
+        "header",
+        path: ByteString::of(path),
+        kind: "table",
+        size,
+        footer_offset: head.footer.map(|it| it.offset),
+        format_version: version,
+        engine: dump.out.engine,
+        checksum,
+    ))?;
+    let engine = engine.map_or("LevelDB, RocksDB or Pebble", |it| it.name());
+    let version = version.map_or(String::new(), |it| format!(", format {it}"));
+    dump.out.line(format!("{}: table of {engine}{version}, checksum {checksum}, {size} bytes", path.display()))?;
+    let mut parts = head.meta_blocks();
+    parts.retain(|it| Some(it.0) != head.ranges());
+    parts.extend(head.index().map(|it| (it, "index")));
+    if let Some(footer) = head.footer {
+        let own = ForeignHandle { offset: footer.offset, size: size - footer.offset };
+        parts.extend([(footer.meta, "meta index"), (own, "footer")]);
+    }
+    parts.sort_unstable();
+    for (handle, name) in parts.into_iter().rev() {
+        let is_damaged = findings.iter().any(|it| it.offset == Some(handle.offset));
+        dump.out.report(fields!("meta", name, ..handle))?;
+        dump.out.line(place(handle, name, is_damaged))?;
+        if Some(handle) == head.properties_block() {
+            properties(dump, head)?;
+        }
+    }
+    for found in findings {
+        let offset = found.offset.map_or(String::new(), |it| format!("{it:#010x} "));
+        dump.out.line(format!("{offset}{}{}", verdict(found), print::keys(dump, found)))?;
+    }
+    if head.properties.ingested() == Some(0) && head.properties.family().is_none() {
+        dump.out.hint("it was made to be ingested: in a store, the manifest says what its sequence number 0 stands for");
+    }
+    report(dump, findings, level)
+}
+
+fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> Outcome<()> {
+    for (name, value) in &head.properties.0 {
+        let number = head.properties.number(name);
+        dump.out.report(fields!("property", name, number, value: number.is_none().then_some(ByteString(value))))?;
+        let value = number.map_or_else(|| format!("\"{}\"", value.escape_ascii()), |it| it.to_string());
+        dump.out.line(format!("    {name} {value}"))?;
+    }
+    Ok(())
+}
+
+fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> Outcome<()> {
+    let ForeignBlock { position, handle, packing, entries, bounds, findings } = block;
+    dump.out.report(fields!(
+        t: if position.is_some() { "block" } else { "range_deletions" },
+        block: position,
+        ..handle,
+        compression: packing.map(|it| it.0),
+        content_size: packing.map(|it| it.1),
+        entries: bounds.as_ref().map(|_| entries),
+        first: bounds.as_ref().map(|it| ByteString(&it[0].0)),
+        last: bounds.as_ref().map(|it| ByteString(&it[1].0)),
+        ..damage: finding::damage(findings.first()),
+    ))?;
+    let mut about: Vec<_> = packing.iter().map(|(it, size)| format!("{it}, {size} bytes of content")).collect();
+    if let Some(bounds) = bounds {
+        let [first, last] = bounds.each_ref().map(|(key, seqno, kind)| {
+            let mut line = Vec::new();
+            version_into(dump, &mut line, (key, *seqno, *kind));
+            String::from_utf8_lossy(&line).into_owned()
+        });
+        about.push(format!("{}, {first} .. {last}", plural(*entries, "entry")));
+    }
+    let mut line = place(*handle, &name(*position), !findings.is_empty());
+    line.extend((!about.is_empty()).then(|| format!("  {}", about.join(", "))));
+    for found in findings {
+        let keys = if bounds.is_none() { print::keys(dump, found) } else { String::new() };
+        line += &format!("  {}: {}{keys}", found.code, found.detail());
+    }
+    dump.out.line(line)?;
+    report(dump, findings, level)
+}
+
+/// Prints an entry, with `line` as its buffer; with its position, as a version that was looked up.
+fn entry(
+    dump: &mut Dump<'_>,
+    line: &mut Vec<u8>,
+    entry: &ForeignEntry<'_>,
+    position: Option<u64>,
+) -> Outcome<()> {
+    let ForeignEntry { key, seqno, kind, .. } = *entry;
+    let value = (!entry.is_tombstone()).then_some(entry.value);
+    let to = (kind == ForeignKind::RangeDeletion).then_some(entry.value);
+    if dump.out.is_json() {
+        return dump.out.report(fields!(
+            t: if position.is_some() { "version" } else { "entry" },
+            entry: position,
+            key: ByteString(key),
+            seqno,
+            kind: kind.id(),
+            value: value.map(ByteString),
+            to: to.map(ByteString),
+        ));
+    }
+    line.clear();
+    line.extend_from_slice(b"    ");
+    line.extend(position.map_or(String::new(), |it| format!("entry {it}: ")).bytes());
+    version_into(dump, line, (key, seqno, kind));
+    if let Some(value) = value {
+        line.extend_from_slice(b" = \"");
+        dump.out.value_into(line, value);
+        line.push(b'"');
+    }
+    line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
+    line.push(b'\n');
+    dump.out.bytes(line)
+}
+
+/// Appends `"bar"#14,DEL`.
+fn version_into(dump: &Dump<'_>, line: &mut Vec<u8>, (key, seqno, kind): (&[u8], SeqNo, ForeignKind)) {
+    line.push(b'"');
+    dump.out.user_key_into(line, key);
+    // Writing to memory cannot fail.
+    let _ = write!(line, "\"#{seqno},");
+    line.extend(kind.id().bytes().map(|it| it.to_ascii_uppercase()));
+}
+
+fn name(position: Option<u64>) -> String {
+    position.map_or("range deletions".to_owned(), |it| format!("block {it}"))
+}
+
+fn place(handle: ForeignHandle, name: &str, is_damaged: bool) -> String {
+    let verdict = if is_damaged { "DAMAGED" } else { "ok" };
+    format!("{:#010x} {:>8} {name:<11} {verdict}", handle.offset, handle.size)
+}
