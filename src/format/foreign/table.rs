@@ -106,12 +106,13 @@ impl ForeignFooter {
         let bytes = &end[end.len().checked_sub(length as usize).ok_or(Malformed)?..];
         let version = if is_short { Some(0) } else { ByteReader::new(&bytes[41..]).u32() };
         match (dialect, version.ok_or(Malformed)?) {
-            (Dialect::Pebble, version @ 5..) => {
+            (Dialect::Pebble, version @ 5..=255) => {
                 Err(Unknown(format!("a table of Pebble in columns (format {version})")))
             }
-            (Dialect::RocksDb, version @ 8..) => {
+            (Dialect::RocksDb, version @ 8..=255) => {
                 Err(Unknown(format!("a table of RocksDB in format {version}")))
             }
+            (_, 256..) => Err(Malformed),
             (_, version) => {
                 let format = ForeignFormat { dialect, version, ..ForeignFormat::LEVELDB };
                 let offset = size.checked_sub(length);

@@ -105,7 +105,11 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
             _ => 0xc908_af86,
         };
         let lines = all.lines();
-        assert_eq!((crc32fast::hash(lines.as_bytes()), all.damaged), (digest, 0), "{name}");
+        // RocksDB's list leaves out what the range deletions cover.
+        let is_covered = |line: &&str| *name < *"v6" && ("key/00050".."key/00070").contains(line);
+        let (covered, listed): (String, String) = lines.split_inclusive('\n').partition(is_covered);
+        assert_eq!((crc32fast::hash(listed.as_bytes()), all.damaged), (digest, 0), "{name}");
+        assert_eq!(covered.lines().count(), if *name < *"v6" { 20 } else { 0 }, "{name}");
         assert!(all.ranges[0].starts_with("key/00050..key/000"), "{name}: {:?}", all.ranges);
         for (_, block) in &all.blocks {
             let key = block.split(' ').next().expect("a key");
@@ -305,7 +309,7 @@ fn the_tool_shows_a_table_of_any_engine() {
         (&sound, "--entries it", 0, "    \"key/00000\"#1,PUT = \"kelp crab gull dune wave gull gull sand\"\n"),
         (&sound, "get it key/00052", 0, ",DEL_RANGE up to \"key/000"),
         (&sound, "get it nowhere", 1, "\"nowhere\" is not in the table; searched 0 blocks\n"),
-        (&sound, "histogram it", 0, "key sizes in bytes: 24"),
+        (&sound, "histogram it", 0, "key sizes in bytes: 261 counted"),
         (&damaged, "it", 3, "block 0     DAMAGED  BT005: data block 0: checksum mismatch"),
         (&damaged, "get it key/00000", 3, "DAMAGED BT005"),
         (&sound[..3000], "it", 3, "it: table of LevelDB, RocksDB or Pebble, checksum xxh3"),

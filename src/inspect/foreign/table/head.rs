@@ -142,14 +142,13 @@ impl ForeignTable {
     /// Reads meta index and properties, and returns whether that says all that a read needs.
     fn read_meta(&self, head: &mut ForeignHead, notes: &mut ForeignNotes) -> Result<bool> {
         let Some(footer) = head.footer else { return Ok(false) };
-        let (mut blocks, part) = (ForeignBlocks::new(head.format), "meta index");
-        // That of LevelDB names only filters.
-        let is_plain = head.format.dialect == Dialect::LevelDb
-            && self.dialect.is_none_or(|it| it == Dialect::LevelDb);
-        let part = (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, part);
+        let mut blocks = ForeignBlocks::new(head.format);
+        // That of LevelDB names only filters. A table on its own may be an early one of RocksDB.
+        let is_plain = head.format.dialect == Dialect::LevelDb;
+        let part = (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
         match blocks.decoded((self, footer.meta), part, ForeignProperties::decode, notes)? {
             Some(meta) => head.meta = meta,
-            None => return Ok(is_plain),
+            None => return Ok(is_plain && self.dialect == Some(Dialect::LevelDb)),
         }
         let Some(handle) = head.properties_block() else { return Ok(head.index().is_some()) };
         let late = blocks.raw(self, handle)?.and_then(|sealed| {

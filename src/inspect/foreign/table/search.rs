@@ -23,6 +23,8 @@ const WINDOW_SIZE: u64 = 64 << 20;
 /// After damage: the largest block that is looked for, and how many bytes are summed up before giving up.
 const GUESSED_SIZE_MAX: usize = 256 << 10;
 const GUESSED_MAX: usize = 1 << 30;
+/// Blocks up to this size are tried first for the kind of checksum.
+const USUAL_SIZE_MAX: usize = 20 << 10;
 
 const TRAILER: usize = TRAILER_SIZE as usize;
 const KINDS: [ChecksumKind; 4] =
@@ -46,7 +48,8 @@ impl ForeignTable {
     pub(in crate::inspect::foreign) fn begins_with_block(&self) -> Result<bool> {
         let bytes = read(&*self.file.file, 0, self.size.min(2 * GUESSED_SIZE_MAX as u64))?;
         let mut search = BlockSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
-        Ok(search.checksum_at(&bytes, 0, None).is_some())
+        let mut sizes = [USUAL_SIZE_MAX, bytes.len()].into_iter();
+        Ok(sizes.any(|size_max| search.checksum_at(&bytes, (0, size_max), None).is_some()))
     }
 
     /// Completes `head` with the blocks that are found before `end`.
@@ -61,11 +64,9 @@ impl ForeignTable {
         // Unless it has led to an intact block, the footer may be what is damaged.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
-            let likely = head.footer.map(|_| checksum);
-            let mut starts = (0..bytes.len()).filter(|at| *at == 0 || may_begin(&bytes, *at));
-            checksum =
-                starts.find_map(|at| search.checksum_at(&bytes, at, likely)).unwrap_or(checksum);
-            search.guessed = 0;
+            let found = search.checksum(&bytes, head.footer.map(|_| checksum));
+            search.guessed = if found.is_some() { 0 } else { GUESSED_MAX };
+            checksum = found.unwrap_or(checksum);
         }
         let mut gaps = Vec::new();
         let (mut at, mut done) = (0, 0);
@@ -92,10 +93,14 @@ impl ForeignTable {
                 None => search.data.extend((!search.is_past_data).then_some(handle)),
             }
             (at, done) = (handle.end(), handle.end());
+            // Damage in many places of a large table does not end the search.
+            search.guessed = search.guessed.saturating_sub(size * 64);
         }
         let footer = if end == self.size { FOOTER_SIZE_MAX } else { 0 };
         gaps.extend((end - done > footer).then_some(done..end));
-        let found = self.finding(Code::BlockDamaged, "no intact block is here");
+        let is_unknown = done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
+        let guess = if is_unknown { ": it is destroyed, of an unknown format, or encrypted" } else { "" };
+        let found = self.finding(Code::BlockDamaged, format!("no intact block is here{guess}"));
         notes.findings.extend(gaps.iter().map(|it| found.clone().at(it.start, it.end - it.start)));
         head.format = ForeignFormat { checksum, ..search.formats[0] };
         let is_pebble =
@@ -139,42 +144,34 @@ impl BlockSearch {
         }
     }
 
-    /// The checksum by which a block begins at `at`.
+    /// The checksum by which a block is intact: the first, or one of a usual size, or any.
+    fn checksum(&mut self, bytes: &[u8], likely: Option<BlockChecksum>) -> Option<BlockChecksum> {
+        let passes = [(1, USUAL_SIZE_MAX), (1, bytes.len()), (bytes.len(), USUAL_SIZE_MAX), (bytes.len(), GUESSED_SIZE_MAX)];
+        passes.into_iter().find_map(|(starts, size_max)| {
+            self.guessed = if size_max == USUAL_SIZE_MAX { GUESSED_MAX / 4 * 3 } else { 0 };
+            let mut starts = (0..starts).filter(|at| *at == 0 || may_begin(bytes, *at));
+            starts.find_map(|at| self.checksum_at(bytes, (at, size_max), likely))
+        })
+    }
+
+    /// The checksum by which a block of at most `size_max` bytes begins at `at`.
     fn checksum_at(
         &mut self,
         bytes: &[u8],
-        at: usize,
+        (at, size_max): (usize, usize),
         likely: Option<BlockChecksum>,
     ) -> Option<BlockChecksum> {
-        let from = |at: usize| &bytes[at..bytes.len().min(at + GUESSED_SIZE_MAX)];
-        let (rest, offset) = (if at == 0 { bytes } else { from(at) }, at as u64);
-        let plain = KINDS.map(|kind| BlockChecksum { kind, context: 0 });
-        for rest in [&rest[..rest.len().min(16 << 10)], rest]
-            .into_iter()
-            .take(if rest.len() > 16 << 10 { 2 } else { 1 })
-        {
-            if self.guessed >= GUESSED_MAX {
-                return None;
-            }
-            let mut all = likely.into_iter().chain(plain);
-            if let Some(found) = all.find(|it| self.block_size(*it, rest, offset).is_some()) {
-                return Some(found);
-            }
-            for size in checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true) {
-                let (sealed, next) = (&rest[..size + TRAILER], at + size + TRAILER);
-                if !self.has_entries(sealed) {
-                    continue;
-                }
-                let kinds = KINDS.into_iter().chain([ChecksumKind::None]);
+        let from = |at: usize| &bytes[at..bytes.len().min(at + size_max)];
+        let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < GUESSED_MAX)?, at as u64);
+        let mut plain = likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
+        plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
+            checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(|size| {
+                let sealed = Some(&rest[..size + TRAILER]).filter(|it| self.has_entries(it))?;
+                let (kinds, next) = (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                 let mut all = kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
-                if let Some(found) =
-                    all.find(|it| self.block_size(*it, from(next), next as u64).is_some())
-                {
-                    return Some(found);
-                }
-            }
-        }
-        None
+                all.find(|it| self.block_size(*it, from(next), next as u64).is_some())
+            })
+        })
     }
 
     /// The size of the intact block that these bytes begin with.

@@ -184,7 +184,7 @@ impl ForeignWalk {
                 }
                 Ok(()) => {}
                 Err(EntryFault::Refused(what)) => {
-                    drop(known::<()>(&*self.table.file.file, Err(what))?)
+                    known::<()>(&*self.table.file.file, Err(what))?;
                 }
                 Err(EntryFault::Invalid(code, what)) => {
                     notes.findings.push(self.index.finding(&self.table, code, what));
