@@ -43,10 +43,17 @@ impl Dump<'_> {
             Err(error) => return self.failed(error).map(|()| true),
         };
         let is_wanted = |it: &&ForeignJournal| it.source.is_log == (kind == FileKind::Wal);
-        if let [other] = &all.files[..] && !is_wanted(&other) && other.file.path() == path {
-            let (what, tool) =
-                if other.source.is_log { ("log", "beach-walDump") } else { ("manifest", "beach-manifest") };
-            let detail = format!("it is a {what} of {}; run: {tool} {}", engines(other), path.display());
+        if let [other] = &all.files[..]
+            && !is_wanted(&other)
+            && other.file.path() == path
+        {
+            let (what, tool) = if other.source.is_log {
+                ("log", "beach-walDump")
+            } else {
+                ("manifest", "beach-manifest")
+            };
+            let detail =
+                format!("it is a {what} of {}; run: {tool} {}", engines(other), path.display());
             let error = Error::NotOurs { path: path.to_owned(), expected: kind.name(), detail };
             return self.failed(error).map(|()| true);
         }
@@ -54,7 +61,9 @@ impl Dump<'_> {
         // A file that is dumped shows its own damage.
         let is_elsewhere = |found: &&Finding| wanted().all(|it| it.file.path() != found.path);
         let lost = all.lost_logs.iter().filter(|_| kind == FileKind::Wal);
-        for found in all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost) {
+        for found in
+            all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost)
+        {
             self.status = self.status.combine(Status::Damage);
             self.out.error(found);
             self.finding(Some(found))?;
@@ -72,25 +81,35 @@ impl Dump<'_> {
 
     /// Prints the first line about a file, and returns its size.
     pub(super) fn journal_header(&mut self, journal: &ForeignJournal) -> Outcome<u64> {
-        let (path, size, number) = (journal.file.path(), journal.file.size()?, journal.source.number);
+        let (path, size, number) =
+            (journal.file.path(), journal.file.size()?, journal.source.number);
         let kind = if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest };
         let ids: Vec<_> = journal.engines.iter().copied().map(Dialect::id).collect();
         let old = (!journal.is_live).then_some(true);
-        self.out.report(fields!("header", path: ByteString::of(path), kind, size, number, engines: ids, old))?;
+        self.out.report(
+            fields!("header", path: ByteString::of(path), kind, size, number, engines: ids, old),
+        )?;
         let number = number.map_or(String::new(), |number| format!(" {number}"));
         let (path, old) = (path.display(), old.map_or("", |_| "old "));
-        self.out.line(format!("{path}: {old}{kind}{number} of {}, {size} bytes", engines(journal)))?;
+        self.out
+            .line(format!("{path}: {old}{kind}{number} of {}, {size} bytes", engines(journal)))?;
         Ok(size)
     }
 
     /// Prints and counts a part that is no record.
-    pub(super) fn between_records(&mut self, part: &ForeignPart<'_>, totals: &mut LogTotals) -> Outcome<()> {
+    pub(super) fn between_records(
+        &mut self,
+        part: &ForeignPart<'_>,
+        totals: &mut LogTotals,
+    ) -> Outcome<()> {
         match *part {
             ForeignPart::Hole(ref hole) => self.counted_hole(hole, totals),
             ForeignPart::Unused(offset, size) => self.unused(offset, size),
             ForeignPart::Remains(offset, size, log) => {
                 self.out.report(fields!("remains", offset, size, log))?;
-                let what = log.map_or("an earlier use of the file, or a crash".to_owned(), |log| format!("log {log}, which had this file before"));
+                let what = log.map_or("an earlier use of the file, or a crash".to_owned(), |log| {
+                    format!("log {log}, which had this file before")
+                });
                 self.out.line(format!("{offset:#010x} {size:>8} left by {what}"))
             }
             ForeignPart::Record(_) | ForeignPart::Remark(..) => Ok(()),

@@ -258,29 +258,29 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> Outcome {
             is_found = args.at.is_some();
             continue;
         }
-    dump.all(
-        std::slice::from_ref(path),
-        |live| {
-            let current = live.manifest.map(|path| (path, live.manifest_expect));
-            let Some((path, _)) = current.as_ref().filter(|_| whole) else {
-                return current.into_iter().collect();
-            };
-            let dir = path.parent().unwrap_or(Path::new("."));
-            match ManifestHistory::of_store(&crate::vfs::os::OsVfs, dir) {
-                Ok(history) => {
-                    let links = history.links.into_iter();
-                    links.map(|link| (link.file.path().to_owned(), link.expect)).collect()
+        dump.all(
+            std::slice::from_ref(path),
+            |live| {
+                let current = live.manifest.map(|path| (path, live.manifest_expect));
+                let Some((path, _)) = current.as_ref().filter(|_| whole) else {
+                    return current.into_iter().collect();
+                };
+                let dir = path.parent().unwrap_or(Path::new("."));
+                match ManifestHistory::of_store(&crate::vfs::os::OsVfs, dir) {
+                    Ok(history) => {
+                        let links = history.links.into_iter();
+                        links.map(|link| (link.file.path().to_owned(), link.expect)).collect()
+                    }
+                    Err(_) => current.into_iter().collect(),
                 }
-                Err(_) => current.into_iter().collect(),
-            }
-        },
-        |dump, file, expect| {
-            if is_found {
-                return Ok(true);
-            }
-            one(dump, file, &expect, args.at, &mut counts, &mut is_found)
-        },
-    )?;
+            },
+            |dump, file, expect| {
+                if is_found {
+                    return Ok(true);
+                }
+                one(dump, file, &expect, args.at, &mut counts, &mut is_found)
+            },
+        )?;
     }
     if let Some(at) = args.at.filter(|_| !is_found && !dump.is_cut) {
         dump.out.finish()?;

@@ -8,9 +8,9 @@ mod window;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::cli::dump::{journal, parse_offset};
 use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::dump::wal::window::LogWindow;
+use crate::cli::dump::{journal, parse_offset};
 use crate::cli::{ByteString, CommandError, Common, Dump, Outcome, Output, Status, fields, plural};
 use crate::inspect::FileKind;
 use crate::inspect::frames::{self, Expect};
@@ -100,9 +100,9 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
             return salvage(bad, good.as_deref().filter(|_| !dry_run), out);
         }
         Some(WalVerb::At { file, offset }) => {
- journal::refuse(file, "explaining a byte")?;
- return at(file, *offset, out);
-}
+            journal::refuse(file, "explaining a byte")?;
+            return at(file, *offset, out);
+        }
         None => {}
     }
     let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;

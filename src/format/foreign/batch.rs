@@ -119,13 +119,18 @@ impl<'a> ForeignBatch<'a> {
 
     fn op(&mut self, byte: u8) -> Result<ForeignOp<'a>, Undecodable> {
         let ForeignBatch { dialect, reader, is_prepared, .. } = self;
-        let (family, byte) = match WITH_FAMILY.iter().find(|it| (*dialect, byte) == (RocksDb, it.0)) {
+        let (family, byte) = match WITH_FAMILY.iter().find(|it| (*dialect, byte) == (RocksDb, it.0))
+        {
             Some((_, plain)) => (family(reader)?, *plain),
             None => (0, byte),
         };
         let kind = match (*dialect, byte, dialect.kind(byte)) {
-            (LevelDb, 2.., _) => Err(Unknown(format!("an operation of RocksDB or Pebble (type {byte})"))),
-            (Pebble, 22 | 26, _) => Err(Unknown("a table that Pebble ingested through its log".into())),
+            (LevelDb, 2.., _) => {
+                Err(Unknown(format!("an operation of RocksDB or Pebble (type {byte})")))
+            }
+            (Pebble, 22 | 26, _) => {
+                Err(Unknown("a table that Pebble ingested through its log".into()))
+            }
             (Pebble, 24, _) => Err(Unknown("a range that Pebble cut out of its tables".into())),
             (_, _, Err(Malformed)) => Err(Unknown(format!("an operation of type {byte}"))),
             (_, _, kind) => kind,

@@ -77,7 +77,12 @@ impl ForeignEdit {
         Ok(edit)
     }
 
-    fn read(&mut self, dialect: Dialect, tag: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
+    fn read(
+        &mut self,
+        dialect: Dialect,
+        tag: u64,
+        reader: &mut ByteReader<'_>,
+    ) -> Result<(), Undecodable> {
         match (dialect, tag) {
             (_, 1) => self.comparator = Some(name(reader)?),
             (_, 2) => self.log = Some(number(reader)?),
@@ -89,7 +94,9 @@ impl ForeignEdit {
                 self.table(dialect, tag, reader)?;
             }
             (_, 9) => self.previous_log = Some(number(reader)?),
-            (LevelDb, _) => return Err(Unknown(format!("an edit of RocksDB or Pebble (tag {tag})"))),
+            (LevelDb, _) => {
+                return Err(Unknown(format!("an edit of RocksDB or Pebble (tag {tag})")));
+            }
             (Pebble, 10) => {
                 // Where a range was cut out: two keys and two numbers. The tables that this changed are named as well.
                 sized(reader).and_then(|_| sized(reader))?;
@@ -98,7 +105,9 @@ impl ForeignEdit {
             }
             (Pebble, 105 | 106) => return Err(Unknown(VIRTUAL.into())),
             (Pebble, 107 | 108) => return Err(Unknown(BLOBS.into())),
-            (Pebble, 11) => self.other_tags.push(level(reader).and_then(|_| number(reader)).and(Ok(tag))?),
+            (Pebble, 11) => {
+                self.other_tags.push(level(reader).and_then(|_| number(reader)).and(Ok(tag))?)
+            }
             (RocksDb, 10) => self.log_to_keep = Some(number(reader)?),
             (RocksDb, 200) => self.family = family(reader)?,
             (RocksDb, 201) => self.family_added = Some(name(reader)?),
@@ -110,31 +119,53 @@ impl ForeignEdit {
             (RocksDb, 8193) => self.id = Some(name(reader)?),
             (RocksDb, 8196) => self.logs_tracked.push(tracked_log(reader)?),
             (RocksDb, 8197) => self.logs_tracked_from = Some(number(reader)?),
-            (RocksDb, 8199 | 8200) => self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?))?,
-            (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => self.other_tags.push(sized(reader).and(Ok(tag))?),
+            (RocksDb, 8199 | 8200) => {
+                self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?))?
+            }
+            (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => {
+                self.other_tags.push(sized(reader).and(Ok(tag))?)
+            }
             _ => return Err(Unknown(format!("an edit with tag {tag}"))),
         }
         Ok(())
     }
 
-    fn table(&mut self, dialect: Dialect, tag: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
+    fn table(
+        &mut self,
+        dialect: Dialect,
+        tag: u64,
+        reader: &mut ByteReader<'_>,
+    ) -> Result<(), Undecodable> {
         let place = (level(reader)?, number(reader)?);
         let path = if tag == 102 { number(reader)? } else { 0 };
         let (size, has_range_keys) = (number(reader)?, tag == 104);
         let has_four_keys = has_range_keys && reader.u8().ok_or(Malformed)? & 1 == 1;
         let mut key = || split_key(sized(reader)?).ok_or(Malformed);
         let (first, last) = (key()?, key()?);
-        let (keys, is_end_excluded) = ((first.0.to_vec(), last.0.to_vec()), last.1.0 | 0xff == u64::MAX);
+        let (keys, is_end_excluded) =
+            ((first.0.to_vec(), last.0.to_vec()), last.1.0 | 0xff == u64::MAX);
         if has_four_keys {
             key().and_then(|_| key())?;
         }
         let seqnos = if tag == 7 { None } else { Some((number(reader)?, number(reader)?)) };
-        let mut table = NamedTable { size, keys, is_end_excluded, seqnos, path, has_range_keys, ..NamedTable::default() };
-        while tag >= 103 && let field @ (0 | 2..) = number(reader)? {
+        let mut table = NamedTable {
+            size,
+            keys,
+            is_end_excluded,
+            seqnos,
+            path,
+            has_range_keys,
+            ..NamedTable::default()
+        };
+        while tag >= 103
+            && let field @ (0 | 2..) = number(reader)?
+        {
             let mut content = || sized(reader).map(ByteReader::new);
             match (dialect, field) {
                 (RocksDb, 3) => self.log_to_keep = Some(content()?.u64().ok_or(Malformed)?),
-                (RocksDb, 4) => table.oldest_blob = Some(number(&mut content()?)?).filter(|it| *it > 0),
+                (RocksDb, 4) => {
+                    table.oldest_blob = Some(number(&mut content()?)?).filter(|it| *it > 0)
+                }
                 (RocksDb, 16) => table.lacks_times = content()?.u8() == Some(0),
                 (RocksDb, 65) => table.path = number(&mut content()?)?,
                 (Pebble, 66..=68 | 71) => return Err(Unknown(VIRTUAL.into())),
@@ -314,7 +345,9 @@ impl ForeignState {
             (Some(name), false) if !is_known => {
                 self.families.insert(number, ForeignFamily { name, ..ForeignFamily::default() });
             }
-            (None, true) if number > 0 => return self.families.remove(&number).map(drop).ok_or(Malformed),
+            (None, true) if number > 0 => {
+                return self.families.remove(&number).map(drop).ok_or(Malformed);
+            }
             _ => return Err(Malformed),
         }
         self.families.get_mut(&number).ok_or(Malformed)?.add(edit);

@@ -152,12 +152,14 @@ pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let mut flips: Vec<_> = (4..7).flat_map(|byte| (0..8).map(move |bit| (byte, bit))).collect();
     flips.extend(headers(kind).iter().filter_map(|header| {
         let summed = bytes.get(6..header + usize::from(u16::from_le_bytes([low, high])))?;
-        let (byte, bit) = ForeignFormat::LEVELDB.checksum.flipped_bit(&[summed, &sum].concat(), 0, &mut 0)?;
+        let (byte, bit) =
+            ForeignFormat::LEVELDB.checksum.flipped_bit(&[summed, &sum].concat(), 0, &mut 0)?;
         Some((byte.checked_sub(summed.len()).unwrap_or(byte + 6), bit))
     }));
     flips.into_iter().find(|&(byte, bit)| {
         bytes[byte] ^= 1 << bit;
-        let fits = matches!(piece(bytes), RecordPiece::Intact { role, .. } if role != PieceRole::End);
+        let fits =
+            matches!(piece(bytes), RecordPiece::Intact { role, .. } if role != PieceRole::End);
         bytes[byte] ^= u8::from(!fits) << bit;
         fits
     })

@@ -207,7 +207,12 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                     && let Some((byte, bit)) = record::mend(rest)
                     && let RecordPiece::Intact { role, header, log, data } = record::piece(rest)
                 {
-                    self.piece(offset, (role, header, log), data, Some((offset + byte as u64, bit)))?;
+                    self.piece(
+                        offset,
+                        (role, header, log),
+                        data,
+                        Some((offset + byte as u64, bit)),
+                    )?;
                     (at, is_due) = (at + header + data.len(), true);
                     continue;
                 }
@@ -228,7 +233,9 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             _ if is_cut => WalkDoubt::Cut,
             // An older log would have left more than this piece, and a piece at the start of every block.
             Some(end) if end == self.size => WalkDoubt::Damage,
-            None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => WalkDoubt::Damage,
+            None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => {
+                WalkDoubt::Damage
+            }
             _ => WalkDoubt::Invalid,
         };
         if end.is_some() || doubt == WalkDoubt::Damage {
@@ -244,7 +251,11 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         data: &[u8],
         flipped: Option<(u64, u8)>,
     ) -> Result<(), E> {
-        let part = if let PieceRole::Part { is_first, is_last } = role { Some((is_first, is_last)) } else { None };
+        let part = if let PieceRole::Part { is_first, is_last } = role {
+            Some((is_first, is_last))
+        } else {
+            None
+        };
         if self.source.dialect == Dialect::LevelDb && (part.is_none() || log.is_some()) {
             return self.refuse("a record of RocksDB or Pebble".into());
         }
@@ -265,7 +276,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         }
         let (is_first, is_last) = part.unwrap_or((true, true));
         // Early versions of LevelDB left an empty first piece before a record.
-        let is_lost = if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
+        let is_lost =
+            if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
         if is_lost || !follows || at.doubt > WalkDoubt::None && is_first {
             (at.doubt, at.begun) = (WalkDoubt::Damage, None);
             at.is_skipped |= self.source.dialect != Dialect::LevelDb;
@@ -299,11 +311,13 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let is_first = !std::mem::replace(&mut at.has_record, true);
         (at.done, at.older) = (at.used, None);
         let log = at.log.filter(|_| at.header > HEADER_SIZE);
-        let record = ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
+        let record =
+            ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
         match role {
             PieceRole::Part { .. } => {
                 // The piece that names the compression may be lost.
-                let may_be_packed = is_first && is_after_damage && source.dialect == Dialect::RocksDb;
+                let may_be_packed =
+                    is_first && is_after_damage && source.dialect == Dialect::RocksDb;
                 let is_unpacked = (at.is_packed || may_be_packed)
                     && at.unpacker.zstd(record.bytes, &mut at.unpacked).is_some();
                 at.is_packed |= is_unpacked;
@@ -315,8 +329,12 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                 };
                 return visit(ForeignPart::Record(ForeignRecord { bytes, ..record }));
             }
-            PieceRole::Compression => at.is_packed = known(*file, record::is_packed(record.bytes))?.unwrap_or(true),
-            PieceRole::Unknown(kind @ ..128) => return self.refuse(format!("a record of type {kind}")),
+            PieceRole::Compression => {
+                at.is_packed = known(*file, record::is_packed(record.bytes))?.unwrap_or(true)
+            }
+            PieceRole::Unknown(kind @ ..128) => {
+                return self.refuse(format!("a record of type {kind}"));
+            }
             _ => {}
         }
         visit(ForeignPart::Remark(role, record))
@@ -329,7 +347,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             _ => (own.clamp(done, used), doubt == WalkDoubt::Damage),
         };
         if own > done {
-            self.report(if is_damaged { HoleClass::Hole } else { HoleClass::TornTail }, (done, own))?;
+            self.report(
+                if is_damaged { HoleClass::Hole } else { HoleClass::TornTail },
+                (done, own),
+            )?;
         }
         if used > own {
             (self.visit)(ForeignPart::Remains(own, used - own, older))?;
@@ -345,7 +366,12 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         (self.visit)(ForeignPart::Hole(hole))
     }
 
-    fn hole(&self, class: HoleClass, (offset, end): (u64, u64), flipped: Option<(u64, u8)>) -> Hole {
+    fn hole(
+        &self,
+        class: HoleClass,
+        (offset, end): (u64, u64),
+        flipped: Option<(u64, u8)>,
+    ) -> Hole {
         let (codes, what) = match class {
             HoleClass::FlippedBit => ([Code::ManifestFlip, Code::LogFlip], "checksum mismatch"),
             HoleClass::TornTail => {

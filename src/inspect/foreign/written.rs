@@ -83,16 +83,21 @@ impl ForeignJournals {
             let path = dir.join(name);
             let known = match ForeignName::of(name) {
                 _ if store::is_dir(vfs, &path) => continue,
-                ForeignName::Log(number) => Some((RecordFile::log(dialect, number), !old.contains(&number))),
-                ForeignName::Manifest => {
-                    Some((RecordFile::manifest(dialect), manifest.as_ref().is_none_or(|it| *it == path)))
+                ForeignName::Log(number) => {
+                    Some((RecordFile::log(dialect, number), !old.contains(&number)))
                 }
+                ForeignName::Manifest => Some((
+                    RecordFile::manifest(dialect),
+                    manifest.as_ref().is_none_or(|it| *it == path),
+                )),
                 ForeignName::Random => None,
                 _ => continue,
             };
             let Some(file) = open_if_there(vfs, &path)? else { continue };
             files.extend(match known {
-                Some((source, is_live)) => Some(ForeignJournal { file, source, engines: vec![dialect], is_live }),
+                Some((source, is_live)) => {
+                    Some(ForeignJournal { file, source, engines: vec![dialect], is_live })
+                }
                 None => ForeignJournal::recognise(file)?,
             });
         }
@@ -128,9 +133,12 @@ impl ForeignJournal {
             narrow(&|it| it != LevelDb || record.log.is_none());
             let is_edit = |it| ForeignEdit::decode(it, record.bytes).is_ok();
             // The highest byte of a sequence number is zero.
-            let is_batch = || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
+            let is_batch =
+                || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
             match (role, *is_log.get_or_insert_with(|| role.is_some() || is_batch())) {
-                (Some(role), _) => narrow(&|it| it == if role == PieceRole::End { Pebble } else { RocksDb }),
+                (Some(role), _) => {
+                    narrow(&|it| it == if role == PieceRole::End { Pebble } else { RocksDb })
+                }
                 (None, true) => narrow(&|it| ForeignBatch::decode(it, record.bytes).is_ok()),
                 (None, false) => narrow(&is_edit),
             }
@@ -139,24 +147,33 @@ impl ForeignJournal {
         // Without a whole record, only the name tells of a log that was just begun.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
         let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_));
- let is_log = is_log.or(is_begun.then_some(true));
+        let is_log = is_log.or(is_begun.then_some(true));
         // RocksDB's reader takes the pieces of all three.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };
         let source = |is_log| RecordFile { dialect, is_log, number: number.map(u64::from) };
-        Ok(is_log.map(|is_log| ForeignJournal { file, source: source(is_log), engines, is_live: true }))
+        Ok(is_log.map(|is_log| ForeignJournal {
+            file,
+            source: source(is_log),
+            engines,
+            is_live: true,
+        }))
     }
 
     /// A record's content, as the first engine that can read it means it; none if it is malformed.
     ///
     /// # Errors
     /// [`Error::Unsupported`].
-    pub fn decode<T>(&self, decode: impl Fn(Dialect) -> Result<T, Undecodable>) -> Result<Option<T>> {
+    pub fn decode<T>(
+        &self,
+        decode: impl Fn(Dialect) -> Result<T, Undecodable>,
+    ) -> Result<Option<T>> {
         let mut found = Err(Undecodable::Malformed);
         for (position, engine) in self.engines.iter().enumerate() {
             match decode(*engine) {
                 Ok(content) => return Ok(Some(content)),
                 // To LevelDB, whatever it does not know is of the others.
-                Err(Undecodable::Malformed) if position > 0 && self.engines[position - 1] != LevelDb => {}
+                Err(Undecodable::Malformed)
+                    if position > 0 && self.engines[position - 1] != LevelDb => {}
                 failed => found = failed,
             }
         }

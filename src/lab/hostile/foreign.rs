@@ -185,7 +185,8 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
     let (meta, mut encoding) = (ForeignProperties::decode(seal(meta)?)?, IndexEncoding::default());
     for name in meta.0.keys().take(SEALED_MAX) {
         let block = meta.handle(name).and_then(&mut seal).filter(|_| name == "rocksdb.properties");
-        let said = block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
+        let said =
+            block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
         encoding = said.unwrap_or(encoding);
     }
     let mut blocks = vec![seal(index.or(meta.handle("rocksdb.index"))?)?];

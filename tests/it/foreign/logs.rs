@@ -39,7 +39,8 @@ fn written((whole, header): PieceLayout, log: u32, records: &[Vec<u8>]) -> Vec<u
                 file.resize(file.len().next_multiple_of(BLOCK_SIZE), 0);
             }
             let data;
-            (data, rest) = rest.split_at(rest.len().min(BLOCK_SIZE - file.len() % BLOCK_SIZE - header));
+            (data, rest) =
+                rest.split_at(rest.len().min(BLOCK_SIZE - file.len() % BLOCK_SIZE - header));
             let kind = [[2, 3], [1, 0]][usize::from(is_first)][usize::from(rest.is_empty())];
             file.extend(piece((whole + kind, header), log, data));
             is_first = false;
@@ -123,13 +124,23 @@ fn every_flipped_bit_is_restored_and_no_cut_is_damage() {
             for bit in 0..8 {
                 let mut bytes = sound.clone();
                 bytes[at] ^= 1 << bit;
-                assert_eq!(read(&bytes), (records.clone(), vec![HoleClass::FlippedBit]), "{layout:?} {at} {bit}");
+                assert_eq!(
+                    read(&bytes),
+                    (records.clone(), vec![HoleClass::FlippedBit]),
+                    "{layout:?} {at} {bit}"
+                );
                 bytes[at] ^= 1 << ((bit + 1) % 8);
                 let (left, holes) = read(&bytes);
-                assert!(left.len() == 2 && !holes.contains(&HoleClass::FlippedBit), "{layout:?} {at} {bit}");
+                assert!(
+                    left.len() == 2 && !holes.contains(&HoleClass::FlippedBit),
+                    "{layout:?} {at} {bit}"
+                );
             }
             let (left, holes) = read(&sound[..at]);
-            assert!(records.starts_with(&left) && holes.iter().all(|it| *it == HoleClass::TornTail), "{layout:?} {at}");
+            assert!(
+                records.starts_with(&left) && holes.iter().all(|it| *it == HoleClass::TornTail),
+                "{layout:?} {at}"
+            );
         }
     }
 }
@@ -147,7 +158,10 @@ fn records_cross_blocks_and_a_mended_piece_does_not_save_a_broken_record() {
         bytes[40_000] ^= 8;
         assert_eq!(read(&bytes), (records.clone(), vec![HoleClass::FlippedBit]));
         bytes[66_000] ^= 3;
-        assert_eq!(read(&bytes), (vec![records[0].clone(), records[2].clone()], vec![HoleClass::Hole]));
+        assert_eq!(
+            read(&bytes),
+            (vec![records[0].clone(), records[2].clone()], vec![HoleClass::Hole])
+        );
     }
 }
 
@@ -159,7 +173,10 @@ fn a_reused_file_ends_where_the_older_log_is_left() {
     let over = |own: &[u8]| [own, &older[own.len()..]].concat();
     for end in 11..own.len() {
         let (left, holes) = read(&over(&own[..end]));
-        assert!(records.starts_with(&left) && !holes.contains(&HoleClass::Hole), "{end}: {holes:?}");
+        assert!(
+            records.starts_with(&left) && !holes.contains(&HoleClass::Hole),
+            "{end}: {holes:?}"
+        );
     }
     assert_eq!((read(&older), read(&over(&own))), ((vec![], vec![]), (records.clone(), vec![])));
     // Damage shows by what follows it: a record of the log, Pebble's last piece, or nothing at all.
@@ -177,13 +194,38 @@ fn a_reused_file_ends_where_the_older_log_is_left() {
 fn the_logs_of_the_fixtures_are_dumped() {
     for (name, line, parts) in [
         ("small", "db", &["WAL 10 of LevelDB, 607 bytes"][..]),
-        ("small", "--ops --key k00002 db/000010.log", &["of LevelDB, RocksDB or Pebble", "\"k00002\"#428,DEL\n"]),
-        ("../rocksdb/compressed-log", "db/000004.log", &["of RocksDB", "Zstandard", "202 operations (seqno 1..202)"]),
+        (
+            "small",
+            "--ops --key k00002 db/000010.log",
+            &["of LevelDB, RocksDB or Pebble", "\"k00002\"#428,DEL\n"],
+        ),
+        (
+            "../rocksdb/compressed-log",
+            "db/000004.log",
+            &["of RocksDB", "Zstandard", "202 operations (seqno 1..202)"],
+        ),
         ("../rocksdb/recycled-log", "db", &["WAL 14 of RocksDB", "40036 batch ok  seqno 1241"]),
-        ("../rocksdb/families", "--ops db", &["\"m00001\"#1277,MERGE", "#1278,DEL_RANGE up to \"k00210\"", "[blobs] \""]),
+        (
+            "../rocksdb/families",
+            "--ops db",
+            &["\"m00001\"#1277,MERGE", "#1278,DEL_RANGE up to \"k00210\"", "[blobs] \""],
+        ),
         ("../rocksdb/timestamps", "--ops --key k00001 db", &["in the log"]),
-        ("../rocksdb/prepared", "--ops --key b db", &["\"b\"#?,PUT", "commit \"committed\", seqno 3..3"]),
-        ("../pebble", "--ops --old db", &["old WAL 4 of Pebble", "(already flushed)", "the log was closed", "186039 left by log 2,"]),
+        (
+            "../rocksdb/prepared",
+            "--ops --key b db",
+            &["\"b\"#?,PUT", "commit \"committed\", seqno 3..3"],
+        ),
+        (
+            "../pebble",
+            "--ops --old db",
+            &[
+                "old WAL 4 of Pebble",
+                "(already flushed)",
+                "the log was closed",
+                "186039 left by log 2,",
+            ],
+        ),
     ] {
         assert_says(dumped(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
     }
@@ -245,7 +287,11 @@ fn every_item_of_a_batch_is_shown() {
     assert_says(dumped_bytes("beach-walDump", "--ops", &log), 0, &parts);
     assert_says(dumped_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);
     let pebble = written(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
-    assert_says(dumped_bytes("beach-walDump", "--ops", &pebble), 3, &["of Pebble", "#1,DEL\n", "BW008"]);
+    assert_says(
+        dumped_bytes("beach-walDump", "--ops", &pebble),
+        3,
+        &["of Pebble", "#1,DEL\n", "BW008"],
+    );
 }
 
 /// As `ldb manifest_dump` shows it.
@@ -263,7 +309,11 @@ fn the_manifests_of_the_fixtures_are_dumped() {
     let (status, said) = dumped(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
     assert!(status == 0 && said.contains("after edit 2,") && !said.contains("blobs"), "{said}");
     assert_eq!(dumped(&store, "beach-manifest", "--at 999 db").0, 2);
-    assert_says(dumped(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"), 0, &["of Pebble", "logs count from 7"]);
+    assert_says(
+        dumped(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"),
+        0,
+        &["of Pebble", "logs count from 7"],
+    );
     type Harm = fn(&mut Vec<u8>);
     for (harm, parts) in [
         ((|it| it[20] ^= 4) as Harm, ["BM002", "logs count from 10"]),
@@ -302,18 +352,35 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
         let broken = manifest(&[&edits[..], &[wrong]].concat());
         assert_says(dumped_bytes("beach-manifest", "", &broken), 3, &["BM008", "last seqno 7\n"]);
     }
-    assert_says(dumped_bytes("beach-manifest", "", &manifest(&[edits[0], "200 7 2 5"])), 3, &["BM008"]);
-    let pebble = manifest(&["1 order 3 9 4 0", "104 0 5 99 1 a! b! c! d! 1 2 6 \x07 1 11 0 5 10 a b 0 7"]);
-    assert_says(dumped_bytes("beach-manifest", "", &pebble), 0, &["of Pebble", "seqno 1..2, \"a\" .. \"b\""]);
+    assert_says(
+        dumped_bytes("beach-manifest", "", &manifest(&[edits[0], "200 7 2 5"])),
+        3,
+        &["BM008"],
+    );
+    let pebble =
+        manifest(&["1 order 3 9 4 0", "104 0 5 99 1 a! b! c! d! 1 2 6 \x07 1 11 0 5 10 a b 0 7"]);
+    assert_says(
+        dumped_bytes("beach-manifest", "", &pebble),
+        0,
+        &["of Pebble", "seqno 1..2, \"a\" .. \"b\""],
+    );
 }
 
 /// Each edit replaces a table and tracks a log.
 #[test]
 fn a_hundred_thousand_edits_leave_a_small_version() {
-    let edit = |n: u64| encoded(&format!("2 {n} 3 {n} 4 {n} 6 1 {} 100 1 {n} 9 a! b! 1 2 8196 {n} 1 8197 {n}", n - 1));
+    let edit = |n: u64| {
+        encoded(&format!(
+            "2 {n} 3 {n} 4 {n} 6 1 {} 100 1 {n} 9 a! b! 1 2 8196 {n} 1 8197 {n}",
+            n - 1
+        ))
+    };
     let bytes = written(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
     let (status, said) = dumped_bytes("beach-manifest", "lsm", &bytes);
-    assert!(status == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"), "{said}");
+    assert!(
+        status == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -327,7 +394,12 @@ fn what_cannot_be_read_or_does_not_apply_is_refused_by_name() {
         ("beach-walDump", "", piece((9, 7), 0, b"\x04\0\0\0"), "compression 4"),
         ("beach-walDump", "", piece((14, 7), 0, b"new"), "a record of type 14"),
         ("beach-walDump", "", edit("2 4"), "run: beach-manifest it"),
-        ("beach-walDump", "--since 5m", log("0 b"), "RocksDB or Pebble wrote it, and selecting by time"),
+        (
+            "beach-walDump",
+            "--since 5m",
+            log("0 b"),
+            "RocksDB or Pebble wrote it, and selecting by time",
+        ),
         ("beach-walDump", "--follow", log("0 b"), "following is only for"),
         ("beach-walDump", "salvage --dry-run", log("0 b"), "salvage is only for"),
         ("beach-manifest", "", edit("105 7 99"), "virtual tables of Pebble"),

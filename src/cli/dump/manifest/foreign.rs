@@ -21,7 +21,8 @@ pub(super) fn dump(
     (at, with_edits): (Option<u64>, bool),
     counts: &mut EditCounts,
 ) -> Outcome<bool> {
-    let (file, mut state, mut totals) = (&*journal.file, ForeignState::default(), LogTotals::default());
+    let (file, mut state, mut totals) =
+        (&*journal.file, ForeignState::default(), LogTotals::default());
     // The last edit that was applied and where it ends; none is after one that is lost.
     let (mut last, mut end, mut is_partial) = (0, 0, false);
     let size = dump.journal_header(journal)?;
@@ -30,14 +31,16 @@ pub(super) fn dump(
             _ if at == Some(last) => return Ok(()),
             ForeignPart::Record(record) => record,
             part => {
-                is_partial |= matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole);
+                is_partial |=
+                    matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole);
                 return dump.between_records(&part, &mut totals);
             }
         };
         let edit = journal.decode(|engine| ForeignEdit::decode(engine, record.bytes))?;
         let is_sound = edit.clone().is_some_and(|edit| is_partial || state.apply(edit).is_ok());
         let damage = (!is_sound).then(|| journal.source.unreadable(file, &record));
-        (totals.frames, totals.damaged) = (totals.frames + 1, totals.damaged + u64::from(!is_sound));
+        (totals.frames, totals.damaged) =
+            (totals.frames + 1, totals.damaged + u64::from(!is_sound));
         is_partial |= !is_sound;
         if !is_partial {
             (last, end) = (last + 1, record.offset + record.size);
@@ -53,7 +56,11 @@ pub(super) fn dump(
         return Err(tree::no_such_edit(at));
     }
     if at.is_none() && !is_partial && !journal.engines.iter().any(|it| state.is_complete(*it)) {
-        let cut = Finding::new(Code::ManifestCut, file.path(), "it ends before it says which files count");
+        let cut = Finding::new(
+            Code::ManifestCut,
+            file.path(),
+            "it ends before it says which files count",
+        );
         totals.damaged += 1;
         dump.out.line(format!("{size:#010x} {:>8} {}", 0, verdict(&cut)))?;
         dump.finding(Some(&Finding { is_foreign: true, ..cut }))?;
@@ -96,7 +103,8 @@ fn edit(
     );
     let number = number.map_or(String::new(), |number| format!(" {number}"));
     let family = if edit.family > 0 { format!("  family {}", edit.family) } else { String::new() };
-    let group = edit.group_rest.map_or(String::new(), |rest| format!("  in a group, {rest} to come"));
+    let group =
+        edit.group_rest.map_or(String::new(), |rest| format!("  in a group, {rest} to come"));
     dump.record(record, format_args!("edit{number}  ok{family}{group}"), ("edit", content))?;
     if dump.out.is_json() {
         return Ok(());
@@ -113,25 +121,43 @@ fn changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
         ("next file", edit.next_file),
         ("last seqno", edit.last_seqno),
     ];
-    let names = [("+ family", &edit.family_added), ("store", &edit.id), ("order", &edit.comparator)];
-    let mut lines: Vec<_> = names.iter().filter_map(|(what, name)| Some(format!("{what} {}", name.as_ref()?))).collect();
+    let names =
+        [("+ family", &edit.family_added), ("store", &edit.id), ("order", &edit.comparator)];
+    let mut lines: Vec<_> = names
+        .iter()
+        .filter_map(|(what, name)| Some(format!("{what} {}", name.as_ref()?)))
+        .collect();
     lines.extend(edit.is_family_dropped.then(|| format!("- family {}", edit.family)));
-    lines.extend(numbers.iter().filter_map(|(what, number)| Some(format!("{what} {}", (*number)?))));
+    lines
+        .extend(numbers.iter().filter_map(|(what, number)| Some(format!("{what} {}", (*number)?))));
     lines.extend(edit.logs_tracked.iter().map(|(number, upto)| tracked(*number, *upto)));
-    lines.extend(edit.tables_removed.iter().map(|(level, number)| format!("- L{level} table {number}")));
+    lines.extend(
+        edit.tables_removed.iter().map(|(level, number)| format!("- L{level} table {number}")),
+    );
     lines.extend(edit.tables_added.iter().map(|((level, number), table)| {
         let seqnos = table.seqnos.map_or(String::new(), |it| format!("seqno {}..{}, ", it.0, it.1));
         format!("+ L{level} table {number}: {} bytes, {seqnos}{}", table.size, keys(dump, table))
     }));
-    lines.extend(edit.blobs_added.iter().map(|it| format!("+ blob file {}: {}", it.0, amount(it.1))));
-    lines.extend(edit.garbage.iter().map(|it| format!("garbage in blob file {}: {}", it.0, amount(it.1))));
-    lines.extend(some(edit.other_tags.iter()).map(|tags| format!("tags that change no read: {tags:?}")));
+    lines.extend(
+        edit.blobs_added.iter().map(|it| format!("+ blob file {}: {}", it.0, amount(it.1))),
+    );
+    lines.extend(
+        edit.garbage.iter().map(|it| format!("garbage in blob file {}: {}", it.0, amount(it.1))),
+    );
+    lines.extend(
+        some(edit.other_tags.iter()).map(|tags| format!("tags that change no read: {tags:?}")),
+    );
     lines
 }
 
-fn version(dump: &mut Dump<'_>, state: &ForeignState, (edits, end, partial): (u64, u64, bool)) -> Outcome<()> {
+fn version(
+    dump: &mut Dump<'_>,
+    state: &ForeignState,
+    (edits, end, partial): (u64, u64, bool),
+) -> Outcome<()> {
     let ForeignState { next_file, last_seqno, log_to_keep, families, tracked_logs, .. } = state;
-    let (tables, waiting) = (families.values().map(|it| it.tables.len()).sum::<usize>(), state.waiting());
+    let (tables, waiting) =
+        (families.values().map(|it| it.tables.len()).sum::<usize>(), state.waiting());
     dump.out.report(fields!(
         "version", edits, offset: end, partial, waiting, next_file, last_seqno, log_to_keep, tables, logs: tracked_logs.len(),
     ))?;
@@ -140,23 +166,37 @@ fn version(dump: &mut Dump<'_>, state: &ForeignState, (edits, end, partial): (u6
     let (next_file, last_seqno) = (known(next_file), known(last_seqno));
     dump.out.line(format!("version after edit {edits}, at {end:#x}{partial}: next file {next_file}, last seqno {last_seqno}"))?;
     if waiting > 0 {
-        dump.out.line(format!("without {} of a group that is not whole", plural(waiting as u64, "edit")))?;
+        dump.out.line(format!(
+            "without {} of a group that is not whole",
+            plural(waiting as u64, "edit")
+        ))?;
     }
     for (family, it) in families {
         let (name, comparator, log) = (&it.name, &it.comparator, it.log);
         dump.out.report(fields!("family", family, name, comparator, log))?;
         let order = comparator.as_deref().unwrap_or("unknown");
-        dump.out.line(format!("family {family}, {name}: order {order}, logs count from {}", log.unwrap_or(0)))?;
+        dump.out.line(format!(
+            "family {family}, {name}: order {order}, logs count from {}",
+            log.unwrap_or(0)
+        ))?;
         let mut rows = TextTable::new("level\ttable\tsize\tkeys");
         for (place @ (level, number), table) in &it.tables {
             dump.out.report(fields!("table", family, ..table: table_fields(*place, table)))?;
-            rows.row(format_args!("L{level}\t{number}\t{}\t{}", size(table.size), keys(dump, table)));
+            rows.row(format_args!(
+                "L{level}\t{number}\t{}\t{}",
+                size(table.size),
+                keys(dump, table)
+            ));
         }
         if it.tables.is_empty() { dump.out.line("no tables") } else { dump.out.table(&rows) }?;
         for (number, all, garbage) in it.blobs() {
             let (garbage_values, garbage_size) = (garbage.count, garbage.size);
             dump.out.report(fields!("blobs", family, ..all: blob_fields(number, all), garbage_values, garbage_size))?;
-            dump.out.line(format!("blob file {number}: {}; garbage: {}", amount(all), amount(garbage)))?;
+            dump.out.line(format!(
+                "blob file {number}: {}; garbage: {}",
+                amount(all),
+                amount(garbage)
+            ))?;
         }
     }
     for (number, upto) in tracked_logs {

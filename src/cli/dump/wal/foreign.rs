@@ -41,10 +41,19 @@ pub(super) fn dump(
     open: &mut OpenTransactions,
 ) -> Outcome<LogTotals> {
     let families = state.iter().flat_map(|state| &state.families);
-    let timed = families.filter(|it| it.1.comparator.as_ref().is_some_and(|it| it.ends_with(".u64ts")));
+    let timed =
+        families.filter(|it| it.1.comparator.as_ref().is_some_and(|it| it.ends_with(".u64ts")));
     let (totals, time_sizes) = (LogTotals::default(), timed.map(|it| (*it.0, 8)).collect());
-    let mut log =
-        ForeignLogDump { journal, state, filter, open, totals, time_sizes, hole: None, has_warned: false };
+    let mut log = ForeignLogDump {
+        journal,
+        state,
+        filter,
+        open,
+        totals,
+        time_sizes,
+        hole: None,
+        has_warned: false,
+    };
     let size = dump.journal_header(journal)?;
     let mut bar = dump.out.reading_bar("dump", Some(size));
     journal.source.walk::<CommandError>(&*journal.file, size, &mut |part| {
@@ -73,20 +82,33 @@ impl ForeignLogDump<'_> {
         dump.counted_hole(&hole, &mut self.totals)
     }
 
-    fn remark(&mut self, dump: &mut Dump<'_>, role: PieceRole, record: &ForeignRecord<'_>) -> Outcome<()> {
+    fn remark(
+        &mut self,
+        dump: &mut Dump<'_>,
+        role: PieceRole,
+        record: &ForeignRecord<'_>,
+    ) -> Outcome<()> {
         let mut reader = ByteReader::new(record.bytes);
         let (kind, detail) = match role {
-            PieceRole::Compression if record::is_packed(record.bytes) == Ok(false) => ("setup", "records are not packed".to_owned()),
+            PieceRole::Compression if record::is_packed(record.bytes) == Ok(false) => {
+                ("setup", "records are not packed".to_owned())
+            }
             PieceRole::Compression => ("setup", "records are packed with Zstandard".to_owned()),
             PieceRole::TimeSizes => {
-                let sizes: Vec<_> = std::iter::from_fn(|| Some((reader.u32()?, usize::from(reader.u16()?)))).collect();
+                let sizes: Vec<_> =
+                    std::iter::from_fn(|| Some((reader.u32()?, usize::from(reader.u16()?))))
+                        .collect();
                 self.time_sizes.extend(sizes.iter().copied());
-                let sizes = sizes.iter().map(|(family, size)| format!("{size} bytes in family {family}"));
+                let sizes =
+                    sizes.iter().map(|(family, size)| format!("{size} bytes in family {family}"));
                 ("setup", format!("keys end with a time: {}", sizes.collect::<Vec<_>>().join(", ")))
             }
             PieceRole::Previous if record.bytes.len() >= 24 => {
                 let [log, size, last] = [(); 3].map(|()| reader.u64().unwrap_or(0));
-                ("setup", format!("follows log {log}, which has {size} bytes and ends with seqno {last}"))
+                (
+                    "setup",
+                    format!("follows log {log}, which has {size} bytes and ends with seqno {last}"),
+                )
             }
             PieceRole::End => ("end", "the log was closed".to_owned()),
             _ => ("setup", "of a later version, and may be skipped".to_owned()),
@@ -95,7 +117,11 @@ impl ForeignLogDump<'_> {
         if self.filter.shown().is_some() {
             return Ok(());
         }
-        dump.record((record, None), format_args!("{kind:<5} ok  {detail}"), ("frame", fields!(kind, detail: &detail)))
+        dump.record(
+            (record, None),
+            format_args!("{kind:<5} ok  {detail}"),
+            ("frame", fields!(kind, detail: &detail)),
+        )
     }
 
     fn record(&mut self, dump: &mut Dump<'_>, record: &ForeignRecord<'_>) -> Outcome<()> {
@@ -106,7 +132,11 @@ impl ForeignLogDump<'_> {
         let Some(mut batch) = batch else {
             self.totals.damaged += 1;
             let damage = journal.source.unreadable(&*journal.file, record);
-            return dump.record((record, Some(&damage)), format_args!("batch"), ("frame", fields!(kind: "batch")));
+            return dump.record(
+                (record, Some(&damage)),
+                format_args!("batch"),
+                ("frame", fields!(kind: "batch")),
+            );
         };
         let (first, ops) = (batch.first, u64::from(batch.count));
         (self.totals.batches, self.totals.ops) = (self.totals.batches + 1, self.totals.ops + ops);
@@ -117,7 +147,11 @@ impl ForeignLogDump<'_> {
             }
             filter.shown += 1;
             let frame = ("frame", fields!(kind: "batch", seqno: first, ops));
-            dump.record((record, None), format_args!("batch ok  seqno {first}, {}", plural(ops, "op")), frame)
+            dump.record(
+                (record, None),
+                format_args!("batch ok  seqno {first}, {}", plural(ops, "op")),
+                frame,
+            )
         };
         if self.filter.shown().is_none() {
             announce(dump, self.filter)?;
@@ -142,8 +176,12 @@ impl ForeignLogDump<'_> {
                     let (count, has_key) = self.open.remove(name).unwrap_or_default();
                     (count, batch.commit(count), has_key)
                 }
-                BatchItem::Rollback(name) => (0, first, self.open.remove(name).is_some_and(|it| it.1)),
-                BatchItem::Begin { is_early: true } if !std::mem::replace(&mut self.has_warned, true) => {
+                BatchItem::Rollback(name) => {
+                    (0, first, self.open.remove(name).is_some_and(|it| it.1))
+                }
+                BatchItem::Begin { is_early: true }
+                    if !std::mem::replace(&mut self.has_warned, true) =>
+                {
                     dump.out.warn("its transactions write before they commit, so sequence numbers within batches are uncertain");
                     (0, first, false)
                 }
@@ -155,7 +193,8 @@ impl ForeignLogDump<'_> {
                 self.totals.first_seqno.get_or_insert(seqno);
                 self.totals.last_seqno = Some(last);
             }
-            if self.filter.window.has_numbers(seqno, last) && (has_key || self.filter.key.is_none()) {
+            if self.filter.window.has_numbers(seqno, last) && (has_key || self.filter.key.is_none())
+            {
                 announce(dump, self.filter)?;
                 match item {
                     _ if !self.filter.with_ops => {}
@@ -177,7 +216,8 @@ impl ForeignLogDump<'_> {
         let time = self.time_sizes.get(&op.family).copied().unwrap_or(0);
         let [from, to] = [op.key, op.value].map(|key| &key[..key.len().saturating_sub(time)]);
         let order = self.family(op).and_then(|it| it.comparator.as_deref());
-        let is_bytewise = from <= to && order.is_none_or(|it| it.starts_with("leveldb.BytewiseComparator"));
+        let is_bytewise =
+            from <= to && order.is_none_or(|it| it.starts_with("leveldb.BytewiseComparator"));
         op.key == key
             || from == key
             || op.kind == ForeignKind::RangeDeletion && (!is_bytewise || (from..to).contains(&key))
@@ -187,7 +227,9 @@ impl ForeignLogDump<'_> {
         let (family, number) = (self.family(op), self.journal.source.number);
         let keyspace = family.filter(|_| op.family > 0).map(|it| &it.name);
         let is_old = self.state.is_some_and(|state| {
-            family.is_none_or(|it| !op.is_prepared && number < it.log && number != Some(state.previous_log))
+            family.is_none_or(|it| {
+                !op.is_prepared && number < it.log && number != Some(state.previous_log)
+            })
         });
         let (value, to) = match op.kind {
             ForeignKind::Deletion => (None, None),
@@ -217,7 +259,12 @@ impl ForeignLogDump<'_> {
             None => write!(line, "\""),
         };
         dump.out.user_key_into(&mut line, op.key);
-        let _ = write!(line, "\"#{},{}", seqno.map_or("?".to_owned(), |it| it.to_string()), kind.to_uppercase());
+        let _ = write!(
+            line,
+            "\"#{},{}",
+            seqno.map_or("?".to_owned(), |it| it.to_string()),
+            kind.to_uppercase()
+        );
         if let Some(value) = value {
             line.extend_from_slice(b" = \"");
             dump.out.value_into(&mut line, value);
@@ -231,7 +278,11 @@ impl ForeignLogDump<'_> {
 }
 
 /// Prints an item that is no operation; a commit with the numbers that its transaction gets.
-fn marker(dump: &mut Dump<'_>, item: BatchItem<'_>, numbers: Option<(SeqNo, SeqNo)>) -> Outcome<()> {
+fn marker(
+    dump: &mut Dump<'_>,
+    item: BatchItem<'_>,
+    numbers: Option<(SeqNo, SeqNo)>,
+) -> Outcome<()> {
     let (kind, transaction, value) = match item {
         BatchItem::Note(note) => ("note", None, Some(note)),
         BatchItem::Prepared(name) => ("prepare", Some(name), None),
@@ -247,7 +298,8 @@ fn marker(dump: &mut Dump<'_>, item: BatchItem<'_>, numbers: Option<(SeqNo, SeqN
         seqno: numbers.map(|it| it.0),
         last_seqno: numbers.map(|it| it.1),
     ))?;
-    let quoted = transaction.into_iter().chain(value).map(|it| format!(" \"{}\"", dump.out.encode(it)));
+    let quoted =
+        transaction.into_iter().chain(value).map(|it| format!(" \"{}\"", dump.out.encode(it)));
     let numbers = numbers.map(|(first, last)| format!(", seqno {first}..{last}"));
     let line: String = quoted.chain(numbers).collect();
     dump.out.line(format!("    {kind}{line}"))
