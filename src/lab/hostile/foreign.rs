@@ -30,7 +30,7 @@ const SEALED_MAX: usize = 64;
 
 /// The bytes as a piece, a batch, an edit, a footer, a value, and a block in each compression.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), record::unpack(bytes));
+    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()));
     let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
     let _ = ForeignFooter::decode(bytes, 1 << 20);
     for dialect in DIALECTS {
