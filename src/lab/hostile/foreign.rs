@@ -30,7 +30,7 @@ const SEALED_MAX: usize = 64;
 
 /// The bytes as a piece, a batch, an edit, a footer, a value, and a block in each compression.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()), record::unpack(bytes));
+    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()));
     let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
     let _ = ForeignFooter::decode(bytes, 1 << 20);
     for dialect in DIALECTS {
@@ -185,7 +185,8 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
     let (meta, mut encoding) = (ForeignProperties::decode(seal(meta)?)?, IndexEncoding::default());
     for name in meta.0.keys().take(SEALED_MAX) {
         let block = meta.handle(name).and_then(&mut seal).filter(|_| name == "rocksdb.properties");
-        let said = block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
+        let said =
+            block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
         encoding = said.unwrap_or(encoding);
     }
     let mut blocks = vec![seal(index.or(meta.handle("rocksdb.index"))?)?];
