@@ -16,6 +16,7 @@ use crate::format::foreign::table::unpack::Unpacker;
 use crate::format::foreign::table::{ForeignFooter, ForeignFormat, ForeignHandle};
 use crate::format::foreign::value::{self, BLOB_HEADER_SIZE};
 use crate::inspect::du::du_foreign;
+use crate::inspect::foreign::parts::{is_foreign_table, read_foreign_table};
 use crate::inspect::foreign::written::ForeignJournals;
 use crate::inspect::foreign::{ForeignStore, doctor};
 use crate::inspect::versions::{KeyRange, VersionQuery, Versions};
@@ -105,7 +106,12 @@ fn read(mut files: HostileFiles, whose: u8) {
 
 fn read_file(vfs: &SimVfs, path: &Path) -> Result<()> {
     if path.extension().is_some_and(|it| it == "sst") {
-        return doctor(vfs.open(path, Access::Read)?).map(drop);
+        let file = vfs.open(path, Access::Read)?;
+        let _ = is_foreign_table(&file);
+        for key in [None, Some(&b"k00100"[..])] {
+            let _ = read_foreign_table::<Error>(&file, (key, true), &mut |_| Ok(()));
+        }
+        return doctor(file).map(drop);
     }
     for it in ForeignJournals::of(vfs, path)?.unwrap_or_default().files {
         it.source.walk::<Error>(&*it.file, it.file.size()?, &mut |_| Ok(()))?;

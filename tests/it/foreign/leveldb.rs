@@ -305,7 +305,7 @@ fn a_flipped_bit_is_mended_in_a_copy() {
     );
 }
 
-/// All 81 items are text, also in their deleted versions, and JSON keeps the bytes.
+/// All 81 items are text, and so is a deleted one; JSON keeps the bytes.
 #[test]
 fn local_storage_is_decoded() {
     let store = StoreCopy::of("chromium");
@@ -317,6 +317,6 @@ fn local_storage_is_decoded() {
         let printed = store.beach(&format!("--json --enc escape --decode chromium {command} {key}{name}")).1;
         assert_valid(command.split(' ').next().expect("a command"), &printed);
         let decoded = format!(r#""decoded_key":"http://127.0.0.1:8571 {name}","decoded":""#);
-        assert!(printed.contains(&decoded) && printed.contains(r#""key_b64":"X2h0"#), "{printed}");
+        assert!(printed.contains(&decoded) && printed.contains(r"\u0000\u0001"), "{printed}");
     }
 }

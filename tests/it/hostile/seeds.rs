@@ -237,6 +237,9 @@ fn foreign(seeds: &mut Vec<Seed>) {
         (1, "rocksdb/families/MANIFEST-000005", usize::MAX),
         (1, "rocksdb/compressed-log/000004.log", 600),
         (1, "rocksdb/recycled-log/000014.log", 600),
+        (1, "rocksdb/tables/v6-xxhash-zlib-dictionary.sst", usize::MAX),
+        (1, "rocksdb/tables/v7-xxh3-zstd-trained.sst", usize::MAX),
+        (1, "rocksdb/tables/v7-xxhash64-lz4-dictionary.sst", usize::MAX),
         (2, "pebble/000007.log", 600),
     ] {
         let bytes = [engine].into_iter().chain(read(path).into_iter().take(size_max));
