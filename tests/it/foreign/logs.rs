@@ -210,7 +210,11 @@ fn the_logs_of_the_fixtures_are_dumped() {
             "--ops db",
             &["\"m00001\"#1277,MERGE", "#1278,DEL_RANGE up to \"k00210\"", "[blobs] \""],
         ),
-        ("../rocksdb/logs", "db/reused", &["WAL 37 of RocksDB", "left by log 32,", "(seqno 12001..12030)"]),
+        (
+            "../rocksdb/logs",
+            "db/reused",
+            &["WAL 37 of RocksDB", "left by log 32,", "(seqno 12001..12030)"],
+        ),
         ("../rocksdb/timestamps", "--ops --key k00001 db", &["in the log"]),
         (
             "../rocksdb/prepared",
