@@ -89,7 +89,10 @@ impl ForeignTable {
             let handle = ForeignHandle { offset: at, size: size as u64 };
             gaps.extend((done < at).then_some(done..at));
             match known(&*self.file.file, search.unpack(&rest[..size + TRAILER]))? {
-                Some(content) => search.sort(handle, &content, &mut head),
+                Some((format, content)) => {
+                    search.formats.swap(0, format);
+                    search.sort(handle, &content, &mut head);
+                }
                 None => search.data.extend((!search.is_past_data).then_some(handle)),
             }
             (at, done) = (handle.end(), handle.end());
@@ -191,7 +194,7 @@ impl BlockSearch {
         }
         // Most wrong guesses fail within their first bytes.
         self.guessed += block.len() / 16;
-        let content = self.unpack(sealed).ok().filter(|it| ForeignEntries::may_be(it));
+        let content = self.unpack(sealed).ok().map(|it| it.1).filter(|it| ForeignEntries::may_be(it));
         let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();
         while entries.advance().is_some() {
             if entries.is_done() {
@@ -201,15 +204,14 @@ impl BlockSearch {
         false
     }
 
-    fn unpack(&mut self, sealed: &[u8]) -> Result<Vec<u8>, Undecodable> {
+    /// The first of the formats by which a block unpacks, and its content. It is refused only if all refuse it.
+    fn unpack(&mut self, sealed: &[u8]) -> Result<(usize, Vec<u8>), Undecodable> {
         let (mut content, mut error) = (Vec::new(), None);
-        for tried in 0..self.formats.len() {
-            match self.unpacker.unpack(self.formats[tried], sealed, &mut content) {
-                Ok(_) => {
-                    self.formats.swap(0, tried);
-                    return Ok(content);
-                }
-                Err(failure) => error = error.or(Some(failure)),
+        for (tried, format) in self.formats.iter().enumerate() {
+            match self.unpacker.unpack(*format, sealed, &mut content) {
+                Ok(_) => return Ok((tried, content)),
+                Err(Undecodable::Malformed) => error = Some(Undecodable::Malformed),
+                Err(refusal) => error = error.or(Some(refusal)),
             }
         }
         Err(error.unwrap_or(Undecodable::Malformed))
