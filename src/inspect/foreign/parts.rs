@@ -84,7 +84,8 @@ fn lone(file: &Arc<dyn File>) -> Result<ForeignTable> {
 /// A walk that checks the order of keys, if the table says that it is that of bytes.
 pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
     let mut walk = ForeignWalk::open(lone(file)?, false, notes)?;
-    walk.is_ordered = walk.head.properties.comparator().is_some_and(|it| it == "leveldb.BytewiseComparator");
+    walk.is_ordered =
+        walk.head.properties.comparator().is_some_and(|it| it == "leveldb.BytewiseComparator");
     Ok(walk)
 }
 
@@ -116,20 +117,25 @@ pub fn read_foreign_table<E: From<Error>>(
     if key.is_none() {
         walk.table.check_filters_of(&walk.head, notes)?;
     }
-    let mut totals = TableTotals::default();
-    totals.damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
+    let damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
+    let mut totals = TableTotals { damaged, ..TableTotals::default() };
     visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)))?;
     while walk.next_block(notes)? {
         let ((handle, position), packing) = (walk.block(), walk.packing);
-        let mut block = ForeignBlock { position: Some(position), handle, packing, ..ForeignBlock::default() };
+        let mut block =
+            ForeignBlock { position: Some(position), handle, packing, ..ForeignBlock::default() };
         while walk.next_entry(notes)? {
             Some(entry_of(&walk)).filter(is_wanted).inspect(|it| block.add(it, &mut totals));
         }
         totals.blocks += 1;
         visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
-        if let Some(second) = &mut second && second.next_block(unheard)? {
+        if let Some(second) = &mut second
+            && second.next_block(unheard)?
+        {
             while block.entries > 0 && second.next_entry(unheard)? {
-                Some(entry_of(second)).filter(is_wanted).map_or(Ok(()), |it| visit(ForeignItem::Entry(it)))?;
+                Some(entry_of(second))
+                    .filter(is_wanted)
+                    .map_or(Ok(()), |it| visit(ForeignItem::Entry(it)))?;
             }
         }
     }
@@ -137,7 +143,13 @@ pub fn read_foreign_table<E: From<Error>>(
     let ranges = walk.table.range_deletions(&walk.head, notes)?;
     let entries = (0..).zip(&ranges).map(|(position, range)| {
         let [key, value] = [&range.from, &range.to].map(|it| Keyspace::split(it).1);
-        ForeignEntry { position, key, seqno: range.trailer.seqno(), kind: ForeignKind::RangeDeletion, value }
+        ForeignEntry {
+            position,
+            key,
+            seqno: range.trailer.seqno(),
+            kind: ForeignKind::RangeDeletion,
+            value,
+        }
     });
     let covers = |it: &ForeignEntry<'_>| key.is_some_and(|key| (it.key..it.value).contains(&key));
     let mut entries = entries.filter(|it| is_wanted(it) || walk.is_ordered && covers(it));

@@ -25,8 +25,10 @@ fn table(name: &str) -> Vec<u8> {
 /// All tables that are read, by name.
 fn tables() -> Vec<(String, Vec<u8>)> {
     let all = fs::read_dir(fixture("rocksdb/tables")).expect("a directory");
-    let names = all.map(|it| it.expect("an entry").file_name().to_string_lossy().replace(".sst", ""));
-    let all: Vec<_> = names.filter(|it| !it.contains("bzip2")).map(|it| (it.clone(), table(&it))).collect();
+    let names =
+        all.map(|it| it.expect("an entry").file_name().to_string_lossy().replace(".sst", ""));
+    let all: Vec<_> =
+        names.filter(|it| !it.contains("bzip2")).map(|it| (it.clone(), table(&it))).collect();
     assert_eq!(all.len(), 22);
     all
 }
@@ -49,22 +51,30 @@ struct Listing {
 impl Listing {
     fn of(bytes: &[u8], key: Option<&[u8]>) -> beachdb::Result<Listing> {
         let mut all = Listing::default();
-        let totals = read_foreign_table::<beachdb::Error>(&file(bytes), (key, true), &mut |item| {
-            match item {
-                ForeignItem::Block(it) if it.position.is_some() => {
-                    all.blocks.push((it.handle.offset as usize..it.handle.end() as usize, String::new()));
+        let totals =
+            read_foreign_table::<beachdb::Error>(&file(bytes), (key, true), &mut |item| {
+                match item {
+                    ForeignItem::Block(it) if it.position.is_some() => {
+                        all.blocks.push((
+                            it.handle.offset as usize..it.handle.end() as usize,
+                            String::new(),
+                        ));
+                    }
+                    ForeignItem::Entry(it) if it.kind.id() == "del_range" => {
+                        all.ranges.push(format!(
+                            "{}..{}",
+                            it.key.escape_ascii(),
+                            it.value.escape_ascii()
+                        ));
+                    }
+                    ForeignItem::Entry(it) => {
+                        let line = line(it.key, it.seqno.0, it.kind.id(), it.value);
+                        all.blocks.last_mut().expect("a block").1 += &line;
+                    }
+                    _ => {}
                 }
-                ForeignItem::Entry(it) if it.kind.id() == "del_range" => {
-                    all.ranges.push(format!("{}..{}", it.key.escape_ascii(), it.value.escape_ascii()));
-                }
-                ForeignItem::Entry(it) => {
-                    let line = line(it.key, it.seqno.0, it.kind.id(), it.value);
-                    all.blocks.last_mut().expect("a block").1 += &line;
-                }
-                _ => {}
-            }
-            Ok(())
-        })?;
+                Ok(())
+            })?;
         Ok(Listing { damaged: totals.damaged, ..all })
     }
 
@@ -73,7 +83,8 @@ impl Listing {
     }
 
     fn lines_outside(&self, lost: &Range<usize>) -> String {
-        let intact = self.blocks.iter().filter(|(it, _)| it.end <= lost.start || lost.end <= it.start);
+        let intact =
+            self.blocks.iter().filter(|(it, _)| it.end <= lost.start || lost.end <= it.start);
         intact.map(|it| &*it.1).collect()
     }
 }
@@ -114,7 +125,8 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
         for (_, block) in &all.blocks {
             let key = block.split(' ').next().expect("a key");
             let found = Listing::of(&bytes, Some(key.as_bytes()))?;
-            let versions = lines.split_inclusive('\n').filter(|it| it.starts_with(&format!("{key} ")));
+            let versions =
+                lines.split_inclusive('\n').filter(|it| it.starts_with(&format!("{key} ")));
             assert_eq!(found.lines(), versions.collect::<String>(), "{name}");
             assert!(found.blocks.iter().filter(|it| it.1.is_empty()).count() <= 2, "{name} {key}");
         }
@@ -134,7 +146,8 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
             let mut bytes = sound.clone();
             bytes[at] ^= 1 << (at % 8);
             let found = doctor(file(&bytes))?;
-            let cures: Vec<_> = found.iter().map(|it| it.cure.as_ref().map(|it| (it.offset, &*it.bytes))).collect();
+            let cures: Vec<_> =
+                found.iter().map(|it| it.cure.as_ref().map(|it| (it.offset, &*it.bytes))).collect();
             assert_eq!(cures, [Some((at as u64, &sound[at..=at]))], "{name} {found:?}");
         }
         let mut bytes = sound.clone();
@@ -142,7 +155,9 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
         let read = Listing::of(&bytes, None)?;
         assert_eq!((read.lines(), read.damaged), (all.lines(), 1), "{name}");
     }
-    for name in ["v0-crc32c-lz4", "v1-xxhash-lz4", "v4-xxhash64-zstd-restart16", "v7-xxh3-zstd-trained"] {
+    for name in
+        ["v0-crc32c-lz4", "v1-xxhash-lz4", "v4-xxhash64-zstd-restart16", "v7-xxh3-zstd-trained"]
+    {
         let mut bytes = table(name);
         bytes[100] ^= 1;
         let (status, printed, _, fixed) = tool(&bytes, "--json doctor it --write-fixed fixed");
@@ -167,15 +182,24 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
             (sound.len(), sound.len() - 70..sound.len() - 64),
         ] {
             // Without a checksum, damage goes unnoticed; without its dictionary, a block cannot be read.
-            if name.contains("-none-") && !lost.is_empty() || has_dictionary && size == data_end || name.ends_with("aligned") && lost.start > data_end && lost.end < data_end + 10 {
+            if name.contains("-none-") && !lost.is_empty()
+                || has_dictionary && size == data_end
+                || name.ends_with("aligned") && lost.start > data_end && lost.end < data_end + 10
+            {
                 continue;
             }
             let mut bytes = sound[..size].to_vec();
             bytes[lost.clone()].fill(0x55);
             let read = Listing::of(&bytes, None)?;
             assert_eq!(read.lines(), all.lines_outside(&lost), "{name} {size} {lost:?}");
-            assert!(read.damaged > 0 && (size == data_end || read.ranges == all.ranges), "{name} {size} {lost:?}");
-            assert!(lost.start == 20 || has_dictionary || is_foreign_table(&file(&bytes)), "{name}");
+            assert!(
+                read.damaged > 0 && (size == data_end || read.ranges == all.ranges),
+                "{name} {size} {lost:?}"
+            );
+            assert!(
+                lost.start == 20 || has_dictionary || is_foreign_table(&file(&bytes)),
+                "{name}"
+            );
         }
     }
     Ok(())
@@ -207,8 +231,12 @@ impl BuiltTable {
     }
 
     fn block(&mut self, entries: &[(Vec<u8>, Vec<u8>)]) -> Vec<u8> {
-        let entry = |(key, value): &(Vec<u8>, Vec<u8>)| [&varints(&[0, key.len(), value.len()])[..], key, value].concat();
-        self.raw(&entries.iter().flat_map(entry).chain([0, 0, 0, 0, 1, 0, 0, 0]).collect::<Vec<_>>())
+        let entry = |(key, value): &(Vec<u8>, Vec<u8>)| {
+            [&varints(&[0, key.len(), value.len()])[..], key, value].concat()
+        };
+        self.raw(
+            &entries.iter().flat_map(entry).chain([0, 0, 0, 0, 1, 0, 0, 0]).collect::<Vec<_>>(),
+        )
     }
 
     fn data(&mut self, entries: &[(Vec<u8>, Vec<u8>)]) {
@@ -242,7 +270,8 @@ fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
         let handle = built.raw(values);
         [number, handle[0], 0, handle[1]]
     });
-    let values = (b"pebble.value_index".into(), [built.raw(rows.as_flattened()), vec![1, 2, 1]].concat());
+    let values =
+        (b"pebble.value_index".into(), [built.raw(rows.as_flattened()), vec![1, 2, 1]].concat());
     let read = Listing::of(&built.finish(4, vec![values]), None)?;
     let expected = [
         line(b"a", 9, "put", b"new"),
@@ -293,7 +322,10 @@ fn what_is_not_read_is_refused_by_name() {
         (Vec::new(), "get @rocksdb/base k", "find KEY"),
     ] {
         let (status, _, said, _) = tool(&bytes, line);
-        assert!(status == 5 && said.contains(name) && said.lines().count() == 1, "{line}: {status} {said}");
+        assert!(
+            status == 5 && said.contains(name) && said.lines().count() == 1,
+            "{line}: {status} {said}"
+        );
     }
 }
 
@@ -306,7 +338,12 @@ fn the_tool_shows_a_table_of_any_engine() {
     for (bytes, line, status, shown) in [
         (&sound[..], "it", 0, "it: table of RocksDB, format 5, checksum xxh3, 9099 bytes\n"),
         (&sound, "it", 0, "    rocksdb.column.family.name \"default\"\n"),
-        (&sound, "--entries it", 0, "    \"key/00000\"#1,PUT = \"kelp crab gull dune wave gull gull sand\"\n"),
+        (
+            &sound,
+            "--entries it",
+            0,
+            "    \"key/00000\"#1,PUT = \"kelp crab gull dune wave gull gull sand\"\n",
+        ),
         (&sound, "get it key/00052", 0, ",DEL_RANGE up to \"key/000"),
         (&sound, "get it nowhere", 1, "\"nowhere\" is not in the table; searched 0 blocks\n"),
         (&sound, "histogram it", 0, "key sizes in bytes: 261 counted"),
@@ -329,6 +366,9 @@ fn the_tool_shows_a_table_of_any_engine() {
         let mut lines: Vec<_> = printed.lines().collect();
         lines.sort_by_key(|it| (it.get(..12), it.matches("\":").count()));
         lines.dedup_by_key(|it| (it.get(..12), it.matches("\":").count()));
-        assert_valid(&verb.map_or("sstDump".to_owned(), |it| format!("sstDump-{it}")), &lines.join("\n"));
+        assert_valid(
+            &verb.map_or("sstDump".to_owned(), |it| format!("sstDump-{it}")),
+            &lines.join("\n"),
+        );
     }
 }

@@ -119,8 +119,11 @@ fn write(
         }
         return Ok(None);
     }
-    let write_fixed =
-        if super::foreign::open(dump, file).is_some() { foreign::write_fixed } else { doctor::write_fixed };
+    let write_fixed = if super::foreign::open(dump, file).is_some() {
+        foreign::write_fixed
+    } else {
+        doctor::write_fixed
+    };
     let left = write_fixed(&dump.vfs, file, &changes, copy)?;
     let copy = copy.display();
     match left {

@@ -9,12 +9,12 @@ use crate::cli::dump::{OpenedFile, verdict};
 use crate::cli::{ByteString, Dump, Outcome, Status, fields, finding, plural, waiting};
 use crate::format::foreign::dialect::ForeignKind;
 use crate::format::foreign::table::ForeignHandle;
-use crate::inspect::foreign::{ForeignStore, dialect_of};
-use crate::inspect::{Finding, store};
 use crate::inspect::foreign::parts::{
     ForeignBlock, ForeignEntry, ForeignHead, ForeignItem, is_foreign_table, read_foreign_table,
 };
+use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
+use crate::inspect::{Finding, store};
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Level, SeqNo};
 
@@ -88,7 +88,10 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outc
                 let t = if position.is_some() { "block" } else { "range_deletions" };
                 dump.out.report(fields!(t, block: position, ..handle, versions: entries))?;
                 let (name, versions) = (name(*position), plural(*entries, "version"));
-                dump.out.line(format!("{name} at {:#x}, {} bytes: {versions}", handle.offset, handle.size))?;
+                dump.out.line(format!(
+                    "{name} at {:#x}, {} bytes: {versions}",
+                    handle.offset, handle.size
+                ))?;
             }
             tell(dump, findings)
         }
@@ -150,7 +153,10 @@ fn head(
     ))?;
     let engine = engine.map_or("LevelDB, RocksDB or Pebble", |it| it.name());
     let version = version.map_or(String::new(), |it| format!(", format {it}"));
-    dump.out.line(format!("{}: table of {engine}{version}, checksum {checksum}, {size} bytes", path.display()))?;
+    dump.out.line(format!(
+        "{}: table of {engine}{version}, checksum {checksum}, {size} bytes",
+        path.display()
+    ))?;
     let mut parts = head.meta_blocks();
     parts.retain(|it| Some(it.0) != head.ranges());
     parts.extend(head.index().map(|it| (it, "index")));
@@ -180,8 +186,11 @@ fn head(
 fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> Outcome<()> {
     for (name, value) in &head.properties.0 {
         let number = head.properties.number(name);
-        dump.out.report(fields!("property", name, number, value: number.is_none().then_some(ByteString(value))))?;
-        let value = number.map_or_else(|| format!("\"{}\"", value.escape_ascii()), |it| it.to_string());
+        dump.out.report(
+            fields!("property", name, number, value: number.is_none().then_some(ByteString(value))),
+        )?;
+        let value =
+            number.map_or_else(|| format!("\"{}\"", value.escape_ascii()), |it| it.to_string());
         dump.out.line(format!("    {name} {value}"))?;
     }
     Ok(())
@@ -200,7 +209,8 @@ fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> Out
         last: bounds.as_ref().map(|it| ByteString(&it[1].0)),
         ..damage: finding::damage(findings.first()),
     ))?;
-    let mut about: Vec<_> = packing.iter().map(|(it, size)| format!("{it}, {size} bytes of content")).collect();
+    let mut about: Vec<_> =
+        packing.iter().map(|(it, size)| format!("{it}, {size} bytes of content")).collect();
     if let Some(bounds) = bounds {
         let [first, last] = bounds.each_ref().map(|(key, seqno, kind)| {
             let mut line = Vec::new();
@@ -255,7 +265,11 @@ fn entry(
 }
 
 /// Appends `"bar"#14,DEL`.
-fn version_into(dump: &Dump<'_>, line: &mut Vec<u8>, (key, seqno, kind): (&[u8], SeqNo, ForeignKind)) {
+fn version_into(
+    dump: &Dump<'_>,
+    line: &mut Vec<u8>,
+    (key, seqno, kind): (&[u8], SeqNo, ForeignKind),
+) {
     line.push(b'"');
     dump.out.user_key_into(line, key);
     // Writing to memory cannot fail.

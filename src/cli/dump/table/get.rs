@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::{foreign, print};
-use crate::{Error, Keyspace};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, Dump, Outcome, Status, fields, plural};
 use crate::inspect::store::{self, Live};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
 use crate::vfs::{Access, File, Vfs};
+use crate::{Error, Keyspace};
 
 /// Looks a key up in one table, or in those of a store.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {

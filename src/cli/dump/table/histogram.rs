@@ -20,8 +20,9 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
         let totals = match foreign::open(dump, file) {
             Some(file) => foreign::count(dump, (&file, level), &mut counts, prefix_size)?,
             None => counts.add(file, prefix_size, &mut |found| {
-            dump.finding(Some(&found.clone().in_level(level)))
-        })?};
+                dump.finding(Some(&found.clone().in_level(level)))
+            })?,
+        };
         entries += totals.entries;
         damaged += totals.damaged;
         if totals.damaged > 0 {

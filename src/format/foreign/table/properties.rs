@@ -125,7 +125,8 @@ impl ForeignProperties {
     #[must_use]
     pub fn is_of_pebble(&self) -> bool {
         // RocksDB names no family only in tables that are to be ingested.
-        let has_no_family = self.0.contains_key("rocksdb.column.family.id") && self.family().is_none();
+        let has_no_family =
+            self.0.contains_key("rocksdb.column.family.id") && self.family().is_none();
         has_no_family && !self.0.contains_key(FIXED[1])
             || self.0.keys().chain(&self.merge_operator()).any(|name| name.starts_with("pebble."))
     }

@@ -145,7 +145,8 @@ impl ForeignTable {
         let mut blocks = ForeignBlocks::new(head.format);
         // That of LevelDB names only filters. A table on its own may be an early one of RocksDB.
         let is_plain = head.format.dialect == Dialect::LevelDb;
-        let part = (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
+        let part =
+            (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
         match blocks.decoded((self, footer.meta), part, ForeignProperties::decode, notes)? {
             Some(meta) => head.meta = meta,
             None => return Ok(is_plain && self.dialect == Some(Dialect::LevelDb)),

@@ -106,7 +106,10 @@ impl ForeignIndex {
         let found = match &head.found {
             Some(found) => found.clone(),
             None => match self.fill(table, head, notes)? {
-                Some(sums) => { sums.count(table, head, notes); return Ok(()); }
+                Some(sums) => {
+                    sums.count(table, head, notes);
+                    return Ok(());
+                }
                 None => {
                     let end = head.properties.number("rocksdb.data.size").unwrap_or(u64::MAX);
                     table

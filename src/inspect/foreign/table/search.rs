@@ -101,8 +101,10 @@ impl ForeignTable {
         }
         let footer = if end == self.size { FOOTER_SIZE_MAX } else { 0 };
         gaps.extend((end - done > footer).then_some(done..end));
-        let is_unknown = done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
-        let guess = if is_unknown { ": it is destroyed, of an unknown format, or encrypted" } else { "" };
+        let is_unknown =
+            done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
+        let guess =
+            if is_unknown { ": it is destroyed, of an unknown format, or encrypted" } else { "" };
         let found = self.finding(Code::BlockDamaged, format!("no intact block is here{guess}"));
         notes.findings.extend(gaps.iter().map(|it| found.clone().at(it.start, it.end - it.start)));
         head.format = ForeignFormat { checksum, ..search.formats[0] };
@@ -149,7 +151,12 @@ impl BlockSearch {
 
     /// The checksum by which a block is intact: the first, or one of a usual size, or any.
     fn checksum(&mut self, bytes: &[u8], likely: Option<BlockChecksum>) -> Option<BlockChecksum> {
-        let passes = [(1, USUAL_SIZE_MAX), (1, bytes.len()), (bytes.len(), USUAL_SIZE_MAX), (bytes.len(), GUESSED_SIZE_MAX)];
+        let passes = [
+            (1, USUAL_SIZE_MAX),
+            (1, bytes.len()),
+            (bytes.len(), USUAL_SIZE_MAX),
+            (bytes.len(), GUESSED_SIZE_MAX),
+        ];
         passes.into_iter().find_map(|(starts, size_max)| {
             self.guessed = if size_max == USUAL_SIZE_MAX { GUESSED_MAX / 4 * 3 } else { 0 };
             let mut starts = (0..starts).filter(|at| *at == 0 || may_begin(bytes, *at));
@@ -166,14 +173,19 @@ impl BlockSearch {
     ) -> Option<BlockChecksum> {
         let from = |at: usize| &bytes[at..bytes.len().min(at + size_max)];
         let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < GUESSED_MAX)?, at as u64);
-        let mut plain = likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
+        let mut plain =
+            likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
         plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
-            checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(|size| {
-                let sealed = Some(&rest[..size + TRAILER]).filter(|it| self.has_entries(it))?;
-                let (kinds, next) = (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
-                let mut all = kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
-                all.find(|it| self.block_size(*it, from(next), next as u64).is_some())
-            })
+            checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(
+                |size| {
+                    let sealed = Some(&rest[..size + TRAILER]).filter(|it| self.has_entries(it))?;
+                    let (kinds, next) =
+                        (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
+                    let mut all =
+                        kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
+                    all.find(|it| self.block_size(*it, from(next), next as u64).is_some())
+                },
+            )
         })
     }
 
@@ -194,7 +206,8 @@ impl BlockSearch {
         }
         // Most wrong guesses fail within their first bytes.
         self.guessed += block.len() / 16;
-        let content = self.unpack(sealed).ok().map(|it| it.1).filter(|it| ForeignEntries::may_be(it));
+        let content =
+            self.unpack(sealed).ok().map(|it| it.1).filter(|it| ForeignEntries::may_be(it));
         let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();
         while entries.advance().is_some() {
             if entries.is_done() {

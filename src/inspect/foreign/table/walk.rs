@@ -106,7 +106,10 @@ impl ForeignWalk {
     }
 
     /// Reads the index now; otherwise the first step does.
-    pub(in crate::inspect::foreign) fn read_index(&mut self, notes: &mut ForeignNotes) -> Result<()> {
+    pub(in crate::inspect::foreign) fn read_index(
+        &mut self,
+        notes: &mut ForeignNotes,
+    ) -> Result<()> {
         self.index.begin(&self.table, &self.head, notes)
     }
 
