@@ -5,8 +5,6 @@ use std::sync::Arc;
 use super::table::{ForeignTable, ForeignWalk};
 use super::{ForeignNotes, ForeignStore, is_table};
 use crate::error::{Error, Result};
-use crate::format::foreign::dialect::ForeignKind;
-use crate::format::foreign::table::ForeignHandle;
 use crate::format::foreign::table::unpack::ForeignCompression;
 use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
@@ -17,6 +15,8 @@ use crate::types::{FileNumber, Level, SeqNo};
 use crate::vfs::File;
 
 pub use super::table::ForeignHead;
+pub use crate::format::foreign::dialect::ForeignKind;
+pub use crate::format::foreign::table::ForeignHandle;
 
 /// What is met in a table, in this order: the head, then each block with its entries, the range deletions last.
 #[derive(Debug)]

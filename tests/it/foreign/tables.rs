@@ -181,9 +181,9 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
             (sound.len(), data_end + 3..data_end + 9),
             (sound.len(), sound.len() - 70..sound.len() - 64),
         ] {
-            // Without a checksum, damage goes unnoticed; without its dictionary, a block cannot be read.
+            // Without a checksum, damage goes unnoticed; only the meta index tells which block is the dictionary.
             if name.contains("-none-") && !lost.is_empty()
-                || has_dictionary && size == data_end
+                || has_dictionary && (size == data_end || lost.start == size - 70)
                 || name.ends_with("aligned") && lost.start > data_end && lost.end < data_end + 10
             {
                 continue;

@@ -14,7 +14,7 @@ const AHEAD_MAX: u64 = 128 << 10;
 const EFFORT_MAX: u64 = 1 << 36;
 
 /// Makes a finding about a block from what is wrong with it.
-pub(super) type Complaint<'a> = &'a dyn Fn(&str) -> Finding;
+pub(super) type BlockComplaint<'a> = &'a dyn Fn(&str) -> Finding;
 
 /// Reads the blocks of one table.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl ForeignBlocks {
         &mut self,
         table: &ForeignTable,
         handle: ForeignHandle,
-        complaint: Complaint<'_>,
+        complaint: BlockComplaint<'_>,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
         let (checksum, mut effort) = (self.format.checksum, self.effort);
@@ -99,7 +99,7 @@ impl ForeignBlocks {
         &mut self,
         (table, handle): (&ForeignTable, ForeignHandle),
         content: &mut Vec<u8>,
-        complaint: Complaint<'_>,
+        complaint: BlockComplaint<'_>,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
         if !self.verify(table, handle, complaint, notes)? {

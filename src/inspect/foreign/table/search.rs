@@ -31,7 +31,7 @@ const KINDS: [ChecksumKind; 4] =
     [ChecksumKind::Crc32c, ChecksumKind::Xxh3, ChecksumKind::Xxh64, ChecksumKind::Xxh32];
 
 /// The state of a search.
-struct BlockSearch {
+struct ChecksumSearch {
     /// What the format may be; the first is the one that last fitted.
     formats: Vec<ForeignFormat>,
     unpacker: Unpacker,
@@ -47,7 +47,7 @@ impl ForeignTable {
     /// Whether it begins with an intact block.
     pub(in crate::inspect::foreign) fn begins_with_block(&self) -> Result<bool> {
         let bytes = read(&*self.file.file, 0, self.size.min(2 * GUESSED_SIZE_MAX as u64))?;
-        let mut search = BlockSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
+        let mut search = ChecksumSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
         let mut sizes = [USUAL_SIZE_MAX, bytes.len()].into_iter();
         Ok(sizes.any(|size_max| search.checksum_at(&bytes, (0, size_max), None).is_some()))
     }
@@ -60,7 +60,7 @@ impl ForeignTable {
         notes: &mut ForeignNotes,
     ) -> Result<ForeignHead> {
         let window = |start: u64| read(&*self.file.file, start, WINDOW_SIZE.min(end - start));
-        let (mut bytes, mut start, mut search) = (window(0)?, 0, BlockSearch::new(self, &head));
+        let (mut bytes, mut start, mut search) = (window(0)?, 0, ChecksumSearch::new(self, &head));
         // Unless it has led to an intact block, the footer may be what is damaged.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
@@ -127,8 +127,8 @@ fn may_begin(bytes: &[u8], at: usize) -> bool {
         && !bytes[at..].starts_with(&[0, 0])
 }
 
-impl BlockSearch {
-    fn new(table: &ForeignTable, head: &ForeignHead) -> BlockSearch {
+impl ChecksumSearch {
+    fn new(table: &ForeignTable, head: &ForeignHead) -> ChecksumSearch {
         let possible: &[_] = match table.dialect {
             _ if head.format.dialect != Dialect::LevelDb && head.footer.is_some() => {
                 &[(head.format.dialect, head.format.version)]
@@ -139,7 +139,7 @@ impl BlockSearch {
             Some(dialect) => &[(dialect, 2), (dialect, 0)],
         };
         let format = |&(dialect, version)| ForeignFormat { dialect, version, ..head.format };
-        BlockSearch {
+        ChecksumSearch {
             formats: possible.iter().map(format).collect(),
             unpacker: Unpacker::default(),
             guessed: 0,
