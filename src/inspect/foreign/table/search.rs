@@ -7,14 +7,14 @@ use super::ForeignTable;
 use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
 use super::walk::version_of;
 use crate::error::Result;
-use crate::format::coding::put_varint;
+use crate::format::coding::{ByteReader, put_varint};
 use crate::format::foreign::content::Undecodable;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
 use crate::format::foreign::table::checksum::{self, BlockChecksum, ChecksumKind};
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
 use crate::format::foreign::table::properties::ForeignProperties;
 use crate::format::foreign::table::unpack::Unpacker;
-use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, TRAILER_SIZE};
+use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, SIZE_MAX, TRAILER_SIZE};
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, known, read};
 
@@ -157,7 +157,8 @@ impl ChecksumSearch {
             (bytes.len(), USUAL_SIZE_MAX),
             (bytes.len(), GUESSED_SIZE_MAX),
         ];
-        passes.into_iter().find_map(|(starts, size_max)| {
+        let is_new = |it: &(usize, usize)| it.1 == USUAL_SIZE_MAX || bytes.len() > USUAL_SIZE_MAX;
+        passes.into_iter().filter(is_new).find_map(|(starts, size_max)| {
             self.guessed = if size_max == USUAL_SIZE_MAX { GUESSED_MAX / 4 * 3 } else { 0 };
             let mut starts = (0..starts).filter(|at| *at == 0 || may_begin(bytes, *at));
             starts.find_map(|at| self.checksum_at(bytes, (at, size_max), likely))
@@ -175,10 +176,13 @@ impl ChecksumSearch {
         let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < GUESSED_MAX)?, at as u64);
         let mut plain =
             likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
+        // A packed block begins with the size of its content, which is larger.
+        let claimed = ByteReader::new(rest).varint().unwrap_or(0) as usize;
+        let may_end = |size: usize| rest[size] == 0 || (size..=SIZE_MAX).contains(&claimed);
         plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
             checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(
                 |size| {
-                    let sealed = Some(&rest[..size + TRAILER]).filter(|it| self.has_entries(it))?;
+                    let sealed = Some(&rest[..size + TRAILER]).filter(|it| may_end(size) && self.has_entries(it))?;
                     let (kinds, next) =
                         (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                     let mut all =
