@@ -183,7 +183,10 @@ impl ChecksumSearch {
                         (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                     let mut all =
                         kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
-                    all.find(|it| self.block_size(*it, from(next), next as u64).is_some())
+                    // Zeros may align the next block, which then begins with one more.
+let zeros = from(next).iter().take_while(|it| **it == 0).count();
+let starts = [next, next + zeros.saturating_sub(1)];
+all.find(|it| starts.iter().any(|at| self.block_size(*it, from(*at), *at as u64).is_some()))
                 },
             )
         })
