@@ -175,3 +175,17 @@ pub fn is_packed(data: &[u8]) -> Result<bool, Undecodable> {
         number => Err(Undecodable::Unknown(format!("records with compression {number}"))),
     }
 }
+
+/// What a piece of [`PieceRole::TimeSizes`] says: families, and the bytes of time in their keys.
+#[must_use]
+pub fn time_sizes(data: &[u8]) -> Vec<(u32, usize)> {
+    let mut reader = ByteReader::new(data);
+    std::iter::from_fn(|| Some((reader.u32()?, reader.u16()?.into()))).collect()
+}
+
+/// What a piece of [`PieceRole::Previous`] says.
+#[must_use]
+pub fn previous_log(data: &[u8]) -> Option<[u64; 3]> {
+    let mut reader = ByteReader::new(data);
+    Some([reader.u64()?, reader.u64()?, reader.u64()?])
+}

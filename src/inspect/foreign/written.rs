@@ -8,13 +8,16 @@ use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
 use super::{ForeignNotes, ForeignStore, look};
 use crate::error::{Error, Result};
-use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::content::Undecodable;
-use crate::format::foreign::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
-use crate::format::foreign::edit::{ForeignEdit, ForeignState};
-use crate::format::foreign::record::PieceRole;
 use crate::inspect::{Code, FileType, Finding, identify, store};
 use crate::vfs::{Access, File, Vfs, open_if_there};
+use Dialect::{LevelDb, Pebble, RocksDb};
+
+pub use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
+pub use crate::format::foreign::content::NamedTable;
+pub use crate::format::foreign::dialect::{Dialect, ForeignKind};
+pub use crate::format::foreign::edit::{BlobAmount, ForeignEdit, ForeignFamily, ForeignState};
+pub use crate::format::foreign::record::{PieceRole, is_packed, previous_log, time_sizes};
 
 /// So many bytes at the start of a file tell what it is.
 const TELLING_SIZE: u64 = 1 << 20;

@@ -267,6 +267,7 @@ fn damage_in_a_log_is_named_in_its_place() {
 #[test]
 fn every_item_of_a_batch_is_shown() {
     let mut log = piece((10, 7), 0, b"\x03\0\0\0\x02\0");
+    log.extend(piece((130, 7), 0, &[4u64, 99, 7].map(u64::to_le_bytes).concat()));
     log.extend(piece((200, 7), 0, b"later"));
     let records = [
         batch(1, 8, "4 1 a 5 1 a v 6 2 a v 8 1 a 14 1 a b 16 1 a v 23 1 a v 25 3 att v 3 hello"),
@@ -288,6 +289,7 @@ fn every_item_of_a_batch_is_shown() {
         "commit \"tx\" \"at\", seqno 10..11\n    \"s\"#12,DEL",
         "rollback \"other\"\n    commit \"earlier\"\n    \"t\"#?,DEL",
         "2 bytes in family 3",
+        "follows log 4, which has 99 bytes and ends with seqno 7",
     ];
     assert_says(dumped_bytes("beach-walDump", "--ops", &log), 0, &parts);
     assert_says(dumped_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);

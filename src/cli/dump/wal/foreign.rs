@@ -6,13 +6,8 @@ use std::io::Write;
 use super::print::{self, RecordFilter};
 use crate::SeqNo;
 use crate::cli::{ByteString, CommandError, Dump, Outcome, fields, plural};
-use crate::format::coding::ByteReader;
-use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
-use crate::format::foreign::dialect::ForeignKind;
-use crate::format::foreign::edit::{ForeignFamily, ForeignState};
-use crate::format::foreign::record::{self, PieceRole};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::written::ForeignJournal;
+use crate::inspect::foreign::written::{self, BatchItem, ForeignBatch, ForeignFamily, ForeignJournal, ForeignKind, ForeignOp, ForeignState, PieceRole};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::wal::LogTotals;
 
@@ -88,23 +83,20 @@ impl ForeignLogDump<'_> {
         role: PieceRole,
         record: &ForeignRecord<'_>,
     ) -> Outcome<()> {
-        let mut reader = ByteReader::new(record.bytes);
         let (kind, detail) = match role {
-            PieceRole::Compression if record::is_packed(record.bytes) == Ok(false) => {
+            PieceRole::Compression if written::is_packed(record.bytes) == Ok(false) => {
                 ("setup", "records are not packed".to_owned())
             }
             PieceRole::Compression => ("setup", "records are packed with Zstandard".to_owned()),
             PieceRole::TimeSizes => {
-                let sizes: Vec<_> =
-                    std::iter::from_fn(|| Some((reader.u32()?, usize::from(reader.u16()?))))
-                        .collect();
+                let sizes = written::time_sizes(record.bytes);
                 self.time_sizes.extend(sizes.iter().copied());
                 let sizes =
                     sizes.iter().map(|(family, size)| format!("{size} bytes in family {family}"));
                 ("setup", format!("keys end with a time: {}", sizes.collect::<Vec<_>>().join(", ")))
             }
-            PieceRole::Previous if record.bytes.len() >= 24 => {
-                let [log, size, last] = [(); 3].map(|()| reader.u64().unwrap_or(0));
+            PieceRole::Previous => {
+                let [log, size, last] = written::previous_log(record.bytes).unwrap_or_default();
                 (
                     "setup",
                     format!("follows log {log}, which has {size} bytes and ends with seqno {last}"),
