@@ -7,7 +7,6 @@ use super::range;
 use super::session::Catalog;
 use crate::cli::args::{StatsArgs, Verb};
 use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural, waiting};
-use crate::format::foreign::dialect::Dialect;
 use crate::inspect::Finding;
 use crate::inspect::diff::{Latest, LeftOut};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
@@ -34,16 +33,15 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> 
         _ => false,
     };
     match args.store.dir().ok().and_then(|dir| Some((dir, dialect_of(&OsVfs, dir)?))) {
-        Some((dir, dialect)) if !reads => Err(refusal(dir, dialect).into()),
+        Some((dir, dialect)) if !reads => Err(refusal(dir, dialect.name()).into()),
         found => Ok(found.map(|(_, dialect)| dialect.id())),
     }
 }
 
-fn refusal(dir: &Path, dialect: Dialect) -> Error {
+fn refusal(dir: &Path, engine: &str) -> Error {
     let detail = format!(
-        "it looks like a {} database, which BeachDB only reads, with scan, get, exists, find, dump, diff, du, \
+        "it looks like a {engine} database, which BeachDB only reads, with scan, get, exists, find, dump, diff, du, \
          and plain check, lsm, stats and keyspaces; to move it: beach --db {} dump | beach --db NEW load -",
-        dialect.name(),
         dir.display()
     );
     Error::NoStore { path: dir.to_owned(), detail }

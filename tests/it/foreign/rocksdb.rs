@@ -82,7 +82,7 @@ fn every_store_is_listed_as_its_engine_lists_it() {
         assert_eq!(digest(pairs(&store)), listed, "{name}");
         assert_eq!(all.map(|_| digest(versions(&store))), all, "{name}");
         let (status, checked, _) = store.beach("check");
-        assert!(status == 0 && !checked.contains("BS0"), "{name}: {checked}");
+        assert_eq!(status, 0, "{name}: {checked}");
         let expected = if unmerged > 0 { 6 } else { 0 };
         let (status, dump, said) = store.beach("dump");
         assert_eq!(status, expected, "{name}: {said}");

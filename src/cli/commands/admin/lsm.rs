@@ -2,11 +2,11 @@
 
 use super::amplification;
 use crate::cli::args::RangeArgs;
+use crate::Keyspace;
 use crate::cli::commands::{foreign, range, session};
 use crate::cli::{
     Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size,
 };
-use crate::format::keyspace::Keyspace;
 use crate::inspect::TableMeta;
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
