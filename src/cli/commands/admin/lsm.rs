@@ -1,8 +1,8 @@
 //! `lsm`: shows the LSM tree, level by level and table by table.
 
 use super::amplification;
-use crate::cli::args::RangeArgs;
 use crate::Keyspace;
+use crate::cli::args::RangeArgs;
 use crate::cli::commands::{foreign, range, session};
 use crate::cli::{
     Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size,
