@@ -7,7 +7,7 @@
 //!   in the code it calls.
 //! - Whatever a decoder accepts is encoded to something that decodes to the same value.
 //! - A checksum keeps random bytes from reaching the code behind it. So each target for checksummed
-//!   data runs twice: on the bytes as they are, and with checksums corrected by `seal`.
+//!   data also runs with checksums corrected: always, or as its first byte says.
 //! - Inspection and read-only handles leave every file unchanged, and so does a store that refuses to open.
 
 mod decoders;

@@ -26,6 +26,8 @@ use crate::{Error, Result};
 
 const DIALECTS: [Dialect; 3] = [Dialect::LevelDb, Dialect::RocksDb, Dialect::Pebble];
 
+const TABLE: &str = "000005.sst";
+
 /// The most blocks of one index that get their checksums.
 const SEALED_MAX: usize = 64;
 
@@ -59,17 +61,17 @@ pub(super) fn content(bytes: &[u8]) {
     }
 }
 
-/// The bytes as the only table and as the only log of a store; the first one says whose it is.
+/// The bytes as a single table, and as the only log of a store.
 pub(super) fn file(bytes: &[u8]) {
-    let Some((whose, bytes)) = bytes.split_first() else { return };
-    for name in ["000005.sst", "000004.log"] {
-        read(HostileFiles::from([(name.to_owned(), bytes.to_vec())]), *whose);
-    }
+    let Some((first, bytes)) = bytes.split_first() else { return };
+    let only = |name: &str| HostileFiles::from([(name.to_owned(), bytes.to_vec())]);
+    let _ = read_table(&installed(&prepared(only(TABLE), *first)));
+    read(&prepared(only("000004.log"), *first));
 }
 
 /// A store whose files come from the bytes.
 pub(super) fn store(bytes: &[u8]) {
-    let Some((whose, bytes)) = bytes.split_first() else { return };
+    let Some((first, bytes)) = bytes.split_first() else { return };
     let name = |kind, number| match kind % 5 {
         0 => "CURRENT".to_owned(),
         1 => format!("MANIFEST-{number:06}"),
@@ -77,42 +79,42 @@ pub(super) fn store(bytes: &[u8]) {
         3 => format!("{number:06}.sst"),
         _ => format!("{number:06}.blob"),
     };
-    read(plan::listed(bytes, name), *whose);
+    read(&prepared(plan::listed(bytes, name), *first));
 }
 
-/// Reads the files as they are, and with their checksums corrected.
-fn read(mut files: HostileFiles, whose: u8) {
-    let sign = ["LOCK", "IDENTITY", "marker.format-version.000001.002"][usize::from(whose) % 3];
-    files.insert(sign.to_owned(), Vec::new());
-    let mut sealed = files.clone();
-    for (name, bytes) in &mut sealed {
+/// The first byte of an input says whose files they are. Below 128, it has their checksums corrected.
+fn prepared(mut files: HostileFiles, first: u8) -> HostileFiles {
+    for (name, bytes) in files.iter_mut().filter(|_| first < 128) {
         let _ = match name.rsplit_once('.').map(|it| it.1) {
             Some("sst") => seal_table(bytes),
             Some("blob") => seal_blobs(bytes),
             _ => seal_pieces(bytes),
         };
     }
-    for files in [&files].into_iter().chain((sealed != files).then_some(&sealed)) {
-        let vfs = installed(files);
-        for name in files.keys() {
-            let _ = read_file(&vfs, &Path::new(DIR).join(name));
-        }
-        if let Ok(counted) = read_store(&vfs) {
-            let size: usize = files.values().map(Vec::len).sum();
-            assert_eq!(counted, size as u64, "every byte has one use");
-        }
+    let sign = ["LOCK", "IDENTITY", "marker.format-version.000001.002"][usize::from(first) % 3];
+    files.insert(sign.to_owned(), Vec::new());
+    files
+}
+
+fn read(files: &HostileFiles) {
+    let vfs = installed(files);
+    for name in files.keys() {
+        let _ = read_records(&vfs, &Path::new(DIR).join(name));
+    }
+    if let Ok(counted) = read_store(&vfs) {
+        let size: usize = files.values().map(Vec::len).sum();
+        assert_eq!(counted, size as u64, "every byte has one use");
     }
 }
 
-fn read_file(vfs: &SimVfs, path: &Path) -> Result<()> {
-    if path.extension().is_some_and(|it| it == "sst") {
-        let file = vfs.open(path, Access::Read)?;
-        let _ = is_foreign_table(&file);
-        for key in [None, Some(&b"k00100"[..])] {
-            let _ = read_foreign_table::<Error>(&file, (key, true), &mut |_| Ok(()));
-        }
-        return doctor(file).map(drop);
-    }
+fn read_table(vfs: &SimVfs) -> Result<()> {
+    let file = vfs.open(&Path::new(DIR).join(TABLE), Access::Read)?;
+    let _ = is_foreign_table(&file);
+    let _ = read_foreign_table::<Error>(&file, (Some(b"key/00100"), false), &mut |_| Ok(()));
+    doctor(file).map(drop)
+}
+
+fn read_records(vfs: &SimVfs, path: &Path) -> Result<()> {
     for it in ForeignJournals::of(vfs, path)?.unwrap_or_default().files {
         it.source.walk::<Error>(&*it.file, it.file.size()?, &mut |_| Ok(()))?;
     }
