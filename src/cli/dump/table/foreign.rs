@@ -8,7 +8,8 @@ use super::print;
 use crate::cli::dump::{OpenedFile, verdict};
 use crate::cli::{ByteString, Dump, Outcome, Status, fields, finding, plural, waiting};
 use crate::inspect::foreign::parts::{
-    ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind, is_foreign_table, read_foreign_table,
+    ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind,
+    is_foreign_table, read_foreign_table,
 };
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};

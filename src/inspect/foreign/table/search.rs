@@ -184,9 +184,13 @@ impl ChecksumSearch {
                     let mut all =
                         kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
                     // Zeros may align the next block, which then begins with one more.
-let zeros = from(next).iter().take_while(|it| **it == 0).count();
-let starts = [next, next + zeros.saturating_sub(1)];
-all.find(|it| starts.iter().any(|at| self.block_size(*it, from(*at), *at as u64).is_some()))
+                    let zeros = from(next).iter().take_while(|it| **it == 0).count();
+                    let starts = [next, next + zeros.saturating_sub(1)];
+                    all.find(|it| {
+                        starts
+                            .iter()
+                            .any(|at| self.block_size(*it, from(*at), *at as u64).is_some())
+                    })
                 },
             )
         })
