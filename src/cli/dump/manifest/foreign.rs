@@ -7,7 +7,9 @@ use super::{EditCounts, tree};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CommandError, Dump, Outcome, TextTable, fields, plural, size};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::written::{BlobAmount, ForeignEdit, ForeignJournal, ForeignState, NamedTable};
+use crate::inspect::foreign::written::{
+    BlobAmount, ForeignEdit, ForeignJournal, ForeignState, NamedTable,
+};
 use crate::inspect::frames::HoleClass;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};

@@ -7,7 +7,10 @@ use super::print::{self, RecordFilter};
 use crate::SeqNo;
 use crate::cli::{ByteString, CommandError, Dump, Outcome, fields, plural};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::written::{self, BatchItem, ForeignBatch, ForeignFamily, ForeignJournal, ForeignKind, ForeignOp, ForeignState, PieceRole};
+use crate::inspect::foreign::written::{
+    self, BatchItem, ForeignBatch, ForeignFamily, ForeignJournal, ForeignKind, ForeignOp,
+    ForeignState, PieceRole,
+};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::wal::LogTotals;
 
