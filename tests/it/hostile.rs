@@ -43,7 +43,8 @@ fn examples(target: &str) -> Vec<Vec<u8>> {
 }
 
 fn cases_of(target: &str) -> usize {
-    let slow = ["log", "manifest", "table", "store", "archive", "foreign_file", "foreign_store"].contains(&target);
+    let slow = ["log", "manifest", "table", "store", "archive", "foreign_file", "foreign_store"]
+        .contains(&target);
     let told = std::env::var("BEACH_HOSTILE_CASES").ok().and_then(|cases| cases.parse().ok());
     told.unwrap_or(if slow { CASES.1 } else { CASES.0 })
 }

@@ -315,7 +315,8 @@ fn local_storage_is_decoded() {
     let key = r"_http://127.0.0.1:8571\x00\x01note1";
     let decoded = r#""decoded_key":"http://127.0.0.1:8571 note1","decoded":"Ebbe und Flut 1""#;
     for (command, flag) in [("get", "-q"), ("scan", "--prefix"), ("find", "--values")] {
-        let printed = store.beach(&format!("--json --enc escape {command} {flag} {key} --decode")).1;
+        let printed =
+            store.beach(&format!("--json --enc escape {command} {flag} {key} --decode")).1;
         assert_valid(command, &printed);
         assert!(printed.contains(decoded) && printed.contains(r"\u0000\u0001note1"), "{printed}");
     }

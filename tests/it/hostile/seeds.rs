@@ -220,7 +220,9 @@ fn foreign(seeds: &mut Vec<Seed>) {
         let mut files = BTreeSet::new();
         for file in listed.expect("a fixture").flatten() {
             let name = file.file_name().to_string_lossy().replace(".ldb", ".sst");
-            let kind = ["CURRENT", "MANIFEST", ".log", ".sst", ".blob"].iter().position(|it| name.contains(it));
+            let kind = ["CURRENT", "MANIFEST", ".log", ".sst", ".blob"]
+                .iter()
+                .position(|it| name.contains(it));
             let number = name.replace(|it: char| !it.is_ascii_digit(), "").parse().unwrap_or(0);
             let content = fs::read(file.path()).expect("a fixture");
             let size = (content.len() as u16).to_le_bytes();

@@ -14,7 +14,9 @@ use crate::format::foreign::table::checksum::{self, BlockChecksum, ChecksumKind}
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
 use crate::format::foreign::table::properties::ForeignProperties;
 use crate::format::foreign::table::unpack::Unpacker;
-use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, SIZE_MAX, TRAILER_SIZE};
+use crate::format::foreign::table::{
+    FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, SIZE_MAX, TRAILER_SIZE,
+};
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, known, read};
 
@@ -182,7 +184,8 @@ impl ChecksumSearch {
         plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
             checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(
                 |size| {
-                    let sealed = Some(&rest[..size + TRAILER]).filter(|it| may_end(size) && self.has_entries(it))?;
+                    let sealed = Some(&rest[..size + TRAILER])
+                        .filter(|it| may_end(size) && self.has_entries(it))?;
                     let (kinds, next) =
                         (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                     let mut all =
