@@ -424,7 +424,7 @@ mod tests {
     /// Stores with tables in another order are read through a small window, and through one that holds it all.
     #[test]
     fn a_small_window_gives_the_same_versions() -> Result<()> {
-        for (name, count) in [("leveldb/reverse", 1015), ("rocksdb/families", 1244)] {
+        for (name, count) in [("leveldb/reverse", 1015), ("rocksdb/families", 1281)] {
             let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name);
             let store = ForeignStore::open(&OsVfs, &dir)?;
             let all = |budget| -> Result<Vec<_>> {

@@ -126,6 +126,10 @@ impl ForeignJournal {
         unknown.walk::<Error>(&*file, size, &mut |part| {
             let (role, record) = match part {
                 ForeignPart::Record(record) => (None, record),
+                // It has no checksum, and any file may have such bytes.
+                ForeignPart::Remark(PieceRole::End, it) if it.offset > 0 && is_log.is_none() => {
+                    return Ok(());
+                }
                 ForeignPart::Remark(role, record) => (Some(role), record),
                 part => {
                     is_damaged |= matches!(part, ForeignPart::Hole(hole) if hole.is_damage());
