@@ -24,7 +24,8 @@ use crate::inspect::foreign::{ForeignNotes, known, read};
 const WINDOW_SIZE: u64 = 64 << 20;
 /// After damage: the largest block that is looked for, and how many bytes are summed up before giving up.
 const GUESSED_SIZE_MAX: usize = 256 << 10;
-const GUESSED_MAX: usize = 1 << 30;
+/// A fuzzer, whose tables are mostly damage, would do little else.
+const GUESSED_MAX: usize = if cfg!(fuzzing) { 32 << 10 } else { 1 << 30 };
 /// Blocks up to this size are tried first for the kind of checksum.
 const USUAL_SIZE_MAX: usize = 20 << 10;
 
