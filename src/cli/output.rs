@@ -67,8 +67,8 @@ pub(crate) struct Output {
     data_color: bool,
     notes_color: bool,
     is_terminal: bool,
-    /// A reused buffer for a line of NDJSON, since there may be millions.
-    object: Vec<u8>,
+    /// A reused buffer for a line, since there may be millions.
+    pub(crate) spare: Vec<u8>,
     /// The names of keyspaces, if the command has looked them up.
     pub(crate) keyspaces: BTreeMap<Keyspace, String>,
     /// The engine whose store the command reads, unless that is BeachDB.
@@ -85,7 +85,7 @@ impl Output {
             data_color: AutoStream::choice(&stdout) != ColorChoice::Never,
             notes_color: AutoStream::choice(&stderr) != ColorChoice::Never,
             is_terminal: stdout.is_terminal(),
-            object: Vec::new(),
+            spare: Vec::new(),
             keyspaces: BTreeMap::new(),
             engine: None,
             data: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
@@ -103,7 +103,7 @@ impl Output {
     ) -> Output {
         let [data_color, notes_color, is_terminal] = [false; 3];
         let options = Common { json, quiet, ..Common::default() };
-        let (object, keyspaces) = (Vec::new(), BTreeMap::new());
+        let (spare, keyspaces) = (Vec::new(), BTreeMap::new());
         Output {
             data,
             notes,
@@ -111,7 +111,7 @@ impl Output {
             data_color,
             notes_color,
             is_terminal,
-            object,
+            spare,
             keyspaces,
             engine: None,
         }
@@ -329,9 +329,9 @@ impl Output {
 
     /// Writes a line of NDJSON, even without `--json`.
     pub(crate) fn ndjson(&mut self, fields: impl Serialize) -> Outcome<()> {
-        json::write(&mut self.object, &fields).map_err(CommandError::output)?;
-        self.object.push(b'\n');
-        self.data.write_all(&self.object).map_err(CommandError::output)
+        json::write(&mut self.spare, &fields).map_err(CommandError::output)?;
+        self.spare.push(b'\n');
+        self.data.write_all(&self.spare).map_err(CommandError::output)
     }
 
     /// Flushes standard output.

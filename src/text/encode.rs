@@ -4,7 +4,6 @@
 //! `encode` has no control characters, line ends or tabs, so that it is safe in a line, a column or
 //! a terminal.
 
-use std::io::Write as _;
 use std::str;
 
 use base64::Engine as _;
@@ -38,9 +37,8 @@ impl Encoding {
     pub fn encode_into(self, out: &mut Vec<u8>, bytes: &[u8]) {
         match self {
             Encoding::Escape => escape_into(out, bytes),
-            Encoding::Hex | Encoding::Base64 => {
-                out.extend_from_slice(self.encode(bytes).as_bytes())
-            }
+            Encoding::Hex => out.extend(bytes.iter().flat_map(|byte| hex_digits(*byte))),
+            Encoding::Base64 => out.extend_from_slice(self.encode(bytes).as_bytes()),
         }
     }
 
@@ -95,13 +93,17 @@ fn escape(bytes: &[u8]) -> String {
 
 /// Copies runs of plain ASCII, the usual case, and takes the slow path for the rest. Multi-byte
 /// characters contain no ASCII bytes, so none is split.
-fn escape_into(out: &mut Vec<u8>, bytes: &[u8]) {
+fn escape_into(out: &mut Vec<u8>, mut bytes: &[u8]) {
     let is_plain = |byte: &u8| matches!(byte, b' '..=b'[' | b']'..=b'~');
-    for run in bytes.chunk_by(|one, next| is_plain(one) == is_plain(next)) {
-        if is_plain(&run[0]) {
-            out.extend_from_slice(run);
-            continue;
-        }
+    while !bytes.is_empty() {
+        // Sixteen at a time, without a branch for each.
+        let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
+        let size = 16 * bytes.as_chunks().0.iter().take_while(are_plain).count();
+        let size = size + bytes[size..].iter().take_while(|it| is_plain(it)).count();
+        let (plain, rest) = bytes.split_at(size);
+        out.extend_from_slice(plain);
+        let run;
+        (run, bytes) = rest.split_at(rest.iter().position(is_plain).unwrap_or(rest.len()));
         for chunk in run.utf8_chunks() {
             for c in chunk.valid().chars() {
                 match c {
@@ -121,9 +123,13 @@ fn escape_into(out: &mut Vec<u8>, bytes: &[u8]) {
 
 fn push_hex(out: &mut Vec<u8>, bytes: &[u8]) {
     for byte in bytes {
-        // Writing to memory cannot fail.
-        let _ = write!(out, "\\x{byte:02x}");
+        let [high, low] = hex_digits(*byte);
+        out.extend_from_slice(&[b'\\', b'x', high, low]);
     }
+}
+
+fn hex_digits(byte: u8) -> [u8; 2] {
+    [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
 }
 
 /// Whether a character is safe to print: not a control character, nor an invisible one that affects

@@ -392,7 +392,8 @@ fn print_pair(
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
     }
     let is_plain = wanted.null && args.common.enc.is_none();
-    let mut line = Vec::with_capacity(key.len() + value.map_or(0, <[u8]>::len) + 1);
+    let mut line = std::mem::take(&mut out.spare);
+    line.clear();
     if is_plain {
         line.extend(key)
     } else {
@@ -409,6 +410,7 @@ fn print_pair(
         )));
     }
     out.bytes(&line)?;
+    out.spare = line;
     if wanted.ttl {
         let until = attributes.expires_ms.map_or("-".to_owned(), utc);
         out.bytes(format!("\t{until}").as_bytes())?;
