@@ -4,7 +4,7 @@
 usage: benches/redis.py [--durability sync|none] [--rounds N] [--tests set,get]
        benches/redis.py --latency
 
-The load comes from redis-benchmark; with --latency from `beach bench --server`: requests at fixed times.
+The load comes from redis-benchmark, on 100,000 keys at random; with --latency from `beach bench --server`: requests at fixed times.
 Needs redis-server and redis-benchmark, and `cargo build --release` before. With sync, Redis runs with `appendfsync always`;
 with none, without any persistence. Prints the table of docs/workloads.md: medians, and the geometric mean of the ratios.
 """
@@ -12,6 +12,7 @@ with none, without any persistence. Prints the table of docs/workloads.md: media
 import argparse
 import json
 import math
+import os
 import pathlib
 import socket
 import statistics
@@ -19,7 +20,7 @@ import subprocess
 import tempfile
 import time
 
-BEACH = pathlib.Path(__file__).parent.parent / "target/release/beach"
+BEACH = os.environ.get("BEACH", pathlib.Path(__file__).parent.parent / "target/release/beach")
 # Clients, requests that each has on their way, and how many there are in all.
 LOADS = [(1, 1, 4000), (50, 1, 50_000), (200, 1, 50_000), (1, 16, 40_000), (50, 16, 300_000), (200, 16, 300_000)]
 
@@ -48,17 +49,17 @@ def wait_for(port):
 
 def measure(port, clients, pipeline, count, size, tests):
     words = ["redis-benchmark", "-p", port, "--csv", "-t", tests]
-    words += ["-c", str(clients), "-P", str(pipeline), "-n", str(count), "-d", str(size)]
+    words += ["-c", str(clients), "-P", str(pipeline), "-n", str(count), "-d", str(size), "-r", "100000"]
     lines = subprocess.run(words, capture_output=True, text=True, check=True, timeout=120).stdout.splitlines()
     cells = [[cell.strip('"') for cell in line.split(",")] for line in lines[1:]]
-    return {row[0]: (float(row[1]), float(row[6])) for row in cells}
+    return {row[0].split()[0]: (float(row[1]), float(row[6])) for row in cells}
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--durability", choices=["sync", "none"], default="sync")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--tests", default="set")
+    parser.add_argument("--tests", default="set,get,incr,mset")
     parser.add_argument("--latency", action="store_true")
     wanted = parser.parse_args()
     with tempfile.TemporaryDirectory() as home:
@@ -66,7 +67,8 @@ def main():
         redis = ["redis-server", "--port", ports["Redis"], "--save", "", "--dir", home]
         redis += ["--appendonly", "yes" if wanted.durability == "sync" else "no", "--appendfsync", "always"]
         beach = [BEACH, "--db", f"{home}/store", "serve", "--listen", f"127.0.0.1:{ports['BeachDB']}"]
-        beach += ["--durability", wanted.durability]
+        # About what Redis takes for the larger values.
+        beach += ["--durability", wanted.durability, "--memory", "1G"]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         servers = [subprocess.Popen(words, **quiet) for words in (redis, beach)]
         try:

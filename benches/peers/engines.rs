@@ -1,0 +1,134 @@
+//! The engines, each with LZ4 and filters of 10 bits a key if it has such things, and the same memory.
+
+use std::path::Path;
+
+use beachdb::{Db, Durability, Options, WriteBatch};
+use fjall::PersistMode;
+use heed::types::Bytes;
+
+use crate::{Engine, Key, Seen};
+
+pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine> {
+    match name {
+        "beachdb" => {
+            let options = Options::new().cache_size(cache).memtable_size(memtable);
+            Box::new(options.memory_size(cache + 3 * memtable + (48 << 20)).open(dir).unwrap())
+        }
+        "rocksdb" => Box::new(crate::rocksdb::RocksDb::open(dir, cache, memtable)),
+        "fjall" => {
+            let db = fjall::Database::builder(dir).cache_size(cache).open().unwrap();
+            let options = || fjall::KeyspaceCreateOptions::default().max_memtable_size(memtable);
+            Box::new(Fjall(db.keyspace("default", options).unwrap(), db))
+        }
+        "lmdb" => {
+            std::fs::create_dir_all(dir).unwrap();
+            // SAFETY: nobody else has the files. Durable puts sync by themselves.
+            let env = unsafe {
+                let mut options = heed::EnvOpenOptions::new();
+                options.map_size(64 << 30).flags(heed::EnvFlags::NO_SYNC).open(dir).unwrap()
+            };
+            let mut writing = env.write_txn().unwrap();
+            let db = env.create_database(&mut writing, None).unwrap();
+            writing.commit().unwrap();
+            Box::new(Lmdb(db, env))
+        }
+        _ => panic!("no engine {name}"),
+    }
+}
+
+impl Engine for Db {
+    fn put(&self, key: &Key, value: &[u8], is_durable: bool) {
+        let mut batch = WriteBatch::new();
+        batch.put(key, value);
+        let durability = if is_durable { Durability::Sync } else { Durability::Buffered };
+        self.write(batch, durability).unwrap();
+    }
+
+    fn settle(&self) {
+        self.flush().and_then(|()| self.wait_for_compactions()).unwrap();
+    }
+
+    fn get(&self, key: &Key, seen: &mut Seen) {
+        self.get_with(key, |value| seen.add(value)).unwrap();
+    }
+
+    fn get_many(&self, keys: &[Key], seen: &mut Seen) {
+        self.multi_get(keys).unwrap().iter().flatten().for_each(|value| seen.add(value));
+    }
+
+    fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
+        let mut cursor = self.cursor();
+        for key in keys {
+            cursor.seek(key).unwrap();
+            for _ in 0..count {
+                if cursor.valid() {
+                    seen.add(cursor.value());
+                    cursor.next().unwrap();
+                }
+            }
+        }
+    }
+}
+
+struct Fjall(fjall::Keyspace, fjall::Database);
+
+impl Engine for Fjall {
+    fn put(&self, key: &Key, value: &[u8], is_durable: bool) {
+        self.0.insert(key, value).unwrap();
+        if is_durable {
+            self.1.persist(PersistMode::SyncData).unwrap();
+        }
+    }
+
+    fn settle(&self) {
+        self.0.rotate_memtable_and_wait().unwrap();
+        while self.1.active_compactions() > 0 {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+    }
+
+    fn get(&self, key: &Key, seen: &mut Seen) {
+        self.0.get(key).unwrap().inspect(|value| seen.add(value));
+    }
+
+    fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
+        for key in keys {
+            self.0.range(key..).take(count).for_each(|pair| seen.add(&pair.value().unwrap()));
+        }
+    }
+}
+
+struct Lmdb(heed::Database<Bytes, Bytes>, heed::Env);
+
+impl Engine for Lmdb {
+    fn put(&self, key: &Key, value: &[u8], is_durable: bool) {
+        let mut writing = self.1.write_txn().unwrap();
+        self.0.put(&mut writing, key, value).unwrap();
+        writing.commit().unwrap();
+        if is_durable {
+            self.settle();
+        }
+    }
+
+    fn settle(&self) {
+        self.1.force_sync().unwrap();
+    }
+
+    fn get(&self, key: &Key, seen: &mut Seen) {
+        self.get_many(std::slice::from_ref(key), seen);
+    }
+
+    fn get_many(&self, keys: &[Key], seen: &mut Seen) {
+        let reading = self.1.read_txn().unwrap();
+        keys.iter().flat_map(|key| self.0.get(&reading, key).unwrap()).for_each(|it| seen.add(it));
+    }
+
+    fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
+        let reading = self.1.read_txn().unwrap();
+        for key in keys {
+            let range = (std::ops::Bound::Included(&key[..]), std::ops::Bound::Unbounded);
+            let pairs = self.0.range(&reading, &range).unwrap();
+            pairs.take(count).for_each(|pair| seen.add(pair.unwrap().1));
+        }
+    }
+}
