@@ -286,3 +286,36 @@ fn the_marks_of_many_jobs_stay_within_the_log() {
     let size = sim.open(&path, Access::Read).and_then(|file| file.size()).expect("its size");
     assert_eq!(Some(size), after.logs.map(|(_, bytes)| bytes), "the closes had no room");
 }
+
+/// While writes go on, a quarter as much may lie above the bottom as in it; a minute after the last flush, a tenth.
+#[test]
+fn a_store_at_rest_becomes_smaller() {
+    use beachdb::runtime::Runtime;
+    let store = Store::with(TINY, |it| it.memtable_size(16 << 10).table_size(32 << 10));
+    let (mut dice, db) = (beachdb::runtime::inline::SplitMix64::new(1), &store.db);
+    let above = || {
+        store.runtime.run_until_idle();
+        let bytes = |is_bottom| {
+            let tables = db.tables().into_iter().filter(|it| (it.0.0 == 6) == is_bottom);
+            tables.map(|it| it.1.size).sum::<u64>() as f64
+        };
+        bytes(false) / bytes(true)
+    };
+    for round in 0.. {
+        let mut batch = WriteBatch::new();
+        for _ in 0..60 {
+            batch.put(
+                dice.next_u64().to_be_bytes(),
+                [(); 12].map(|()| dice.next_u64().to_be_bytes()).concat(),
+            );
+        }
+        db.write(batch, Durability::Buffered).expect("written");
+        db.flush().expect("flushed");
+        if above() > 0.2 && round > 200 {
+            break;
+        }
+        assert!(round < 500, "it is merged as if it were at rest");
+    }
+    store.runtime.sleep_us(61_000_000);
+    assert!(above() < 0.11, "{}", above());
+}

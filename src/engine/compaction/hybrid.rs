@@ -6,7 +6,7 @@
 //! a deeper one, a slice of keys at a time. When everything above the bottom exceeds a quarter of the
 //! bottom's size, a slice through all slots is merged into it: the one with the most data above for each
 //! byte below. The other slices fill up in the meantime, so that each has about twice the average amount
-//! above it when its turn comes, and the bottom is rewritten half as often as a quarter would suggest.
+//! above it when its turn comes, and the bottom is rewritten half as often as a quarter would suggest. An idle store goes on to a tenth.
 //!
 //! Every job moves entries down or removes tombstones from the bottom, so without writes picking
 //! terminates.
@@ -30,6 +30,9 @@ const SLOTS: usize = 3;
 /// Size ratio of the bottom to everything above it.
 const SPACE: u64 = 4;
 
+/// The same for a store that is idle, while its slots hold more than [`RUNS`] memtables.
+const IDLE_SPACE: u64 = 10;
+
 pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     move_slot_down(shape)
         .or_else(|| move_to_bottom(shape))
@@ -45,12 +48,13 @@ fn bytes_above(shape: &TreeShape<'_>) -> (u64, u64) {
     (shape.bytes(0), (1..BOTTOM).map(|level| shape.bytes(level)).sum())
 }
 
-/// Whether there are too many bytes above the bottom. L0 counts with its compressed size, unless a
-/// caller is waiting for compactions.
+/// Whether there are too many bytes above the bottom. L0 counts with its compressed size, unless the
+/// store is idle.
 fn is_crowded(shape: &TreeShape<'_>, limits: &Limits) -> bool {
     let (top, slots) = bytes_above(shape);
     let top = if limits.idle { top } else { compressed(shape, shape.levels[0].iter().copied()) };
-    (top + slots).saturating_mul(SPACE) > shape.bytes(BOTTOM)
+    let is_tight = limits.idle && slots > limits.memtable_size.saturating_mul(RUNS as u64);
+    (top + slots).saturating_mul(if is_tight { IDLE_SPACE } else { SPACE }) > shape.bytes(BOTTOM)
 }
 
 /// Moves a slot above an empty level down without a rewrite, so that slots stay close to the bottom.

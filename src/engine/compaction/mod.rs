@@ -83,7 +83,7 @@ pub(crate) struct Limits {
     pub(crate) oldest_snapshot: SeqNo,
     /// Values that expired by this time are expired for all readers and can be dropped.
     pub(crate) now_ms: u64,
-    /// Whether a caller is waiting for compactions to finish. If so, jobs that could wait also run.
+    /// Whether the store is at rest, or a caller is waiting for compactions to finish. If so, jobs that could wait also run.
     ///
     /// This costs some extra rewriting while the store is small.
     pub(crate) idle: bool,

@@ -41,6 +41,8 @@ pub(crate) struct CompactionState {
     pub(crate) size_max: Option<u64>,
     /// A job that could wait was done while somebody may have waited.
     pub(crate) has_tidied: bool,
+    /// From when on the store is at rest, unless there is another flush; none before the first.
+    pub(crate) rests_us: Option<u64>,
     /// What merging single tables would free.
     pub(crate) known: KnownWaste,
 }

@@ -68,12 +68,15 @@ impl StoreWriter {
         if state.held > 0 || state.stopped {
             return Err(Step::Idle);
         }
-        let wait = state.retry_at_us.saturating_sub(self.files.runtime.monotonic_us());
+        let now_us = self.files.runtime.monotonic_us();
+        let wait = state.retry_at_us.saturating_sub(now_us);
         if wait > 0 {
             return Err(Step::After(wait));
         }
         let version = Arc::clone(&self.superversion.load().version);
-        let (limits, shape) = (self.limits(self.compactions.is_awaited()), version.shape());
+        let until_rest = state.rests_us.map(|at| at.saturating_sub(now_us));
+        let is_idle = self.compactions.is_awaited() || until_rest == Some(0);
+        let (limits, shape) = (self.limits(is_idle), version.shape());
         if let Some(next) = self.pick_next(&mut state, &shape, &limits) {
             if let Pick::Job(job) = &next {
                 state.running = Some(span(job, &version));
@@ -94,10 +97,11 @@ impl StoreWriter {
         let is_held = limits.oldest_snapshot < SeqNo::MAX
             && self.pick_next(&mut state, &shape, &later).is_some();
         drop(state);
-        Err(match is_held {
-            true => Step::After(EXPIRY_WAIT_MIN_MS * 1000),
-            false => self.until_expiry(&version, limits.now_ms),
-        })
+        let has_more = || pick::pick(self.options.strategy, &shape, &self.limits(true)).is_some();
+        let until_rest = until_rest.filter(|_| !is_idle && has_more());
+        let until_held = is_held.then_some(EXPIRY_WAIT_MIN_MS * 1000);
+        let waits = [until_held, until_rest, self.until_expiry(&version, limits.now_ms)];
+        Err(waits.into_iter().flatten().min().map_or(Step::Idle, Step::After))
     }
 
     fn pick_next(
@@ -137,15 +141,15 @@ impl StoreWriter {
             .inspect(|_| state.has_tidied |= !is_time)
     }
 
-    /// Sleeps until half of a table has expired. Values that expired after the horizon wait for a snapshot to be dropped.
-    fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Step {
+    /// Microseconds until half of a table has expired. Values that expired after the horizon wait for a snapshot to be dropped.
+    fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Option<u64> {
         let deadlines = version.tables().map(|it| it.meta.expiry.half_ms);
         match deadlines.filter(|it| *it > horizon_ms && *it < u64::MAX).min() {
             Some(next_ms) if self.options.clock == Clock::System => {
                 let wait_ms = next_ms.saturating_sub(self.now_ms());
-                Step::After(wait_ms.clamp(EXPIRY_WAIT_MIN_MS, EXPIRY_WAIT_MAX_MS) * 1000)
+                Some(wait_ms.clamp(EXPIRY_WAIT_MIN_MS, EXPIRY_WAIT_MAX_MS) * 1000)
             }
-            _ => Step::Idle,
+            _ => None,
         }
     }
 

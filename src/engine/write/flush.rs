@@ -25,6 +25,12 @@ use crate::types::{FileNumber, Level, SeqNo};
 /// Maximum number of immutable memtables.
 const IMMUTABLES_MAX: usize = 2;
 
+/// Values of this size on average cost the disk more than compressing them costs the processor.
+const LARGE_SIZE: u64 = 1 << 10;
+
+/// A store is at rest this long after a flush.
+const REST_US: u64 = 60_000_000;
+
 /// The edit of a flush tells this many times apart.
 const STRETCHES_MAX: usize = 128;
 
@@ -94,6 +100,7 @@ impl StoreWriter {
             ..Edit::default()
         };
         let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
+        self.compactions.state.lock().rests_us = Some(started + REST_US);
         let keeping = self.old_logs.keeping.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
@@ -125,8 +132,12 @@ impl StoreWriter {
     }
 
     /// An L0 table is merged soon and not worth compressing, unless it overlaps nothing and will move
-    /// down without being rewritten.
+    /// down without being rewritten, or its values are large: merges copy their blocks as they are.
     fn flush_compression(&self, immutable: &Immutable) -> Compression {
+        let memtable = &immutable.memtable;
+        if memtable.raw_value_bytes() >= memtable.entries() * LARGE_SIZE {
+            return self.options.compression;
+        }
         let mut entries = immutable.memtable.iter();
         entries.first();
         if !entries.valid() {

@@ -147,7 +147,9 @@ fn the_tree_that_is_drawn_is_the_tree_that_is_there() {
     let mut events = EventStream::open(&server);
     let (mut redis, mut other) = (server.connect(), server.connect());
     other.ask(&["SELECT", "5"]);
-    let value = "x".repeat(4000);
+    // Flushed, it must still be large enough for a merge to tell how far it is.
+    let mut dice = beachdb::runtime::inline::SplitMix64::new(1);
+    let value: String = (0..250).map(|_| format!("{:016x}", dice.next_u64())).collect();
     for round in 0..8 {
         let pairs = (0..200).flat_map(|key| [format!("{key:04}-{round}"), value.clone()]);
         let words: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
