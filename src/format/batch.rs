@@ -7,7 +7,8 @@ use std::fmt;
 use std::ops::RangeBounds;
 
 use super::attributes::Attributes;
-use super::coding::{ByteReader, put_sized};
+use super::block::HUGE_SIZE;
+use super::coding::{ByteReader, put_sized, put_varint};
 use super::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 use super::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
 use super::ranges;
@@ -148,8 +149,8 @@ impl WriteBatch {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> &mut WriteBatch {
-        let (kind, value) = attributes.stored(value.as_ref());
-        self.push(kind, &key.stored(), &value)
+        let (kind, head) = attributes.stored(&[]);
+        self.push_after(kind, &key.stored(), &head, value.as_ref())
     }
 
     /// Sets the store's time, in milliseconds since 1970, for a store whose clock is [`Clock::Written`](crate::Clock).
@@ -190,19 +191,34 @@ impl WriteBatch {
     /// Adds an operation on a stored key.
     #[inline]
     pub(crate) fn push(&mut self, kind: ValueKind, key: &[u8], value: &[u8]) -> &mut WriteBatch {
+        self.push_after(kind, key, &[], value)
+    }
+
+    /// The same with attributes, which are stored before the value.
+    #[inline]
+    fn push_after(
+        &mut self,
+        kind: ValueKind,
+        key: &[u8],
+        head: &[u8],
+        value: &[u8],
+    ) -> &mut WriteBatch {
+        let size = head.len() + value.len();
         if let Err(reason) = Keyspace::check_exists(key)
             && !matches!(kind, ValueKind::Delete | ValueKind::DeleteRange)
         {
             self.refused.get_or_insert_with(|| reason.to_owned());
-        } else if self.admit(key, value) {
-            self.bytes.reserve(key.len() + value.len() + OP_OVERHEAD_MAX);
+        } else if self.admit(key, size) {
+            self.bytes.reserve(key.len() + size + OP_OVERHEAD_MAX);
             self.bytes.push(kind as u8);
             put_sized(&mut self.bytes, key);
             if kind != ValueKind::Delete {
-                put_sized(&mut self.bytes, value);
+                put_varint(&mut self.bytes, size as u64);
+                self.bytes.extend_from_slice(head);
+                self.bytes.extend_from_slice(value);
             }
             if key == TIME_KEY {
-                self.time_ms = read_time(value);
+                self.time_ms = read_time(value).filter(|_| head.is_empty());
             }
             self.counted();
         }
@@ -270,6 +286,15 @@ impl WriteBatch {
         &self.bytes
     }
 
+    /// Takes the encoded batch out, if nearly all of it is huge values. Only its count and its time stay.
+    #[inline]
+    pub(crate) fn take_if_huge(&mut self) -> Option<Vec<u8>> {
+        let huge = || self.ops().map(|op| op.value().len()).filter(|size| *size >= HUGE_SIZE);
+        let size = self.bytes.len();
+        let is_huge = size >= HUGE_SIZE && huge().sum::<usize>() >= size - size / 8;
+        is_huge.then(|| std::mem::take(&mut self.bytes))
+    }
+
     /// Decodes a batch, validating all of it.
     ///
     /// # Errors
@@ -295,19 +320,19 @@ impl WriteBatch {
     }
 
     #[inline]
-    fn admit(&mut self, key: &[u8], value: &[u8]) -> bool {
+    fn admit(&mut self, key: &[u8], size: usize) -> bool {
         let fits = key.len() <= KEY_SIZE_MAX
-            && value.len() <= VALUE_SIZE_MAX
-            && key.len() + value.len() + OP_OVERHEAD_MAX <= BATCH_SIZE_MAX - self.bytes.len();
+            && size <= VALUE_SIZE_MAX
+            && key.len() + size + OP_OVERHEAD_MAX <= BATCH_SIZE_MAX - self.bytes.len();
         if !fits {
-            self.refuse(key, value);
+            self.refuse(key, size);
         }
         fits
     }
 
     #[cold]
-    fn refuse(&mut self, key: &[u8], value: &[u8]) {
-        let reason = broken_limit(key, value)
+    fn refuse(&mut self, key: &[u8], size: usize) {
+        let reason = limit_broken_by(key, size)
             .unwrap_or_else(|| format!("batch would pass the limit of {BATCH_SIZE_MAX} bytes"));
         self.refused.get_or_insert(reason);
     }
@@ -438,10 +463,14 @@ pub fn validate(bytes: &[u8]) -> Result<u32, String> {
 /// The limit that this key or value exceeds, if any, as text.
 #[must_use]
 pub fn broken_limit(key: &[u8], value: &[u8]) -> Option<String> {
+    limit_broken_by(key, value.len())
+}
+
+fn limit_broken_by(key: &[u8], value_size: usize) -> Option<String> {
     if key.len() > KEY_SIZE_MAX {
         Some(format!("key has {} bytes, limit is {KEY_SIZE_MAX}", key.len()))
-    } else if value.len() > VALUE_SIZE_MAX {
-        Some(format!("value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len()))
+    } else if value_size > VALUE_SIZE_MAX {
+        Some(format!("value has {value_size} bytes, limit is {VALUE_SIZE_MAX}"))
     } else {
         None
     }

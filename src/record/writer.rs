@@ -21,8 +21,10 @@ pub struct Writer {
     /// The buffer's offset in the file.
     written: u64,
     buffer: Vec<u8>,
-    /// Offset of the last frame in the buffer.
-    last: u64,
+    /// Where in the buffer bytes are left out, and how many.
+    gaps: Vec<(usize, usize)>,
+    /// The last frame pushed.
+    last: Option<WrittenFrame>,
     /// The last frame written.
     trace: Option<WrittenFrame>,
     /// The error message of the failed write.
@@ -52,8 +54,8 @@ impl Writer {
     /// A writer whose next frame goes to `offset` of the file with this id.
     #[must_use]
     pub fn new(file: Arc<dyn File>, id: FileId, offset: u64) -> Writer {
-        let (buffer, last, trace, failed) = (Vec::new(), offset, None, None);
-        Writer { file, id, written: offset, buffer, last, trace, failed }
+        let (buffer, gaps, last, trace, failed) = Default::default();
+        Writer { file, id, written: offset, buffer, gaps, last, trace, failed }
     }
 
     /// Adds a frame to those that the next [`Writer::write`] writes and returns its offset. The
@@ -62,23 +64,45 @@ impl Writer {
     /// `synced_upto` promises that all bytes of the file before it are on stable storage now; 0
     /// promises nothing.
     pub fn push(&mut self, kind: FrameKind, synced_upto: u64, payload: &[&[u8]]) -> u64 {
+        self.push_but(kind, synced_upto, payload, usize::MAX)
+    }
+
+    /// The same without copying the parts that have at least `apart` bytes: [`Writer::write_with`] must be given them again.
+    #[inline]
+    pub(crate) fn push_but(
+        &mut self,
+        kind: FrameKind,
+        synced_upto: u64,
+        payload: &[&[u8]],
+        apart: usize,
+    ) -> u64 {
         let offset = self.end();
         debug_assert!(synced_upto <= self.written, "nothing is synced before it is written");
-        frame::encode(&mut self.buffer, self.id, offset, kind, synced_upto, payload);
-        self.last = offset;
+        let header = frame::encode_header(self.id, offset, kind, synced_upto, payload);
+        self.buffer.extend_from_slice(&header);
+        for part in payload {
+            match part.len() < apart {
+                true => self.buffer.extend_from_slice(part),
+                false => self.gaps.push((self.buffer.len(), part.len())),
+            }
+        }
+        let size = payload.iter().map(|part| part.len()).sum();
+        let rest = frame::frame_size(size) - FRAME_HEADER_SIZE - size;
+        self.buffer.resize(self.buffer.len() + rest, frame::TERMINATOR);
+        self.last = Some(WrittenFrame { offset, header });
         offset
     }
 
     /// Bytes pushed but not written yet.
     #[must_use]
     pub fn pending_size(&self) -> usize {
-        self.buffer.len()
+        self.buffer.len() + self.gaps.iter().map(|(_, size)| size).sum::<usize>()
     }
 
     /// The offset after all frames, including those not written yet.
     #[must_use]
     pub fn end(&self) -> u64 {
-        self.written + self.buffer.len() as u64
+        self.written + self.pending_size() as u64
     }
 
     /// The offset after the frames written so far.
@@ -111,13 +135,22 @@ impl Writer {
     /// The file's own. If it is a refusal ([`vfs::is_refusal`]), the frames are dropped, and the next ones take their place.
     /// After any other, any part of the frames may be in the file, and all later calls return [`Error::Poisoned`].
     pub fn write(&mut self) -> Result<()> {
+        self.write_with(&[])
+    }
+
+    /// The same with the parts that were not copied, in their order.
+    pub(crate) fn write_with(&mut self, apart: &[&[u8]]) -> Result<()> {
         if let Some(failed) = &self.failed {
             return Err(Error::Poisoned(failed.clone()));
         }
         if self.buffer.is_empty() {
             return Ok(());
         }
-        if let Err(error) = self.file.write_at(&self.buffer, self.written) {
+        let written = match self.gaps.is_empty() {
+            true => self.file.write_at(&self.buffer, self.written),
+            false => self.file.write_parts_at(&self.parts(apart), self.written),
+        };
+        if let Err(error) = written {
             match vfs::is_refusal(&error) {
                 true => self.discard_pending(),
                 // Rule 6: after a failed append, nothing more is appended.
@@ -125,16 +158,27 @@ impl Writer {
             }
             return Err(error);
         }
-        let header = self.buffer[(self.last - self.written) as usize..].first_chunk();
-        self.trace = header.map(|header| WrittenFrame { offset: self.last, header: *header });
-        self.written = self.end();
+        (self.trace, self.written) = (self.last, self.end());
         self.discard_pending();
         Ok(())
+    }
+
+    #[cold]
+    fn parts<'a>(&'a self, apart: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        let sizes = self.gaps.iter().map(|(_, size)| *size);
+        assert!(sizes.eq(apart.iter().map(|part| part.len())), "these were not left out");
+        let (mut parts, mut done) = (Vec::new(), 0);
+        for (&(at, _), part) in self.gaps.iter().zip(apart) {
+            parts.extend([&self.buffer[std::mem::replace(&mut done, at)..at], part]);
+        }
+        parts.push(&self.buffer[done..]);
+        parts
     }
 
     /// Drops the frames that are not written yet; none of them are in the file, unless writing them
     /// failed.
     pub fn discard_pending(&mut self) {
+        self.gaps.clear();
         self.buffer.clear();
         self.buffer.shrink_to(BUFFER_KEPT_MAX);
     }

@@ -180,19 +180,27 @@ impl QueuedRequests {
     /// Runs a function for each, in order, until it fails.
     pub(crate) fn each<E>(
         &self,
-        mut run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
+        run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (mut parser, mut rest, mut last) = (RequestParser::default(), &self.bytes[..], None);
-        while let Ok(Some(size)) = parser.parse(rest, RequestLimits::KNOWN) {
-            let args = parser.arguments(rest);
-            if let Ok(command) = commands::find(args, &mut last) {
-                run(command, args)?;
-            }
-            rest = &rest[size..];
-            parser.reset();
-        }
-        Ok(())
+        each_request(&self.bytes, run)
     }
+}
+
+/// Runs a function for each whole request in these bytes that has a command, in order, until it fails.
+pub(crate) fn each_request<E>(
+    mut rest: &[u8],
+    mut run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
+) -> Result<(), E> {
+    let (mut parser, mut last) = (RequestParser::default(), None);
+    while let Ok(Some(size)) = parser.parse(rest, RequestLimits::KNOWN) {
+        let args = parser.arguments(rest);
+        if let Ok(command) = commands::find(args, &mut last) {
+            run(command, args)?;
+        }
+        rest = &rest[size..];
+        parser.reset();
+    }
+    Ok(())
 }
 
 /// Which replies a client wants.

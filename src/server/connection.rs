@@ -34,6 +34,8 @@ pub(crate) struct Connection {
     pub(crate) pause: Pause,
     /// Whether the loop will serve it in its next pass.
     pub(crate) is_listed: bool,
+    /// Whether the disk was asked for what the client needs, and nobody has waited for it yet.
+    pub(crate) has_asked: bool,
     /// Since when the client has not read its output.
     pub(crate) stalled_ms: Option<u64>,
     /// In a cluster: since when its client has waited for a leader.
@@ -56,6 +58,7 @@ impl Connection {
             sent: 0,
             pause: Pause::Input,
             is_listed: false,
+            has_asked: false,
             stalled_ms: None,
             leaderless_ms: None,
             memory_size: 0,

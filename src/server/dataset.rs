@@ -36,6 +36,9 @@ const TURN_SIZE_MIN: usize = 4 << 10;
 /// From this size on, a write takes longer than switching threads.
 pub(crate) const LARGE_SIZE: usize = 1 << 20;
 
+/// For how many keys of one client the disk is asked at a time.
+pub(crate) const KEYS_AHEAD: usize = 128;
+
 /// How much a pair in a reply counts beyond its bytes.
 pub(crate) const PAIR_SIZE: usize = 32;
 
@@ -202,6 +205,11 @@ impl<'a> Dataset<'a> {
         self.count_value(size)?;
         self.handled_size += OPERATION_SIZE + size;
         Ok(found)
+    }
+
+    /// Has a key that will be read soon brought into memory, without waiting for it.
+    pub(crate) fn ask_for(&self, database: usize, key: &[u8]) {
+        self.keyspace(database).map(|keyspace| self.server.db.get_in_memory(keyspace.key_ref(key)));
     }
 
     /// Counts a value that the command has read, if it is large and the command can still begin again.

@@ -1,8 +1,8 @@
 //! The event loop that serves all clients: read what has arrived, answer it, commit once, send the replies.
 //!
 //! Read-only requests are answered at once. Writes run one after the other in a single transaction
-//! and share its sync; while it runs, the next requests arrive. A client whose request needs the
-//! disk goes to a helper thread, so that nobody else waits for it.
+//! and share its sync; while it runs, the next requests arrive. If a request needs the disk, that is asked
+//! and others are served; if its answer is not there by the next pass, the client goes to a helper thread, which waits for it.
 //!
 //! Invariants:
 //! - Only this loop writes keys, so what it reads outside a transaction is the latest state.
@@ -10,6 +10,7 @@
 //! - A client's requests are answered in order: the client is either here, or away with its next request.
 
 mod cluster;
+mod connections;
 mod run;
 mod upkeep;
 
@@ -26,7 +27,7 @@ use super::client::{Client, READ_SIZE, SpareMemory};
 use super::commit::{CommitGroup, GroupRun, NotCommitted, SharedGroup, run_group};
 use super::connection::{Connection, Socket};
 use super::dataset::{Dataset, LARGE_SIZE};
-use super::dispatch::{Pause, answer, refuse_next};
+use super::dispatch::{Pause, answer, ask_ahead, refuse_next};
 use super::helpers::{Errand, Helpers, LoopNews, LoopNotifier};
 use super::introduction::Introduction;
 use super::log::Wait;
@@ -454,7 +455,12 @@ impl EventLoop {
         if let Some(client) = &mut connection.client {
             client.return_claims(pause == Pause::Crowded);
         }
+        connection.has_asked = pause == Pause::Disk && !connection.has_asked;
         let goes_on = match pause {
+            Pause::Disk if connection.has_asked => {
+                connection.client.iter().for_each(|client| ask_ahead(client, &self.state));
+                true
+            }
             Pause::Disk | Pause::Slow | Pause::Login => {
                 if let Some(client) = connection.client.take() {
                     self.away += 1;
@@ -519,79 +525,5 @@ impl EventLoop {
                 LoopNews::Synced(_) | LoopNews::Done => {}
             }
         }
-    }
-
-    /// Accepts waiting clients. When there are no file descriptors left, the next tick tries again.
-    fn accept(&mut self) {
-        while let Some(Ok((socket, address))) = self.listener.as_ref().map(TcpListener::accept) {
-            // Send small replies at once; if the option cannot be set, they are only late.
-            let _ = socket.set_nodelay(true);
-            keep_alive(&socket, self.state.parameters.keep_alive());
-            let local = socket.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
-            // A client that cannot be served sees its connection close.
-            let _ = self.welcome(Box::new(socket), (address.to_string(), local), false, None);
-        }
-        while let Some(Ok((socket, _))) = self.local_listener.as_ref().map(UnixListener::accept) {
-            let place = (self.state.dir.display().to_string(), String::new());
-            let _ = self.welcome(Box::new(socket), place, true, None);
-        }
-    }
-
-    /// Sets up a connection; `is_own` is a client with the rights of the server's own user.
-    fn welcome(
-        &mut self,
-        mut socket: Box<dyn Socket>,
-        (address, local_address): (String, String),
-        is_own: bool,
-        introduction: Option<Introduction>,
-    ) -> io::Result<()> {
-        let state = &self.state;
-        count(&state.figures.connections, 1);
-        let clients = state.clients.lock().len() as u64;
-        if !is_own && clients >= state.parameters.clients_max().min(sockets_max()) {
-            count(&state.figures.rejected, 1);
-            return io::Write::write_all(&mut socket, b"-ERR max number of clients reached\r\n");
-        }
-        let index = self.free.pop().unwrap_or(self.connections.len());
-        let both = Interest::READABLE | Interest::WRITABLE;
-        self.poll.registry().register(&mut *socket, Token(index), both)?;
-        self.last_id += 1;
-        let now_ms = state.ticks_ms();
-        let facts = ClientFacts {
-            id: self.last_id,
-            address,
-            local_address,
-            is_own,
-            since_ms: now_ms,
-            active_ms: now_ms,
-            protocol: 2,
-            ..ClientFacts::default()
-        };
-        let mut client = Box::new(Client::new(facts));
-        client.session.user = (is_own || !state.asks_who()).then(|| Arc::clone(&OWNER));
-        if let Some(introduction) = introduction {
-            introduction.apply(&mut client.session, state);
-        }
-        state.clients.lock().insert(self.last_id, Arc::clone(&client.session.facts));
-        if index == self.connections.len() {
-            self.connections.push(None);
-        }
-        self.connections[index] = Some(Connection::new(socket, client));
-        self.list(index);
-        Ok(())
-    }
-
-    /// Drops a connection whose client is here.
-    fn close(&mut self, index: usize) {
-        let Some(mut connection) = self.connections[index].take() else { return };
-        self.clients_memory -= connection.memory_size;
-        // The descriptor is closed anyway.
-        let _ = self.poll.registry().deregister(&mut *connection.socket);
-        if let Some(mut client) = connection.client {
-            client.return_memory(&mut self.spare);
-            client.session.reset(&self.state);
-            self.state.clients.lock().remove(&client.session.id);
-        }
-        self.free.push(index);
     }
 }

@@ -1,19 +1,19 @@
-//! Readahead: a scan that finds several consecutive blocks missing from the cache reads many with
-//! one file read.
+//! Readahead: a block that a scan misses in the cache is read together with those after it, and with more of them each time.
 
 use std::sync::Arc;
 
 use super::cache::CachedBlock;
 use super::leaf::Leaf;
+use super::memory::{TablePart, from_memory, is_from_memory, may_hold, reading};
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
-use crate::format::block::{BlockKind, HUGE_SIZE, unseal_into};
+use crate::format::block::{Block, BlockKind, HUGE_SIZE, stated_size, unseal_into};
 
-/// Number of consecutive blocks read one by one before readahead starts.
+/// Number of consecutive misses from which on a scan waits for more than the block that it needs.
 const RUN_MIN: u32 = 2;
 
-/// Minimum and maximum readahead in bytes; it doubles each time.
+/// Minimum and maximum readahead in bytes; it doubles each time. For a disk, the minimum is hardly more work than one block.
 const WINDOW_MIN: u64 = 8 << 10;
 const WINDOW_MAX: u64 = 256 << 10;
 
@@ -38,26 +38,41 @@ impl ReadAhead {
         position: usize,
         keep: bool,
     ) -> Result<Arc<CachedBlock>> {
-        self.run = if position == self.next { self.run.saturating_add(1) } else { 0 };
+        let read = || self.read(table, leaf, position);
+        let block = reading(table.meta().id, TablePart::Data(position), read)?;
         self.next = position + 1;
-        if self.run < RUN_MIN {
-            self.size = WINDOW_MIN;
-            return table.load_block(leaf, position, keep);
-        }
+        Ok(table.keep_block(leaf, position, keep, block))
+    }
+
+    fn read(&mut self, table: &Table, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
-        if self.window.sealed(handle).is_none() && (handle.size as usize) < HUGE_SIZE {
-            // An error may be about a later block, so ignore it: only reading this block counts.
-            let _ = self.window.read(table, (position, handle), self.size);
-            self.size = (self.size * 2).min(WINDOW_MAX);
+        let run =
+            if position == self.next && position > 0 { self.run.saturating_add(1) } else { 0 };
+        (self.run, self.size) = (run, if run < RUN_MIN { WINDOW_MIN } else { self.size });
+        if self.window.sealed(handle).is_none() {
+            let is_backwards = position + 2 == self.next;
+            if run == 0 && !is_backwards && u64::from(handle.size) < WINDOW_MIN {
+                // Only this block is waited for; those after it arrive with it.
+                let block = (!is_from_memory()).then(|| table.read_data_block(leaf, position));
+                let asked = from_memory(|| self.window.read(table, handle, WINDOW_MIN)).0;
+                if let Some(block) = block {
+                    return block;
+                }
+                asked?;
+            } else if run >= RUN_MIN && (handle.size as usize) < HUGE_SIZE {
+                // An error may be about a later block, so ignore it: only reading this block counts.
+                let _ = self.window.read(table, handle, self.size);
+                self.size = (self.size * 2).min(WINDOW_MAX);
+            }
         }
         let Some(sealed) = self.window.sealed(handle) else {
-            return table.load_block(leaf, position, keep);
+            return table.read_data_block(leaf, position);
         };
+        may_hold(stated_size(sealed).into())?;
         table.count_read(1, u64::from(handle.size));
         let mut content = Vec::new();
         unseal_into(BlockKind::Data, sealed, table.meta().id, handle.offset, &mut content)
             .map_err(|reason| Error::corruption(table.path(), handle.offset, reason))?;
-        let block = table.accept_data_block(leaf, position, content)?;
-        Ok(table.keep_block(leaf, position, keep, block))
+        table.accept_data_block(leaf, position, content)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::cache::{Cached, TableBlocks};
-use super::memory::{TablePart, may_read};
+use super::memory::{TablePart, reading};
 use super::parts::{damaged, read_block, read_piece};
 use super::reader::{READS_SHARE, Table};
 use super::stats::{Count, HeldPart};
@@ -61,7 +61,9 @@ impl Table {
     pub(super) fn may_contain(&self, hash: u64, watch: &mut impl Watch) -> Result<bool> {
         let (exists, answer) = match self.filter.whole.get() {
             Some(filter) => (filter.probes() > 0, filter.may_contain(hash)),
-            None => self.ask_filter(hash, watch)?,
+            None => {
+                reading(self.meta().id, TablePart::Filter(hash), || self.ask_filter(hash, watch))?
+            }
         };
         self.stats().count(if answer { Count::FilterPassed } else { Count::FilterNegative });
         watch.filter(exists, answer);
@@ -73,7 +75,6 @@ impl Table {
     fn ask_filter(&self, hash: u64, watch: &mut impl Watch) -> Result<(bool, bool)> {
         let whole = |filter: &Filter| (filter.probes() > 0, filter.may_contain(hash));
         let Some(Pieces { place, cached, reads }) = &self.filter.pieces else {
-            may_read(self.meta().id, TablePart::Filter(hash))?;
             return self.load_filter(true, watch).map(|found| found.map_or((false, true), whole));
         };
         let line = line_index(hash, place.lines);
@@ -81,7 +82,6 @@ impl Table {
         if let Some(piece) = cached.get(number).as_ref() {
             return Ok((true, piece.may_contain_in(line, hash)));
         }
-        may_read(self.meta().id, TablePart::Filter(hash))?;
         let reads = reads.fetch_add(1, Ordering::Relaxed) as usize + 1;
         if reads * READS_SHARE >= place.checksums.len()
             && let Some(filter) = self.load_filter(false, watch)?

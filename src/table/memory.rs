@@ -1,9 +1,16 @@
 //! Reads that must not block on the disk.
+//!
+//! They get what the store has cached, and small parts that the system has. For a small part that is missing the disk is asked
+//! meanwhile: who tries many reads like this before waiting for the first has them all on their way at once.
 
 use std::cell::{Cell, RefCell};
 
 use crate::error::{Error, Result};
 use crate::types::FileId;
+use crate::vfs::File;
+
+/// To read and unpack more bytes than this takes longer than handing the work to another thread.
+const AT_ONCE_MAX: u64 = 64 << 10;
 
 /// What a read would have had to fetch from a table file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,8 +77,9 @@ pub fn without_larger_blocks<T>(size_max: u64, read: impl FnOnce() -> T) -> (T, 
 /// Checks that this thread may read a block of this size now.
 ///
 /// # Errors
-/// [`Error::NotInMemory`] within [`without_larger_blocks`].
+/// [`Error::NotInMemory`] within [`without_larger_blocks`], and for a large one within [`from_memory`].
 pub fn may_hold(size: u64) -> Result<()> {
+    may_take(size)?;
     let (size_max, _) = LARGEST.get();
     if size <= size_max {
         return Ok(());
@@ -104,4 +112,35 @@ pub fn may_read(table: FileId, part: TablePart) -> Result<()> {
         }
         None => Ok(()),
     })
+}
+
+/// Runs what reads a part of a table from its file, and notes that it is missing if it is.
+pub(super) fn reading<T>(
+    table: FileId,
+    part: TablePart,
+    read: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    read().inspect_err(|error| {
+        if matches!(error, Error::NotInMemory) {
+            let _ = may_read(table, part);
+        }
+    })
+}
+
+/// Checks that this thread has the time for so many bytes.
+pub(super) fn may_take(size: u64) -> Result<()> {
+    if size > AT_ONCE_MAX && is_from_memory() { Err(Error::NotInMemory) } else { Ok(()) }
+}
+
+/// As [`File::read_at`]; within [`from_memory`] it reads what the system has in memory, if that is at least `least` bytes.
+pub(super) fn read_at(
+    file: &dyn File,
+    buffer: &mut [u8],
+    offset: u64,
+    least: usize,
+) -> Result<usize> {
+    if !is_from_memory() {
+        return file.read_at(buffer, offset);
+    }
+    Some(file.read_at_once(buffer, offset)).filter(|read| *read >= least).ok_or(Error::NotInMemory)
 }

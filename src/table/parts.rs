@@ -1,6 +1,6 @@
 //! Reads single parts of a table file. Shared by open tables and the tools.
 
-use super::memory::may_hold;
+use super::memory::{may_hold, may_take, read_at};
 use crate::error::{Error, Result};
 use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind};
@@ -58,8 +58,9 @@ pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) 
 }
 
 fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
+    may_take(handle.size.into())?;
     let mut bytes = vec![0; handle.size as usize];
-    let read = file.read_at(&mut bytes, handle.offset)?;
+    let read = read_at(file, &mut bytes, handle.offset, handle.size as usize)?;
     if read < bytes.len() {
         let reason = format!("the file ends after {read} of {} bytes", handle.size);
         return Err(damaged(file, kind, handle)(reason));

@@ -11,7 +11,7 @@ use super::entry::BlockEntry;
 use super::filter::TableFilter;
 use super::index::Index;
 use super::leaf::{Leaf, LeafSpan, TableRoot};
-use super::memory::{TablePart, may_read};
+use super::memory::{TablePart, reading};
 use super::parts::{damaged, read_block, read_footer, read_piece, read_properties};
 use super::stats::{Count, HeldPart, Holding, TableStats};
 use super::watch::{Unwatched, Watch};
@@ -278,7 +278,16 @@ impl Table {
         if let Some(leaf) = found {
             return Ok(LeafRef::Own(leaf));
         }
-        may_read(self.meta.id, TablePart::Leaf(number))?;
+        reading(self.meta.id, TablePart::Leaf(number), || self.read_leaf(root, number, keep, watch))
+    }
+
+    fn read_leaf(
+        &self,
+        root: &TableRoot,
+        number: usize,
+        keep: bool,
+        watch: &mut impl Watch,
+    ) -> Result<LeafRef<'_>> {
         if keep && let Some(whole) = self.load_index(root, watch)? {
             return Ok(LeafRef::Held(whole));
         }
@@ -290,7 +299,7 @@ impl Table {
         let leaf = root.open_leaf(number, content, data_end, cache);
         let leaf = leaf.map_err(damaged(self.file(), BlockKind::Index, place))?;
         let leaf = Arc::new(Cached::new(leaf));
-        cached.filter(|_| keep).inspect(|cached| cached.insert(number, &leaf));
+        self.leaves.as_ref().filter(|_| keep).inspect(|cached| cached.insert(number, &leaf));
         Ok(LeafRef::Own(leaf))
     }
 
@@ -426,8 +435,8 @@ impl Table {
         position: usize,
         keep: bool,
     ) -> Result<Arc<CachedBlock>> {
-        may_read(self.meta.id, TablePart::Data(position))?;
-        let block = self.read_data_block(leaf, position)?;
+        let read = || self.read_data_block(leaf, position);
+        let block = reading(self.meta.id, TablePart::Data(position), read)?;
         Ok(self.keep_block(leaf, position, keep, block))
     }
 

@@ -11,8 +11,9 @@ use super::leaf::Leaf;
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
-use crate::format::block::{self, Block, BlockKind, Compression, HUGE_SIZE};
+use crate::format::block::{self, Block, BlockKind, Compression, HUGE_SIZE, TRAILER_SIZE};
 use crate::format::key::Trailer;
+use crate::format::table::Handle;
 use crate::types::FileId;
 
 /// Bytes read at a time; a larger block is read alone.
@@ -103,7 +104,7 @@ impl TableScan {
         self.entry().map_or(Trailer::LAST, |(block, entry)| block.trailer(entry))
     }
 
-    /// The current block in its stored form, unless that is huge.
+    /// The current block in its stored form, unless that is huge and not compressed.
     #[must_use]
     pub fn stored(&self) -> Option<Stored<'_>> {
         let (block, leaf) = (self.block.as_ref()?, self.leaf.as_ref()?);
@@ -139,6 +140,7 @@ impl TableScan {
     /// As [`Table::get`]; the scan has then ended for good.
     pub fn next_block(&mut self) -> Result<bool> {
         (self.lent, self.is_aside) = (None, false);
+        self.window.let_go_of_huge();
         if let Some(block) = self.block.take().filter(|block| block.size() < HUGE_SIZE) {
             self.content = block.into_content();
         }
@@ -167,6 +169,7 @@ impl TableScan {
     pub(crate) fn set_aside(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
             (*block, self.lent, self.is_aside) = (block.stand_in(), None, true);
+            self.window.let_go_of_huge();
         }
     }
 
@@ -181,11 +184,12 @@ impl TableScan {
 
     fn read(&mut self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
-        if handle.size as usize >= HUGE_SIZE {
+        // One that is stored as it is would be there twice, and costs nothing to seal again.
+        if handle.size as usize >= HUGE_SIZE && !self.is_compressed(handle)? {
             return self.table.read_data_block(leaf, position);
         }
         if self.window.sealed(handle).is_none() {
-            self.window.read(&self.table, (position, handle), WINDOW_SIZE)?;
+            self.window.read(&self.table, handle, WINDOW_SIZE)?;
         }
         self.table.count_read(1, u64::from(handle.size));
         let mut content = std::mem::take(&mut self.content);
@@ -199,6 +203,14 @@ impl TableScan {
             stored.map_err(|reason| Error::corruption(self.table.path(), handle.offset, reason))?;
         self.compressing |= self.compression != Compression::None;
         self.table.accept_data_block(leaf, position, content)
+    }
+
+    /// Whether a block is compressed, if its trailer is to be believed.
+    fn is_compressed(&self, handle: Handle) -> Result<bool> {
+        let mut trailer = [0; TRAILER_SIZE];
+        let offset = handle.offset + u64::from(handle.size) - TRAILER_SIZE as u64;
+        self.table.file().read_at(&mut trailer, offset)?;
+        Ok(block::stated_size(&trailer) > handle.size)
     }
 }
 

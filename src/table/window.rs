@@ -1,8 +1,9 @@
 //! Reads many data blocks of a table at once.
 
-use super::memory::{TablePart, may_read};
+use super::memory::{may_take, read_at};
 use super::reader::Table;
 use crate::error::{Error, Result};
+use crate::format::block::HUGE_SIZE;
 use crate::format::table::Handle;
 use crate::vfs::Advice;
 
@@ -23,20 +24,22 @@ impl BlockWindow {
         self
     }
 
-    /// Reads `size_max` bytes of data from the block at `position` on, but at least that block. For
+    /// Frees its memory, if it was made for a huge block.
+    pub(super) fn let_go_of_huge(&mut self) {
+        if self.bytes.capacity() >= HUGE_SIZE {
+            self.bytes = Vec::new();
+        }
+    }
+
+    /// Reads `size_max` bytes of data from this block on, but at least that block. For
     /// large windows, also prefetches the next one.
-    pub(super) fn read(
-        &mut self,
-        table: &Table,
-        (position, first): (usize, Handle),
-        size_max: u64,
-    ) -> Result<()> {
-        may_read(table.meta().id, TablePart::Data(position))?;
+    pub(super) fn read(&mut self, table: &Table, first: Handle, size_max: u64) -> Result<()> {
         let (start, data_end) = (first.offset, table.meta().filter.offset);
         let size = size_max.min(data_end.saturating_sub(start)).max(first.size.into());
+        may_take(size)?;
         self.bytes.resize(size as usize, 0);
         self.start = start;
-        let read = table.file().read_at(&mut self.bytes, start);
+        let read = read_at(table.file(), &mut self.bytes, start, first.size as usize);
         self.bytes.truncate(*read.as_ref().unwrap_or(&0));
         let read = read? as u64;
         if read < first.size.into() {

@@ -231,11 +231,15 @@ impl TableWriter {
         let head = Builder::head_of(user, self.trailer, value.len());
         let [head, rest, trailer] = self.sealer.seal_huge(head, value, offset);
         self.buffer.extend_from_slice(&head);
-        for piece in rest.chunks(BUFFER_SIZE).chain([&*trailer]) {
-            self.buffer.extend_from_slice(piece);
-            self.write_if_full()?;
-        }
+        self.put_pieces(rest.chunks(BUFFER_SIZE).chain([&*trailer]))?;
         self.enter_block(user, Handle { offset, size: (self.offset() - offset) as u32 })
+    }
+
+    fn put_pieces<'p>(&mut self, mut pieces: impl Iterator<Item = &'p [u8]>) -> Result<()> {
+        pieces.try_for_each(|piece| {
+            self.buffer.extend_from_slice(piece);
+            self.write_if_full()
+        })
     }
 
     fn count(&mut self, key_size: usize, trailer: Trailer, value: &[u8]) {

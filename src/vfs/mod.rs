@@ -60,9 +60,20 @@ pub trait File: Send + Sync + fmt::Debug {
     /// than requested means the end of the file, never an error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize>;
 
+    /// Reads as many of these bytes as the system has in memory, from the first on, and returns their number. The disk may be
+    /// asked for the others, but not waited for. Errors are left to [`File::read_at`].
+    fn read_at_once(&self, _buffer: &mut [u8], _offset: u64) -> usize {
+        0
+    }
+
     /// Writes all of `bytes` at `offset`, extending the file if necessary. On an error some of the
     /// bytes may have been written, unless it [`is_refusal`]: then none were.
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()>;
+
+    /// The same for bytes that are in several places.
+    fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> Result<()> {
+        self.write_at(&parts.concat(), offset)
+    }
 
     /// Extends the file with zeros to `size` bytes; does nothing if it is already that large.
     ///

@@ -23,8 +23,8 @@ use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use rustix::fs::{AtFlags, CWD, Dev, Dir, FileType, Gid, Mode, OFlags, Uid, fstat, statat};
 use rustix::io::Errno;
@@ -196,6 +196,7 @@ impl OsVfs {
             file: file.into(),
             vfs: self.clone(),
             process: Process::this(),
+            identity: OnceLock::new(),
             #[cfg(target_os = "linux")]
             mapped: map::Mapped::default(),
         })
@@ -343,12 +344,19 @@ fn read_full(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usiz
 }
 
 /// Writes everything. An error is a refusal only if nothing was written: see [`super::is_refusal`].
-fn write_full(file: &fs::File, bytes: &[u8], offset: u64) -> io::Result<()> {
+fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -> io::Result<()> {
     let mut done = 0;
-    while done < bytes.len() {
-        match file.write_at(&bytes[done..], offset + done as u64) {
+    while parts.iter().any(|part| !part.is_empty()) {
+        let written = match &*parts {
+            [bytes] => file.write_at(bytes, offset + done),
+            parts => rustix::io::pwritev(file, parts, offset + done).map_err(io::Error::from),
+        };
+        match written {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),
-            Ok(size) => done += size,
+            Ok(size) => {
+                io::IoSlice::advance_slices(&mut parts, size);
+                done += size as u64;
+            }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // A network file system may take the bytes, and report that it has lost earlier ones.
             Err(error) if done > 0 || network(file).is_some() => return Err(unfinished(error)),
@@ -428,6 +436,8 @@ struct OsFile {
     /// The file system that its path refers to.
     vfs: OsVfs,
     process: Process,
+    /// Its device and inode, once they were asked for.
+    identity: OnceLock<(Dev, u64)>,
     #[cfg(target_os = "linux")]
     mapped: map::Mapped,
 }
@@ -454,13 +464,27 @@ impl File for OsFile {
         read_full(&self.file, buffer, offset).map_err(self.failed("read"))
     }
 
+    #[cfg(target_os = "linux")]
+    fn read_at_once(&self, buffer: &mut [u8], offset: u64) -> usize {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        // From Linux 5.9 on, this also starts to read what is missing.
+        let buffers = &mut [io::IoSliceMut::new(buffer)];
+        preadv2(&self.file, buffers, offset, ReadWriteFlags::NOWAIT).unwrap_or(0)
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()> {
         self.process.check().map_err(self.failed("write"))?;
         #[cfg(target_os = "linux")]
         if self.mapped.write(&self.file, bytes, offset) {
             return Ok(());
         }
-        write_full(&self.file, bytes, offset).map_err(self.failed("write"))
+        write_full(&self.file, &mut [io::IoSlice::new(bytes)], offset).map_err(self.failed("write"))
+    }
+
+    fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> Result<()> {
+        self.process.check().map_err(self.failed("write"))?;
+        let mut parts: Vec<_> = parts.iter().map(|part| io::IoSlice::new(part)).collect();
+        write_full(&self.file, &mut parts, offset).map_err(self.failed("write"))
     }
 
     fn allocate(&self, size: u64, fill: Fill) -> Result<()> {
@@ -526,8 +550,15 @@ impl File for OsFile {
 
     fn is_in_place(&self) -> Result<bool> {
         let (dir, name) = self.vfs.place(&self.path);
-        match (identity(&self.file, Path::new("")), identity(dir, name)) {
-            (Ok(own), Ok(there)) => Ok(own == there),
+        let there = identity(dir, name);
+        if there.is_ok_and(|there| self.identity.get() == Some(&there)) {
+            return Ok(true);
+        }
+        match (identity(&self.file, Path::new("")), there) {
+            (Ok(own), Ok(there)) => {
+                let _ = self.identity.set(own);
+                Ok(own == there)
+            }
             (_, Err(Errno::NOENT)) => Ok(false),
             (Err(errno), _) | (_, Err(errno)) => Err(self.failed("read")(errno.into())),
         }

@@ -133,6 +133,8 @@ impl Db {
 
     /// Returns the values of `keys`, in the same order, all from one snapshot.
     ///
+    /// Those that take the disk are read at the same time.
+    ///
     /// # Errors
     /// As [`Db::get`].
     pub fn multi_get<K: Key>(

@@ -15,6 +15,8 @@ use std::alloc::{self, Layout};
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
+
 /// Size of the first chunk: small, for stores with few keys.
 const CHUNK_SIZE_MIN: usize = 4 << 10;
 
@@ -38,6 +40,24 @@ struct Chunk {
 pub(super) struct Arena {
     newest: AtomicPtr<Chunk>,
     allocated: AtomicU64,
+    /// Memory that was filled elsewhere. Only the writer locks it.
+    adopted: Mutex<Vec<Vec<u8>>>,
+}
+
+/// Bytes that stay where they are for as long as the arena.
+#[derive(Clone, Copy)]
+pub(super) struct Adopted<'t>(&'t [u8]);
+
+impl<'t> Adopted<'t> {
+    pub(super) fn bytes(self) -> &'t [u8] {
+        self.0
+    }
+
+    /// Whether these bytes are among them.
+    pub(super) fn contains(self, part: &[u8]) -> bool {
+        let (all, part) = (self.0.as_ptr_range(), part.as_ptr_range());
+        all.start <= part.start && part.end <= all.end
+    }
 }
 
 /// The unused middle of the newest chunk.
@@ -54,7 +74,8 @@ unsafe impl Send for Bump {}
 impl Arena {
     /// Creates an empty arena and its only allocator.
     pub(super) fn new() -> (Arena, Bump) {
-        let arena = Arena { newest: AtomicPtr::default(), allocated: AtomicU64::new(0) };
+        let (newest, allocated, adopted) = Default::default();
+        let arena = Arena { newest, allocated, adopted };
         let (low, high) = (ptr::null_mut(), ptr::null_mut());
         let bump = Bump { low, high, chunk_size: CHUNK_SIZE_MIN, used: 0 };
         (arena, bump)
@@ -125,6 +146,17 @@ impl Bump {
         // SAFETY: `size` bytes are left between `low` and `high`.
         self.low = unsafe { start.add(size) };
         non_null(start)
+    }
+
+    /// Makes these bytes a piece of the arena, where they are.
+    pub(super) fn adopt<'t>(&mut self, arena: &'t Arena, mut bytes: Vec<u8>) -> Adopted<'t> {
+        bytes.shrink_to_fit();
+        let piece = ptr::slice_from_raw_parts(bytes.as_ptr(), bytes.len());
+        self.used += bytes.len() as u64;
+        arena.allocated.store(arena.allocated() + bytes.len() as u64, Ordering::Relaxed);
+        arena.adopted.lock().push(bytes);
+        // SAFETY: moving a vector does not move its bytes, and nothing changes or frees them before the arena is dropped.
+        Adopted(unsafe { &*piece })
     }
 
     /// Moves `node` into the arena. Its size is a multiple of its alignment, one cache line.

@@ -4,6 +4,7 @@
 //! u64 trailer │ u32 value size │ u16 key size │ user key │ value
 //! ```
 //!
+//! A huge value may be elsewhere in the arena: then its size has the highest bit set, and its address stands in its place.
 //! An entry is written once, before anything points to it, and is then immutable.
 
 #![allow(unsafe_code)]
@@ -12,11 +13,15 @@ use std::cmp::Ordering;
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
-use super::arena::{Arena, Bump};
+use super::arena::{Adopted, Arena, Bump};
+use crate::format::block::HUGE_SIZE;
 use crate::format::key::{self, Trailer};
 
 /// Size of an entry's header, before its user key.
 pub(super) const HEADER_SIZE: usize = 14;
+
+/// In the size of a value: it is elsewhere.
+const ELSEWHERE: u32 = 1 << 31;
 
 /// The target of a search: an internal key that need not exist.
 #[derive(Clone, Copy)]
@@ -33,22 +38,27 @@ pub(super) struct MemEntry<'t> {
 }
 
 impl<'t> MemEntry<'t> {
-    /// Writes an entry into the arena.
+    /// Writes an entry into the arena; a huge value in what that has `adopted` is not copied.
     ///
     /// # Panics
-    /// If the key has more than 65,535 bytes or the value 4 GiB; the engine checks this before it
+    /// If the key has more than 65,535 bytes or the value 2 GiB; the engine checks this before it
     /// writes anything.
     pub(super) fn write(
         arena: &'t Arena,
         bump: &mut Bump,
         key: SearchKey<'_>,
         value: &[u8],
+        adopted: Option<Adopted<'t>>,
     ) -> Self {
-        let (Ok(key_size), Ok(value_size)) =
+        let (Ok(key_size), Ok(mut value_size @ ..ELSEWHERE)) =
             (u16::try_from(key.user.len()), u32::try_from(value.len()))
         else {
             panic!("a key of {} or a value of {} bytes", key.user.len(), value.len());
         };
+        let (mut value, address) = (value, value.as_ptr().expose_provenance().to_ne_bytes());
+        if value.len() >= HUGE_SIZE && adopted.is_some_and(|it| it.contains(value)) {
+            (value, value_size) = (&address, value_size | ELSEWHERE);
+        }
         let start = bump.bytes(arena, MemEntry::size(key.user.len(), value.len()));
         // SAFETY: the bump gave us exactly the bytes that these writes fill, one after the other.
         unsafe {
@@ -103,11 +113,14 @@ impl<'t> MemEntry<'t> {
     /// The value.
     pub(super) fn value(self) -> &'t [u8] {
         let user = self.user();
-        // SAFETY: as for the key, after which the value stands.
+        // SAFETY: as for the key, after which stands the value, or its address in the same arena.
         unsafe {
             let size = self.start.add(8).cast::<u32>().read_unaligned();
-            let start = self.start.add(HEADER_SIZE + user.len());
-            std::slice::from_raw_parts(start.as_ptr(), size as usize)
+            let mut start = self.start.add(HEADER_SIZE + user.len()).as_ptr().cast_const();
+            if size & ELSEWHERE != 0 {
+                start = std::ptr::with_exposed_provenance(start.cast::<usize>().read_unaligned());
+            }
+            std::slice::from_raw_parts(start, (size & !ELSEWHERE) as usize)
         }
     }
 

@@ -31,6 +31,7 @@ use crate::format::ranges::{RangeTombstone, RangeTombstones, ReaderBefore};
 use crate::format::timeline::Timeline;
 use crate::types::{SeqNo, ValueKind};
 
+use arena::Adopted;
 use entry::SearchKey;
 use tree::{BPlusTree, TreeWriter};
 
@@ -171,9 +172,20 @@ impl MemtableWriter {
     /// Inserts a version of a user key. No two entries may have the same user key and trailer.
     ///
     /// # Panics
-    /// If the key has more than 65,535 bytes or the value 4 GiB.
+    /// If the key has more than 65,535 bytes or the value 2 GiB.
     pub fn insert(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
-        self.tree.insert(&self.memtable.tree, SearchKey { user: user_key, trailer }, value);
+        self.insert_from(user_key, trailer, value, None);
+    }
+
+    fn insert_from(
+        &mut self,
+        user_key: &[u8],
+        trailer: Trailer,
+        value: &[u8],
+        adopted: Option<Adopted<'_>>,
+    ) {
+        let key = SearchKey { user: user_key, trailer };
+        self.tree.insert(&self.memtable.tree, key, value, adopted);
         self.memtable.counters.size.store(self.tree.used(), Ordering::Relaxed);
         if let Some(ranges) = self.memtable.ranges() {
             ranges.read().wrote(user_key);
@@ -227,11 +239,31 @@ impl MemtableWriter {
     /// # Errors
     /// What is wrong with the batch. The operations before the invalid one have been inserted.
     pub fn insert_batch(&mut self, first: SeqNo, bytes: &[u8]) -> Result<u64, String> {
+        self.insert_all(first, bytes, None)
+    }
+
+    /// The same, but it keeps the batch, so that huge values are not copied.
+    pub(crate) fn adopt_batch(&mut self, first: SeqNo, bytes: Vec<u8>) -> Result<u64, String> {
+        let memtable = Arc::clone(&self.memtable);
+        let adopted = self.tree.adopt(&memtable.tree, bytes);
+        self.insert_all(first, adopted.bytes(), Some(adopted))
+    }
+
+    #[inline]
+    fn insert_all(
+        &mut self,
+        first: SeqNo,
+        bytes: &[u8],
+        adopted: Option<Adopted<'_>>,
+    ) -> Result<u64, String> {
         let mut count = 0;
         for op in batch::Decoder::new(bytes)? {
             let op = op?;
             let trailer = Trailer::new(first.plus(count), op.kind());
-            self.insert_entry(op.key(), trailer, op.value());
+            match op.kind() {
+                ValueKind::DeleteRange => self.insert_entry(op.key(), trailer, op.value()),
+                _ => self.insert_from(op.key(), trailer, op.value(), adopted),
+            }
             count += 1;
         }
         Ok(count)

@@ -345,7 +345,7 @@ mod tests {
         let mut entry = |n: usize| {
             let user = [n as u8];
             let key = SearchKey { user: &user, trailer: crate::format::key::Trailer(0) };
-            MemEntry::write(&arena, &mut bump, key, b"")
+            MemEntry::write(&arena, &mut bump, key, b"", None)
         };
         let entries: Vec<_> = (0..200).map(&mut entry).collect();
         let (node_arena, mut bump) = Arena::new();

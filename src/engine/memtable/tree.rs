@@ -18,7 +18,7 @@ use std::cmp::Ordering::Less;
 use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
-use super::arena::{Arena, Bump};
+use super::arena::{Adopted, Arena, Bump};
 use super::entry::{MemEntry, SearchKey, common_size};
 use super::node::{InnerNode, Node, NodeKeys, Permutation, SLOT_COUNT};
 
@@ -141,8 +141,14 @@ impl TreeWriter {
     }
 
     /// Inserts an entry. Its internal key must be new.
-    pub(super) fn insert(&mut self, tree: &BPlusTree, key: SearchKey<'_>, value: &[u8]) {
-        let entry = MemEntry::write(&tree.arena, &mut self.bump, key, value);
+    pub(super) fn insert<'t>(
+        &mut self,
+        tree: &'t BPlusTree,
+        key: SearchKey<'_>,
+        value: &[u8],
+        adopted: Option<Adopted<'t>>,
+    ) {
+        let entry = MemEntry::write(&tree.arena, &mut self.bump, key, value, adopted);
         if self.append(entry) {
             return;
         }
@@ -153,6 +159,11 @@ impl TreeWriter {
         } else {
             self.insert_splitting(tree, entry);
         }
+    }
+
+    /// Makes these bytes a part of the tree's arena.
+    pub(super) fn adopt<'t>(&mut self, tree: &'t BPlusTree, bytes: Vec<u8>) -> Adopted<'t> {
+        self.bump.adopt(&tree.arena, bytes)
     }
 
     /// Appends to the last leaf, if the entry belongs there and there is room.

@@ -123,9 +123,9 @@ fn write_again(wal: &mut Wal, image: &Image) -> Result<()> {
             };
             let first = SeqNo(u64::from_le_bytes(*first));
             time.into_iter().for_each(|time| wal.push_time(TimePayload { first, ..time }));
-            wal.push_batch(first, batch);
-            if wal.pending_size() > CHUNK_SIZE { wal.write() } else { Ok(()) }
+            wal.push_batch(first, batch, usize::MAX);
+            if wal.pending_size() > CHUNK_SIZE { wal.write(&[]) } else { Ok(()) }
         })?;
     }
-    wal.write()
+    wal.write(&[])
 }

@@ -15,7 +15,7 @@ use crate::engine::tree::tables::TableFile;
 use crate::error::Result;
 use crate::format::key::{self, Trailer};
 use crate::format::ranges::RangeTombstone;
-use crate::table::TableIter;
+use crate::table::{self, TableIter};
 use crate::types::ValueKind;
 
 /// One sorted source of internal keys.
@@ -387,17 +387,25 @@ impl MergeIter {
     /// Moves on in the current direction, past what a range tombstone deletes, as far as that is cheap.
     pub(super) fn skip(&mut self, range: &RangeTombstone) -> Result<()> {
         let forward = self.forward;
-        self.move_all(|source| source.skip(range, forward))
+        self.move_all(|_, source| source.skip(range, forward))
     }
 
     fn go(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
         self.forward = forward;
-        self.move_all(|source| source.go(target))
+        // The disk is asked for the blocks of all runs before the first is waited for.
+        let mut late = Vec::new();
+        table::from_memory(|| {
+            let sources = self.sources.iter_mut().enumerate();
+            late.extend(sources.filter_map(|(index, it)| it.go(target).err().map(|_| index)));
+        });
+        self.move_all(
+            |index, source| if late.contains(&index) { source.go(target) } else { Ok(()) },
+        )
     }
 
-    fn move_all(&mut self, step: impl Fn(&mut SortedSource) -> Result<()>) -> Result<()> {
-        for source in &mut self.sources {
-            step(source).inspect_err(|_| self.tournament = Tournament::new())?;
+    fn move_all(&mut self, step: impl Fn(usize, &mut SortedSource) -> Result<()>) -> Result<()> {
+        for (index, source) in self.sources.iter_mut().enumerate() {
+            step(index, source).inspect_err(|_| self.tournament = Tournament::new())?;
             if let Some(table) = source.table().filter(|table| table.holds_huge()) {
                 table.set_aside();
                 self.has_huge = true;

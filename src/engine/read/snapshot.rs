@@ -1,6 +1,6 @@
 //! Snapshots: pinned sequence numbers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
@@ -13,10 +13,13 @@ use super::iter::Iter;
 use super::reader::StoreReader;
 use super::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::keyspace::{Key, KeyBounds};
-use crate::table::Unwatched;
+use crate::table::{self, TablePart, Unwatched};
 use crate::types::SeqNo;
+
+/// For how many keys the disk is asked before the first is waited for.
+const READS_AHEAD: usize = 128;
 
 /// The pinned read points.
 #[derive(Debug, Default)]
@@ -152,7 +155,7 @@ impl Snapshot {
     /// # Errors
     /// As [`crate::Db::get_in_memory`].
     pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
-        crate::table::from_memory(|| self.get(key)).0
+        table::from_memory(|| self.get(key)).0
     }
 
     #[inline]
@@ -165,7 +168,7 @@ impl Snapshot {
         self.reader.unless_expired(found, self.at.now_ms)
     }
 
-    /// Returns the values of `keys` at this snapshot, in the same order.
+    /// Returns the values of `keys` at this snapshot, in the same order. Those that take the disk are read at the same time.
     ///
     /// # Errors
     /// As [`crate::Db::get`].
@@ -173,7 +176,29 @@ impl Snapshot {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>> {
-        keys.into_iter().map(|key| self.get(key)).collect()
+        let (mut values, mut late) = (Vec::new(), VecDeque::new());
+        for key in keys {
+            match table::from_memory(|| self.find(&key.stored())) {
+                // Until a table is open, the disk cannot be asked for the keys in it.
+                (_, missing) if missing.iter().any(|it| it.part == TablePart::Root) => {
+                    values.push(self.get(key)?);
+                }
+                (Err(Error::NotInMemory), _) => {
+                    late.push_back((values.len(), key));
+                    values.push(None);
+                }
+                (found, _) => values.push(found?.map(Found::into_value)),
+            }
+            if late.len() > READS_AHEAD
+                && let Some((index, key)) = late.pop_front()
+            {
+                values[index] = self.get(key)?;
+            }
+        }
+        for (index, key) in late {
+            values[index] = self.get(key)?;
+        }
+        Ok(values)
     }
 
     /// Every pair of the default keyspace, in key order.

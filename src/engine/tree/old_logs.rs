@@ -55,7 +55,7 @@ impl OldLogs {
         for log in logs {
             // If this fails, the next open does it.
             match self.size_max {
-                0 => self.remove(vfs, &files.log_path(*log)),
+                0 => self.remove(files, &files.log_path(*log)),
                 _ => drop(vfs.rename(&files.log_path(*log), &files.path(names::old_log(*log)))),
             }
         }
@@ -71,12 +71,16 @@ impl OldLogs {
         let all = newest_first(vfs, &files.dir);
         let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
         // The oldest first, so that those that are left follow each other.
-        all[count..].iter().rev().for_each(|path| self.remove(vfs, path));
+        all[count..].iter().rev().for_each(|path| self.remove(files, path));
     }
 
-    fn remove(&self, vfs: &dyn Vfs, path: &Path) {
+    fn remove(&self, files: &Files, path: &Path) {
+        // Nobody waits for syncs, and what is freed at once may never have to be written.
+        if files.promises.log.lock().is_none() {
+            return drop(files.vfs.remove(path));
+        }
         // Closing the last handle blocks until all of it is freed, and that could hit a writer.
-        if let Ok(Some(file)) = vfs.remove_open(path) {
+        if let Ok(Some(file)) = files.vfs.remove_open(path) {
             let mut logs = self.removed.lock();
             logs.push((file, TRIES_MAX));
             let whole = (logs.len() > REMOVED_LOGS_MAX).then(|| logs.remove(0));

@@ -183,6 +183,16 @@ impl File for Arc<ClosableFile> {
         self.with(|file| file.read_at(buffer, offset))
     }
 
+    fn read_at_once(&self, buffer: &mut [u8], offset: u64) -> usize {
+        // Opening it takes the disk.
+        let opened = self.file.get(|| Err(Error::NotInMemory), || ());
+        opened
+            .ok()
+            .as_deref()
+            .and_then(Option::as_ref)
+            .map_or(0, |it| it.read_at_once(buffer, offset))
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()> {
         self.with(|file| file.write_at(bytes, offset))
     }

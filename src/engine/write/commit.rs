@@ -30,6 +30,9 @@ use crate::types::{FileNumber, SeqNo};
 /// How often a sync writes back dirty data before it blocks writers.
 const WRITE_BACKS: u32 = 3;
 
+/// A batch of this size is written to the log from where it is.
+const APART_SIZE: usize = 64 << 10;
+
 impl StoreWriter {
     /// Commits a batch and returns the sequence number of its last operation.
     pub(crate) fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
@@ -200,11 +203,18 @@ impl StoreWriter {
 
     /// Puts a group into the memtable and makes it visible.
     #[inline]
-    fn publish(&self, writing: &mut Writing, first: SeqNo, group: &[&mut Request]) -> Result<()> {
+    fn publish(
+        &self,
+        writing: &mut Writing,
+        first: SeqNo,
+        group: &mut [&mut Request],
+    ) -> Result<()> {
         let mut next = first;
-        for request in group {
-            let batch = request.batch.as_bytes();
-            let inserted = writing.memtable.insert_batch(next, batch);
+        for request in group.iter_mut() {
+            let inserted = match request.batch.take_if_huge() {
+                Some(batch) => writing.memtable.adopt_batch(next, batch),
+                None => writing.memtable.insert_batch(next, request.batch.as_bytes()),
+            };
             let count = inserted.map_err(Error::InvalidArgument)?;
             next = next.plus(count);
         }
@@ -276,13 +286,15 @@ fn append(
         memtable.memtable().times.lock().mark(first, time_ms);
     }
     let offset = wal.size_bytes();
-    let mut next = first;
+    let (mut next, mut apart) = (first, Vec::new());
     for request in group {
-        wal.push_batch(next, request.batch.as_bytes());
+        let batch = request.batch.as_bytes();
+        wal.push_batch(next, batch, APART_SIZE);
+        apart.extend((batch.len() >= APART_SIZE).then_some(batch));
         next = next.plus(request.batch.len() as u64);
     }
     // Rule 6: after a failed append, nothing more is appended.
-    wal.write().map_err(Failure::of_append)?;
+    wal.write(&apart).map_err(Failure::of_append)?;
     Ok(offset)
 }
 

@@ -116,6 +116,11 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> &mut Transaction {
+        if self.own.is_none() {
+            // Nobody reads it yet, so it need not be in one piece.
+            self.batch.put_with(key, value, attributes);
+            return self;
+        }
         let (kind, value) = attributes.stored(value.as_ref());
         self.write(&key.stored(), kind, &value)
     }

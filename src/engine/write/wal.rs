@@ -217,9 +217,10 @@ impl Wal {
         }
     }
 
-    /// Adds a batch's record to what [`Wal::write`] will write.
-    pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8]) {
-        self.writer.push(FrameKind::Batch, self.synced_upto, &[&first.0.to_le_bytes(), batch]);
+    /// Adds a batch's record to what [`Wal::write`] will write. If it has at least `apart` bytes, it is not copied.
+    pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8], apart: usize) {
+        let payload: [&[u8]; 2] = [&first.0.to_le_bytes(), batch];
+        self.writer.push_but(FrameKind::Batch, self.synced_upto, &payload, apart);
     }
 
     /// Size in the log of a batch of `size` encoded bytes.
@@ -237,21 +238,21 @@ impl Wal {
         older.chain([&self.file]).map(Arc::clone).collect()
     }
 
-    /// Hands everything pushed to the kernel with one write, and a mark with it if one is due.
-    pub(crate) fn write(&mut self) -> Result<()> {
+    /// Hands everything pushed to the kernel with one write, and a mark with it if one is due. `apart` are the batches that were not copied.
+    pub(crate) fn write(&mut self, apart: &[&[u8]]) -> Result<()> {
         // Load first: a swap on every write would cost more.
         let due = &self.files.promises.mark_due;
         if due.load(Ordering::Relaxed) && due.swap(false, Ordering::AcqRel) {
             self.push_mark();
         }
-        self.write_pushed()?;
+        self.write_pushed(apart)?;
         self.dirty = true;
         Ok(())
     }
 
-    fn write_pushed(&mut self) -> Result<()> {
+    fn write_pushed(&mut self, apart: &[&[u8]]) -> Result<()> {
         let size = self.writer.pending_size() as u64;
-        if let Err(error) = self.writer.write() {
+        if let Err(error) = self.writer.write_with(apart) {
             // It may have been for a mark that there was no space.
             self.files.promises.mark_due.store(true, Ordering::Release);
             self.timed_ms = None;
@@ -328,7 +329,7 @@ impl Wal {
     }
 
     fn write_if_there_is_space(&mut self) -> Result<()> {
-        match self.write_pushed() {
+        match self.write_pushed(&[]) {
             Err(error) if vfs::is_refusal(&error) => Ok(()),
             written => written,
         }
@@ -393,7 +394,7 @@ impl Wal {
         let end = EndPayload { log_end: self.writer.end() };
         self.writer.push(FrameKind::End, self.synced_upto, &[&end.encode()]);
         // Nothing may follow the end frame, so a pending mark goes into the next log.
-        self.write_pushed()
+        self.write_pushed(&[])
     }
 
     /// Forgets the logs before `number`, whose contents are in durable tables, and closes their

@@ -137,11 +137,22 @@ impl Sealer {
         (from, from_offset): (FileId, u64),
         offset: u64,
     ) -> u32 {
-        let (bytes, crc) = sealed.split_last_chunk().expect("a sealed block has a checksum");
-        let mix = coding::mix(from, from_offset) ^ coding::mix(self.id, offset);
+        let (bytes, checksum) = self.moved(sealed, (from, from_offset), offset);
         out.extend_from_slice(bytes);
-        out.extend_from_slice(&(u32::from_le_bytes(*crc) ^ mix).to_le_bytes());
+        out.extend_from_slice(&checksum);
         sealed.len() as u32
+    }
+
+    /// What [`Sealer::copy`] appends: all bytes but the checksum, and the new one.
+    pub(crate) fn moved<'b>(
+        &self,
+        sealed: &'b [u8],
+        from: (FileId, u64),
+        offset: u64,
+    ) -> (&'b [u8], [u8; 4]) {
+        let (bytes, crc) = sealed.split_last_chunk().expect("a sealed block has a checksum");
+        let mix = coding::mix(from.0, from.1) ^ coding::mix(self.id, offset);
+        (bytes, (u32::from_le_bytes(*crc) ^ mix).to_le_bytes())
     }
 
     /// Appends the compressed content if that is worthwhile, and returns how it was compressed; otherwise leaves `out`

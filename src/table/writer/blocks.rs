@@ -1,6 +1,6 @@
 //! Copying whole blocks from other tables into a new one.
 
-use super::TableWriter;
+use super::{BUFFER_SIZE, TableWriter};
 use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
@@ -46,7 +46,9 @@ impl TableWriter {
         self.finish_block()?;
         self.count_block(stored.block);
         let offset = self.offset();
-        let size = self.sealer.copy(&mut self.buffer, stored.sealed, stored.place, offset);
+        let (bytes, checksum) = self.sealer.moved(stored.sealed, stored.place, offset);
+        self.put_pieces(bytes.chunks(BUFFER_SIZE).chain([&checksum[..]]))?;
+        let size = stored.sealed.len() as u32;
         self.enter_block(&stored.block.user_key(0), Handle { offset, size })
     }
 

@@ -1,0 +1,180 @@
+//! Reads that need the disk ask for everything before they wait for anything, and large values are handled once.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use beachdb::runtime::inline::SplitMix64;
+use beachdb::vfs::fault::FaultVfs;
+use beachdb::vfs::os::OsVfs;
+use beachdb::vfs::{Access, Advice, File, Fill, Lock, Vfs};
+use beachdb::{Attributes, Strategy};
+use parking_lot::Mutex;
+
+use super::*;
+
+/// Something real, which has nothing in memory until something was waited for. Notes `?` when it is asked for bytes in vain, `!` when
+/// they are waited for, and `+` when they are there.
+#[derive(Debug)]
+struct Noting<T>(T, Arc<Mutex<String>>);
+
+#[rustfmt::skip]
+impl Vfs for Noting<OsVfs> {
+    fn hold_dir(&self, _: &Path) -> Result<Arc<dyn Vfs>> { Ok(Arc::new(Noting(OsVfs, self.1.clone()))) }
+    fn open(&self, path: &Path, how: Access) -> Result<Arc<dyn File>> { Ok(Arc::new(Noting(self.0.open(path, how)?, self.1.clone()))) }
+    fn create(&self, path: &Path) -> Result<Arc<dyn File>> { self.0.create(path) }
+    fn exists(&self, path: &Path) -> Result<bool> { self.0.exists(path) }
+    fn list(&self, dir: &Path) -> Result<Vec<String>> { self.0.list(dir) }
+    fn rename(&self, from: &Path, to: &Path) -> Result<()> { self.0.rename(from, to) }
+    fn link(&self, from: &Path, to: &Path) -> Result<()> { self.0.link(from, to) }
+    fn remove(&self, path: &Path) -> Result<()> { self.0.remove(path) }
+    fn create_dir_all(&self, path: &Path) -> Result<bool> { self.0.create_dir_all(path) }
+    fn sync_dir(&self, path: &Path) -> Result<()> { self.0.sync_dir(path) }
+    fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> { self.0.lock(path, content) }
+}
+
+#[rustfmt::skip]
+impl File for Noting<Arc<dyn File>> {
+    fn read_at_once(&self, buffer: &mut [u8], at: u64) -> usize {
+        let is_there = self.1.lock().contains('!');
+        self.1.lock().push(if is_there { '+' } else { '?' });
+        if is_there { self.0.read_at(buffer, at).expect("a read") } else { 0 }
+    }
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> Result<usize> { self.1.lock().push('!'); self.0.read_at(buffer, at) }
+    fn path(&self) -> &Path { self.0.path() }
+    fn write_at(&self, bytes: &[u8], at: u64) -> Result<()> { self.0.write_at(bytes, at) }
+    fn allocate(&self, size: u64, fill: Fill) -> Result<()> { self.0.allocate(size, fill) }
+    fn sync(&self) -> Result<()> { self.0.sync() }
+    fn size(&self) -> Result<u64> { self.0.size() }
+}
+
+fn key(number: u32) -> String {
+    format!("key{number:05}")
+}
+
+/// Three runs of 3,000 keys each, whose filters and indexes are in memory.
+fn three_runs(options: Options, dir: &Path) -> Result<Db> {
+    let db = options.strategy(Strategy::Fifo { size_max: 1 << 40 }).open(dir)?;
+    for run in 0..3 {
+        let mut batch = WriteBatch::new();
+        for number in (run..9000).step_by(3) {
+            batch.put(key(number), format!("{number:100}"));
+        }
+        db.write(batch, Durability::Buffered)?;
+        db.flush()?;
+    }
+    (0..3).try_for_each(|number| db.get(key(number)).map(drop))?;
+    Ok(db)
+}
+
+#[test]
+fn the_disk_is_asked_for_everything_before_anything_is_waited_for() -> Result<()> {
+    let ((_dir, sand), notes) = (sand(), Arc::<Mutex<String>>::default());
+    let db = three_runs(Options::new().vfs(Arc::new(Noting(OsVfs, notes.clone()))), &sand)?;
+    let noted = || std::mem::take(&mut *notes.lock());
+    noted();
+    // That is more than one block of each run, and less than two.
+    assert_eq!(db.range(key(1000)..).take(105).filter(Result::is_ok).count(), 105);
+    assert_eq!(noted(), "???!+!+!+");
+
+    let numbers = || (2000..9000).step_by(500);
+    let values = db.multi_get(numbers().chain([1, 9000]).map(key))?;
+    assert_eq!(noted(), "?".repeat(14) + &"!".repeat(14));
+    let values = values.iter().map(|it| it.as_ref().map(|it| it.escape_ascii().to_string()));
+    let wanted = numbers().chain([1]).map(|number| Some(format!("{number:100}")));
+    assert!(values.eq(wanted.chain([None])));
+
+    // More than are asked for at a time, with all their blocks missing.
+    db.close()?;
+    let nothing_at_once = Arc::new(FaultVfs::new(Arc::new(OsVfs)));
+    let db = Options::new().cache_size(0).vfs(nothing_at_once).open(&sand)?;
+    let values = db.multi_get((0..9000).step_by(7).map(key))?.into_iter().flatten();
+    assert!(
+        values
+            .map(|it| it.to_vec())
+            .eq((0..9000).step_by(7).map(|it| format!("{it:100}").into_bytes()))
+    );
+    Ok(())
+}
+
+/// Nobody ever waits for the disk here, and yet the values arrive.
+#[test]
+#[allow(clippy::disallowed_methods, reason = "it waits for a real disk")]
+fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() -> Result<()> {
+    let (_dir, sand) = sand();
+    let db = three_runs(Options::new(), &sand)?;
+    let names = OsVfs.list(&sand)?.into_iter().filter(|name| name.ends_with(".sst"));
+    let tables = names.map(|name| OsVfs.open(&sand.join(name), Access::Read));
+    let tables = tables.collect::<Result<Vec<_>>>()?;
+    if tables[0].read_at_once(&mut [0], 0) == 0 {
+        eprintln!("skipped: this file system does not tell what it has in memory");
+        return Ok(());
+    }
+    tables.iter().for_each(|table| table.advise(Advice::Done));
+    let began = Instant::now();
+    for number in (1000..9000).step_by(1000) {
+        while let Err(error) = db.get_in_memory(key(number)) {
+            assert!(
+                matches!(error, Error::NotInMemory) && began.elapsed().as_secs() < 60,
+                "{error}"
+            );
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+    Ok(())
+}
+
+/// Small, large and huge values, of which half can be saved.
+#[test]
+fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<()> {
+    for (size, count) in [(100, 400), (4096, 40), (5 << 20, 4)] {
+        let ((_dir, sand), mut dice) = (sand(), SplitMix64::new(1));
+        let half: Vec<u8> = (0..size / 2).map(|_| dice.next_u64() as u8).collect();
+        let value = half.chunks(50).flat_map(|piece| piece.repeat(2)).collect::<Vec<_>>();
+        let db = Db::open(&sand)?;
+        for run in 0..2 {
+            for number in (run..count).step_by(2) {
+                db.put_with(key(number), &value, Attributes { expires_ms: None, tag: 7 })?;
+            }
+            assert!(db.get(key(run))?.is_some_and(|it| *it == *value && it.attributes().tag == 7));
+            db.flush()?;
+        }
+        let is_packed = |(_, it): &(_, beachdb::table::TableMeta)| it.size < it.raw_bytes / 4 * 3;
+        assert_eq!(db.tables().iter().all(is_packed), size > 100, "{size}");
+        db.compact_all()?;
+        assert!(db.tables().iter().all(is_packed));
+        assert_eq!(db.iter().flatten().filter(|it| *it.1 == *value).count(), count as usize);
+    }
+    Ok(())
+}
+
+const HUGE_STORE: &str = "BEACH_TEST_HUGE_STORE";
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_huge_value_is_copied_once() -> Result<()> {
+    let (_dir, sand) = sand();
+    let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
+    let child =
+        child.args(["--exact", "api::cold::child_with_a_huge_value"]).env(HUGE_STORE, &sand);
+    let output = child.output().expect("a child");
+    assert!(output.status.success(), "{}", output.stdout.escape_ascii());
+    assert!(Db::open(&sand)?.get("huge")?.is_some_and(|it| *it == *vec![7; 100 << 20]));
+    Ok(())
+}
+
+/// Not a test by itself: the child process of the previous one.
+#[test]
+#[cfg(target_os = "linux")]
+#[allow(clippy::disallowed_methods, reason = "it looks at its own process")]
+fn child_with_a_huge_value() -> Result<()> {
+    let Some(sand) = std::env::var_os(HUGE_STORE) else { return Ok(()) };
+    let (db, value) = (Db::open(sand)?, vec![7; 100 << 20]);
+    db.put_with("huge", &value, Attributes::expiring(1 << 50))?;
+    let status = std::fs::read_to_string("/proc/self/status").expect("its state");
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+    let peak_mib = peak.and_then(|it| it.trim().parse::<u64>().ok()).expect("a figure") >> 10;
+    assert!(peak_mib < 250, "{peak_mib} MiB");
+    // Nothing is flushed: the log has it.
+    std::process::exit(0)
+}
