@@ -200,6 +200,13 @@ fn what_is_more_than_a_pair_is_shown_as_such() {
         assert_valid(line.split(' ').next().expect("a command"), &printed);
     }
     assert_eq!(store.beach("get --raw m00000").1, "");
+    let (store, get) = (copy("merged"), "get --enc hex 00000000000000003030303030303030");
+    let (status, printed, _) = store.beach(get);
+    assert_eq!(
+        (status, &*printed),
+        (6, "operand\t#4\t7a22212f\noperand\t#3\t5e7b5668\nbase\t#1\t5e7b5668\n")
+    );
+    assert_valid("get", &store.beach(&format!("--json {get}")).1);
     let store = copy("timestamps");
     assert_eq!(store.beach("get k00000 k00001").1, "at 300\nin the log\n");
     assert!(store.beach("find k00001").1.contains("\ttimestamp 500\n"));

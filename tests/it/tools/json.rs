@@ -111,7 +111,7 @@ fn fields(verb: &str, objects: &[Value]) -> BTreeSet<Field> {
         let names: Vec<String> = object.as_object().expect("an object").keys().cloned().collect();
         names.into_iter().map(move |name| (verb.to_owned(), kind.clone(), name)).collect::<Vec<_>>()
     };
-    let common = |field: &Field| field.2 == "t" || field.2 == "complete";
+    let common = |field: &Field| ["t", "complete", "engine"].contains(&&*field.2);
     objects.iter().flat_map(of).filter(|field| !common(field)).collect()
 }
 
@@ -220,7 +220,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let documented = documented();
     let lost: Vec<_> = seen.difference(&documented).collect();
     assert!(lost.is_empty(), "not in docs/json.md: {lost:?}");
-    // The operands in the fixture are text, with nothing under them.
+    // The operands in this fixture are text, with nothing under them.
     let is_due = |(verb, kind, name): &&Field| {
         let is_missing = kind == "base" || kind == "operand" && name.ends_with("_b64");
         kind != "output" && !is_missing && !INSPECTING.contains(&verb.as_str())
