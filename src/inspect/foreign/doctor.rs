@@ -15,7 +15,7 @@ use crate::vfs::{File, Vfs};
 /// Diagnoses a table of another engine. Only single flipped bits under a checksum have a cure. Notices are among the results.
 ///
 /// # Errors
-/// As [`ForeignStore::open`].
+/// As [`super::ForeignStore::open`].
 pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
     let mut notes = ForeignNotes::default();
     let mut walk = parts::walk(&file, &mut notes)?;
