@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Measures `beach serve` and `redis-server` side by side, in rounds that take turns.
 
-usage: benches/redis.py [--durability sync|none] [--rounds N] [--tests set,get]
+usage: benches/redis.py [--durability sync|none] [--rounds N] [--tests set,get] [--keys N] [--memory SIZE]
        benches/redis.py --latency
 
-The load comes from redis-benchmark, on 100,000 keys at random; with --latency from `beach bench --server`: requests at fixed times.
+The load comes from redis-benchmark; with --latency from `beach bench --server`: requests at fixed times.
 Needs redis-server and redis-benchmark, and `cargo build --release` before. With sync, Redis runs with `appendfsync always`;
 with none, without any persistence. Prints the table of docs/workloads.md: medians, and the geometric mean of the ratios.
 """
@@ -47,9 +47,9 @@ def wait_for(port):
     raise SystemExit(f"nobody listens on port {port}")
 
 
-def measure(port, clients, pipeline, count, size, tests):
+def measure(port, clients, pipeline, count, size, tests, keys):
     words = ["redis-benchmark", "-p", port, "--csv", "-t", tests]
-    words += ["-c", str(clients), "-P", str(pipeline), "-n", str(count), "-d", str(size), "-r", "100000"]
+    words += ["-c", str(clients), "-P", str(pipeline), "-n", str(count), "-d", str(size)] + (["-r", str(keys)] if keys else [])
     lines = subprocess.run(words, capture_output=True, text=True, check=True, timeout=120).stdout.splitlines()
     cells = [[cell.strip('"') for cell in line.split(",")] for line in lines[1:]]
     return {row[0].split()[0]: (float(row[1]), float(row[6])) for row in cells}
@@ -59,7 +59,9 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--durability", choices=["sync", "none"], default="sync")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--tests", default="set,get,incr,mset")
+    parser.add_argument("--tests", default="set")
+    parser.add_argument("--keys", type=int, help="so many at random, instead of one")
+    parser.add_argument("--memory", default="256M")
     parser.add_argument("--latency", action="store_true")
     wanted = parser.parse_args()
     with tempfile.TemporaryDirectory() as home:
@@ -67,8 +69,7 @@ def main():
         redis = ["redis-server", "--port", ports["Redis"], "--save", "", "--dir", home]
         redis += ["--appendonly", "yes" if wanted.durability == "sync" else "no", "--appendfsync", "always"]
         beach = [BEACH, "--db", f"{home}/store", "serve", "--listen", f"127.0.0.1:{ports['BeachDB']}"]
-        # About what Redis takes for the larger values.
-        beach += ["--durability", wanted.durability, "--memory", "1G"]
+        beach += ["--durability", wanted.durability, "--memory", wanted.memory]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         servers = [subprocess.Popen(words, **quiet) for words in (redis, beach)]
         try:
@@ -91,7 +92,7 @@ def compare(ports, wanted):
             seen = {}
             for round_number in range(wanted.rounds):
                 for name in sorted(ports, reverse=round_number % 2 == 1):
-                    found = measure(ports[name], clients, pipeline, count, size, wanted.tests)
+                    found = measure(ports[name], clients, pipeline, count, size, wanted.tests, wanted.keys)
                     for test, figures in found.items():
                         seen.setdefault(test, {}).setdefault(name, []).append(figures)
             for test, both in seen.items():
