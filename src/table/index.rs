@@ -213,7 +213,12 @@ impl Heads {
     #[inline]
     fn ties(&self, head: u64) -> Range<usize> {
         let start = self.lower_bound(head);
-        let ties = self.all()[start..].iter().take_while(|&&other| other == head).count();
+        // Keys of two families may leave the table no common prefix, and then thousands have the same head.
+        let rest = &self.all()[start..];
+        let ties = match rest.iter().take(FANOUT).position(|&other| other != head) {
+            Some(ties) => ties,
+            None => head.checked_add(1).map_or(rest.len(), |next| self.lower_bound(next) - start),
+        };
         start..start + ties
     }
 
@@ -249,6 +254,22 @@ fn head(suffix: &[u8]) -> u64 {
             let mut bytes = [0; 8];
             bytes[..suffix.len()].copy_from_slice(suffix);
             u64::from_be_bytes(bytes)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ties_of_any_length_are_found_whole() {
+        let runs = [(0, 3), (5, 16), (6, 1), (7, 17), (9, 5000), (u64::MAX, 40)];
+        let all: Vec<u64> = runs.into_iter().flat_map(|(head, count)| vec![head; count]).collect();
+        let heads = Heads::new(all.clone());
+        for head in (0..11).chain([u64::MAX - 1, u64::MAX]) {
+            let end = all.partition_point(|other| *other <= head);
+            assert_eq!(heads.ties(head), all.partition_point(|other| *other < head)..end);
         }
     }
 }
