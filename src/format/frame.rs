@@ -136,14 +136,21 @@ pub fn encode(
     payload: &[&[u8]],
 ) {
     let header = encode_header(id, offset, kind, synced_upto, payload);
-    let payload_size: usize = payload.iter().map(|part| part.len()).sum();
-    let end = out.len() + frame_size(payload_size);
-    out.reserve(frame_size(payload_size));
-    out.extend_from_slice(&header);
-    for part in payload {
-        out.extend_from_slice(part);
-    }
-    out.resize(end, TERMINATOR);
+    assemble(out, &header, payload, Vec::extend_from_slice);
+}
+
+/// Appends the frame with this header and payload, whose parts `add` appends.
+#[inline]
+pub(crate) fn assemble(
+    out: &mut Vec<u8>,
+    header: &[u8; FRAME_HEADER_SIZE],
+    payload: &[&[u8]],
+    mut add: impl FnMut(&mut Vec<u8>, &[u8]),
+) {
+    out.extend_from_slice(header);
+    payload.iter().for_each(|part| add(out, part));
+    let size = payload.iter().map(|part| part.len()).sum();
+    out.resize(out.len() + frame_size(size) - FRAME_HEADER_SIZE - size, TERMINATOR);
 }
 
 /// The header of a frame as [`encode`] writes it, for writing a large payload without copying it. The

@@ -79,16 +79,12 @@ impl Writer {
         let offset = self.end();
         debug_assert!(synced_upto <= self.written, "nothing is synced before it is written");
         let header = frame::encode_header(self.id, offset, kind, synced_upto, payload);
-        self.buffer.extend_from_slice(&header);
-        for part in payload {
+        frame::assemble(&mut self.buffer, &header, payload, |buffer, part| {
             match part.len() < apart {
-                true => self.buffer.extend_from_slice(part),
-                false => self.gaps.push((self.buffer.len(), part.len())),
+                true => buffer.extend_from_slice(part),
+                false => self.gaps.push((buffer.len(), part.len())),
             }
-        }
-        let size = payload.iter().map(|part| part.len()).sum();
-        let rest = frame::frame_size(size) - FRAME_HEADER_SIZE - size;
-        self.buffer.resize(self.buffer.len() + rest, frame::TERMINATOR);
+        });
         self.last = Some(WrittenFrame { offset, header });
         offset
     }

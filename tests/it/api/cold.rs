@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use super::*;
 
 /// Something real, which has nothing in memory until something was waited for. Notes `?` when it is asked for bytes in vain, `!` when
-/// they are waited for, and `+` when they are there.
+/// they are waited for, `+` when they are there, and `-` when a piece of a removed file is freed.
 #[derive(Debug)]
-struct Noting<T>(T, Arc<Mutex<String>>);
+pub(super) struct Noting<T>(pub(super) T, pub(super) Arc<Mutex<String>>);
 
 #[rustfmt::skip]
 impl Vfs for Noting<OsVfs> {
@@ -28,6 +28,7 @@ impl Vfs for Noting<OsVfs> {
     fn rename(&self, from: &Path, to: &Path) -> Result<()> { self.0.rename(from, to) }
     fn link(&self, from: &Path, to: &Path) -> Result<()> { self.0.link(from, to) }
     fn remove(&self, path: &Path) -> Result<()> { self.0.remove(path) }
+    fn remove_open(&self, path: &Path) -> Result<Option<Arc<dyn File>>> { Ok(self.0.remove_open(path)?.map(|file| Arc::new(Noting(file, self.1.clone())) as _)) }
     fn create_dir_all(&self, path: &Path) -> Result<bool> { self.0.create_dir_all(path) }
     fn sync_dir(&self, path: &Path) -> Result<()> { self.0.sync_dir(path) }
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> { self.0.lock(path, content) }
@@ -45,6 +46,7 @@ impl File for Noting<Arc<dyn File>> {
     fn write_at(&self, bytes: &[u8], at: u64) -> Result<()> { self.0.write_at(bytes, at) }
     fn allocate(&self, size: u64, fill: Fill) -> Result<()> { self.0.allocate(size, fill) }
     fn sync(&self) -> Result<()> { self.0.sync() }
+    fn shrink_removed(&self, size: u64) -> Result<u64> { self.1.lock().push('-'); self.0.shrink_removed(size) }
     fn size(&self) -> Result<u64> { self.0.size() }
 }
 
@@ -143,6 +145,12 @@ fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<(
         assert_eq!(db.tables().iter().all(is_packed), size > 100, "{size}");
         db.compact_all()?;
         assert!(db.tables().iter().all(is_packed));
+        // Each large value has a block of its own, which the merge has not unpacked.
+        assert!(
+            size == 100 || db.stats().blocks_copied >= u64::from(count) - 2,
+            "{size}: {:?}",
+            db.stats()
+        );
         assert_eq!(db.iter().flatten().filter(|it| *it.1 == *value).count(), count as usize);
     }
     Ok(())

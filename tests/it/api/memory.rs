@@ -37,13 +37,15 @@ fn open_files(dir: &std::path::Path) -> usize {
     targets.filter(|path| path.starts_with(dir) && path.extension() == Some("sst".as_ref())).count()
 }
 
-/// The logs of flushed memtables are deleted at once, and their space is freed soon after, while the store is open.
+/// Old logs are deleted at once. Where writers wait for syncs, their space is freed in pieces soon after, while the store is open.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
 #[cfg(target_os = "linux")]
 fn the_space_of_a_removed_log_comes_back() -> Result<()> {
     let (_dir, sand) = sand();
-    let db = nothing_merged().open(&sand)?;
+    let notes = std::sync::Arc::<parking_lot::Mutex<String>>::default();
+    let vfs = std::sync::Arc::new(cold::Noting(beachdb::vfs::os::OsVfs, notes.clone()));
+    let db = nothing_merged().memtable_size(3 << 20).vfs(vfs).open(&sand)?;
     let removed = || {
         let open = std::fs::read_dir("/proc/self/fd").expect("the process's own files");
         let targets = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
@@ -51,14 +53,16 @@ fn the_space_of_a_removed_log_comes_back() -> Result<()> {
             .filter(|path| path.starts_with(&sand) && path.to_string_lossy().ends_with("(deleted)"))
             .count()
     };
-    for round in 0..8 {
-        fill(&db, 1, 10, 1_000_000 + round)?;
-    }
     let start = std::time::Instant::now();
-    while removed() > 0 {
-        assert!(start.elapsed().as_secs() < 20, "{} removed files are still open", removed());
-        std::thread::sleep(std::time::Duration::from_millis(5));
+    for n in 0..60 {
+        db.put(key(n), vec![1; 500_000])?;
+        // Flushes come first: pieces are freed when there is none to do.
+        while removed() > 0 {
+            assert!(start.elapsed().as_secs() < 60, "{} removed files are still open", removed());
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
     }
+    assert!(notes.lock().contains("--"), "nothing was freed in pieces");
     Ok(())
 }
 
