@@ -23,7 +23,7 @@ GROUP = pathlib.Path("/sys/fs/cgroup/memory/beachdb")
 # `memory` limits a control group, which counts the page cache too. All sizes in MiB, but that of values.
 Setting = collections.namedtuple("Setting", "engines keys size memory cache memtable workloads")
 SETTINGS = {
-    "durable": Setting("beachdb fjall rocksdb", 10**6, 100, None, 256, 64, {"durable": 20_000}),
+    "durable": Setting("beachdb fjall rocksdb", 10**6, 100, None, 256, 64, {"durable": 4000}),
     "memory": Setting("beachdb lmdb rocksdb fjall", 2 * 10**6, 100, None, 256, 64, {"fill": 2 * 10**6, "hot": 2 * 10**6, "hot100": 2 * 10**6}),
     "beyond": Setting("beachdb rocksdb", 36 * 10**6, 100, 512, 64, 16,
                       {"fill": 36 * 10**6, "get": 100_000, "many": 100_000, "disk": 100_000, "seek": 20_000, "overwrite": 7_200_000}),

@@ -92,9 +92,11 @@ def compare(ports, wanted):
             seen = {}
             for round_number in range(wanted.rounds):
                 for name in sorted(ports, reverse=round_number % 2 == 1):
-                    found = measure(ports[name], clients, pipeline, count, size, wanted.tests, wanted.keys)
-                    for test, figures in found.items():
-                        seen.setdefault(test, {}).setdefault(name, []).append(figures)
+                    for tests in wanted.tests.split(","):
+                        # One MSET has ten pairs.
+                        requests = max(count // 5, 2 * clients * pipeline) if tests == "mset" else count
+                        for test, figures in measure(ports[name], clients, pipeline, requests, size, tests, wanted.keys).items():
+                            seen.setdefault(test, {}).setdefault(name, []).append(figures)
             for test, both in seen.items():
                 middle = lambda name, at: statistics.median(figures[at] for figures in both[name])
                 ours, theirs = middle("BeachDB", 0), middle("Redis", 0)

@@ -295,6 +295,16 @@ impl WriteBatch {
         is_huge.then(|| std::mem::take(&mut self.bytes))
     }
 
+    /// Takes its memory as an empty batch, unless that is none or more than `size_max` bytes. Only its length is left of it.
+    pub(crate) fn take_memory(&mut self, size_max: usize) -> Option<WriteBatch> {
+        (1..=size_max).contains(&self.bytes.capacity()).then(|| {
+            let bytes = std::mem::take(&mut self.bytes);
+            let mut batch = WriteBatch { bytes, count: 0, time_ms: None, refused: None };
+            batch.clear();
+            batch
+        })
+    }
+
     /// Decodes a batch, validating all of it.
     ///
     /// # Errors

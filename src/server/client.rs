@@ -319,6 +319,8 @@ pub(crate) struct Client {
     pub(crate) answered_size: usize,
     /// How many times in a row its next request had to wait for the disk.
     pub(crate) cold_tries: u32,
+    /// Whether its last command looked up a key, as the next ones probably will.
+    pub(crate) reads: bool,
     /// Its next request was too large for a transaction that holds others up.
     pub(crate) writes_much: bool,
     /// Since when it waits for a reply, and the commands answered since, in runs of the same command.

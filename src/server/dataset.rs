@@ -36,9 +36,6 @@ const TURN_SIZE_MIN: usize = 4 << 10;
 /// From this size on, a write takes longer than switching threads.
 pub(crate) const LARGE_SIZE: usize = 1 << 20;
 
-/// For how many keys of one client the disk is asked at a time.
-pub(crate) const KEYS_AHEAD: usize = 128;
-
 /// How much a pair in a reply counts beyond its bytes.
 pub(crate) const PAIR_SIZE: usize = 32;
 
@@ -114,6 +111,8 @@ pub(crate) struct Dataset<'a> {
     pub(crate) written_size: usize,
     /// Bytes that commands have processed since the clock was last read.
     pub(crate) handled_size: usize,
+    /// Whether a key was looked up since this was last reset.
+    pub(crate) has_read: bool,
 }
 
 impl<'a> Dataset<'a> {
@@ -135,6 +134,7 @@ impl<'a> Dataset<'a> {
             turn_size: TURN_SIZE,
             written_size: 0,
             handled_size: 0,
+            has_read: false,
         }
     }
 
@@ -178,6 +178,7 @@ impl<'a> Dataset<'a> {
     pub(crate) fn get(&mut self, database: usize, key: &[u8]) -> Result<Option<Value>, Refusal> {
         let Some(keyspace) = self.keyspace(database) else { return Ok(None) };
         let key = keyspace.key_ref(key);
+        self.has_read = true;
         let found = match (&mut self.transaction, self.is_patient) {
             (Some(transaction), true) => transaction.get(key),
             (Some(transaction), false) => transaction.get_in_memory(key),

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use super::client::{Answers, Client, ClientSession, each_request};
+use super::ahead;
+use super::client::{Answers, Client, ClientSession};
 use super::commands::{
     self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SLOW,
     VALUES, WRITE,
 };
-use super::dataset::{Dataset, KEYS_AHEAD, Refusal};
+use super::dataset::{Dataset, Refusal};
 use super::log::Wait;
 use super::protocol::{Arguments, RequestLimits};
 use super::reply::Reply;
@@ -61,7 +62,7 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
     if client.unsure.is_empty() {
         client.term = server.term.load(Ordering::Acquire);
     }
-    let mut answered = 0;
+    let (mut answered, mut foreseen) = (0, 0);
     let slower_than_us = server.parameters.slower_than_us();
     let mut began_us = server.runtime.monotonic_us();
     let ends_us = began_us + TURN_US;
@@ -90,9 +91,13 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
                 break Pause::Input;
             }
         }
+        if client.reads && answered >= foreseen {
+            foreseen = answered + ahead::foresee(client, data);
+        }
         if let Err(pause) = answer_next(client, data) {
             break pause;
         }
+        client.reads = std::mem::take(&mut data.has_read);
         // Reading the clock costs as much as a small command, so it is read only after large ones.
         let is_strict = (0..SMALL_US).contains(&slower_than_us);
         if data.is_patient || data.handled_size > SMALL || is_strict {
@@ -265,26 +270,6 @@ fn allowed(
         return Err("ERR Command not allowed inside a transaction".to_owned());
     }
     Ok(command)
-}
-
-/// Asks the disk for the keys of a request that has missed one, and of those after it, without waiting.
-pub(crate) fn ask_ahead(client: &Client, server: &ServerState) {
-    let (input, data, mut left) = (&client.input, Dataset::outside(server, false), KEYS_AHEAD);
-    let Ok(first) = commands::find(input.request(), &mut None) else { return };
-    let mut ask = |command: &'static Command, args: Arguments<'_>| {
-        let reads = command.is(READ) || command.name == first.name;
-        for position in command.key_positions(args.count()).take(if reads { left } else { 0 }) {
-            data.ask_for(client.session.database, &args[position]);
-            left -= 1;
-        }
-        if left > 0 { Ok(()) } else { Err(()) }
-    };
-    // A lone key has just been asked for.
-    if first.key_positions(input.request().count()).nth(1).is_some() {
-        let _ = ask(first, input.request());
-    }
-    let later = &input.unread()[input.request_bytes().len()..];
-    let _ = each_request(&later[..later.len().min(SMALL)], ask);
 }
 
 /// Loads what a client's next request needs into memory, or answers it if it only reads. `pause` is why it is here.

@@ -23,11 +23,12 @@ use mio::net::{TcpListener, UnixListener};
 use mio::{Events, Interest, Poll, Token, Waker};
 use parking_lot::Mutex;
 
+use super::ahead::ask_disk;
 use super::client::{Client, READ_SIZE, SpareMemory};
 use super::commit::{CommitGroup, GroupRun, NotCommitted, SharedGroup, run_group};
 use super::connection::{Connection, Socket};
 use super::dataset::{Dataset, LARGE_SIZE};
-use super::dispatch::{Pause, answer, ask_ahead, refuse_next};
+use super::dispatch::{Pause, answer, refuse_next};
 use super::helpers::{Errand, Helpers, LoopNews, LoopNotifier};
 use super::introduction::Introduction;
 use super::log::Wait;
@@ -458,7 +459,7 @@ impl EventLoop {
         connection.has_asked = pause == Pause::Disk && !connection.has_asked;
         let goes_on = match pause {
             Pause::Disk if connection.has_asked => {
-                connection.client.iter().for_each(|client| ask_ahead(client, &self.state));
+                connection.client.iter().for_each(|client| ask_disk(client, &self.state));
                 true
             }
             Pause::Disk | Pause::Slow | Pause::Login => {

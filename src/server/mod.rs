@@ -6,6 +6,7 @@
 //!                                   └── helpers: what needs the disk
 //! ```
 
+mod ahead;
 mod caller;
 mod checkpoint;
 mod client;

@@ -7,6 +7,14 @@ use crate::engine::write::wal::Wal;
 use crate::error::Result;
 
 impl Db {
+    /// For how many keys the disk is asked at a time.
+    pub(crate) const READS_AHEAD: usize = crate::engine::read::snapshot::READS_AHEAD;
+
+    /// Makes the gets of these stored keys that follow soon faster, by letting their cache misses overlap.
+    pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
+        self.reader.superversion.load().memtables().for_each(|memtable| memtable.prefetch(keys));
+    }
+
     /// Runs `read`, which may read no block from a table that is larger than this. If it needs one, the block's size is returned
     /// instead of its error.
     pub(crate) fn sparing<T>(

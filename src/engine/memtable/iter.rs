@@ -153,7 +153,7 @@ impl MemtableIter {
         MemValue::new(&self.memtable, self.entry())
     }
 
-    fn entry(&self) -> MemEntry<'static> {
+    pub(super) fn entry(&self) -> MemEntry<'static> {
         self.position.expect("an iterator is asked only while it is valid").entry
     }
 

@@ -4,7 +4,7 @@
 //! Entries are never changed or removed: an overwrite or a delete adds a newer version, and memory
 //! is freed all at once when the last reader drops the memtable. It was faster than a skip list in
 //! benchmarks (`benches/memtable.rs`): fifteen neighbouring entries share the cache misses that a
-//! skip list pays for each.
+//! skip list pays for each. Most gets need only the hash table beside it.
 //!
 //! Guarantee for readers: an entry whose insert *happened before* the read began is seen. The
 //! engine publishes the visible sequence number with Release after the insert, and readers load it
@@ -13,6 +13,7 @@
 
 mod arena;
 mod entry;
+mod newest;
 mod node;
 mod tree;
 
@@ -33,7 +34,8 @@ use crate::types::{SeqNo, ValueKind};
 
 use arena::Adopted;
 use entry::SearchKey;
-use tree::{BPlusTree, TreeWriter};
+use newest::{Newest, NewestEntries};
+use tree::{ABREAST, BPlusTree, TreeWriter};
 
 pub use iter::MemtableIter;
 pub use value::MemValue;
@@ -41,6 +43,8 @@ pub use value::MemValue;
 /// Entries in memory, sorted by internal key. This is the readers' side; see [`MemtableWriter`].
 pub struct Memtable {
     tree: BPlusTree,
+    /// Set once it has grown; see [`MemtableWriter::grows_to`].
+    newest: OnceLock<NewestEntries>,
     counters: MemtableCounters,
     /// Range tombstones, which are kept outside the tree; set with the first one.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
@@ -54,6 +58,8 @@ pub struct MemtableWriter {
     tree: TreeWriter,
     /// Range tombstones that no reader sees yet; see [`MemtableWriter::publish_ranges`].
     unseen: RangeTombstones,
+    /// The size at which the memtable gets its table of newest entries.
+    hashed_from: Option<u64>,
 }
 
 /// Written only by the writer, on cache lines that readers do not need to get to the root.
@@ -79,20 +85,41 @@ impl Memtable {
     pub fn new() -> (Arc<Memtable>, MemtableWriter) {
         let (tree, writer) = BPlusTree::new();
         let (counters, ranges) = (MemtableCounters::default(), OnceLock::new());
-        let memtable = Arc::new(Memtable { tree, counters, ranges, times: Mutex::default() });
+        let (newest, times) = Default::default();
+        let memtable = Arc::new(Memtable { tree, newest, counters, ranges, times });
         memtable.counters.size.store(writer.used(), Ordering::Relaxed);
         let unseen = RangeTombstones::default();
-        (memtable.clone(), MemtableWriter { memtable, tree: writer, unseen })
+        (memtable.clone(), MemtableWriter { memtable, tree: writer, unseen, hashed_from: None })
     }
 
     /// The newest version of a user key with a sequence number of at most `seqno`; it may be a
     /// tombstone.
     #[must_use]
     pub fn get(self: &Arc<Self>, user_key: &[u8], seqno: SeqNo) -> Option<(Trailer, MemValue)> {
-        let target = SearchKey { user: user_key, trailer: Trailer::seek(seqno) };
-        let place = self.tree.find(target, |_| ());
-        let entry = place.may_match().then(|| place.entry())??;
-        (entry.user() == user_key).then(|| (entry.trailer(), MemValue::new(self, entry)))
+        let entry = match self.newest.get().map(|newest| newest.place(user_key).get()) {
+            Some(Newest::Absent) => return None,
+            Some(Newest::Perhaps(entry))
+                if entry.user() == user_key && entry.trailer().seqno() <= seqno =>
+            {
+                entry
+            }
+            _ => {
+                let target = SearchKey { user: user_key, trailer: Trailer::seek(seqno) };
+                let place = self.tree.find(target, |_| ());
+                place
+                    .may_match()
+                    .then(|| place.entry())?
+                    .filter(|entry| entry.user() == user_key)?
+            }
+        };
+        Some((entry.trailer(), MemValue::new(self, entry)))
+    }
+
+    /// Makes the gets of these user keys that follow soon faster, by letting their cache misses overlap.
+    pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
+        let Some(newest) = self.newest.get() else { return };
+        let places: Vec<_> = user_keys.iter().map(|user| newest.place(user)).collect();
+        places.into_iter().for_each(|place| place.prefetch_entry());
     }
 
     /// The range tombstones, if there are any. Readers must hold the lock only briefly: who needs them for longer keeps
@@ -131,10 +158,10 @@ impl Memtable {
         self.counters.size.load(Ordering::Relaxed) + self.counters.ranges.load(Ordering::Relaxed)
     }
 
-    /// Bytes taken from the allocator for entries and nodes.
+    /// Bytes taken from the allocator for entries, nodes, and the table of newest entries.
     #[must_use]
     pub fn allocated_bytes(&self) -> u64 {
-        self.tree.allocated()
+        self.tree.allocated() + self.newest.get().map_or(0, NewestEntries::size)
     }
 
     /// Number of entries, tombstones included.
@@ -185,7 +212,12 @@ impl MemtableWriter {
         adopted: Option<Adopted<'_>>,
     ) {
         let key = SearchKey { user: user_key, trailer };
-        self.tree.insert(&self.memtable.tree, key, value, adopted);
+        let place = self.memtable.newest.get().map(|newest| newest.place(user_key));
+        let entry = self.tree.insert(&self.memtable.tree, key, value, adopted);
+        if let Some(place) = place {
+            debug_assert!(trailer.seqno() > self.memtable.max_seqno());
+            place.set(entry);
+        }
         self.memtable.counters.size.store(self.tree.used(), Ordering::Relaxed);
         if let Some(ranges) = self.memtable.ranges() {
             ranges.read().wrote(user_key);
@@ -194,6 +226,29 @@ impl MemtableWriter {
             self.unseen.wrote(user_key);
         }
         self.count(user_key, trailer, value);
+    }
+
+    /// Says before a write how large the memtable will become, and that sequence numbers ascend from now on. Once a small part
+    /// of that has been written, the memtable gets a table of its newest entries; a short process never pays for one.
+    #[inline]
+    pub(crate) fn grows_to(&mut self, size_max: u64) {
+        let size = self.tree.used();
+        if size >= *self.hashed_from.get_or_insert(size + size_max / 64) {
+            self.hash_entries(size_max);
+        }
+    }
+
+    #[cold]
+    fn hash_entries(&mut self, size_max: u64) {
+        let (newest, mut entries) = (NewestEntries::new(size_max), self.memtable.iter());
+        // Backwards, so that the newest version of each key comes last.
+        entries.last();
+        while entries.valid() {
+            newest.place(entries.key().0).set(entries.entry());
+            entries.prev();
+        }
+        self.memtable.newest.get_or_init(|| newest);
+        self.hashed_from = Some(u64::MAX);
     }
 
     /// Inserts an entry of any kind; a range tombstone takes effect with [`MemtableWriter::publish_ranges`].
@@ -257,8 +312,16 @@ impl MemtableWriter {
         adopted: Option<Adopted<'_>>,
     ) -> Result<u64, String> {
         let mut count = 0;
-        for op in batch::Decoder::new(bytes)? {
+        let (ops, mut ahead) = (batch::Decoder::new(bytes)?, None);
+        if ops.left() > 3 && self.memtable.newest.get().is_some() {
+            ahead = Some(ops.clone());
+        }
+        for op in ops {
             let op = op?;
+            if let Some(ahead) = ahead.as_mut().filter(|_| (count as usize).is_multiple_of(ABREAST))
+            {
+                self.prefetch_next(ahead);
+            }
             let trailer = Trailer::new(first.plus(count), op.kind());
             match op.kind() {
                 ValueKind::DeleteRange => self.insert_entry(op.key(), trailer, op.value()),
@@ -267,6 +330,21 @@ impl MemtableWriter {
             count += 1;
         }
         Ok(count)
+    }
+
+    /// Prepares the inserts of the next operations.
+    fn prefetch_next(&self, ops: &mut batch::Decoder<'_>) {
+        let (mut keys, mut count) = ([&[][..]; ABREAST], 0);
+        for (key, op) in keys.iter_mut().zip(ops.map_while(Result::ok)) {
+            (*key, count) = (op.key(), count + 1);
+        }
+        if let Some(newest) = self.memtable.newest.get() {
+            keys[..count].iter().for_each(|key| _ = newest.place(key));
+        }
+        // Ascending keys are usually neighbours.
+        if !keys[..count].is_sorted() {
+            self.memtable.tree.prefetch(&keys[..count]);
+        }
     }
 
     /// The memtable that this inserts into.

@@ -16,6 +16,7 @@
 
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::marker::PhantomData;
+use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU64};
@@ -161,10 +162,10 @@ impl<'t> Node<'t> {
         self.keys().inner.then(|| unsafe { self.start.cast().as_ref() })
     }
 
-    /// Prefetches what a search reads.
-    fn prefetch(self) {
+    /// Prefetches these cache lines of it.
+    pub(super) fn prefetch(self, lines: Range<usize>) {
         let start = self.as_ptr().cast::<u8>();
-        for line in 0..4 {
+        for line in lines {
             prefetch(start.wrapping_add(line * LINE_SIZE));
         }
     }
@@ -234,6 +235,17 @@ impl NodeKeys {
         NodePosition { index, head: same > 0 }
     }
 
+    /// Prefetches the entries that a search for the target will read.
+    pub(super) fn prefetch_entries(&self, target: SearchKey<'_>) {
+        let head = target.head(self.skip());
+        for (other, entry) in self.heads.iter().zip(&self.entries).take(self.permutation().count())
+        {
+            if other.load(Relaxed) == head {
+                prefetch(entry.load(Relaxed));
+            }
+        }
+    }
+
     /// Like [`NodeKeys::find`], for a target that may have another prefix.
     pub(super) fn find_any(&self, permutation: Permutation, target: SearchKey<'_>) -> NodePosition {
         match self.compare_skipped(permutation, target) {
@@ -285,7 +297,7 @@ impl InnerNode {
         let start = self.children[place].load(Relaxed);
         // SAFETY: as in `NodeKeys::entry`.
         let node = unsafe { Node::from_ptr(start) };
-        node.prefetch();
+        node.prefetch(0..LEAF_SIZE / LINE_SIZE);
         node
     }
 

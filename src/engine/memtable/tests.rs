@@ -120,6 +120,8 @@ proptest! {
         operations in prop::collection::vec((key(), any::<bool>(), 0usize..40), 0..1000),
         questions in prop::collection::vec((key(), 0u64..1200), 60),
         order in 0..4,
+        // Without a table of newest entries, with one whose buckets overflow, and with a roomy one.
+        size_max in prop::sample::select(vec![None, Some(16 << 10), Some(1 << 19)]),
     ) {
         let mut operations = operations;
         match order {
@@ -132,6 +134,7 @@ proptest! {
         for (seqno, (user, delete, size)) in (1..).zip(&operations) {
             let kind = if *delete { ValueKind::Delete } else { ValueKind::Put };
             let trailer = Trailer::new(SeqNo(seqno), kind);
+            size_max.into_iter().for_each(|size_max| writer.grows_to(size_max));
             insert(&mut model, &mut writer, user, trailer, &vec![seqno as u8; *size]);
         }
         check_whole(&model, &memtable);
@@ -315,6 +318,35 @@ fn iterators_go_on_while_entries_come() {
     }
 }
 
+/// The table of newest entries comes with use, answers for nearly all keys, and batches of any keys go past it into the tree.
+#[test]
+fn most_gets_need_no_tree() {
+    let ((memtable, mut writer), mut model) = (Memtable::new(), Model::new());
+    let user =
+        |n: u64| spell(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))[..1 + n as usize % 16].to_vec();
+    for first in (1..20_000).step_by(50) {
+        let mut batch = batch::WriteBatch::new();
+        for n in first..first + 50 {
+            batch.push(ValueKind::Put, &user(n % 9000), b"");
+            model.insert((user(n % 9000), Reverse(put(n))), Vec::new());
+        }
+        writer.grows_to(4 << 20);
+        assert!(first > 100 || memtable.newest.get().is_none());
+        assert_eq!(writer.insert_batch(SeqNo(first), batch.as_bytes()), Ok(50));
+    }
+    check_whole(&model, &memtable);
+    let newest = memtable.newest.get().expect("it has grown");
+    let is_answered = |n: &u64| {
+        check_at(&model, &memtable, &user(*n), Trailer::seek(SeqNo::MAX));
+        match newest.place(&user(*n)).get() {
+            Newest::Absent => true,
+            Newest::Perhaps(entry) => entry.user() == user(*n),
+            Newest::Unknown => false,
+        }
+    };
+    assert!((0..18_000).filter(is_answered).count() > 17_500);
+}
+
 /// One thread writes and publishes sequence numbers like the engine; the others load the visible
 /// one and look for everything up to it, by key, forwards and backwards. Each key's sequence number
 /// can be computed, so a reader knows what it must find.
@@ -358,6 +390,9 @@ fn readers_see_all_that_was_published_while_a_writer_writes() {
             });
             barrier.wait();
             for n in 1..=count {
+                if round % 4 > 1 {
+                    writer.grows_to(4 << 20);
+                }
                 writer.insert(&spelling(n), put(n), &n.to_le_bytes());
                 visible.store(n, Ordering::Release);
                 // On a busy machine the writer might finish before any reader has started.

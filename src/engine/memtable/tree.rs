@@ -18,9 +18,14 @@ use std::cmp::Ordering::Less;
 use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
-use super::arena::{Adopted, Arena, Bump};
+use super::arena::{Adopted, Arena, Bump, LINE_SIZE};
 use super::entry::{MemEntry, SearchKey, common_size};
-use super::node::{InnerNode, Node, NodeKeys, Permutation, SLOT_COUNT};
+use super::node::{INNER_SIZE, InnerNode, LEAF_SIZE, Node, NodeKeys, Permutation, SLOT_COUNT};
+use crate::format::key::Trailer;
+use crate::types::SeqNo;
+
+/// So many searches are prepared side by side.
+pub(super) const ABREAST: usize = 16;
 
 /// The tree as readers see it.
 pub(super) struct BPlusTree {
@@ -116,6 +121,35 @@ impl BPlusTree {
         };
         LeafPosition { leaf: node, permutation, index: found.index, head: found.head, upper }
     }
+
+    /// Brings into the processor's cache the nodes in which these user keys belong. They go down side by side, a level at a
+    /// time, so that each waits for memory while the others work.
+    pub(super) fn prefetch(&self, users: &[&[u8]]) {
+        let target = |user| SearchKey { user, trailer: Trailer::seek(SeqNo::MAX) };
+        for users in users.chunks(ABREAST) {
+            let mut nodes = [self.root(); ABREAST];
+            let mut at_root = true;
+            // All leaves are equally deep.
+            while nodes[0].as_inner().is_some() {
+                for node in &nodes[..users.len()] {
+                    node.prefetch(LEAF_SIZE / LINE_SIZE..INNER_SIZE / LINE_SIZE);
+                }
+                for (node, user) in nodes.iter_mut().zip(users) {
+                    let Some(inner) = node.as_inner() else { continue };
+                    let permutation = inner.keys().permutation();
+                    let found = match at_root {
+                        true => inner.keys().find_any(permutation, target(user)),
+                        false => inner.keys().find(permutation, target(user)),
+                    };
+                    *node = inner.child(permutation, found.index);
+                }
+                at_root = false;
+            }
+            for (leaf, user) in nodes.iter().zip(users) {
+                leaf.keys().prefetch_entries(target(user));
+            }
+        }
+    }
 }
 
 impl<'t> LeafPosition<'t> {
@@ -147,10 +181,10 @@ impl TreeWriter {
         key: SearchKey<'_>,
         value: &[u8],
         adopted: Option<Adopted<'t>>,
-    ) {
+    ) -> MemEntry<'t> {
         let entry = MemEntry::write(&tree.arena, &mut self.bump, key, value, adopted);
         if self.append(entry) {
-            return;
+            return entry;
         }
         let place = tree.find(key, |_| ());
         debug_assert!(place.entry().is_none_or(|next| next.key().compare(key).is_gt()));
@@ -159,6 +193,7 @@ impl TreeWriter {
         } else {
             self.insert_splitting(tree, entry);
         }
+        entry
     }
 
     /// Makes these bytes a part of the tree's arena.

@@ -177,6 +177,7 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
         wal,
         memtable: memtable_writer,
         last_seqno: SeqNo::ZERO,
+        spare: None,
     };
     let own = Some((lock, &writing.wal));
     let recovery = Recovery::created();
@@ -230,6 +231,7 @@ fn resume(
         wal,
         memtable: image.memtable_writer,
         last_seqno: image.last_seqno,
+        spare: None,
     };
     let own = Some((lock, &writing.wal));
     let reader =

@@ -19,7 +19,7 @@ use crate::table::{self, TablePart, Unwatched};
 use crate::types::SeqNo;
 
 /// For how many keys the disk is asked before the first is waited for.
-const READS_AHEAD: usize = 128;
+pub(crate) const READS_AHEAD: usize = 128;
 
 /// The pinned read points.
 #[derive(Debug, Default)]

@@ -33,6 +33,9 @@ const WRITE_BACKS: u32 = 3;
 /// A batch of this size is written to the log from where it is.
 const APART_SIZE: usize = 64 << 10;
 
+/// The memory of a transaction's batch is kept for the next one up to this size.
+const SPARE_SIZE_MAX: usize = 8 << 20;
+
 impl StoreWriter {
     /// Commits a batch and returns the sequence number of its last operation.
     pub(crate) fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
@@ -149,10 +152,11 @@ impl StoreWriter {
             let expected = writing.wal.size_bytes() / 8 * 9;
             self.rotate(&mut writing, expected)?;
         }
-        if group.iter().any(|request| request.evaluate.is_some()) {
+        let transaction = group.iter().position(|request| request.evaluate.is_some());
+        if transaction.is_some() {
             let view = self.superversion.load_full();
             let before = ReadPoint { seqno: writing.last_seqno, now_ms: self.read_ms() };
-            transaction::evaluate_group(self, view, before, group);
+            transaction::evaluate_group(self, view, before, group, &mut writing.spare);
         }
         self.make_room(group.iter().map(|request| request.batch.size_bytes()).sum())?;
         let count: u64 = group.iter().map(|request| request.batch.len() as u64).sum();
@@ -172,6 +176,9 @@ impl StoreWriter {
             self.synced(writing.wal.sync())?;
         }
         self.publish(&mut writing, first, group)?;
+        if let Some(index) = transaction {
+            writing.spare = group[index].batch.take_memory(SPARE_SIZE_MAX);
+        }
         self.report_sync(&mut writing);
         Ok(first)
     }
@@ -209,6 +216,7 @@ impl StoreWriter {
         first: SeqNo,
         group: &mut [&mut Request],
     ) -> Result<()> {
+        writing.memtable.grows_to(self.options.memtable_size);
         let mut next = first;
         for request in group.iter_mut() {
             let inserted = match request.batch.take_if_huge() {

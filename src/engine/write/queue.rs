@@ -38,8 +38,9 @@ const FOLLOWERS_MAX: usize = 4096;
 /// committing a group without a sync; sleeping and waking up would take longer.
 const LOOKS_MAX: u32 = 100;
 
-/// Runs a transaction on a view that ends at this read point, and returns its writes.
-pub(crate) type Evaluate = Box<dyn FnOnce(&Arc<SuperVersion>, ReadPoint) -> WriteBatch + Send>;
+/// Runs a transaction on a view that ends at this read point, and returns its writes in the empty batch that it is given.
+pub(crate) type Evaluate =
+    Box<dyn FnOnce(&Arc<SuperVersion>, ReadPoint, WriteBatch) -> WriteBatch + Send>;
 
 /// A queued batch or transaction.
 pub(crate) struct Request {

@@ -210,13 +210,14 @@ pub(super) fn evaluate_group(
     mut view: Arc<SuperVersion>,
     mut before: ReadPoint,
     group: &mut [&mut Request],
+    spare: &mut Option<WriteBatch>,
 ) {
     let mut queued = None;
     let count =
         group.iter().rposition(|request| request.evaluate.is_some()).map_or(0, |last| last + 1);
     for (index, request) in group[..count].iter_mut().enumerate() {
         if let Some(evaluate) = request.evaluate.take() {
-            request.batch = evaluate(&view, before);
+            request.batch = evaluate(&view, before, spare.take().unwrap_or_default());
         }
         // Nothing after the last transaction needs to be visible to one.
         if index + 1 < count && !request.batch.is_empty() {
@@ -316,9 +317,10 @@ impl StoreWriter {
         // Weak, so that closing the store does not wait for another writer to drop this.
         let (reader, slot) = (Arc::downgrade(&self.reader), Arc::new(Mutex::new(None)));
         let end = Arc::clone(&slot);
-        let evaluate: Evaluate = Box::new(move |view, before| {
+        let evaluate: Evaluate = Box::new(move |view, before, batch| {
             let Some(reader) = reader.upgrade() else { return WriteBatch::new() };
             let mut transaction = Transaction::new(&reader, view, before);
+            transaction.batch = batch;
             let mut run = || {
                 let _running = WithinTransaction::begin(&reader);
                 catch_unwind(AssertUnwindSafe(|| {

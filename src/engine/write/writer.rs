@@ -23,6 +23,7 @@ use crate::engine::tree::old_logs::OldLogs;
 use crate::engine::tree::superversion::{Immutable, SuperVersion};
 use crate::engine::tree::version::Version;
 use crate::error::{Error, Result};
+use crate::format::batch::WriteBatch;
 use crate::format::edit::{self, Edit};
 use crate::runtime::Worker;
 use crate::types::{FileNumber, SeqNo};
@@ -68,6 +69,8 @@ pub(crate) struct Writing {
     pub(crate) memtable_logs: Vec<FileNumber>,
     /// The last sequence number assigned.
     pub(crate) last_seqno: SeqNo,
+    /// An empty batch for the next transaction, whose memory the system has provided already.
+    pub(crate) spare: Option<WriteBatch>,
 }
 
 /// Whether writing has stopped, and why.

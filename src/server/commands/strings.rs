@@ -3,7 +3,7 @@
 use super::deadlines::{Lifetime, MS, S, TimeUnit};
 use super::ranges::check_answer;
 use super::*;
-use crate::server::dataset::{KEYS_AHEAD, OPERATION_SIZE, count_read};
+use crate::server::dataset::{OPERATION_SIZE, count_read};
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 
@@ -47,7 +47,9 @@ fn get_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.array(count);
     let begin = call.reply.size();
     for index in 1..=count {
-        if let Some(later) = call.args.get(index + KEYS_AHEAD).filter(|_| call.data.is_patient) {
+        if let Some(later) =
+            call.args.get(index + crate::Db::READS_AHEAD).filter(|_| call.data.is_patient)
+        {
             call.data.ask_for(call.session.database, later);
         }
         let found = call.found(index)?.filter(is_string);
