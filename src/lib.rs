@@ -65,9 +65,9 @@ pub mod vfs;
 
 pub use engine::{
     Action, Cause, Checkpoint, Clock, Cursor, Db, DroppedTail, Durability, Event, IngestWriter,
-    Iter, LevelStats, Listener, MemoryStats, Options, ReadStats, Recovery, Snapshot, StallStats,
-    Stats, Strategy, SyncTimes, TableBuilder, Trace, TraceBlock, TraceOutcome, TracePlace,
-    TraceStep, Transaction, Value,
+    Iter, LevelStats, Listener, MemoryStats, NextWrite, Options, ReadStats, Recovery, Snapshot,
+    StallStats, Stats, Strategy, SyncTimes, TableBuilder, Trace, TraceBlock, TraceOutcome,
+    TracePlace, TraceStep, Transaction, Value,
 };
 pub use error::{Corruption, Error, Result};
 pub use format::FORMAT_VERSION;

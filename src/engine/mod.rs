@@ -37,6 +37,7 @@ pub use read::value::Value;
 pub use stats::{
     DroppedTail, LevelStats, MemoryStats, ReadStats, Recovery, StallStats, Stats, SyncTimes,
 };
+pub use write::bell::NextWrite;
 pub use write::ingest::{IngestWriter, TableBuilder};
 pub use write::queue::Durability;
 pub use write::transaction::Transaction;

@@ -250,6 +250,7 @@ impl Drop for Db {
             return;
         }
         writer.close_quietly();
+        writer.bell.ring();
         // The handle and its writer have one each.
         if Arc::strong_count(&self.reader) > 2 {
             error::note_holder(Arc::<StoreReader>::downgrade(&self.reader));

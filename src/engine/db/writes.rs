@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::Db;
 use crate::engine::read::value::Value;
+use crate::engine::write::bell::NextWrite;
 use crate::engine::write::ingest::IngestWriter;
 use crate::engine::write::queue::Durability;
 use crate::engine::write::transaction::Transaction;
@@ -224,6 +225,34 @@ impl Db {
             tx.put_with(&key, sum.to_string(), attributes);
             Ok(sum)
         })
+    }
+
+    /// Something to wait for the next write with, which costs writers nothing while nobody waits. Take it first, then read,
+    /// and wait if that found nothing: no write can slip in between.
+    ///
+    /// The wait ends once a write or an ingest can be read (a durable one is durable by then), and also after a sync, a
+    /// flush, and when the store is closed.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let db = beachdb::Db::open(dir.path())?;
+    /// use std::time::Duration;
+    ///
+    /// let next = db.next_write()?;
+    /// assert!(db.get("job")?.is_none() && !next.wait(Duration::ZERO));
+    /// std::thread::scope(|scope| {
+    ///     scope.spawn(|| db.put("job", "dig"));
+    ///     assert!(next.wait(Duration::MAX));          // in async code: next.await
+    ///     assert!(db.get("job").unwrap().is_some());
+    /// });
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::ReadOnly`].
+    pub fn next_write(&self) -> Result<NextWrite> {
+        Ok(self.writer()?.bell.listen())
     }
 
     /// Makes everything written so far durable.

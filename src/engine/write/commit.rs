@@ -100,6 +100,7 @@ impl StoreWriter {
         }
         self.synced(writing.wal.sync())?;
         self.report_sync(&mut writing);
+        self.bell.ring();
         Ok(())
     }
 
@@ -172,16 +173,22 @@ impl StoreWriter {
             self.synced(writing.wal.sync())?;
         }
         self.publish(&mut writing, first, group)?;
-        self.report_sync(&mut writing);
+        let has_synced = self.report_sync(&mut writing);
+        drop(writing);
+        if count > 0 {
+            self.bell.ring_if_awaited();
+        } else if has_synced {
+            self.bell.ring();
+        }
         Ok(first)
     }
 
-    /// Reports a sync, if there was one.
-    fn report_sync(&self, writing: &mut Writing) {
-        if let Some((upto, us)) = writing.wal.take_last_sync() {
-            let (log, seqno) = (writing.wal.number(), writing.last_seqno);
-            self.report(&Event::Synced { log, upto, seqno, us });
-        }
+    /// Reports a sync, and returns whether there was one.
+    fn report_sync(&self, writing: &mut Writing) -> bool {
+        let Some((upto, us)) = writing.wal.take_last_sync() else { return false };
+        let (log, seqno) = (writing.wal.number(), writing.last_seqno);
+        self.report(&Event::Synced { log, upto, seqno, us });
+        true
     }
 
     /// Reports each record of a group, the first of which is at `offset`.
@@ -228,7 +235,7 @@ impl StoreWriter {
             self.clock.set(time_ms, !writing.wal.is_dirty());
             held
         });
-        self.visible.store(writing.last_seqno.0, Ordering::Release);
+        self.visible.store(writing.last_seqno.0, Ordering::SeqCst);
         self.counters.writes.add(next.0 - first.0);
         Ok(())
     }

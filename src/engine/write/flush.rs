@@ -107,6 +107,7 @@ impl StoreWriter {
         self.clock.flushed(&immutable.memtable);
         self.old_logs.keep(&self.files, &immutable.logs);
         drop(keeping);
+        self.bell.ring();
         self.report(&Event::FlushEnded {
             job,
             table: counted.as_ref().map(|table| (table.number, table.size)),

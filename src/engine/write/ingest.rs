@@ -261,6 +261,7 @@ impl<'a> IngestWriter<'a> {
         store.refused_or_poisoned(self.publish(writing))?;
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
         store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
+        store.bell.ring();
         store.compactions.tree_changed();
         store.update_pressure();
         store.wake_compactor();

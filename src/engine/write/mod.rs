@@ -1,6 +1,7 @@
 //! Writing: through the `queue` and a `commit` into the `wal` and the memtable; from there by `flush` and `compact` into
 //! tables, each change an edit of the `manifest`.
 
+pub(super) mod bell;
 pub(super) mod close;
 mod commit;
 mod compact;

@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use super::bell::Bell;
 use super::manifest::{Manifest, contradiction};
 use super::queue::CommitQueue;
 use super::space::NewRanges;
@@ -46,6 +47,7 @@ pub(crate) struct StoreWriter {
     pub(crate) compactions: Compactions,
     pub(crate) throttle: Throttle,
     pub(super) new_ranges: NewRanges,
+    pub(crate) bell: Arc<Bell>,
     pub(super) next_job: AtomicU64,
     /// Last, so that the store stays locked until the files above are closed.
     pub(crate) reader: Arc<StoreReader>,
@@ -131,6 +133,7 @@ impl StoreWriter {
             compactions: Compactions::default(),
             throttle: Throttle::default(),
             new_ranges: NewRanges::default(),
+            bell: Arc::default(),
             // Every job appends an edit, so the number of edits is above all job ids so far.
             next_job: AtomicU64::new(edits.saturating_add(1)),
             reader: Arc::new(reader),

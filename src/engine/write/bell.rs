@@ -1,0 +1,96 @@
+//! Waiting for the next write without polling.
+//!
+//! Invariant: no write goes unnoticed. A writer makes it visible and then looks for listeners; a listener signs up and then looks
+//! at the store. Both in sequentially consistent order, so at least one sees the other.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+/// Wakes those who wait for the next write.
+#[derive(Debug, Default)]
+pub(crate) struct Bell {
+    /// Whether anybody has signed up since it last rang.
+    is_awaited: AtomicBool,
+    listeners: Mutex<BellListeners>,
+    rung: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct BellListeners {
+    /// Those who wait, by number; a task has its waker here.
+    waiting: BTreeMap<u64, Option<Waker>>,
+    count: u64,
+}
+
+impl Bell {
+    pub(crate) fn listen(self: &Arc<Self>) -> NextWrite {
+        let mut listeners = self.listeners.lock();
+        listeners.count += 1;
+        let number = listeners.count;
+        listeners.waiting.insert(number, None);
+        self.is_awaited.store(true, Ordering::SeqCst);
+        fence(Ordering::SeqCst);
+        NextWrite { bell: Arc::clone(self), number }
+    }
+
+    /// Rings for a sequence number that was just stored with [`Ordering::SeqCst`]. If nobody waits, this is one load.
+    #[inline]
+    pub(super) fn ring_if_awaited(&self) {
+        if self.is_awaited.load(Ordering::SeqCst) {
+            self.ring();
+        }
+    }
+
+    #[cold]
+    pub(crate) fn ring(&self) {
+        let mut listeners = self.listeners.lock();
+        self.is_awaited.store(false, Ordering::SeqCst);
+        let waiting = std::mem::take(&mut listeners.waiting);
+        drop(listeners);
+        self.rung.notify_all();
+        waiting.into_values().flatten().for_each(Waker::wake);
+    }
+}
+
+/// The next write to a store, to wait for: a thread calls [`NextWrite::wait`], a task of any runtime awaits it.
+/// Made by [`Db::next_write`](crate::Db::next_write); it does not keep the store open.
+#[derive(Debug)]
+#[must_use = "it only waits when asked to"]
+pub struct NextWrite {
+    bell: Arc<Bell>,
+    number: u64,
+}
+
+impl NextWrite {
+    /// Blocks until it has happened, but for at most `timeout`; returns whether it has.
+    pub fn wait(&self, timeout: Duration) -> bool {
+        let waits = |listeners: &mut BellListeners| listeners.waiting.contains_key(&self.number);
+        let mut listeners = self.bell.listeners.lock();
+        self.bell.rung.wait_while_for(&mut listeners, waits, timeout);
+        !waits(&mut listeners)
+    }
+}
+
+impl Future for NextWrite {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let mut listeners = self.bell.listeners.lock();
+        let Some(waker) = listeners.waiting.get_mut(&self.number) else { return Poll::Ready(()) };
+        *waker = Some(context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for NextWrite {
+    fn drop(&mut self) {
+        // Dropped after the lock.
+        let _waker = self.bell.listeners.lock().waiting.remove(&self.number);
+    }
+}
