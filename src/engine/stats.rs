@@ -187,6 +187,18 @@ pub struct Stats {
 }
 
 impl Stats {
+    /// What merges have done so far, by the names that `beach compact` reports.
+    pub(crate) fn merge_figures(&self) -> [(&'static str, u64); 6] {
+        [
+            ("dropped_shadowed", self.dropped_shadowed),
+            ("dropped_tombstones", self.dropped_tombstones),
+            ("compactions", self.compactions),
+            ("moves", self.moves),
+            ("read_bytes", self.compacted_bytes_in),
+            ("written_bytes", self.compacted_bytes_out),
+        ]
+    }
+
     /// Table bytes written over the store's lifetime for each byte of keys and values flushed; `None`
     /// before the first flush. Does not include the log, to which every byte is written once.
     #[must_use]

@@ -67,6 +67,13 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(next)
 }
 
+/// The part of a range whose keys begin with `prefix`. An empty end means no limit.
+#[must_use]
+pub fn within_prefix<'k>(from: &'k [u8], to: &[u8], prefix: &'k [u8]) -> (&'k [u8], Vec<u8>) {
+    let ends = after_prefix(prefix).into_iter().chain([to.to_vec()]);
+    (from.max(prefix), ends.filter(|end| !end.is_empty()).min().unwrap_or_default())
+}
+
 /// Whether a range that ends before `to` ends before `key`.
 fn is_over(to: &[u8], key: &[u8]) -> bool {
     !to.is_empty() && to <= key

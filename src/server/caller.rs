@@ -6,10 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use super::dataset::NAME_SIZE_MAX;
 use super::local::SocketPlace;
-use crate::Attributes;
-use crate::text::operation::{Operation, Record};
 
 /// A server's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,43 +154,6 @@ impl Caller {
             }
         })
     }
-}
-
-/// The commands for an operation, and the keyspace that it names.
-pub(crate) fn commands_of(operation: Operation) -> Result<(Option<String>, Vec<Vec<u8>>), String> {
-    let words = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Vec<_>>();
-    Ok(match operation {
-        Operation::Put(record) if record.attributes.tag != 0 => {
-            return Err("only strings can be stored here, and they have no tag".to_owned());
-        }
-        Operation::Put(Record { attributes: Attributes { expires_ms: Some(ms), .. }, .. })
-            if ms == 0 || ms > i64::MAX as u64 / 2 =>
-        {
-            return Err(format!("{ms} is not a valid expiry time"));
-        }
-        Operation::Put(Record { key, .. }) | Operation::Delete(_, key)
-            if key.len() > NAME_SIZE_MAX =>
-        {
-            return Err(format!("a key has at most {NAME_SIZE_MAX} bytes here"));
-        }
-        Operation::Put(record) => {
-            let mut put = words(&[b"SET", &record.key, &record.value]);
-            let expires_ms = record.attributes.expires_ms.map(|ms| ms.to_string());
-            put.extend(expires_ms.into_iter().flat_map(|ms| [b"PXAT".to_vec(), ms.into_bytes()]));
-            (record.keyspace, put)
-        }
-        Operation::Delete(keyspace, key) => (keyspace, words(&[b"DEL", &key])),
-        Operation::DeleteRange(keyspace, range) => {
-            let (from, to) = (range.from.unwrap_or_default(), range.to.unwrap_or_default());
-            if from.is_empty() && to.is_empty() {
-                return Err("a range without ends is everything; use FLUSHDB for that".to_owned());
-            }
-            (keyspace, words(&[b"DELRANGE", &from, &to]))
-        }
-        Operation::Commit => {
-            return Err("the whole request is one batch: it takes no commit".to_owned());
-        }
-    })
 }
 
 /// Encodes a request the way servers read it.

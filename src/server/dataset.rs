@@ -280,6 +280,36 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
+    /// Stores a value under the next key of a log, and returns that key.
+    ///
+    /// # Errors
+    /// As [`Dataset::get`] and [`Dataset::put_untold`].
+    pub(crate) fn append(
+        &mut self,
+        database: usize,
+        prefix: &[u8],
+        value: &[u8],
+        attributes: Attributes,
+    ) -> Result<Vec<u8>, Refusal> {
+        if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
+            return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
+        }
+        // The log's last number is written too.
+        let size = value.len() + 2 * (prefix.len() + OPERATION_SIZE);
+        self.check_room(size)?;
+        if self.is_hurried && !self.is_patient && value.len() > LARGE_SIZE {
+            return Err(Refusal::Large);
+        }
+        let prefix = self.keyspace_to_fill(database)?.key_ref(prefix);
+        let is_patient = self.is_patient;
+        let mut append = || self.writer().append(prefix, value, attributes);
+        let key = if is_patient { append() } else { Db::from_memory(append) }?;
+        self.written_size += size;
+        self.handled_size += size;
+        self.tell_watchers(database, &key);
+        Ok(key)
+    }
+
     /// Checks that this transaction has room for more bytes.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 //!                                   └── helpers: what needs the disk
 //! ```
 
+mod batch;
 mod caller;
 mod checkpoint;
 mod client;
@@ -47,7 +48,7 @@ use crate::cluster::{NodeOptions, Replica};
 use crate::live::EventFeed;
 use crate::runtime::sockets::widen;
 use crate::{Db, Error, Options, Result};
-pub(crate) use caller::commands_of;
+pub(crate) use batch::{QueuedBatch, commands_of};
 pub use caller::{Answer, Caller};
 pub use doors::TlsFiles;
 pub(crate) use doors::check_origin;

@@ -260,6 +260,8 @@ pub(crate) struct ServerState {
     pub(crate) saved_s: AtomicI64,
     pub(crate) is_saving: AtomicBool,
     pub(crate) wants_save: AtomicBool,
+    /// A client waits for `COMPACT`.
+    pub(crate) is_compacting: AtomicBool,
     /// Enough was deleted that its space should be freed soon.
     pub(crate) wants_space: AtomicBool,
     pub(crate) save_failure: Mutex<Option<String>>,
@@ -335,6 +337,7 @@ impl ServerState {
             saved_s: AtomicI64::new(i64::try_from(now_ms / 1000).unwrap_or(0)),
             is_saving: AtomicBool::new(false),
             wants_save: AtomicBool::new(false),
+            is_compacting: AtomicBool::new(false),
             wants_space: AtomicBool::new(false),
             save_failure: Mutex::default(),
             is_disk_full: AtomicBool::new(false),

@@ -15,7 +15,7 @@ use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use blake2::{Blake2s256, Digest as _};
 use parking_lot::RwLock;
 
-use super::commands::{ADMIN, Command, NO_AUTH, READ, WRITE};
+use super::commands::{ADMIN, Command, NO_AUTH, READ, WRITE, ends_of};
 use super::protocol::Arguments;
 use crate::format::ranges;
 use crate::runtime::Runtime as _;
@@ -164,7 +164,7 @@ impl User {
     fn has_keys_of(&self, command: &Command, args: Arguments<'_>) -> bool {
         let arg = |index| args.get(index).unwrap_or_default();
         match command.name {
-            "range" | "delrange" => self.has_range(arg(1), arg(2)),
+            "range" | "delrange" => self.has_range(ends_of(args)),
             "keys" => self.has_pattern(arg(1)),
             "scan" => {
                 // The last one counts; a request with several may be refused.
@@ -191,9 +191,9 @@ impl User {
     }
 
     /// Whether all keys from `from` up to `to` share one allowed prefix.
-    fn has_range(&self, from: &[u8], to: &[u8]) -> bool {
+    fn has_range(&self, (from, to): (&[u8], Vec<u8>)) -> bool {
         let is_last = |prefix: &Vec<u8>| match ranges::after_prefix(prefix) {
-            Some(end) => !to.is_empty() && to <= &end[..],
+            Some(end) => !to.is_empty() && to <= end,
             None => true,
         };
         self.prefixes.iter().any(|prefix| from.starts_with(prefix) && is_last(prefix))

@@ -167,23 +167,19 @@ impl TableIter {
         self.entry == 0 && self.valid()
     }
 
-    /// Moves past the current data block and those after it, as long as all of their entries have expired, and returns the
-    /// latest of their deadlines. Does not move if there is nothing to pass, nor within a block: once for each is enough.
+    /// A user key before which all entries from the current one on have expired, as far as the index tells, and their latest
+    /// deadline; none unless the whole current data block has expired.
     ///
     /// # Errors
-    /// As [`TableIter::first`].
-    pub fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
-        if !self.begins_block() {
-            return Ok(None);
-        }
-        let (from, count) = (self.position, self.table.block_count());
-        let Some(mut leaf) = self.leaf.clone() else { return Ok(None) };
-        let (mut next, mut latest_ms) = (from, 0);
-        while next < count {
+    /// As [`Table::get`].
+    pub fn expired_until(&self, now_ms: u64) -> Result<Option<(Vec<u8>, u64)>> {
+        let Some(mut leaf) = self.leaf.clone().filter(|_| self.valid()) else { return Ok(None) };
+        let (mut next, mut latest_ms) = (self.position, 0);
+        while next < self.table.block_count() {
             if !leaf.positions().contains(&next) {
                 let (after, passed_ms) = self.table.pass_expired(next, now_ms);
                 (next, latest_ms) = (after, latest_ms.max(passed_ms));
-                if next == count {
+                if next == self.table.block_count() {
                     break;
                 }
                 leaf = self.table.leaf_of(next, self.keep)?.into();
@@ -191,17 +187,10 @@ impl TableIter {
             let Some(expired_ms) = leaf.expires_ms(next).filter(|it| *it <= now_ms) else { break };
             (next, latest_ms) = (next + 1, latest_ms.max(expired_ms));
         }
-        if next == count {
-            self.block = None;
-        } else if next > from {
-            self.enter(next, |_| 0)?;
-            // Older versions of a key may be after those that have expired: they stay hidden only if those are seen.
-            if leaf.follows(next, &self.user) {
-                next -= 1;
-                self.enter(next, |_| 0)?;
-            }
+        if next == self.position {
+            return Ok(None);
         }
-        Ok((next > from).then_some(latest_ms))
+        Ok(Some((self.table.leaf_of(next - 1, self.keep)?.user_key(next - 1), latest_ms)))
     }
 
     /// Moves to the previous entry; before the first one, there is no position.

@@ -574,15 +574,14 @@ fn expired_blocks_are_passed_unless_they_hide_something() {
     // Each entry has a block of its own.
     let (vfs, meta) = write(&model, 99, options(1, Compression::None));
     let mut iter = TableIter::new(open(&vfs, &meta).unwrap());
-    let mut pass = |user: &[u8], now_ms| {
+    let mut until = |user: &[u8], now_ms| {
         iter.seek(user, Trailer::FIRST).unwrap();
-        let passed = iter.pass_expired(now_ms).unwrap();
-        (passed, iter.valid().then(|| iter.key().0.to_vec()))
+        let (end, latest_ms) = iter.expired_until(now_ms).unwrap()?;
+        iter.seek(&end, Trailer::FIRST).unwrap();
+        Some((String::from_utf8_lossy(iter.key().0).into_owned(), latest_ms))
     };
-    assert_eq!(pass(b"a000", 200), (Some(200), Some(b"a200".to_vec())));
-    assert_eq!(pass(b"a000", 1_000), (Some(300), Some(b"b".to_vec())), "and not what it hides");
-    assert_eq!(pass(b"b", 1_000), (None, Some(b"b".to_vec())));
-    assert_eq!(pass(b"c", 1_000), (Some(7), Some(b"d".to_vec())));
-    assert_eq!(pass(b"c", 6), (None, Some(b"c".to_vec())));
-    assert_eq!(pass(b"d", 1_000), (None, Some(b"d".to_vec())));
+    assert_eq!(until(b"a000", 200), Some(("a199".to_owned(), 200)));
+    assert_eq!(until(b"a000", 1_000), Some(("b".to_owned(), 300)), "and not what it hides");
+    assert_eq!(until(b"c", 6), None);
+    assert_eq!(until(b"d", 1_000), None);
 }

@@ -3,10 +3,13 @@
 //! A byte string is `"key":"..."` when it is UTF-8, else `"key_b64":"..."`. Unknown fields are
 //! ignored, since later versions may add some.
 
+use std::time::Duration;
+
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::encode::decode_base64;
-use super::json;
+use super::{ByteString, fields, json, parse_duration};
 use crate::inspect::versions::KeyRange;
 use crate::{Attributes, KEY_SIZE_MAX, VALUE_SIZE_MAX};
 
@@ -25,6 +28,10 @@ pub(crate) struct Record {
 
 /// Reads a record from an object.
 pub(crate) fn record(fields: &Map<String, Value>) -> Result<Record, String> {
+    record_under(fields, "key")
+}
+
+fn record_under(fields: &Map<String, Value>, key: &str) -> Result<Record, String> {
     let number = |name: &str| match fields.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(value) => whole(value).map(Some).ok_or(format!("\"{name}\" is no whole number")),
@@ -32,7 +39,7 @@ pub(crate) fn record(fields: &Map<String, Value>) -> Result<Record, String> {
     let tag = u8::try_from(number("tag")?.unwrap_or(0)).map_err(|_| "\"tag\" is above 255")?;
     Ok(Record {
         keyspace: keyspace(fields)?,
-        key: required(fields, "key")?,
+        key: required(fields, key)?,
         value: required(fields, "value")?,
         attributes: Attributes { expires_ms: number("expires_ms")?, tag },
     })
@@ -54,8 +61,14 @@ fn keyspace(fields: &Map<String, Value>) -> Result<Option<String>, String> {
 /// One operation of `apply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// `{"op":"put","key":..,"value":..}`
-    Put(Record),
+    /// `{"op":"put","key":..,"value":..}`, with its `ttl`
+    Put(Record, Option<Duration>),
+    /// `{"op":"append","prefix":..,"value":..}`: the same under the next key of a log, whose prefix is the record's key
+    Append(Record, Option<Duration>),
+    /// `{"op":"incr","key":..,"by":..}`, with the name of the keyspace
+    Increment(Option<String>, Vec<u8>, i64),
+    /// `{"op":"expect","key":..,"value":..}`, or `"absent":true`: a condition of its batch
+    Expect(Option<String>, Vec<u8>, Option<Vec<u8>>),
     /// `{"op":"del","key":..}`, with the name of the keyspace
     Delete(Option<String>, Vec<u8>),
     /// `{"op":"del_range","from":..,"to":..}`: either end may be missing
@@ -66,33 +79,36 @@ pub(crate) enum Operation {
 
 /// Parses a line of `apply`'s input, or returns what is wrong with it; the caller adds the line number.
 pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
-    operation(&parse_object(line)?)
-}
-
-/// The same where an unknown field is a mistake: `"ttl"` would otherwise store a value for good.
-#[cfg(feature = "server")]
-pub(crate) fn parse_known_operation(line: &[u8]) -> Result<Operation, String> {
-    const KNOWN: [&str; 8] = ["op", "keyspace", "key", "value", "expires_ms", "tag", "from", "to"];
-    let fields = parse_object(line)?;
-    let is_known = |name: &str| KNOWN.contains(&name.strip_suffix("_b64").unwrap_or(name));
-    match fields.keys().find(|name| !is_known(name)) {
-        Some(name) => Err(format!("unknown field {name:?}; there are {}", KNOWN.join(", "))),
-        None => operation(&fields),
-    }
-}
-
-fn operation(fields: &Map<String, Value>) -> Result<Operation, String> {
+    let fields = &parse_object(line)?;
+    let key = || required(fields, "key").and_then(|key| check_sizes(&key, b"").map(|()| key));
+    let has = |name| fields.get(name).is_some_and(|it| !it.is_null());
     match text(fields, "op")? {
         Some("put") => {
             let record = record(fields)?;
             check_sizes(&record.key, &record.value)?;
-            Ok(Operation::Put(record))
+            Ok(Operation::Put(record, ttl(fields)?))
         }
-        Some("del") => {
-            let key = required(fields, "key")?;
-            check_sizes(&key, b"")?;
-            Ok(Operation::Delete(keyspace(fields)?, key))
+        Some("append") => {
+            let record = record_under(fields, "prefix")?;
+            check_sizes(&record.key, &record.value)?;
+            Ok(Operation::Append(record, ttl(fields)?))
         }
+        Some("incr") if has("ttl") || has("expires_ms") => {
+            Err("incr keeps the deadline that the key has, and takes no other".to_owned())
+        }
+        Some("incr") => {
+            let by = fields.get("by").map_or(Some(1), Value::as_i64);
+            let by = by.ok_or("\"by\" is no whole number")?;
+            Ok(Operation::Increment(keyspace(fields)?, key()?, by))
+        }
+        Some("expect") => {
+            let value = bytes_field(fields, "value")?;
+            if value.is_some() == (fields.get("absent") == Some(&Value::Bool(true))) {
+                return Err("a condition has either a \"value\" or \"absent\":true".to_owned());
+            }
+            Ok(Operation::Expect(keyspace(fields)?, key()?, value))
+        }
+        Some("del") => Ok(Operation::Delete(keyspace(fields)?, key()?)),
         Some("del_range") => {
             let (from, to) = (bytes_field(fields, "from")?, bytes_field(fields, "to")?);
             if from.is_none() && to.is_none() {
@@ -102,9 +118,79 @@ fn operation(fields: &Map<String, Value>) -> Result<Operation, String> {
         }
         Some("commit") => Ok(Operation::Commit),
         Some(other) => {
-            Err(format!("unknown operation {other:?}; there are put, del, del_range, commit"))
+            let known = "put, del, del_range, append, incr, expect, commit";
+            Err(format!("unknown operation {other:?}; there are {known}"))
         }
         None => Err("no \"op\" (a dump is read by: beach load FILE)".to_owned()),
+    }
+}
+
+/// How long the value of an operation is there.
+fn ttl(fields: &Map<String, Value>) -> Result<Option<Duration>, String> {
+    let ttl = match fields.get("ttl") {
+        None | Some(Value::Null) => return Ok(None),
+        Some(_) if fields.get("expires_ms").is_some_and(|it| !it.is_null()) => {
+            return Err("\"ttl\" and \"expires_ms\" are both there".to_owned());
+        }
+        Some(Value::String(text)) => parse_duration(text),
+        Some(seconds) => parse_duration(&seconds.to_string()),
+    };
+    ttl.map(Some).map_err(|why| format!("\"ttl\": {why}"))
+}
+
+/// The conditions of a batch: their lines and keys.
+#[derive(Debug, Default)]
+pub(crate) struct Conditions {
+    keys: Vec<(u64, Vec<u8>)>,
+    /// Whether a write has come. A condition after it might be meant to see it, or come too late to stop it.
+    has_writes: bool,
+}
+
+impl Conditions {
+    /// Notes the next operation, or returns why it cannot stand there.
+    pub(crate) fn note(&mut self, line: u64, operation: &Operation) -> Result<(), String> {
+        match operation {
+            Operation::Expect(..) if self.has_writes => {
+                return Err("a condition must come before the writes of its batch".to_owned());
+            }
+            Operation::Expect(_, key, _) => self.keys.push((line, key.clone())),
+            _ => self.has_writes = true,
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// The key of the condition in this line.
+    pub(crate) fn key(&self, line: u64) -> &[u8] {
+        self.keys.iter().find(|(at, _)| *at == line).map_or(&[], |(_, key)| key)
+    }
+}
+
+/// What became of a batch.
+#[derive(Debug)]
+pub(crate) enum BatchEnd {
+    /// It is written, and these operations have a result.
+    Written(Vec<OperationResult>),
+    /// Nothing is written, since the condition in this line does not hold.
+    Unmet(u64),
+    /// Nothing is written, since the operation in this line is wrong, and why.
+    Refused(u64, String),
+}
+
+/// The key that the `append` in a line has got, or the sum of an `incr`.
+#[derive(Debug)]
+pub(crate) struct OperationResult {
+    pub line: u64,
+    pub key: Option<Vec<u8>>,
+    pub sum: Option<i64>,
+}
+
+impl OperationResult {
+    pub(crate) fn fields(&self) -> impl Serialize {
+        fields!("result", line: self.line, key: self.key.as_deref().map(ByteString), value: self.sum)
     }
 }
 

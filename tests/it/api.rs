@@ -4,6 +4,7 @@ mod cold;
 mod cursors;
 mod directories;
 mod examples;
+mod expired;
 mod figures;
 mod memory;
 mod readers;

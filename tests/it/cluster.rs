@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
 use crate::server::doors::ask;
+use crate::server::logs::{append, entry, follow};
 use crate::server::{Connection, ServerProcess, free_port, until};
 
 /// A cluster in one directory, with stores `n1` and so on.
@@ -538,6 +539,40 @@ fn http_statuses_are_true_when_the_leader_fails() {
     servers.kill(number % 3 + 1);
     let alone = servers.running[number - 1].as_ref().expect("it runs");
     assert_eq!(ask(alone, "GET /v1/keys/0", "").status, 503);
+}
+
+/// Through a server that does not lead, whose leader is then killed: a follower waits there all the time, a batch that comes again
+/// is refused, and the key of a deleted entry is not used again.
+#[test]
+fn conditions_and_logs_outlive_their_leader() {
+    let mut servers = Servers::begin(3);
+    let leader = servers.leader();
+    let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
+    let server = servers.running[number - 1].as_ref().expect("it runs");
+    let file = servers.home.path().join("batch");
+    let batch = r#"{"op":"expect","key":"done","absent":true}
+        {"op":"put","key":"done","value":""}
+        {"op":"append","prefix":"log:","value":"first"}
+        {"op":"append","prefix":"log:","value":"gone"}
+        {"op":"del","key":"log:00000000000000000002"}"#;
+    fs::write(&file, batch).expect("a file");
+    let apply = || servers.beach(number, &["apply", file.to_str().expect("text")]);
+    std::thread::scope(|scope| {
+        let follower = scope.spawn(|| follow(server, 2));
+        // More than a cluster takes at once: nothing of it may stay.
+        let large = format!(r#"{{"op":"put","key":"done","value":"{}"}}"#, "v".repeat(11 << 20));
+        assert_eq!(ask(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 400);
+        assert_eq!(apply().1, format!("{}\n{}\n", entry(1), entry(2)));
+        drop(doomed);
+        until("the batch is refused", || (apply().0 == 1).then_some(()));
+        assert_eq!(until("it is appended", || append(server, "", "last")), entry(3));
+        let seen = [(entry(1), "first".to_owned()), (entry(3), "last".to_owned())];
+        assert_eq!(follower.join().expect("a follower"), seen);
+    });
+    for number in (1..=3).filter(|it| *it != leader) {
+        assert_eq!(servers.beach(number, &["compact", "--from", "log:"]).0, 0);
+        assert!(servers.beach(number, &["lsm", "--json"]).1.contains(r#""t":"table""#));
+    }
 }
 
 /// Puts files back into the directories that they had.

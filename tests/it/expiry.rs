@@ -552,34 +552,3 @@ fn a_wrong_clock_can_be_put_right() -> Result<()> {
     assert!(open(&sim, Clock::System).get("lease")?.is_some());
     Ok(())
 }
-
-/// A scan passes over blocks in which everything has expired, however many there are; and what they hide stays hidden.
-#[test]
-fn a_scan_passes_over_what_has_expired() -> Result<()> {
-    let runtime = InlineRuntime::new(1);
-    let options =
-        Options::new().vfs(Arc::new(SimVfs::new())).strategy(Strategy::Fifo { size_max: u64::MAX });
-    let db = options.runtime(Arc::new(runtime.clone())).open(DIR)?;
-    let fill = |range: std::ops::Range<u32>, lifetime_ms: Option<u64>| {
-        let mut batch = WriteBatch::new();
-        let expires_ms = lifetime_ms.map(|lifetime_ms| db.now_ms() + lifetime_ms);
-        for n in range {
-            batch.put_with(n.to_be_bytes(), [7; 100], Attributes { expires_ms, tag: 0 });
-        }
-        db.write(batch, Durability::Buffered)?;
-        db.flush()
-    };
-    fill(50_000..100_000, Some(1_000))?;
-    fill(200_000..200_001, None)?;
-    runtime.sleep_us(2_000_000);
-    let read = || db.stats().reads.blocks_read;
-    let before = read();
-    assert_eq!(db.iter().count(), 1);
-    assert!(read() - before < 10, "{} blocks were read", read() - before);
-    // Older values below: each one has to be seen to be hidden.
-    fill(0..3_000, None)?;
-    fill(0..3_000, Some(1_000))?;
-    runtime.sleep_us(2_000_000);
-    assert_eq!(db.iter().count(), 1);
-    Ok(())
-}

@@ -3,6 +3,7 @@
 
 mod backup;
 mod clients;
+mod conditions;
 mod configured;
 mod crowds;
 mod demo;
@@ -11,7 +12,9 @@ mod events;
 mod figures;
 mod hostile;
 mod large;
+pub(crate) mod logs;
 pub(crate) mod page;
+mod ranges;
 mod reopening;
 mod rights;
 mod sameness;

@@ -42,7 +42,7 @@ pub(crate) enum Verb {
     /// List keys and values in key order
     #[command(visible_aliases = ["ls", "list", "keys"])]
     Scan(ScanArgs),
-    /// Run operations from a file, in atomic batches
+    /// Run operations from a file, in atomic batches, perhaps with conditions; append to logs
     Apply(ApplyArgs),
     /// Load a dump, a spreadsheet's CSV or TSV, or JSON, into the store
     Load(LoadArgs),
@@ -88,7 +88,8 @@ pub(crate) enum Verb {
     /// The log is flushed first. Older versions and tombstones are dropped, and a get looks into one table
     /// again. Compaction also happens automatically as a store is written; this command runs it now, for the
     /// whole store or a range. It temporarily needs as much free space as the tables it merges. Interrupting
-    /// it loses nothing, and finished merges are kept.
+    /// it loses nothing, and finished merges are kept. If a server has the store open, it does the work, and
+    /// goes on with it even if this command is interrupted.
     Compact(RangeArgs),
     /// Show the LSM tree, level by level
     ///
@@ -278,7 +279,7 @@ pub(crate) struct ApplyArgs {
     /// A file of NDJSON operations; `-` is standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// Commit every N operations as one batch; 0 commits only at `commit` operations
+    /// Commit every N operations as one batch; 0 commits only at `commit` operations, as after a condition
     #[arg(long, value_name = "N", default_value = "1")]
     pub batch: u64,
     /// Print a line for each batch once it is durable; with --no-sync, once it is written

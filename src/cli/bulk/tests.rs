@@ -231,7 +231,10 @@ fn a_quote_that_is_never_closed_is_told_where_it_opens() {
 fn operations_are_parsed_strictly() {
     let parse = |line: &str| parse_operation(line.as_bytes());
     let record = pair(b"a", &[0xff]);
-    assert_eq!(parse(r#"{"op":"put","key":"a","value_b64":"/w=="}"#), Ok(Operation::Put(record)));
+    assert_eq!(
+        parse(r#"{"op":"put","key":"a","value_b64":"/w=="}"#),
+        Ok(Operation::Put(record, None))
+    );
     assert_eq!(parse(r#"{"op":"del","key":"a"}"#), Ok(Operation::Delete(None, b"a".to_vec())));
     assert_eq!(parse(r#"{"op":"commit"}"#), Ok(Operation::Commit));
     // As Python writes a time, and many programs none.
@@ -239,7 +242,7 @@ fn operations_are_parsed_strictly() {
         |at: &str| parse(&format!(r#"{{"op":"put","key":"a","value":"","expires_ms":{at}}}"#));
     for (at, expires_ms) in [("1797542400000.0", Some(1_797_542_400_000)), ("null", None)] {
         let record = Record { attributes: Attributes { expires_ms, tag: 0 }, ..pair(b"a", b"") };
-        assert_eq!(ending(at), Ok(Operation::Put(record)));
+        assert_eq!(ending(at), Ok(Operation::Put(record, None)));
     }
     assert!(ending("1.5").is_err());
     for (line, why) in [

@@ -21,6 +21,10 @@ pub(super) use lsm::{lsm, print_levels, print_lsm};
 
 /// Flushes the data that is only in the log to a table.
 pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
+    #[cfg(feature = "server")]
+    if let Some(figures) = super::served::ServedStore::compact(args, &[b"LOG"])? {
+        return out.end(Status::Done, fields!(tables: figures.first()));
+    }
     let db = session::open_writer(args, false, out)?;
     db.flush()?;
     let tables = db.tables().len();

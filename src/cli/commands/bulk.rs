@@ -1,23 +1,17 @@
-//! `load`, `dump`, `apply`.
+//! `load`, `dump`.
 
 use std::collections::HashMap;
-use std::io::BufRead;
-use std::ops::Bound;
 use std::path::Path;
 
-use super::batches::{BatchTarget, stored_name};
+use super::batches::stored_name;
 use super::foreign::PairReader;
-#[cfg(feature = "server")]
-use super::served::{ServedBatches, ServedStore};
 use super::session;
-use crate::cli::args::{ApplyArgs, LoadArgs};
-use crate::cli::bulk::{
-    DumpReader, DumpWriter, Format, Lines, Operation, Problem, Record, check_sizes, parse_operation,
-};
+use crate::cli::args::LoadArgs;
+use crate::cli::bulk::{DumpReader, DumpWriter, Format, Problem, Record, check_sizes};
 use crate::cli::{Args, CommandError, Outcome, Output, ProgressBar, Status, fields, plural};
 use crate::inspect::versions::KeyRange;
 use crate::text::deadlines;
-use crate::{Attributes, Db, Durability, Error, Key, Keyspace, SeqNo, StoredKey, WriteBatch};
+use crate::{Attributes, Db, Durability, Error, Key, Keyspace, StoredKey, WriteBatch};
 
 /// `load` writes a batch when it has this many records …
 const BATCH_COUNT: usize = 1000;
@@ -34,7 +28,7 @@ pub(super) fn load(args: &Args, wanted: &LoadArgs, out: &mut Output) -> Outcome 
     let progress = out.bytes_bar("load", size);
     let was_there = args.store.dir()?.exists();
     let db = session::open_writer(args, true, out)?;
-    let keyspaces = Keyspaces { here: session::keyspace(args, &db)?, known: HashMap::new() };
+    let keyspaces = Keyspaces::new(args, &db)?;
     let mut loader = Loader { wanted, reader, progress, keyspaces, loaded: 0, skipped: 0 };
     let ended = match wanted.sorted {
         true => loader.sorted(&db),
@@ -71,7 +65,7 @@ fn followed(failure: CommandError, stored: u64) -> CommandError {
 }
 
 /// Maps a problem with an input to an error of the command.
-fn refuse(file: &Path, problem: Problem) -> CommandError {
+pub(super) fn refuse(file: &Path, problem: Problem) -> CommandError {
     let name = match file == Path::new("-") {
         true => "standard input".to_owned(),
         false => file.display().to_string(),
@@ -88,14 +82,18 @@ fn refuse(file: &Path, problem: Problem) -> CommandError {
 }
 
 /// The keyspaces that records name.
-struct Keyspaces {
+pub(super) struct Keyspaces {
     /// The keyspace of records that name none.
     here: Keyspace,
     known: HashMap<String, Keyspace>,
 }
 
 impl Keyspaces {
-    fn of(&mut self, db: &Db, name: Option<String>) -> Result<Keyspace, Error> {
+    pub(super) fn new(args: &Args, db: &Db) -> Result<Keyspaces, Error> {
+        Ok(Keyspaces { here: session::keyspace(args, db)?, known: HashMap::new() })
+    }
+
+    pub(super) fn of(&mut self, db: &Db, name: Option<String>) -> Result<Keyspace, Error> {
         let Some(name) = name else { return Ok(self.here) };
         if let Some(keyspace) = self.known.get(&name) {
             return Ok(*keyspace);
@@ -295,129 +293,4 @@ fn dump_foreign(
     drop(progress);
     out.hint(total);
     reader.end(out)
-}
-
-/// Runs operations in atomic batches.
-pub(super) fn apply(args: &Args, wanted: &ApplyArgs, out: &mut Output) -> Outcome {
-    let (input, _) = session::open_input(&wanted.file)?;
-    #[cfg(feature = "server")]
-    if let Some(server) = ServedStore::of(args)? {
-        let applied = Applied::all(&mut ServedBatches::new(server, args), input, wanted, out)?;
-        return applied.end(out);
-    }
-    let db = session::open_writer(args, true, out)?;
-    let keyspaces = Keyspaces { here: session::keyspace(args, &db)?, known: HashMap::new() };
-    let (batch, durability) = (WriteBatch::new(), session::durability(wanted.no_sync));
-    let mut target = OwnBatches { db: &db, keyspaces, batch, durability, seqno: SeqNo::ZERO };
-    let applied = Applied::all(&mut target, input, wanted, out);
-    let closed = session::close(db, wanted.no_sync);
-    applied.and_then(|applied| closed.and_then(|()| applied.end(out)))
-}
-
-/// The batches for a store that this process has open.
-struct OwnBatches<'a> {
-    db: &'a Db,
-    keyspaces: Keyspaces,
-    batch: WriteBatch,
-    durability: Durability,
-    seqno: SeqNo,
-}
-
-impl BatchTarget for OwnBatches<'_> {
-    fn add(&mut self, operation: Operation) -> Outcome<()> {
-        let OwnBatches { db, keyspaces, batch, .. } = self;
-        match operation {
-            Operation::Put(Record { keyspace, key, value, attributes }) => {
-                let key = keyspaces.of(db, keyspace)?.key(key);
-                batch.put_with(&key, &value, deadlines::stored(attributes, db.ahead_ms()));
-            }
-            Operation::Delete(keyspace, key) => {
-                batch.delete(keyspaces.of(db, keyspace)?.key(key));
-            }
-            Operation::DeleteRange(keyspace, KeyRange { from, to }) => {
-                let keyspace = keyspaces.of(db, keyspace)?;
-                let from = keyspace.key(from.unwrap_or_default());
-                let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
-                batch.delete_range((Bound::Included(from), to));
-            }
-            Operation::Commit => {}
-        }
-        Ok(())
-    }
-
-    fn count(&self) -> u64 {
-        self.batch.len() as u64
-    }
-
-    fn commit(&mut self) -> Outcome<()> {
-        self.seqno = self.db.write(std::mem::take(&mut self.batch), self.durability)?;
-        Ok(())
-    }
-
-    fn seqno(&mut self) -> Outcome<SeqNo> {
-        Ok(self.seqno)
-    }
-}
-
-#[derive(Default)]
-struct Applied {
-    operations: u64,
-    batches: u64,
-    seqno: SeqNo,
-}
-
-impl Applied {
-    fn all(
-        target: &mut dyn BatchTarget,
-        input: Box<dyn BufRead>,
-        wanted: &ApplyArgs,
-        out: &mut Output,
-    ) -> Outcome<Applied> {
-        let refused = |why| refuse(&wanted.file, why);
-        let mut lines = Lines::open(input, None).map_err(refused)?;
-        lines.expect("list of operations in NDJSON").map_err(refused)?;
-        let mut applied = Applied::default();
-        loop {
-            let operation = lines.next_parsed(parse_operation).transpose().map_err(refused)?;
-            let is_over = operation.is_none();
-            let is_due = match operation {
-                Some(Operation::Commit) => true,
-                Some(operation) => target.add(operation).map(|()| false)?,
-                None => target.count() > 0,
-            };
-            if is_due || (wanted.batch > 0 && target.count() >= wanted.batch) {
-                applied.commit(target, lines.number())?;
-                if wanted.ack {
-                    out.ndjson(fields!("ack", line: lines.number(), seq: target.seqno()?))?;
-                    out.finish()?;
-                }
-            }
-            if is_over {
-                return Ok(Applied { seqno: target.seqno()?, ..applied });
-            }
-        }
-    }
-
-    /// Writes a batch. An empty one writes nothing but is still acknowledged, since a client may wait for that.
-    fn commit(&mut self, target: &mut dyn BatchTarget, line: u64) -> Outcome<()> {
-        let count = target.count();
-        if count > 0 {
-            target.commit().map_err(|error| match error {
-                CommandError::Engine(Error::InvalidArgument(why)) => {
-                    CommandError::Usage(format!("the batch that ends at line {line}: {why}"))
-                }
-                other => other,
-            })?;
-            self.operations += count;
-            self.batches += 1;
-        }
-        Ok(())
-    }
-
-    fn end(self, out: &mut Output) -> Outcome {
-        let Applied { operations, batches, seqno } = self;
-        let (done, together) = (plural(operations, "operation"), plural(batches, "batch"));
-        out.hint(format_args!("applied {done} in {together}"));
-        out.end(Status::Done, fields!(operations, batches, seq: seqno))
-    }
 }

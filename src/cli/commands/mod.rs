@@ -1,6 +1,7 @@
 //! The commands of `beach`, one file per group.
 
 mod admin;
+mod apply;
 mod backup;
 mod batches;
 mod bench;
@@ -85,7 +86,7 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::Ttl { key } => kv::ttl(args, key, out),
         Verb::Del(wanted) => kv::del(args, wanted, out),
         Verb::Scan(wanted) => kv::scan(args, wanted, out),
-        Verb::Apply(wanted) => bulk::apply(args, wanted, out),
+        Verb::Apply(wanted) => apply::apply(args, wanted, out),
         Verb::Load(wanted) => bulk::load(args, wanted, out),
         Verb::Dump { format, bom } => bulk::dump(args, *format, *bom, out),
         Verb::Keyspaces { drop: None } => keyspaces::list(args, out),

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::batches::{BatchTarget, stored_name};
 use super::session;
-use crate::cli::bulk::Operation;
 use crate::cli::{Args, CommandError, Outcome, Output};
-use crate::server::{Answer, Caller, commands_of};
+use crate::server::{Answer, Caller, QueuedBatch, commands_of};
+use crate::text::operation::{BatchEnd, Operation};
 use crate::{Attributes, Keyspace, SeqNo};
 
 /// A connection to the server that has the store open.
@@ -23,6 +23,18 @@ impl ServedStore {
         let name = args.store.keyspace.as_deref().unwrap_or("default");
         server.ask(&[b"KEYSPACE", name.as_bytes()])?;
         Ok(Some(server))
+    }
+
+    /// Has the server itself, even if another leads its cluster, run `COMPACT` with these arguments; `None` if no server has the
+    /// store open.
+    pub(super) fn compact(args: &Args, words: &[&[u8]]) -> Outcome<Option<Vec<u64>>> {
+        let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
+        let answers = match ServedStore(caller).ask(&[&[&b"COMPACT"[..]], words].concat())? {
+            Answer::List(Some(answers)) => answers,
+            one => vec![one],
+        };
+        let number = |it| if let Answer::Number(it) = it { u64::try_from(it).ok() } else { None };
+        Ok(Some(answers.into_iter().filter_map(number).collect()))
     }
 
     /// As [`session::tell_if_unknown`].
@@ -159,6 +171,7 @@ pub(super) struct ServedBatches {
     /// The operations in the transaction, and how many of its requests are not answered yet.
     count: u64,
     unanswered: usize,
+    queued: QueuedBatch,
 }
 
 impl ServedBatches {
@@ -167,42 +180,42 @@ impl ServedBatches {
 
     pub(super) fn new(server: ServedStore, args: &Args) -> ServedBatches {
         let here = args.store.keyspace.clone().unwrap_or_else(|| "default".to_owned());
-        ServedBatches { server, chosen: here.clone(), here, count: 0, unanswered: 0 }
+        let (chosen, queued) = (here.clone(), QueuedBatch::default());
+        ServedBatches { server, chosen, here, count: 0, unanswered: 0, queued }
     }
 
-    fn queue<W: AsRef<[u8]>>(&mut self, words: &[W]) {
-        self.server.0.add(words);
+    fn queue<W: AsRef<[u8]>>(&mut self, line: u64, words: &[W]) {
+        self.server.0.add(self.queued.note(line, words));
         self.unanswered += 1;
     }
 
     fn send(&mut self) -> Outcome<()> {
         self.server.0.send().map_err(lost())?;
         for _ in 0..std::mem::take(&mut self.unanswered) {
-            if let Answer::List(Some(answers)) = accepted(self.server.0.answer().map_err(lost())?)?
-            {
-                answers.into_iter().try_for_each(|answer| accepted(answer).map(drop))?;
-            }
+            accepted(self.server.0.answer().map_err(lost())?)?;
         }
         Ok(())
     }
 }
 
 impl BatchTarget for ServedBatches {
-    fn add(&mut self, operation: Operation) -> Outcome<()> {
+    fn add(&mut self, line: u64, operation: Operation) -> Outcome<()> {
         let refused = |why| CommandError::Usage(format!("a server has the store open: {why}"));
         let (keyspace, words) = commands_of(operation).map_err(refused)?;
         self.count += 1;
         if self.count == 1 {
-            self.queue(&["MULTI"]);
+            self.server.0.add(&["MULTI"]);
+            self.unanswered += 1;
+            self.queue(line, &["ATOMIC"]);
         }
         let keyspace = keyspace.map_or_else(|| self.here.clone(), |name| stored_name(&name));
         if keyspace != self.chosen {
             // Within the transaction it would be noticed too late.
             Keyspace::check_name(&keyspace).map_err(CommandError::Usage)?;
-            self.queue(&["KEYSPACE", &keyspace]);
+            self.queue(line, &["KEYSPACE", &keyspace]);
             self.chosen = keyspace;
         }
-        self.queue(&words);
+        self.queue(line, &words);
         if self.unanswered >= Self::PIECE { self.send() } else { Ok(()) }
     }
 
@@ -210,10 +223,16 @@ impl BatchTarget for ServedBatches {
         self.count
     }
 
-    fn commit(&mut self) -> Outcome<()> {
+    fn commit(&mut self) -> Outcome<BatchEnd> {
         self.count = 0;
-        self.queue(&["EXEC"]);
-        self.send()
+        self.server.0.add(&["EXEC"]);
+        self.send()?;
+        let end = std::mem::take(&mut self.queued).end(self.server.0.answer().map_err(lost())?);
+        if !matches!(end, Ok(BatchEnd::Written(_))) {
+            // It may have ended in any of its keyspaces.
+            self.chosen.clear();
+        }
+        end.or_else(|answer| Err(strange(&accepted(answer)?)))
     }
 
     fn seqno(&mut self) -> Outcome<SeqNo> {

@@ -241,7 +241,7 @@ pub(super) fn open_writer_with(
 
 /// Whether a server has the store open.
 #[cfg(feature = "server")]
-fn is_served(dir: &Path) -> bool {
+pub(super) fn is_served(dir: &Path) -> bool {
     crate::server::Caller::beside(dir).is_some()
 }
 

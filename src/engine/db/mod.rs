@@ -1,6 +1,7 @@
 //! The handle that programs hold: everything public, in terms of a reader and a writer.
 
 pub(super) mod checkpoint;
+mod counting;
 mod figures;
 mod keyspaces;
 #[cfg(feature = "server")]

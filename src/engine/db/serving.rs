@@ -19,6 +19,11 @@ impl Db {
         }
     }
 
+    /// Runs `read`, which fails with [`crate::Error::NotInMemory`] where it needs the disk.
+    pub(crate) fn from_memory<T>(read: impl FnOnce() -> T) -> T {
+        crate::table::from_memory(read).0
+    }
+
     /// How many expired values the merges of this handle have removed.
     pub(crate) fn expired_count(&self) -> u64 {
         self.reader.counters.expired.get()

@@ -4,7 +4,6 @@ use std::ops::RangeBounds;
 use std::path::Path;
 
 use super::Db;
-use crate::engine::read::value::Value;
 use crate::engine::write::bell::NextWrite;
 use crate::engine::write::ingest::IngestWriter;
 use crate::engine::write::queue::Durability;
@@ -13,7 +12,7 @@ use crate::engine::write::writer::StoreWriter;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::batch::WriteBatch;
-use crate::format::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
+use crate::format::keyspace::{Key, KeyBounds, StoredKey};
 use crate::types::SeqNo;
 
 impl Db {
@@ -206,25 +205,7 @@ impl Db {
     /// out of range; nothing is changed then. Otherwise as [`Db::write`].
     pub fn increment(&self, key: impl Key, by: i64) -> Result<i64> {
         let key = StoredKey::from_stored(key.stored());
-        self.transact(move |tx| {
-            let found = tx.get(&key)?;
-            let attributes = found.as_ref().map(Value::attributes).unwrap_or_default();
-            // Canonical form only: `007` is an identifier, or a mistake.
-            let number = |old: &[u8]| {
-                let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
-                (number.to_string().as_bytes() == old).then_some(number)
-            };
-            let old = found.as_deref().map_or(Some(0), number);
-            let wrong = |what: &str| {
-                let stored = key.stored();
-                let key = Keyspace::split(&stored).1.escape_ascii();
-                Error::InvalidArgument(format!("{what} \"{key}\""))
-            };
-            let old: i64 = old.ok_or_else(|| wrong("there is no integer under"))?;
-            let sum = old.checked_add(by).ok_or_else(|| wrong("the sum is too large for"))?;
-            tx.put_with(&key, sum.to_string(), attributes);
-            Ok(sum)
-        })
+        self.transact(move |tx| tx.increment(&key, by))
     }
 
     /// Something to wait for the next write with, which costs writers nothing while nobody waits. Take it first, then read,

@@ -122,23 +122,6 @@ impl RunIter {
         }
     }
 
-    /// Passes data blocks whose entries have all expired, as [`TableIter::pass_expired`] does, if there is nothing below
-    /// that they hide.
-    fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
-        let file = &self.tables()[self.index];
-        let begins_block = self.table.as_ref().is_some_and(TableIter::begins_block);
-        let may_pass = begins_block && file.meta.expiry.first_ms <= now_ms;
-        if !may_pass || self.view.version.has_below(file) {
-            return Ok(None);
-        }
-        let Some(table) = &mut self.table else { return Ok(None) };
-        let passed = table.pass_expired(now_ms)?;
-        if !table.valid() {
-            self.open(self.index + 1, SeekTarget::First)?;
-        }
-        Ok(passed)
-    }
-
     /// Skips what the tombstone deletes, table by table; does not skip within a table that has newer entries.
     fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
         let RangeTombstone { from, to, seqno } = range;
@@ -357,14 +340,35 @@ impl MergeIter {
 
     /// Moves forward past entries that have expired, if that is cheap, and returns their latest deadline. Only after
     /// [`MergeIter::first`] or [`MergeIter::seek`].
+    ///
+    /// An expired entry hides older versions of its key. So all tables move together, and only as far as none of them has
+    /// anything else. Memtables are newer, and stay.
     pub(super) fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
         let Some(winner) = self.tournament.winner() else { return Ok(None) };
-        let SourceIter::RunIter(run) = &mut self.sources[winner].place else { return Ok(None) };
-        let passed = run.pass_expired(now_ms);
-        if !matches!(passed, Ok(None)) {
-            self.replay(winner, passed.as_ref().map(drop).map_err(Clone::clone))?;
+        // Once for each block is enough.
+        let Some(first) = self.sources[winner].table().filter(|it| it.begins_block()) else {
+            return Ok(None);
+        };
+        let Some((mut end, mut latest_ms)) = first.expired_until(now_ms)? else { return Ok(None) };
+        let here = first.key().0.to_vec();
+        for (index, source) in self.sources.iter_mut().enumerate() {
+            let table = source.table().filter(|it| it.valid() && *it.key().0 < *end);
+            if let Some(table) = table.filter(|_| index != winner) {
+                let expired = table.expired_until(now_ms)?;
+                let (until, ms) = expired.unwrap_or_else(|| (table.key().0.to_vec(), 0));
+                (end, latest_ms) = (end.min(until), latest_ms.max(ms));
+            }
         }
-        passed
+        if end <= here {
+            return Ok(None);
+        }
+        self.move_all(|_, it| {
+            match it.table().is_some_and(|it| it.valid() && *it.key().0 < *end) {
+                true => it.go(SeekTarget::From(&end, Trailer::FIRST)),
+                false => Ok(()),
+            }
+        })?;
+        Ok(Some(latest_ms))
     }
 
     /// Moves forward too: seeks only in the source of the current entry. The other sources may still be before the target.

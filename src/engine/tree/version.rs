@@ -164,22 +164,6 @@ impl Version {
             })
     }
 
-    /// Whether a table below this one may have older versions of its keys.
-    pub(crate) fn has_below(&self, file: &Arc<TableFile>) -> bool {
-        let is_it = |other: &Arc<TableFile>| Arc::ptr_eq(other, file);
-        for tables in self.levels[1..].iter().rev() {
-            let first = tables.partition_point(|it| it.meta.largest.user < file.meta.smallest.user);
-            match tables.get(first) {
-                Some(other) if is_it(other) => return false,
-                Some(other) if other.meta.overlaps(&file.meta) => return true,
-                _ => {}
-            }
-        }
-        // L0 has the newest first.
-        let below = self.levels[0].iter().rev().take_while(|other| !is_it(other));
-        below.into_iter().any(|other| other.meta.overlaps(&file.meta))
-    }
-
     /// The tables as a small number of sorted runs, in no particular order: the levels below L0, and
     /// the tables of L0, where those that do not overlap (as after a sequential fill) share a run.
     pub(crate) fn runs(&self) -> &[Tables] {

@@ -147,6 +147,18 @@ impl Transaction {
         }
     }
 
+    /// Adds all writes of a batch.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the batch exceeds a limit.
+    pub(crate) fn write_all(&mut self, batch: &WriteBatch) -> Result<()> {
+        batch.check().map_err(Error::InvalidArgument)?;
+        for op in batch.ops() {
+            self.write(op.key(), op.kind(), op.value());
+        }
+        Ok(())
+    }
+
     /// Takes the writes so far out of the transaction, which then does not commit them. For use with consensus.
     pub fn take_batch(&mut self) -> WriteBatch {
         if self.own.take().is_some() {

@@ -18,7 +18,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-pub(crate) use transactions::EXEC;
+pub(crate) use ranges::ends_of;
+pub(crate) use transactions::{EXEC, UNDONE, UNMET};
 
 use super::client::{ClientSession, QueuedRequests};
 use super::dataset::{Dataset, NAME_SIZE_MAX, Refusal, STRING_SIZE_MAX, WRONG_TYPE, refuse};

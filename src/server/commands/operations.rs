@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fmt::Write;
+use std::ops::Bound;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -29,6 +30,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("save", ""), save, "Makes a checkpoint of the store beside it, and answers when it is there"),
     OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("bgsave", "[SCHEDULE]"), save_later, "Makes a checkpoint of the store beside it, and answers at once"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("backup", "[directory]"), back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
+    OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("compact", "[LOG | keyspace from to]"), compact, "Merges all tables, or those of a range, and returns what that has done; with LOG it only flushes"),
+    OPERATION.command(NO_SCRIPT | NO_MULTI | SLOW, ("waitaof", "numlocal numreplicas timeout"), sync, "Answers once everything written so far is on disk, whatever --durability is"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | DANGEROUS, ("shutdown", "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"), shut_down, "Ends the server; everything is in the store"),
     OPERATION.command(ADMIN | NO_SCRIPT | FAST | DANGEROUS, ("role", ""), role, "Says that this server follows no other"),
     OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("monitor", ""), monitor, "Shows all commands as they come"),
@@ -304,6 +307,45 @@ fn back_up(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         tracing::warn!(%error, "remains of an earlier backup stay");
     }
     call.reply.bulk(made.path.as_os_str().as_bytes()).finish()
+}
+
+fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let server = call.server();
+    let (from, to) = match call.args.count() {
+        1 => (Bound::Unbounded, Bound::Unbounded),
+        2 if call.args.is(1, "LOG") => {
+            server.db.flush()?;
+            return call.reply.count(server.db.tables().len()).finish();
+        }
+        4 => {
+            // By name: choosing a keyspace would take the client to the leader of a cluster.
+            let keyspace = server.db.snapshot().keyspace(&call.text(1))?;
+            let to = Some(call.arg(3)).filter(|to| !to.is_empty());
+            let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
+            (Bound::Included(keyspace.key(call.arg(2))), to)
+        }
+        _ => return refuse(SYNTAX_ERROR),
+    };
+    // Several would take all threads for slow commands.
+    if server.is_compacting.swap(true, Ordering::AcqRel) {
+        return refuse("BUSY another COMPACT is running");
+    }
+    let before = server.db.stats().merge_figures();
+    let compacted = server.db.compact((from, to));
+    server.is_compacting.store(false, Ordering::Release);
+    compacted.map_err(|error| Refusal::Error(format!("IOERR {error}").into()))?;
+    call.reply.map(before.len());
+    for ((name, after), (_, before)) in server.db.stats().merge_figures().into_iter().zip(before) {
+        call.reply.bulk(name).count((after - before) as usize);
+    }
+    Ok(())
+}
+
+/// As for Redis without replicas. A cluster answers no write before most of its servers have it on disk.
+fn sync(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    (1..=3).try_for_each(|index| call.integer(index).map(drop))?;
+    call.server().db.sync()?;
+    call.reply.array(2).integer(1).integer(0).finish()
 }
 
 fn shut_down(call: &mut Call<'_, '_>) -> Result<(), Refusal> {

@@ -16,9 +16,9 @@ const WHOLE: Family = Family { group: "server", flags: 0, keys: NO_KEY };
 pub(crate) const COMMANDS: &[Command] = &[
     RANGE.command(READ | SLOW, ("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]"), scan, "Returns some keys, in order, and a cursor to continue with"),
     RANGE.command(READ | SLOW, ("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
-    RANGE.command(READ | SLOW | VALUES, ("range", "from to [LIMIT count] [SIZE bytes] [REV] [KEYSONLY]"), range, "Returns the pairs from one key up to but excluding another, in order; an empty end means no limit"),
+    RANGE.command(READ | SLOW | VALUES, ("range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]"), range, "Returns the pairs from one key up to but excluding another, in order, or their number; an empty end means no limit"),
     RANGE.command(READ | SLOW, ("randomkey", ""), random, "Returns some key"),
-    RANGE.on(TWO_KEYS).command(WRITE, ("delrange", "from to"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
+    RANGE.on(TWO_KEYS).command(WRITE, ("delrange", "from to [PREFIX prefix]"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
     WHOLE.command(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
     WHOLE.command(WRITE | DANGEROUS, ("flushdb", "[ASYNC | SYNC]"), flush_one, "Deletes all keys of the database, however many"),
     WHOLE.command(WRITE | DANGEROUS, ("flushall", "[ASYNC | SYNC]"), flush_all, "Deletes all keys of all databases, however many"),
@@ -110,14 +110,26 @@ fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.bulks(&keys).finish()
 }
 
+/// The ends of `RANGE` or `DELRANGE`, narrowed to its `PREFIX`. Users' rights go by them too.
+pub(crate) fn ends_of(args: Arguments<'_>) -> (&[u8], Vec<u8>) {
+    let arg = |index| args.get(index).unwrap_or_default();
+    let option = (3..args.count()).find(|index| args.is(*index, "PREFIX"));
+    ranges::within_prefix(arg(1), arg(2), option.map_or(&[], |index| arg(index + 1)))
+}
+
 fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let (mut limit, mut size_max) = (i64::MAX, i64::MAX);
     let (mut is_reversed, mut only_keys, mut index) = (false, false, 3);
+    let (mut has_prefix, mut only_count) = (false, false);
     while index < call.args.count() {
         if call.args.is(index, "REV") {
             is_reversed = true;
         } else if call.args.is(index, "KEYSONLY") {
             only_keys = true;
+        } else if call.args.is(index, "COUNT") {
+            only_count = true;
+        } else if call.args.is(index, "PREFIX") && index + 1 < call.args.count() && !has_prefix {
+            (has_prefix, index) = (true, index + 1);
         } else if call.args.is(index, "LIMIT") && index + 1 < call.args.count() {
             index += 1;
             limit = call.integer(index)?;
@@ -130,7 +142,12 @@ fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         index += 1;
     }
     let Ok(limit) = usize::try_from(limit) else { return refuse("ERR LIMIT must not be negative") };
-    let pairs = call.data.range(call.session.database, call.arg(1), call.arg(2));
+    let (from, to) = ends_of(call.args);
+    let pairs = call.data.range(call.session.database, from, &to);
+    if only_count {
+        let count = pairs.take(limit).try_fold(0, |count, pair| pair.map(|_| count + 1))?;
+        return call.reply.count(count).finish();
+    }
     let pairs: Box<dyn Iterator<Item = _>> =
         if is_reversed { Box::new(pairs.rev()) } else { Box::new(pairs) };
     let (mut found, mut size) = (Vec::new(), 0);
@@ -182,7 +199,11 @@ fn random(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn delete_range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let (from, to) = (call.arg(1), call.arg(2));
+    if call.args.count() > 3 && (call.args.count() != 5 || !call.args.is(3, "PREFIX")) {
+        return refuse(SYNTAX_ERROR);
+    }
+    let (from, to) = ends_of(call.args);
+    let to = &to[..];
     if from.is_empty() && to.is_empty() {
         return refuse("ERR both ends are empty; FLUSHDB deletes all keys");
     }

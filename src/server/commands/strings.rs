@@ -24,6 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     STRING.on(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
     STRING.on(PAIRS).command(WRITE | GROWS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
     STRING.command(WRITE | GROWS | FAST, ("append", "key value"), append, "Adds to the end of a string and returns its length"),
+    STRING.command(WRITE | GROWS | FAST, ("logadd", "prefix value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]"), add_to_log, "Stores a value under the next key of a log, and returns that key"),
     STRING.command(READ | FAST, ("strlen", "key"), length, "Returns the length of a string"),
     STRING.command(READ | VALUES, ("getrange", "key start end"), part, "Returns a part of a string"),
     STRING.command(READ | VALUES, ("substr", "key start end"), part, "Returns a part of a string; the older name of GETRANGE"),
@@ -115,6 +116,17 @@ fn set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         (false, true) => call.reply.ok().finish(),
         (false, false) => call.reply.null().finish(),
     }
+}
+
+fn add_to_log(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let mut lifetime = Lifetime::Unsaid;
+    if call.args.count() > 3 && (call.args.count() != 5 || lifetime.read(call.args, 3, "")? == 0) {
+        return refuse(SYNTAX_ERROR);
+    }
+    let attributes = Attributes { expires_ms: lifetime.deadline(call)?, tag: 0 };
+    check_size(call.arg(2).len())?;
+    let key = call.data.append(call.session.database, call.arg(1), call.arg(2), attributes)?;
+    call.reply.bulk(key).finish()
 }
 
 fn set_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {

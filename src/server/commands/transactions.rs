@@ -5,6 +5,7 @@ use super::*;
 
 const TRANSACTION: Family =
     Family { group: "transactions", flags: NO_SCRIPT | LOADING | STALE, keys: NO_KEY };
+const CONDITION: Family = Family { group: "transactions", flags: FAST, keys: ONE_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
@@ -13,11 +14,19 @@ pub(crate) const COMMANDS: &[Command] = &[
     TRANSACTION.command(AT_ONCE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
     TRANSACTION.command(AT_ONCE | FAST, ("discard", ""), discard, "Discards the queued commands"),
     TRANSACTION.on(ALL_KEYS).command(AT_ONCE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
+    CONDITION.command(READ, ("expect", "key [value]"), expect, "Fails unless the key has this value or, without one, is absent; after MULTI, EXEC then fails and writes nothing"),
+    CONDITION.on(NO_KEY).command(0, ("atomic", ""), |call| call.reply.ok().finish(), "After MULTI: makes EXEC fail and write nothing if a later command fails"),
     TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
 ];
 
 /// The command that runs the queued ones.
 pub(crate) const EXEC: &str = "exec";
+
+/// The error for a condition that does not hold.
+pub(crate) const UNMET: &str = "UNMET the key is not as expected";
+
+/// How the error for an undone transaction begins. The number of a command follows, from 1, a colon, and that command's error.
+pub(crate) const UNDONE: &str = "EXECABORT nothing was written because of command ";
 
 fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if call.session.queue.is_some() {
@@ -54,6 +63,14 @@ fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         Err(Refusal::Error(why)) => call.reply.error(&why).finish(),
         _ => run(command, args, call.data, call.session, call.reply.output()),
     })
+}
+
+fn expect(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    if call.args.count() > 3 {
+        return refuse(SYNTAX_ERROR);
+    }
+    let is_met = call.found(1)?.as_deref() == call.args.get(2);
+    if is_met { call.reply.ok().finish() } else { refuse(UNMET) }
 }
 
 fn discard(call: &mut Call<'_, '_>) -> Result<(), Refusal> {

@@ -6,6 +6,7 @@ mod answers;
 mod events;
 mod keys;
 mod page;
+mod ranges;
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -26,7 +27,7 @@ use super::DoorState;
 use super::asker::Asker;
 use crate::server::caller::Answer;
 use crate::text::encode::decode_base64;
-use crate::text::fields;
+use crate::text::{fields, parse_duration};
 use answers::{HttpPage, HttpRefusal, object, text};
 
 /// The API description for programs.
@@ -81,6 +82,12 @@ fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpRe
 /// The value of a parameter, if it is given.
 fn find<'q>(query: &'q Query, name: &str) -> Option<&'q [u8]> {
     query.iter().find(|(it, _)| it == name).map(|(_, value)| &value[..])
+}
+
+/// The same for a length of time.
+fn duration_in(query: &Query, name: &str) -> Result<Option<Duration>, HttpRefusal> {
+    let length = find(query, name).map(|it| parse_duration(&String::from_utf8_lossy(it)));
+    length.transpose().map_err(|why| HttpRefusal::wrong(format!("{name}: {why}")))
 }
 
 /// The keyspace that a request is about.

@@ -82,6 +82,8 @@ pub(super) struct DoorState {
     /// Limits how many clients wait for a place. More wait in the network, without taking file descriptors.
     lobby: Arc<Semaphore>,
     memory: [MemoryShare; 3],
+    /// Each client that waits for a key has a reference.
+    waiting: Arc<()>,
 }
 
 impl DoorState {
@@ -151,6 +153,7 @@ impl Doors {
             places: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
             lobby: Arc::new(Semaphore::new((places / 2).clamp(1, 64))),
             memory: SHARES.map(share),
+            waiting: Arc::default(),
         };
         let state = Arc::new(state);
         for (listener, protocol) in listeners {

@@ -42,6 +42,10 @@ impl EventLoop {
             *place = Arc::downgrade(&self.state);
             self.reopening.done();
         };
+        if self.state.is_compacting.load(Ordering::Acquire) {
+            // A helper waits for it.
+            self.state.db.stop_compactions();
+        }
         self.helpers.end();
         (Some(self.state), ended)
     }

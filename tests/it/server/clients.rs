@@ -5,7 +5,7 @@ use std::process::Command;
 use super::served;
 
 /// Makes Go use the libraries that Debian installs.
-const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
+pub(super) const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
 
 /// A Rust application: typed values, pipelines, and a transaction that is retried until no other client interferes.
 #[test]

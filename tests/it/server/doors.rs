@@ -12,7 +12,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use super::{ServerProcess, read_answer, request, served, until};
 
-const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
+pub(super) const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
 /// A response: status, headers and body.
 pub(crate) struct HttpAnswer {
@@ -22,7 +22,7 @@ pub(crate) struct HttpAnswer {
 }
 
 impl HttpAnswer {
-    fn header(&self, name: &str) -> &str {
+    pub(super) fn header(&self, name: &str) -> &str {
         let line = self.headers.lines().find_map(|line| line.strip_prefix(name));
         line.and_then(|it| it.strip_prefix(": ")).unwrap_or_default()
     }
@@ -193,7 +193,7 @@ fn statuses_are_what_http_clients_expect() {
     assert_eq!(answer("PUT /v1/keys/tide", "low").status, 204);
     let tag = answer("GET /v1/keys/tide", "").header("etag").to_owned();
     let batch = r#"{"op":"put","key":"x","value":"1"}"#;
-    let unknown = r#"{"op":"put","key":"x","value":"1","ttl":"5s"}"#;
+    let timeless = r#"{"op":"put","key":"x","value":"1","ttl":"soon"}"#;
     for (head, body, wanted) in [
         // The rest of an interrupted upload.
         ("PUT /v1/keys/tide\nContent-Range: bytes 2-2/3", "w", 400),
@@ -203,7 +203,7 @@ fn statuses_are_what_http_clients_expect() {
         (&format!("GET /v1/keys/tide\nIf-Match: {tag}\nIf-None-Match: {tag}"), "", 304),
         ("GET /v1/keys/tide\nHost: localhost\nHost: localhost", "", 400),
         ("POST /v1/batch\nIf-None-Match: *", batch, 400),
-        ("POST /v1/batch", unknown, 400),
+        ("POST /v1/batch", timeless, 400),
     ] {
         let got = answer(head, body);
         assert_eq!(got.status, wanted, "{head}: {}", got.body);

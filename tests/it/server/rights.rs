@@ -27,7 +27,7 @@ const TREASURE: &str = "gold-and-pearls";
 const WORDS: &[&str] = &[
     "shop:1", "shop:2", "shop:", "shop;", "other:1", "other:2", "other:", "", "a", "z", "*", "sh*",
     "o*", "0", "1", "2", "100", "-1", "MATCH", "COUNT", "LIMIT", "REV", "DB", "REPLACE", "GET",
-    "NX", "XX", "PX", "AND", "NOT", "ON", "default", "admin", "side",
+    "NX", "XX", "PX", "AND", "NOT", "ON", "default", "admin", "side", "PREFIX",
 ];
 
 /// Every command, and each subcommand.
@@ -103,6 +103,21 @@ fn nobody_gets_round_their_rights() {
     let mut client = known(&server, "shop", &shop);
     assert_eq!(client.ask(&["SET", "shop:1", "new"]), "+OK\r\n");
     assert_eq!(client.ask(&["RANGE", "shop:1", "shop:2"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
+    assert!(client.ask(&["RANGE", "", "", "PREFIX", "shop:"]).contains("shop:1"));
+    assert!(client.ask(&["LOGADD", "shop:log:", "1"]).contains("shop:log:0"));
+    for words in [
+        &["RANGE", "", "", "PREFIX", "shop", "COUNT"][..],
+        &["RANGE", "", "", "PREFIX", "other:", "PREFIX", "shop:"],
+        &["DELRANGE", "", "", "PREFIX", "other:"],
+        &["LOGADD", "shop", "1"],
+        &["EXPECT", "other:1", TREASURE],
+        &["COMPACT"],
+    ] {
+        assert!(client.ask(words).starts_with("-NOPERM"), "{words:?}");
+    }
+    assert!(
+        client.ask(&["RANGE", "", "", "PREFIX", "shop:", "PREFIX", "other:"]).starts_with("-ERR")
+    );
     assert!(client.ask(&["SCAN", "0", "MATCH", "shop:*"]).contains("shop:1"));
     assert!(client.ask(&["SCAN", "0", "MATCH", "shop:*", "MATCH", "*"]).starts_with("-NOPERM"));
     assert!(client.ask(&["KEYSPACE", "beach server"]).starts_with("-ERR"));

@@ -8,7 +8,7 @@ use crate::cli::args::RangeArgs;
 use crate::cli::commands::{range, session};
 use crate::cli::{Args, CommandError, Orderly, Outcome, Output, Status, fields, plural, size};
 use crate::inspect::versions::KeyRange;
-use crate::{Db, Error, LevelStats, Stats};
+use crate::{Db, Error, LevelStats};
 
 /// How often the progress bar is updated and signals are checked.
 const TICK: Duration = Duration::from_millis(20);
@@ -20,6 +20,10 @@ pub(in crate::cli::commands) fn compact(
     out: &mut Output,
 ) -> Outcome {
     let range = range::of(args, wanted, None)?;
+    #[cfg(feature = "server")]
+    if session::is_served(args.store.dir()?) {
+        return by_server(args, &range, out);
+    }
     let db = session::open_writer(args, false, out)?;
     session::tell_if_unknown(args, &db, out);
     let range = range::within(args, session::keyspace_there(args, &db)?, range);
@@ -32,8 +36,27 @@ pub(in crate::cli::commands) fn compact(
     let (after, stats) = (lsm::total(&db.tables()), db.stats());
     session::close(db, false)?;
     orderly.check()?;
-    print(&before, &after, flushed, &stats, out)?;
+    print(&before, &after, flushed, stats.merge_figures().map(|(_, figure)| figure), out)?;
     Ok(Status::Done)
+}
+
+/// Has the server do it that has the store open. The figures include what it does for others meanwhile.
+#[cfg(feature = "server")]
+fn by_server(args: &Args, range: &KeyRange, out: &mut Output) -> Outcome {
+    let look = |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
+    let (before, flushed) = session::read(args, out, look)?;
+    let name = args.store.keyspace.as_deref();
+    let [from, to] = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
+    let words = [name.unwrap_or("default").as_bytes(), from, to];
+    let is_whole = name.is_none() && *range == KeyRange::default();
+    let figures =
+        super::super::served::ServedStore::compact(args, if is_whole { &[] } else { &words })?;
+    let Some(Ok(figures)) = figures.map(<[u64; 6]>::try_from) else {
+        let why = std::io::ErrorKind::ConnectionReset.into();
+        return Err(CommandError::trying("talk to the server that has the store open")(why));
+    };
+    let (after, _) = session::read(args, out, look)?;
+    print(&before, &after, flushed, figures, out).map(|()| Status::Done)
 }
 
 /// Compacts in a separate thread while this one shows progress and checks for signals.
@@ -78,7 +101,7 @@ fn print(
     before: &LevelStats,
     after: &LevelStats,
     flushed: u64,
-    stats: &Stats,
+    [dropped_shadowed, dropped_tombstones, compactions, moves, read_bytes, written_bytes]: [u64; 6],
     out: &mut Output,
 ) -> Outcome<()> {
     out.line(format_args!("before:  {}", described(before)))?;
@@ -88,8 +111,8 @@ fn print(
     out.line(format_args!("after:   {}", described(after)))?;
     out.line(format_args!(
         "dropped: {}, {}",
-        plural(stats.dropped_shadowed, "older version"),
-        plural(stats.dropped_tombstones, "tombstone")
+        plural(dropped_shadowed, "older version"),
+        plural(dropped_tombstones, "tombstone")
     ))?;
     out.summary(fields!(
         tables_before: before.tables,
@@ -99,12 +122,12 @@ fn print(
         tables: after.tables,
         bytes: after.bytes,
         entries: after.entries,
-        dropped_shadowed: stats.dropped_shadowed,
-        dropped_tombstones: stats.dropped_tombstones,
-        compactions: stats.compactions,
-        moves: stats.moves,
-        read_bytes: stats.compacted_bytes_in,
-        written_bytes: stats.compacted_bytes_out,
+        dropped_shadowed,
+        dropped_tombstones,
+        compactions,
+        moves,
+        read_bytes,
+        written_bytes,
     ))
 }
 

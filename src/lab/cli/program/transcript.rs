@@ -231,7 +231,7 @@ impl Transcript {
             let name = fields.as_ref().and_then(|fields| fields.get("writer"));
             let name =
                 name.map(|name| name.as_str().map_or_else(|| name.to_string(), str::to_owned));
-            self.announce(name.unwrap_or_default(), parse_operation(line)?);
+            self.announce(name.unwrap_or_default(), parse_operation(line)?)?;
         }
         Ok(())
     }
@@ -249,13 +249,13 @@ impl Transcript {
         }
     }
 
-    fn announce(&mut self, name: String, operation: Operation) {
+    fn announce(&mut self, name: String, operation: Operation) -> Result<(), String> {
         let (writer, line) = (self.writers.len(), self.lines);
         let open =
             self.writers.entry(name).or_insert(OpenAnnouncements { writer, ..Default::default() });
         let only = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
         let (keyspace, (from, to), value) = match operation {
-            Operation::Put(it) => {
+            Operation::Put(it, _) => {
                 (it.keyspace, only(it.key), Some(ValueDigest::new(&it.value, it.attributes)))
             }
             Operation::Delete(keyspace, key) => (keyspace, only(key), None),
@@ -266,7 +266,10 @@ impl Transcript {
                 let batch = &open.indexes[open.committed..];
                 batch.iter().for_each(|index| self.operations[*index].batch = line);
                 open.committed = open.indexes.len();
-                return;
+                return Ok(());
+            }
+            Operation::Append(..) | Operation::Increment(..) | Operation::Expect(..) => {
+                return Err("only put, del, del_range and commit say what is written".to_owned());
             }
         };
         let (keyspace, writer) = (keyspace.as_deref(), open.writer);
@@ -283,6 +286,7 @@ impl Transcript {
             batch: line,
             confirmed: UNCONFIRMED,
         });
+        Ok(())
     }
 
     /// Holds what is there `after` the life against its lines, and against what was there `before`.

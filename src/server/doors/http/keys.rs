@@ -1,40 +1,29 @@
-//! `/v1/keys` and `/v1/batch`.
+//! `/v1/keys/KEY` and `/v1/batch`.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::sync::Arc;
 
 use http_body_util::BodyExt;
-use http_body_util::channel::Sender;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
-    CONTENT_RANGE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
+    CONTENT_RANGE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH, LOCATION,
 };
 use hyper::{Method, Request, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::answers::{HttpPage, HttpRefusal, empty, object, streamed, text};
-use super::{Answer, Asker, HttpClient, Introduced, Query, accepted, find, keyspace_in, query_of};
-use crate::format::ranges;
-use crate::server::caller::{AnswerHead, commands_of, write_request, write_word};
-use crate::server::dataset::{PAIR_SIZE, STRING_SIZE_MAX};
-use crate::server::doors::{DoorState, SHARES, SILENCE_MAX};
-use crate::text::json::line;
-use crate::text::operation::parse_known_operation;
-use crate::text::{ByteString, fields, parse_duration};
+use super::answers::{HttpPage, HttpRefusal, empty, object, text};
+use super::{Answer, Asker, HttpClient, Query, accepted, duration_in, find, keyspace_in, query_of};
+use crate::server::batch::{QueuedBatch, commands_of};
+use crate::server::caller::{AnswerHead, write_request, write_word};
+use crate::server::dataset::STRING_SIZE_MAX;
+use crate::server::doors::{SHARES, SILENCE_MAX};
+use crate::text::operation::{BatchEnd, Conditions, OperationResult, parse_operation};
+use crate::text::{ByteString, fields};
 
 /// The largest body without a `Content-Length`, and the largest batch.
 const BODY_SIZE_MAX: usize = 32 << 20;
-
-/// The default number of pairs per page, and the size in bytes at which a page ends.
-const PAGE_LIMIT: &[u8] = b"1000";
-const PAGE_SIZE: usize = 4 << 20;
-
-/// Bytes of a page's lines that are sent together.
-const LINES_SIZE: usize = 64 << 10;
 
 /// Bytes of a batch to send before reading the replies.
 const PIECE_SIZE: usize = 32 << 10;
@@ -61,6 +50,11 @@ fn holds(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
 
 fn is_conditional(headers: &HeaderMap) -> bool {
     headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)
+}
+
+fn check_unconditional(headers: &HeaderMap) -> Result<(), HttpRefusal> {
+    let what = "If-Match and If-None-Match are for single keys; a batch has {\"op\":\"expect\"}";
+    if is_conditional(headers) { Err(HttpRefusal::wrong(what.to_owned())) } else { Ok(()) }
 }
 
 fn unmet() -> HttpRefusal {
@@ -94,51 +88,18 @@ impl HttpClient<'_> {
         request: &mut Request<Incoming>,
         key: &[u8],
     ) -> Result<HttpPage, HttpRefusal> {
-        if !matches!(*request.method(), Method::GET | Method::HEAD | Method::PUT | Method::DELETE) {
-            return Err(HttpRefusal::Method("GET, HEAD, PUT, DELETE"));
-        }
-        let is_put = request.method() == Method::PUT;
-        let query = query_of(request, if is_put { &["in", "ttl"] } else { &["in"] })?;
+        let query = match *request.method() {
+            Method::PUT | Method::POST => query_of(request, &["in", "ttl"])?,
+            Method::GET | Method::HEAD | Method::DELETE => query_of(request, &["in"])?,
+            _ => return Err(HttpRefusal::Method("GET, HEAD, PUT, DELETE, POST")),
+        };
         let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
         let page = match *request.method() {
             Method::GET | Method::HEAD => self.get(&mut at.asker, request.headers(), key).await?,
+            Method::POST => self.append(&mut at.asker, request, (key, &query)).await?,
             _ => self.write(&mut at.asker, request, (key, &query)).await?,
         };
         self.keep(at).await;
-        Ok(page)
-    }
-
-    /// `GET /v1/keys`: a page of pairs, and where the next one begins.
-    pub(super) async fn range(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
-        let query =
-            query_of(request, &["from", "to", "prefix", "limit", "reverse", "keys_only", "in"])?;
-        let is_set = |name| find(&query, name).is_some_and(|it| it != b"false" && it != b"0");
-        let (is_reversed, has_values) = (is_set("reverse"), !is_set("keys_only"));
-        let prefix = find(&query, "prefix").unwrap_or_default();
-        let end = ranges::after_prefix(prefix).unwrap_or_default();
-        let from = find(&query, "from").unwrap_or_default().max(prefix);
-        let to = find(&query, "to").into_iter().chain([&end[..]]).filter(|it| !it.is_empty()).min();
-        let limit = find(&query, "limit").unwrap_or(PAGE_LIMIT);
-        let size = PAGE_SIZE.to_string();
-        let mut words =
-            vec![b"RANGE", from, to.unwrap_or_default(), b"LIMIT", limit, b"SIZE", size.as_bytes()];
-        words.extend(is_reversed.then_some(&b"REV"[..]));
-        words.extend((!has_values).then_some(&b"KEYSONLY"[..]));
-        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
-        let mut asked = Vec::new();
-        write_request(&mut asked, &words);
-        at.asker.send(&asked).await?;
-        let count = match at.asker.head().await? {
-            AnswerHead::List(count) => count,
-            AnswerHead::Whole(answer) => return Err(answer.into()),
-            AnswerHead::Bytes(_) => return Err(HttpRefusal::from(Answer::List(None))),
-        };
-        let pairs = if has_values { count / 2 } else { count };
-        let limit = str::from_utf8(limit).ok().and_then(|it| it.parse().ok()).unwrap_or(0);
-        let (out, page) = streamed("application/x-ndjson");
-        let state = Arc::clone(self.state);
-        let lines = RangeLines { state, pairs, has_values, is_reversed, limit, query };
-        tokio::spawn(lines.write(at, out));
         Ok(page)
     }
 
@@ -148,22 +109,22 @@ impl HttpClient<'_> {
         request: &mut Request<Incoming>,
     ) -> Result<HttpPage, HttpRefusal> {
         let query = query_of(request, &["in"])?;
-        if is_conditional(request.headers()) {
-            let what = "a batch has no conditions; If-Match and If-None-Match are for single keys";
-            return Err(HttpRefusal::wrong(what.to_owned()));
-        }
+        check_unconditional(request.headers())?;
         let keyspace = keyspace_in(&query).to_vec();
         let mut at = self.introduce(request.headers(), Some(&keyspace)).await?;
         let (body, _held) = self.collected(request).await?;
-        let mut pieces = vec![BatchPiece::default()];
         let (mut count, mut current) = (0, keyspace.clone());
         let mut others = BTreeSet::new();
+        let (mut queued, mut conditions) = (QueuedBatch::default(), Conditions::default());
+        let mut pieces = vec![BatchPiece::default()];
+        pieces[0].add(queued.note(0, &["ATOMIC"]));
         for (number, text) in (1..).zip(body.split(|byte| *byte == b'\n')) {
             if text.trim_ascii().is_empty() {
                 continue;
             }
             let wrong = |why| HttpRefusal::wrong(format!("line {number}: {why}"));
-            let operation = parse_known_operation(text).map_err(wrong)?;
+            let operation = parse_operation(text).map_err(wrong)?;
+            conditions.note(number, &operation).map_err(wrong)?;
             let (named, words) = commands_of(operation).map_err(wrong)?;
             let wanted = named.map_or_else(|| keyspace.clone(), String::into_bytes);
             if pieces.last().is_some_and(|piece| piece.requests.len() > PIECE_SIZE) {
@@ -171,11 +132,11 @@ impl HttpClient<'_> {
             }
             let piece = pieces.last_mut().expect("there is one from the beginning");
             if wanted != current {
-                piece.add(&[b"KEYSPACE", &wanted[..]]);
+                piece.add(queued.note(number, &[b"KEYSPACE", &wanted[..]]));
                 others.insert(wanted.clone());
                 current = wanted;
             }
-            piece.add(&words);
+            piece.add(queued.note(number, &words));
             count += 1;
         }
         // Within the transaction, an invalid keyspace would be noticed too late.
@@ -190,10 +151,43 @@ impl HttpClient<'_> {
                 accepted(at.asker.answer().await?)?;
             }
         }
-        execute(&mut at.asker).await?;
-        at.keyspace = Some(current);
+        let end = queued.end(at.asker.ask(&["EXEC"]).await.map_err(HttpRefusal::unknown)?)?;
+        // If it was undone, it may have ended in any of its keyspaces.
+        at.keyspace = Some(current).filter(|_| others.is_empty());
         self.keep(at).await;
-        Ok(object(StatusCode::OK, &fields!("summary", operations: count, complete: true)))
+        match end {
+            BatchEnd::Written(results) => {
+                let results: Vec<_> = results.iter().map(OperationResult::fields).collect();
+                let results = Some(results).filter(|it| !it.is_empty());
+                let end = fields!("summary", operations: count, results, complete: true);
+                Ok(object(StatusCode::OK, &end))
+            }
+            BatchEnd::Unmet(line) => {
+                let error =
+                    format!("line {line}: the condition does not hold; nothing was written");
+                let end = fields!("error", error, line, key: ByteString(conditions.key(line)));
+                Ok(object(StatusCode::PRECONDITION_FAILED, &end))
+            }
+            BatchEnd::Refused(line, why) => Err(HttpRefusal::wrong(format!("line {line}: {why}"))),
+        }
+    }
+
+    /// `POST`: stores the body under the next key of a log.
+    async fn append(
+        &self,
+        asker: &mut Asker,
+        request: &mut Request<Incoming>,
+        (prefix, query): (&[u8], &Query),
+    ) -> Result<HttpPage, HttpRefusal> {
+        check_unconditional(request.headers())?;
+        let (answer, tag) = self.put(asker, request, (prefix, query), false, false).await?;
+        let Answer::Bytes(Some(key)) = answer else { return Err(answer.into()) };
+        let mut page = object(StatusCode::CREATED, &fields!("result", key: ByteString(&key)));
+        let encoded = |bytes| percent_encode(bytes, NON_ALPHANUMERIC);
+        let keyspace = find(query, "in").map(|name| format!("?in={}", encoded(name)));
+        let place = format!("/v1/keys/{}{}", encoded(&key), keyspace.unwrap_or_default());
+        page.headers_mut().extend(HeaderValue::from_str(&place).map(|place| (LOCATION, place)));
+        Ok(tagged(page, &tag))
     }
 
     async fn get(
@@ -263,7 +257,7 @@ impl HttpClient<'_> {
             accepted(asker.ask(&["MULTI"]).await?)?;
         }
         let tag = if request.method() == Method::PUT {
-            Some(self.put(asker, request, (key, query), has_conditions, must_exist).await?)
+            Some(self.put(asker, request, (key, query), has_conditions, must_exist).await?.1)
         } else {
             let deleted = accepted(asker.ask(&[b"DEL", key]).await.map_err(HttpRefusal::unknown)?)?;
             if must_exist && deleted == Answer::Number(0) {
@@ -282,7 +276,7 @@ impl HttpClient<'_> {
         })
     }
 
-    /// Stores a body, streaming it if its length is known, and returns its entity tag. `is_queued` if only `EXEC` will store it.
+    /// Stores a body, streaming it if its length is known, and returns the reply and its entity tag. `is_queued` if only `EXEC` will store it.
     async fn put(
         &self,
         asker: &mut Asker,
@@ -290,18 +284,17 @@ impl HttpClient<'_> {
         (key, query): (&[u8], &Query),
         is_queued: bool,
         must_exist: bool,
-    ) -> Result<String, HttpRefusal> {
-        let ttl =
-            find(query, "ttl").map(|it| parse_duration(&String::from_utf8_lossy(it))).transpose();
-        let ttl = ttl.map_err(|why| HttpRefusal::wrong(format!("ttl: {why}")))?;
+    ) -> Result<(Answer, String), HttpRefusal> {
+        let ttl = duration_in(query, "ttl")?;
         if ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
             return Err(HttpRefusal::wrong("ttl: a value cannot expire at once".to_owned()));
         }
         let ms = ttl.map(|ttl| ttl.as_millis().min(i64::MAX as u128 / 2).to_string());
+        let command = if request.method() == Method::POST { "LOGADD" } else { "SET" };
         let begin = |size: u64| {
             let words = 3 + 2 * usize::from(ms.is_some()) + usize::from(must_exist);
             let mut begin = format!("*{words}\r\n").into_bytes();
-            write_word(&mut begin, b"SET");
+            write_word(&mut begin, command.as_bytes());
             write_word(&mut begin, key);
             begin.extend_from_slice(format!("${size}\r\n").as_bytes());
             begin
@@ -335,7 +328,7 @@ impl HttpClient<'_> {
         let lost = if is_queued { HttpRefusal::from } else { HttpRefusal::unknown };
         match accepted(asker.answer().await.map_err(lost)?)? {
             Answer::Bytes(None) => Err(unmet()),
-            _ => Ok(tag_of(hash.digest128())),
+            answer => Ok((answer, tag_of(hash.digest128()))),
         }
     }
 
@@ -376,9 +369,9 @@ fn too_large(size_max: usize) -> HttpRefusal {
 }
 
 /// A value being sent to a client that may be slow, and what is dropped when it has left.
-struct HeldValue<T> {
-    value: Vec<u8>,
-    _held: T,
+pub(super) struct HeldValue<T> {
+    pub(super) value: Vec<u8>,
+    pub(super) _held: T,
 }
 
 impl<T> AsRef<[u8]> for HeldValue<T> {
@@ -407,84 +400,4 @@ async fn next_piece(body: &mut Incoming) -> Result<Option<Bytes>, HttpRefusal> {
     let frame = frame.map_err(|_| HttpRefusal::wrong("the body did not arrive".to_owned()))?;
     let frame = frame.transpose().map_err(|error| HttpRefusal::wrong(error.to_string()))?;
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
-}
-
-/// A page of a range while it is sent.
-struct RangeLines {
-    state: Arc<DoorState>,
-    pairs: usize,
-    has_values: bool,
-    is_reversed: bool,
-    /// How many pairs were requested.
-    limit: usize,
-    query: Query,
-}
-
-impl RangeLines {
-    async fn write(self, mut at: Introduced, mut out: Sender<Bytes, io::Error>) {
-        if let Err(error) = self.write_lines(&mut at.asker, &mut out).await {
-            out.abort(error);
-        }
-    }
-
-    async fn write_lines(
-        self,
-        asker: &mut Asker,
-        out: &mut Sender<Bytes, io::Error>,
-    ) -> io::Result<()> {
-        let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-        let (mut last, mut size, mut lines) = (Vec::new(), 0, Vec::new());
-        for _ in 0..self.pairs {
-            let key_size = next_size(asker).await?;
-            last = asker.bytes(key_size).await?;
-            let (mut value, mut held) = (None, None);
-            if self.has_values {
-                let value_size = next_size(asker).await?;
-                if value_size > LINES_SIZE {
-                    held = Some(self.state.hold(value_size).await.ok_or(io::ErrorKind::TimedOut)?);
-                }
-                value = Some(asker.bytes(value_size).await?);
-            }
-            size += last.len() + value.as_ref().map_or(0, Vec::len) + PAIR_SIZE;
-            lines.extend(line(
-                &fields!("entry", key: ByteString(&last), value: value.as_deref().map(ByteString)),
-            ));
-            drop(value);
-            if lines.len() > LINES_SIZE {
-                let piece = HeldValue { value: std::mem::take(&mut lines), _held: held };
-                out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
-            }
-        }
-        let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
-        let next = has_more.then(|| self.next_address(last));
-        let end = fields!("summary", records: self.pairs, next: next, complete: true);
-        lines.extend(line(&end));
-        // The channel can lose its last piece if the sender is dropped before that was taken.
-        let (held, taken) = oneshot::channel::<()>();
-        let piece = HeldValue { value: lines, _held: held };
-        out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
-        let _ = timeout(SILENCE_MAX, taken).await;
-        Ok(())
-    }
-
-    /// The same request for the pairs after a key.
-    fn next_address(&self, mut last: Vec<u8>) -> String {
-        let moved = if self.is_reversed { "to" } else { "from" };
-        if !self.is_reversed {
-            last.push(0);
-        }
-        let kept = self.query.iter().filter(|(name, _)| name != moved);
-        let pairs = kept.map(|(name, value)| (&**name, &value[..])).chain([(moved, &last[..])]);
-        let pairs = pairs
-            .map(|(name, value)| format!("{name}={}", percent_encode(value, NON_ALPHANUMERIC)));
-        format!("/v1/keys?{}", pairs.collect::<Vec<_>>().join("&"))
-    }
-}
-
-/// The size of the string that comes next.
-async fn next_size(asker: &mut Asker) -> io::Result<usize> {
-    match asker.head().await? {
-        AnswerHead::Bytes(size) => Ok(size),
-        _ => Err(io::ErrorKind::InvalidData.into()),
-    }
 }

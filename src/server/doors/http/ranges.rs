@@ -1,0 +1,219 @@
+//! `GET /v1/keys`: ranges in pages, their sizes, and waiting for a key.
+
+use std::io;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::channel::Sender;
+use hyper::body::{Bytes, Incoming};
+use hyper::{Request, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use tokio::sync::oneshot;
+use tokio::task::block_in_place;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::answers::{HttpPage, HttpRefusal, object, streamed};
+use super::keys::HeldValue;
+use super::{
+    Answer, Asker, HttpClient, Introduced, Query, duration_in, find, keyspace_in, query_of,
+};
+use crate::format::ranges;
+use crate::server::caller::{AnswerHead, write_request};
+use crate::server::dataset::PAIR_SIZE;
+use crate::server::doors::{DoorState, SILENCE_MAX};
+use crate::text::json::line;
+use crate::text::{ByteString, fields};
+use crate::{Db, Error};
+
+/// The default number of pairs per page, and the size in bytes at which a page ends.
+const PAGE_LIMIT: &[u8] = b"1000";
+const PAGE_SIZE: usize = 4 << 20;
+
+/// Bytes of a page's lines that are sent together.
+const LINES_SIZE: usize = 64 << 10;
+
+/// How many of the waiting clients may look for their keys in a millisecond, however many writes wake them.
+const LOOKS_PER_MS: usize = 32;
+
+/// The pause before asking again for a key that this server has, but its cluster's leader not yet, or no longer.
+const LAG: Duration = Duration::from_millis(10);
+
+impl HttpClient<'_> {
+    /// `GET /v1/keys`: a page of pairs, and where the next one begins.
+    pub(super) async fn range(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
+        let known = [
+            "from",
+            "after",
+            "to",
+            "prefix",
+            "limit",
+            "reverse",
+            "keys_only",
+            "count",
+            "wait",
+            "in",
+        ];
+        let query = query_of(request, &known)?;
+        let given = |name| find(&query, name).unwrap_or_default();
+        let is_set = |name| find(&query, name).is_some_and(|it| it != b"false" && it != b"0");
+        let (is_reversed, has_values) = (is_set("reverse"), !is_set("keys_only"));
+        let after = find(&query, "after").map(|key| [key, b"\0"].concat()).unwrap_or_default();
+        let from = given("from").max(&after);
+        let (from, to) = ranges::within_prefix(from, given("to"), given("prefix"));
+        let limit = find(&query, "limit").or((!is_set("count")).then_some(PAGE_LIMIT));
+        let size = PAGE_SIZE.to_string();
+        let mut words = vec![b"RANGE", from, &to, b"SIZE", size.as_bytes()];
+        words.extend(limit.into_iter().flat_map(|limit| [b"LIMIT", limit]));
+        words.extend(is_reversed.then_some(&b"REV"[..]));
+        words.extend((!has_values).then_some(&b"KEYSONLY"[..]));
+        words.extend(is_set("count").then_some(&b"COUNT"[..]));
+        let mut asked = Vec::new();
+        write_request(&mut asked, &words);
+        // A client that has left is not noticed meanwhile, so there is a limit.
+        let until = duration_in(&query, "wait")?.map(|wait| Instant::now() + wait.min(SILENCE_MAX));
+        let mut has_looked = false;
+        let (at, count) = loop {
+            // Each time: the user may have lost its rights, or the cluster its leader.
+            let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
+            at.asker.send(&asked).await?;
+            let (count, is_count) = match at.asker.head().await? {
+                AnswerHead::List(count) => (count, false),
+                AnswerHead::Whole(Answer::Number(count)) => (count as usize, true),
+                AnswerHead::Whole(answer) => return Err(answer.into()),
+                AnswerHead::Bytes(_) => return Err(HttpRefusal::from(Answer::List(None))),
+            };
+            if let Some(until) = until.filter(|_| count == 0)
+                && self.gets_key(keyspace_in(&query), (from, &to), until).await
+            {
+                if std::mem::replace(&mut has_looked, true) {
+                    sleep(LAG).await;
+                }
+                self.keep(at).await;
+            } else if is_count {
+                self.keep(at).await;
+                let end = fields!("summary", records: count, complete: true);
+                return Ok(object(StatusCode::OK, &end));
+            } else {
+                break (at, count);
+            }
+        };
+        let pairs = if has_values { count / 2 } else { count };
+        let limit = limit.and_then(|it| str::from_utf8(it).ok()?.parse().ok()).unwrap_or(0);
+        let (out, page) = streamed("application/x-ndjson");
+        let state = Arc::clone(self.state);
+        let lines = RangeLines { state, pairs, has_values, is_reversed, limit, query };
+        tokio::spawn(lines.write(at, out));
+        Ok(page)
+    }
+
+    /// Waits until this server's store has a key in a range, or cannot tell, and returns whether that was in time. The event loop
+    /// hears nothing of it.
+    async fn gets_key(&self, keyspace: &[u8], (from, to): (&[u8], &[u8]), until: Instant) -> bool {
+        let first = |db: &Db| {
+            let keyspace = db.snapshot().keyspace(&String::from_utf8_lossy(keyspace))?;
+            let end = Bound::Excluded(keyspace.key(to));
+            let to = if to.is_empty() { Bound::Unbounded } else { end };
+            db.range((Bound::Included(keyspace.key(from)), to)).next().transpose()
+        };
+        let has_none = |db: &Db| match Db::from_memory(|| first(db)) {
+            Err(Error::NotInMemory) => matches!(block_in_place(|| first(db)), Ok(None)),
+            found => matches!(found, Ok(None)),
+        };
+        let (waiting, mut end) =
+            (Arc::clone(&self.state.waiting), self.state.is_ending.subscribe());
+        while Instant::now() < until {
+            // In this order, so that no write comes in between.
+            let looked = self.state.server.with(|it| (it.db.next_write(), has_none(&it.db)));
+            let Some((Ok(next), true)) = looked else { return true };
+            tokio::select! {
+                () = next => {}
+                () = sleep_until(until) => break,
+                _ = end.wait_for(|is_ending| *is_ending) => break,
+            }
+            if let pause_ms @ 1.. = Arc::strong_count(&waiting) / LOOKS_PER_MS {
+                sleep(Duration::from_millis(pause_ms as u64)).await;
+            }
+        }
+        false
+    }
+}
+
+/// A page of a range while it is sent.
+struct RangeLines {
+    state: Arc<DoorState>,
+    pairs: usize,
+    has_values: bool,
+    is_reversed: bool,
+    /// How many pairs were requested.
+    limit: usize,
+    query: Query,
+}
+
+impl RangeLines {
+    async fn write(self, mut at: Introduced, mut out: Sender<Bytes, io::Error>) {
+        if let Err(error) = self.write_lines(&mut at.asker, &mut out).await {
+            out.abort(error);
+        }
+    }
+
+    async fn write_lines(
+        self,
+        asker: &mut Asker,
+        out: &mut Sender<Bytes, io::Error>,
+    ) -> io::Result<()> {
+        let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
+        let (mut last, mut size, mut lines) = (Vec::new(), 0, Vec::new());
+        for _ in 0..self.pairs {
+            let key_size = next_size(asker).await?;
+            last = asker.bytes(key_size).await?;
+            let (mut value, mut held) = (None, None);
+            if self.has_values {
+                let value_size = next_size(asker).await?;
+                if value_size > LINES_SIZE {
+                    held = Some(self.state.hold(value_size).await.ok_or(io::ErrorKind::TimedOut)?);
+                }
+                value = Some(asker.bytes(value_size).await?);
+            }
+            size += last.len() + value.as_ref().map_or(0, Vec::len) + PAIR_SIZE;
+            lines.extend(line(
+                &fields!("entry", key: ByteString(&last), value: value.as_deref().map(ByteString)),
+            ));
+            drop(value);
+            if lines.len() > LINES_SIZE {
+                let piece = HeldValue { value: std::mem::take(&mut lines), _held: held };
+                out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
+            }
+        }
+        let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
+        let follows = find(&self.query, "wait").is_some();
+        let next = (has_more || follows).then(|| self.next_address(last));
+        let end = fields!("summary", records: self.pairs, next: next, complete: true);
+        lines.extend(line(&end));
+        // The channel can lose its last piece if the sender is dropped before that was taken.
+        let (held, taken) = oneshot::channel::<()>();
+        let piece = HeldValue { value: lines, _held: held };
+        out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
+        let _ = timeout(SILENCE_MAX, taken).await;
+        Ok(())
+    }
+
+    /// The same request for the pairs after a key.
+    fn next_address(&self, last: Vec<u8>) -> String {
+        let moved = (self.pairs > 0).then_some(if self.is_reversed { "to" } else { "after" });
+        let kept = self.query.iter().map(|(name, value)| (&**name, &value[..]));
+        let kept = kept.filter(|(name, _)| Some(*name) != moved);
+        let pairs = kept.chain(moved.map(|name| (name, &last[..])));
+        let pairs = pairs
+            .map(|(name, value)| format!("{name}={}", percent_encode(value, NON_ALPHANUMERIC)));
+        format!("/v1/keys?{}", pairs.collect::<Vec<_>>().join("&"))
+    }
+}
+
+/// The size of the string that comes next.
+async fn next_size(asker: &mut Asker) -> io::Result<usize> {
+    match asker.head().await? {
+        AnswerHead::Bytes(size) => Ok(size),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}

@@ -1,0 +1,70 @@
+//! What keys cost that have expired.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use beachdb::runtime::Runtime;
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::vfs::sim::SimVfs;
+use beachdb::{Attributes, Db, Durability, Options, Result, Strategy, WriteBatch};
+
+/// A store that merges nothing.
+fn unmerged(runtime: &InlineRuntime) -> Result<Db> {
+    let options =
+        Options::new().vfs(Arc::new(SimVfs::new())).strategy(Strategy::Fifo { size_max: u64::MAX });
+    options.runtime(Arc::new(runtime.clone())).open("sand")
+}
+
+fn fill(db: &Db, keys: impl IntoIterator<Item = u32>, lifetime_ms: Option<u64>) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    let expires_ms = lifetime_ms.map(|lifetime_ms| db.now_ms() + lifetime_ms);
+    for n in keys {
+        batch.put_with(n.to_be_bytes(), [7; 100], Attributes { expires_ms, tag: 0 });
+    }
+    db.write(batch, Durability::Buffered).map(drop)
+}
+
+/// A scan passes over blocks in which everything has expired, however many there are: also if an older table has keys around
+/// them, and if they were renewed from table to table.
+#[test]
+fn a_scan_passes_over_what_has_expired() -> Result<()> {
+    let runtime = InlineRuntime::new(1);
+    let db = unmerged(&runtime)?;
+    fill(&db, [0, 70_000, 200_000], None).and_then(|()| db.flush())?;
+    for step in [2, 3, 5] {
+        fill(&db, (50_001..100_000).step_by(step), Some(1_000)).and_then(|()| db.flush())?;
+    }
+    runtime.sleep_us(2_000_000);
+    let read = || db.stats().reads.blocks_read;
+    let before = read();
+    assert_eq!(db.iter().count(), 3);
+    assert!(read() - before < 40, "{} blocks were read", read() - before);
+    Ok(())
+}
+
+/// Stretches of keys with all kinds of deadlines over each other, in tables and in memory, against a map.
+#[test]
+fn what_is_passed_over_hides_what_is_older_and_nothing_else() -> Result<()> {
+    for seed in 0..30 {
+        let runtime = InlineRuntime::new(seed);
+        let draw = |below: u32| (runtime.random_u64() % u64::from(below)) as u32;
+        let (db, mut model, mut snapshots) = (unmerged(&runtime)?, BTreeMap::new(), Vec::new());
+        for _ in 0..10 {
+            let (first, step) = (draw(1000), [1, 1, 2, 300][draw(4) as usize]);
+            let keys = (first..first + draw(1000)).step_by(step);
+            let lifetime_ms = [None, Some(1_000), Some(1_000), Some(60_000)][draw(4) as usize];
+            model.extend(keys.clone().map(|key| (key, lifetime_ms != Some(1_000))));
+            fill(&db, keys, lifetime_ms)?;
+            // So that a table has several versions of a key.
+            snapshots.push(db.snapshot());
+            if draw(3) > 0 {
+                db.flush()?;
+            }
+        }
+        runtime.sleep_us(2_000_000);
+        let found = db.iter().map(|pair| Ok(pair?.0)).collect::<Result<Vec<_>>>()?;
+        let wanted = model.iter().filter(|(_, is_there)| **is_there);
+        assert!(found.into_iter().eq(wanted.map(|(key, _)| key.to_be_bytes())), "seed {seed}");
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! Logs: the store hands out their keys, and followers wait for them.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::Value;
+
+use super::doors::{HTTP, ask};
+use super::service::beach;
+use super::{Connection, ServerProcess, served, until};
+
+pub(crate) fn entry(number: usize) -> String {
+    format!("log:{number:020}")
+}
+
+/// Appends over HTTP, and returns the key.
+pub(crate) fn append(server: &ServerProcess, query: &str, value: &str) -> Option<String> {
+    let answer = ask(server, &format!("POST /v1/keys/log:{query}"), value);
+    let body: Value = serde_json::from_str(&answer.body).expect("JSON");
+    body["key"].as_str().filter(|_| answer.status == 201).map(str::to_owned)
+}
+
+/// Follows the log until it has this many entries, and returns their keys and values. It asks again if the server says so.
+pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, String)> {
+    let (mut next, mut seen) = ("/v1/keys?prefix=log:&wait=60s".to_owned(), Vec::new());
+    while seen.len() < count {
+        let page = until("a page", || {
+            Some(ask(server, &format!("GET {next}"), "")).filter(|it| it.status != 503)
+        });
+        assert!(
+            page.body.contains("entry"),
+            "nobody woke it after {:?}: {}",
+            seen.last(),
+            page.body
+        );
+        for line in page.body.lines() {
+            let line: Value = serde_json::from_str(line).expect("JSON");
+            let text = |name: &str| line[name].as_str().expect(name).to_owned();
+            match line["t"] == "entry" {
+                true => seen.push((text("key"), text("value"))),
+                false => next = text("next"),
+            }
+        }
+    }
+    seen
+}
+
+/// A figure of `INFO`.
+fn figure(client: &mut Connection, name: &str) -> usize {
+    let all = client.ask(&["INFO", "stats"]);
+    all.lines().find_map(|line| line.strip_prefix(name)?[1..].parse().ok()).expect(name)
+}
+
+/// Eight writers, through both doors: each follower sees every value once, under the key that its writer was told.
+#[test]
+fn followers_miss_no_entry() {
+    let (_home, server) = served(HTTP);
+    let count = AtomicUsize::new(0);
+    let write = |is_http: bool| {
+        let mut client = server.connect();
+        let values = (0..40).map(|_| count.fetch_add(1, Ordering::Relaxed).to_string());
+        let add = |value: String| match is_http {
+            true => (append(&server, "", &value).expect("a key"), value),
+            false => (client.ask(&["LOGADD", "log:", &value])[5..].trim_end().to_owned(), value),
+        };
+        values.map(add).collect::<Vec<_>>()
+    };
+    std::thread::scope(|scope| {
+        let followers = [(); 3].map(|()| scope.spawn(|| follow(&server, 320)));
+        let writers: Vec<_> = (0..8).map(|n| scope.spawn(move || write(n % 2 == 0))).collect();
+        let mut written: Vec<_> = writers.into_iter().flat_map(|it| it.join().unwrap()).collect();
+        written.sort();
+        assert!(written.iter().map(|it| it.0.clone()).eq((1..=320).map(entry)));
+        followers.into_iter().for_each(|it| assert_eq!(it.join().unwrap(), written));
+    });
+}
+
+/// After each way to lose the newest entries, and the server.
+#[test]
+fn no_key_of_a_log_comes_twice() {
+    let (home, mut server) = served(HTTP);
+    let dir = home.path().join("sand");
+    let mut number = 0;
+    let mut add = |server: &ServerProcess, query: &str| {
+        number += 1;
+        assert_eq!(append(server, query, "v"), Some(entry(number)));
+    };
+    // Neighbours that are no entries.
+    server.connect().ask(&["MSET", "log:", "", "log:2026-01-01", "", "log:0000x", "", "log:z", ""]);
+    add(&server, "");
+    for loss in [&["DEL", &entry(1)][..], &["DELRANGE", "log:", "log;"], &["FLUSHALL"]] {
+        server.connect().ask(loss);
+        add(&server, "?ttl=1ms");
+        until("it expires", || {
+            (server.connect().ask(&["KEYS", "log:00000*"]) == "*0\r\n").then_some(())
+        });
+        assert_eq!(beach(&dir, &["compact"]).0, 0);
+        add(&server, "?ttl=1ms");
+        drop(server);
+        server = ServerProcess::start(&dir, HTTP);
+        add(&server, "");
+    }
+    // Each keyspace has its own, and a prefix need not be text.
+    let other = ask(&server, "POST /v1/keys/%FF?in=a+b", "there");
+    assert_eq!(other.header("location"), "/v1/keys/%FF00000000000000000001?in=a%20b");
+    assert_eq!(ask(&server, &format!("GET {}", other.header("location")), "").body, "there");
+    assert_eq!(append(&server, "?in=a+b", &"v".repeat(3 << 20)), Some(entry(1)));
+    assert_eq!(ask(&server, "POST /v1/keys/log:\nIf-None-Match: *", "").status, 400);
+    assert!(server.connect().ask(&["LOGADD", &"k".repeat(65_500), "v"]).contains("longer"));
+    drop(server);
+    // Without a server; and in a store that has the entries only.
+    let (dump, line) = (home.path().join("dump"), home.path().join("line"));
+    std::fs::write(&dump, beach(&dir, &["dump"]).1).expect("a file");
+    std::fs::write(&line, r#"{"op":"append","prefix":"log:","value":"v"}"#).expect("a file");
+    let copy = home.path().join("copy");
+    assert_eq!(beach(&copy, &["load", dump.to_str().expect("text")]).0, 0);
+    for dir in [&dir, &copy] {
+        assert_eq!(beach(dir, &["apply", line.to_str().expect("text")]).1, entry(11) + "\n");
+    }
+}
+
+/// While others write elsewhere, a follower sends the event loop nothing. An entry ends its wait, and so do time and the server's end.
+#[test]
+fn waiting_is_no_polling() {
+    let (_home, mut server) = served(&[HTTP, &["--durability", "none"]].concat());
+    let mut client = server.connect();
+    let ranges = |client: &mut Connection| {
+        let all = client.ask(&["INFO", "commandstats"]);
+        all.split_once("cmdstat_range:calls=").map(|(_, rest)| rest[..2].to_owned())
+    };
+    std::thread::scope(|scope| {
+        let follower = scope.spawn(|| follow(&server, 1));
+        until("it waits", || ranges(&mut client));
+        let before = figure(&mut client, "total_commands_processed");
+        (0..200).for_each(|_| drop(client.ask(&["SET", "elsewhere", "1"])));
+        assert_eq!(figure(&mut client, "total_commands_processed"), before + 201);
+        client.ask(&["LOGADD", "log:", "v"]);
+        assert_eq!(follower.join().unwrap(), [(entry(1), "v".to_owned())]);
+    });
+    let empty =
+        r#"{"t":"summary","records":0,"next":"/v1/keys?prefix=none&wait=1ms","complete":true}"#;
+    assert_eq!(ask(&server, "GET /v1/keys?prefix=none&wait=1ms", "").body.trim_end(), empty);
+    std::thread::scope(|scope| {
+        let follower = scope.spawn(|| ask(&server, "GET /v1/keys?prefix=none&wait=1h", ""));
+        until("it waits", || ranges(&mut client).filter(|calls| calls == "4,"));
+        client.try_ask(&["SHUTDOWN"]);
+        assert!(follower.join().unwrap().body.contains("\"records\":0"));
+    });
+    assert!(server.process.wait().expect("its end").success());
+}

@@ -1,0 +1,126 @@
+//! Ranges that are easy to ask for, and that cost what they return.
+
+use std::path::Path;
+
+use beachdb::{Durability, Options, Strategy, WriteBatch};
+
+use super::doors::{HTTP, ask};
+use super::service::beach;
+use super::{Connection, ServerProcess, served};
+
+#[test]
+fn a_range_is_asked_for_by_prefix_and_counted() {
+    let (home, server) = served(HTTP);
+    let mut client = server.connect();
+    let keys = (0..1500).map(|number| format!("on:{number:04}")).collect::<Vec<_>>();
+    let pairs = keys.iter().map(|key| &**key).chain(["on", "on;"]).flat_map(|key| [key, "v"]);
+    client.ask(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>());
+    for (words, wanted) in [
+        ("RANGE   PREFIX on: COUNT", ":1500\r\n"),
+        ("RANGE on:1490 z COUNT PREFIX on:", ":10\r\n"),
+        ("RANGE a on:0003 PREFIX on: COUNT", ":3\r\n"),
+        ("RANGE x  PREFIX on: COUNT", ":0\r\n"),
+        ("RANGE   COUNT LIMIT 7", ":7\r\n"),
+        ("RANGE   PREFIX on: REV LIMIT 1 KEYSONLY", "*1\r\n$7\r\non:1499\r\n"),
+        ("RANGE   PREFIX", "-ERR syntax error\r\n"),
+        ("DELRANGE a z PREFIXES on:", "-ERR syntax error\r\n"),
+        ("DELRANGE   PREFIX ", "-ERR both ends are empty; FLUSHDB deletes all keys\r\n"),
+        ("DELRANGE x  PREFIX on:", "+OK\r\n"),
+        ("DELRANGE   PREFIX on:00", "+OK\r\n"),
+    ] {
+        assert_eq!(client.ask(&words.split(' ').collect::<Vec<_>>()), wanted, "{words}");
+    }
+    let counted = ask(&server, "GET /v1/keys?prefix=on:&count", "").body;
+    assert_eq!(counted, "{\"t\":\"summary\",\"records\":1400,\"complete\":true}\n");
+    assert_eq!(
+        beach(&home.path().join("sand"), &["scan", "--prefix", "on:", "--count"]).1,
+        "1400\n"
+    );
+}
+
+/// Writes a table.
+fn add_table(dir: &Path, keys: impl Iterator<Item = String>) {
+    let options = Options::new().strategy(Strategy::Fifo { size_max: u64::MAX });
+    let (db, mut batch) = (options.open(dir).expect("a store"), WriteBatch::new());
+    for key in keys {
+        batch.put(key, [7; 100]);
+    }
+    db.write(batch, Durability::Buffered).and_then(|_| db.flush()).expect("written");
+}
+
+/// The blocks of tables that a server has needed so far.
+fn blocks(client: &mut Connection) -> u64 {
+    let figures = client.ask(&["METRICS"]);
+    let lines = figures.lines().filter(|line| line.starts_with("beachdb_block_reads_total"));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+}
+
+/// Three keys among hundreds of blocks.
+#[test]
+fn a_pattern_goes_straight_to_its_literal_beginning() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("sand");
+    add_table(&dir, (0..30_000).map(|n| format!("room:{}:{}", n / 3, n % 3)));
+    let server = ServerProcess::start(&dir, &[]);
+    let mut client = server.connect();
+    let before = blocks(&mut client);
+    let members = "*3\r\n$8\r\nroom:7:0\r\n$8\r\nroom:7:1\r\n$8\r\nroom:7:2\r\n";
+    assert_eq!(client.ask(&["KEYS", "room:7:*"]), members);
+    assert_eq!(
+        client.ask(&["SCAN", "0", "MATCH", "room:7:?"]),
+        format!("*2\r\n$1\r\n0\r\n{members}")
+    );
+    let few = blocks(&mut client) - before;
+    assert_eq!(client.ask(&["KEYS", "*m:7:*"]), members);
+    assert!(few < 10 && blocks(&mut client) - before > 200, "{few}");
+}
+
+/// The report is the same as without a server, and its clients go on.
+#[test]
+fn a_running_server_flushes_and_compacts() {
+    let (home, server) = served(&[]);
+    let (there, here) = (home.path().join("sand"), home.path().join("own"));
+    let mut client = server.connect();
+    for words in [
+        "put a 1",
+        "put b 1",
+        "--in side put a 1",
+        "flush --json",
+        "put a 2",
+        "--in side del a",
+        "--in side compact",
+        "--in nowhere compact",
+        "compact --from z --to a",
+        "del b",
+        "compact --from b",
+        "compact",
+    ] {
+        let words: Vec<_> = words.split(' ').collect();
+        let [there, here] = [&there, &here].map(|dir| beach(dir, &words));
+        // Sizes depend on the times in the tables.
+        let steady = |out: &str| out.lines().filter(|it| !it.contains(" B")).collect::<String>();
+        assert_eq!((there.0, steady(&there.1)), (0, steady(&here.1)), "{words:?}: {}", there.2);
+    }
+    let report = beach(&there, &["compact", "--json"]).1;
+    crate::inspect::schema::assert_valid("compact", &report);
+    assert!(report.contains("\"tables\":1,") && report.contains("\"entries\":2,"), "{report}");
+    assert_eq!(client.ask(&["RANGE", "", ""]), "*2\r\n$1\r\na\r\n$1\r\n2\r\n");
+}
+
+/// One client asks for a sync, on a server that makes none by itself.
+#[test]
+fn a_write_is_synced_on_demand() {
+    let (_home, server) = served(&["--durability", "none"]);
+    let mut client = server.connect();
+    let syncs = |client: &mut Connection| {
+        let figures = client.ask(&["METRICS"]);
+        let line = figures.lines().find(|line| line.contains("sync") && line.contains("_count "));
+        line.and_then(|it| it.rsplit(' ').next()?.parse::<u64>().ok()).expect("a figure")
+    };
+    client.ask(&["SET", "a", "1"]);
+    let before = syncs(&mut client);
+    client.ask(&["SET", "offset", "1"]);
+    assert_eq!(syncs(&mut client), before);
+    assert_eq!(client.ask(&["WAITAOF", "1", "0", "0"]), "*2\r\n:1\r\n:0\r\n");
+    assert_eq!(syncs(&mut client), before + 1);
+}
