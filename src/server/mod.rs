@@ -22,6 +22,8 @@ mod introduction;
 mod large;
 mod local;
 mod log;
+#[allow(dead_code, unused_imports, reason = "until there is EVAL")]
+mod lua;
 mod metrics;
 mod number;
 mod parameters;

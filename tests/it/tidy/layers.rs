@@ -84,6 +84,7 @@ const UNSAFE: &[&str] = &[
     "src/runtime/signals.rs",
     "src/runtime/trace.rs",
     "src/runtime/turns.rs",
+    "src/server/lua/native.rs",
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",

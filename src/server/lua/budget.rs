@@ -1,0 +1,119 @@
+//! How much time and memory the script that runs in an interpreter has left.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use mlua::Lua;
+use parking_lot::Mutex;
+
+/// The clock is read after this many steps; a step is about what it takes to look at a byte.
+const STEPS_UNCHECKED_MAX: usize = 1 << 14;
+
+/// The limits of one interpreter. Once one is reached, every check fails until the next start: `pcall` cannot hide it.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    deadline: Mutex<Result<Instant, Exhausted>>,
+    steps: AtomicUsize,
+    memory_max: usize,
+    /// Bytes in all [`LuaBuffer`]s, of which Lua does not know.
+    buffered: AtomicUsize,
+}
+
+/// Why a script must end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Exhausted {
+    #[error("the script has taken too long")]
+    Time,
+    #[error("not enough memory")]
+    Memory,
+    #[error("the script was stopped")]
+    Stopped,
+}
+
+#[allow(clippy::disallowed_methods, reason = "a script's time is real time")]
+impl Budget {
+    /// A budget without time, for an interpreter whose own limit of memory is `memory_max` too.
+    pub(crate) fn new(memory_max: usize) -> Budget {
+        let deadline = Mutex::new(Err(Exhausted::Time));
+        Budget { deadline, steps: 0.into(), memory_max, buffered: 0.into() }
+    }
+
+    /// Begins anew, for the next script.
+    pub(crate) fn start(&self, time: Duration) {
+        *self.deadline.lock() = Ok(Instant::now() + time);
+    }
+
+    /// Makes the script end, from any thread. The first reason counts.
+    pub(crate) fn exhaust(&self, why: Exhausted) -> Exhausted {
+        let mut deadline = self.deadline.lock();
+        let first = deadline.err().unwrap_or(why);
+        *deadline = Err(first);
+        first
+    }
+
+    /// Why the script had to end, if it had to; this does not read the clock.
+    pub(crate) fn exhausted(&self) -> Option<Exhausted> {
+        self.deadline.lock().err()
+    }
+
+    /// Whether the script may go on.
+    pub(crate) fn check(&self) -> Result<(), Exhausted> {
+        let deadline = (*self.deadline.lock())?;
+        if Instant::now() < deadline { Ok(()) } else { Err(self.exhaust(Exhausted::Time)) }
+    }
+
+    /// Counts work, and checks now and then: cheap enough for inner loops.
+    #[inline]
+    pub(crate) fn spend(&self, steps: usize) -> Result<(), Exhausted> {
+        let steps = self.steps.load(Relaxed).saturating_add(steps);
+        if steps > STEPS_UNCHECKED_MAX {
+            self.check()?;
+        }
+        self.steps.store(if steps > STEPS_UNCHECKED_MAX { 0 } else { steps }, Relaxed);
+        Ok(())
+    }
+
+    /// An empty buffer that counts as memory of the script in `lua`.
+    pub(crate) fn buffer<'a>(&'a self, lua: &'a Lua) -> LuaBuffer<'a> {
+        LuaBuffer { bytes: Vec::new(), lua, budget: self }
+    }
+}
+
+/// Bytes on their way to become a Lua string.
+pub(crate) struct LuaBuffer<'a> {
+    bytes: Vec<u8>,
+    lua: &'a Lua,
+    budget: &'a Budget,
+}
+
+impl LuaBuffer<'_> {
+    pub(crate) fn push(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Exhausted> {
+        let (bytes, budget, had) = (bytes.as_ref(), self.budget, self.bytes.capacity());
+        budget.spend(1 + bytes.len())?;
+        if bytes.len() > had - self.bytes.len() {
+            let more = bytes.len().max(had / 4).max(64);
+            if self.lua.used_memory() + budget.buffered.load(Relaxed) + more > budget.memory_max {
+                return Err(budget.exhaust(Exhausted::Memory));
+            }
+            self.bytes.reserve_exact(more);
+            budget.buffered.fetch_add(self.bytes.capacity() - had, Relaxed);
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+impl std::ops::Deref for LuaBuffer<'_> {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for LuaBuffer<'_> {
+    fn drop(&mut self) {
+        self.budget.buffered.fetch_sub(self.bytes.capacity(), Relaxed);
+    }
+}
