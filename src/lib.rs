@@ -67,7 +67,7 @@ pub use engine::{
     Action, Cause, Checkpoint, Clock, Cursor, Db, DroppedTail, Durability, Event, IngestWriter,
     Iter, LevelStats, Listener, MemoryStats, Options, ReadStats, Recovery, Snapshot, StallStats,
     Stats, Strategy, SyncTimes, TableBuilder, Trace, TraceBlock, TraceOutcome, TracePlace,
-    TraceStep, Transaction, Value,
+    TraceStep, Transaction, UndoMark, Value,
 };
 pub use error::{Corruption, Error, Result};
 pub use format::FORMAT_VERSION;

@@ -39,4 +39,4 @@ pub use stats::{
 };
 pub use write::ingest::{IngestWriter, TableBuilder};
 pub use write::queue::Durability;
-pub use write::transaction::Transaction;
+pub use write::transaction::{Transaction, UndoMark};

@@ -64,6 +64,14 @@ pub struct WriteBatch {
     refused: Option<String>,
 }
 
+/// A place between two operations of a batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BatchPlace {
+    /// The operations before it, and their bytes.
+    pub(crate) count: u32,
+    size: usize,
+}
+
 /// One operation of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op<'a> {
@@ -254,9 +262,37 @@ impl WriteBatch {
 
     /// The operations, in the order in which they were added.
     pub fn ops(&self) -> impl Iterator<Item = Op<'_>> {
-        // The bytes were encoded or checked here, so they decode without an error.
-        Decoder { cursor: ByteReader::new(&self.bytes[BATCH_HEADER_SIZE..]), left: self.count }
-            .flatten()
+        self.between(BatchPlace::default(), self.count).flatten()
+    }
+
+    /// The place after the last operation.
+    pub(crate) fn end(&self) -> BatchPlace {
+        BatchPlace { count: self.count, size: self.bytes.len() - BATCH_HEADER_SIZE }
+    }
+
+    /// The operations from a place on, among the first `count`. They were encoded or checked here, so none is an error.
+    pub(crate) fn between(&self, from: BatchPlace, count: u32) -> Decoder<'_> {
+        let cursor = ByteReader::new(&self.bytes[BATCH_HEADER_SIZE + from.size..]);
+        Decoder { cursor, left: count - from.count }
+    }
+
+    /// Keeps the first `count` operations; it looks for their end from an earlier place.
+    pub(crate) fn truncate(&mut self, earlier: BatchPlace, count: u32) {
+        let mut ops = self.between(earlier, count);
+        ops.by_ref().take((count - earlier.count) as usize).for_each(drop);
+        self.bytes.truncate(BATCH_HEADER_SIZE + earlier.size + ops.cursor.position());
+        self.bytes[1..BATCH_HEADER_SIZE].copy_from_slice(&count.to_le_bytes());
+        self.count = count;
+        self.time_ms = self.time_ms.and_then(|_| self.last_time());
+    }
+
+    /// Forgets the operations that were left out for exceeding a limit.
+    pub(crate) fn pardon(&mut self) {
+        self.refused = None;
+    }
+
+    fn last_time(&self) -> Option<u64> {
+        self.ops().filter(|op| op.key() == TIME_KEY).last().and_then(|op| read_time(op.value()))
     }
 
     /// The first few operations, with their values truncated, for display.
@@ -302,8 +338,7 @@ impl WriteBatch {
     pub fn from_bytes(bytes: &[u8]) -> Result<WriteBatch, String> {
         let count = validate(bytes)?;
         let mut batch = WriteBatch { bytes: bytes.to_vec(), count, time_ms: None, refused: None };
-        let times = batch.ops().filter(|op| op.key() == TIME_KEY);
-        batch.time_ms = times.last().and_then(|op| read_time(op.value()));
+        batch.time_ms = batch.last_time();
         Ok(batch)
     }
 

@@ -248,6 +248,8 @@ pub(crate) struct ClientSession {
     pub(crate) claim: MemoryClaim,
     /// It is not disconnected for the memory that it takes.
     pub(crate) stays: bool,
+    /// `SCRIPT KILL` has hit its next request, which may have been only a rehearsal.
+    pub(crate) is_script_killed: bool,
     pub(crate) last: Option<CalledCommand>,
     pub(crate) facts: Arc<Mutex<ClientFacts>>,
 }
@@ -278,20 +280,23 @@ impl ClientSession {
         }
     }
 
-    /// Stops watching all keys, and returns whether any has changed.
-    pub(crate) fn unwatch(&mut self, server: &ServerState, now_ms: u64) -> bool {
-        let mut has_changed = false;
+    /// Whether a key that it watches has changed or expired.
+    pub(crate) fn sees_change(&self, server: &ServerState) -> bool {
+        self.watched.iter().any(|(key, watched)| {
+            server.watches.has_changed(key, watched)
+                || watched.expires_ms.is_some_and(|at| at <= server.now_ms())
+        })
+    }
+
+    /// Stops watching all keys.
+    pub(crate) fn unwatch(&mut self, server: &ServerState) {
         self.watched_size = 0;
-        for (key, watched) in std::mem::take(&mut self.watched) {
-            has_changed |= server.watches.release(&key, &watched);
-            has_changed |= watched.expires_ms.is_some_and(|at| at <= now_ms);
-        }
-        has_changed
+        std::mem::take(&mut self.watched).keys().for_each(|key| server.watches.release(key));
     }
 
     /// Begins anew, as after connecting.
     pub(crate) fn reset(&mut self, server: &ServerState) {
-        self.unwatch(server, 0);
+        self.unwatch(server);
         if self.is_monitor {
             server.monitors.fetch_sub(1, std::sync::atomic::Ordering::AcqRel);
         }
@@ -319,7 +324,7 @@ pub(crate) struct Client {
     pub(crate) answered_size: usize,
     /// How many times in a row its next request had to wait for the disk.
     pub(crate) cold_tries: u32,
-    /// Its next request was too large for a transaction that holds others up.
+    /// Its next request was too large or too slow for a transaction that holds others up.
     pub(crate) writes_much: bool,
     /// Since when it waits for a reply, and the commands answered since, in runs of the same command.
     pub(crate) since_us: Option<u64>,

@@ -6,11 +6,14 @@ use parking_lot::Mutex;
 
 use super::client::Client;
 use super::dataset::Dataset;
-use super::dispatch::{Pause, answer};
+use super::dispatch::{COLD_TRIES_MAX, Pause, answer};
 use super::state::{Databases, ServerState};
 use crate::cluster::CommitFailure;
 use crate::runtime::Runtime;
 use crate::{Error, Result, Transaction};
+
+/// A group in which scripts have run ends after this many microseconds.
+const SCRIPTS_US_MAX: u64 = 50_000;
 
 /// Clients that commit together: their connections, and why each paused.
 pub(crate) type CommitGroup = Vec<(usize, Box<Client>, Pause)>;
@@ -53,10 +56,16 @@ pub(crate) fn run_group(
             let mut group = group.lock();
             let mut data = Dataset::within(&state, tx).shared_by(group.len());
             data.is_hurried = is_hurried;
+            let mut is_late = false;
             for (_, client, pause) in group.iter_mut() {
                 // Its blocks were evicted again, time after time: this time it waits for them.
-                data.is_patient = client.cold_tries >= 3;
-                *pause = answer(client, &mut data);
+                data.is_patient = client.cold_tries >= COLD_TRIES_MAX;
+                data.is_rehearsed = client.cold_tries > 0;
+                *pause = if is_late { Pause::Turn } else { answer(client, &mut data) };
+                // Those who have written are answered before the next script runs.
+                is_late |= !is_hurried
+                    && data.scripts_began_us.is_some()
+                    && state.runtime.monotonic_us() > began_us + SCRIPTS_US_MAX;
             }
             let has_written = data.written_size > 0;
             let (databases, ended_us) = (data.databases, state.runtime.monotonic_us());

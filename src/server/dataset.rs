@@ -1,13 +1,16 @@
 //! The keys as commands see them: in a transaction, or read-only outside one.
 
+mod undo;
+
 use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use undo::Effects;
+
 use super::large::MemoryClaim;
-use super::state::{self, DATABASES, Databases, ServerState, count};
-use crate::cluster::Replica;
+use super::state::{self, DATABASES, Databases, ServerState};
 use crate::format::keyspace::Key;
 use crate::live::traced;
 use crate::{
@@ -43,7 +46,7 @@ pub(crate) const KEYS_AHEAD: usize = 128;
 pub(crate) const PAIR_SIZE: usize = 32;
 
 /// How much an operation counts beyond its value.
-pub(crate) const OPERATION_SIZE: usize = 64;
+const OPERATION_SIZE: usize = 64;
 
 /// Why a command was not run.
 #[derive(Debug)]
@@ -52,7 +55,7 @@ pub(crate) enum Refusal {
     Error(Cow<'static, str>),
     /// It needs data that is not in memory. Nothing has changed.
     Cold,
-    /// It writes too much for the event loop to wait. Nothing has changed.
+    /// It writes too much or takes too long for those who wait for this thread. Nothing has changed.
     Large,
     /// It checks a password, which takes too long for others to wait. Nothing has changed.
     Login,
@@ -63,6 +66,15 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
+    /// The error for the client, unless the command is to run again.
+    pub(crate) fn into_text(self) -> Result<Cow<'static, str>, Refusal> {
+        match self {
+            Refusal::Error(text) => Ok(text),
+            Refusal::Store(error) => Ok(format!("ERR {error}").into()),
+            Refusal::Cold | Refusal::Large | Refusal::Login | Refusal::Crowded => Err(self),
+        }
+    }
+
     /// An error without a code of its own.
     pub(crate) fn plain(why: String) -> Refusal {
         Refusal::Error(format!("ERR {why}").into())
@@ -87,6 +99,9 @@ pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, Refusal
 pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 
+/// The error for a write that a transaction has no room for.
+pub(crate) const TOO_MUCH: &str = "ERR the transaction writes too much";
+
 /// The keys of all databases.
 #[derive(Debug)]
 pub(crate) struct Dataset<'a> {
@@ -107,6 +122,15 @@ pub(crate) struct Dataset<'a> {
     pub(crate) checks_passwords: bool,
     /// The event loop waits for this transaction, so large values go to another.
     pub(crate) is_hurried: bool,
+    /// The transaction is only there to bring what a request reads into memory.
+    pub(crate) is_rehearsal: bool,
+    /// The request has had such a rehearsal.
+    pub(crate) is_rehearsed: bool,
+    /// When the request's first script began, by the monotonic clock.
+    pub(crate) scripts_began_us: Option<u64>,
+    /// While a script runs, the clock for deadlines stands still.
+    pub(crate) frozen_ms: Option<u64>,
+    effects: Effects,
     pub(crate) databases: Databases,
     /// How much one client may have answered before others get their turn, in bytes of requests and replies.
     pub(crate) turn_size: usize,
@@ -131,6 +155,11 @@ impl<'a> Dataset<'a> {
             returns_values: false,
             checks_passwords: false,
             is_hurried: false,
+            is_rehearsal: false,
+            is_rehearsed: false,
+            scripts_began_us: None,
+            frozen_ms: None,
+            effects: Effects::default(),
             databases,
             turn_size: TURN_SIZE,
             written_size: 0,
@@ -155,6 +184,11 @@ impl<'a> Dataset<'a> {
         self.transaction.is_some()
     }
 
+    /// Whether other clients wait for this thread to read their requests, or their data.
+    pub(crate) fn holds_others_up(&self) -> bool {
+        if self.is_writable() && !self.is_rehearsal { self.is_hurried } else { !self.has_time }
+    }
+
     /// A database's keyspace; none if it has never held a key.
     pub(crate) fn keyspace(&self, database: usize) -> Option<Keyspace> {
         self.databases.known[database]
@@ -166,9 +200,15 @@ impl<'a> Dataset<'a> {
             return Ok(known);
         }
         let name = self.databases.names[database].clone();
-        let made = self.writer().keyspace(&name)?;
+        let made = self.patiently_or_not(|this| this.writer().keyspace(&name))?;
+        self.effects.made(database);
         Arc::make_mut(&mut self.databases.known)[database] = Some(made);
         Ok(made)
+    }
+
+    /// Runs `work`, whose reads fail with [`Error::NotInMemory`] if they need the disk and must not block.
+    pub(crate) fn patiently_or_not<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        if self.is_patient { work(self) } else { Db::from_memory(|| work(self)) }
     }
 
     /// The value of a key, if there is one.
@@ -179,16 +219,17 @@ impl<'a> Dataset<'a> {
         let Some(keyspace) = self.keyspace(database) else { return Ok(None) };
         let key = keyspace.key_ref(key);
         let found = match (&mut self.transaction, self.is_patient) {
-            (Some(transaction), true) => transaction.get(key),
+            (Some(transaction), true) if !self.is_rehearsal => transaction.get(key),
             (Some(transaction), false) => transaction.get_in_memory(key),
-            (None, true) => loop {
+            (_, true) => loop {
                 let (server, moment) = (self.server, &self.moment);
                 let allowed =
                     (self.claim.held() / 2).saturating_sub(self.large_size).max(LARGE_SIZE) as u64;
-                let read = Db::sparing(allowed, || match moment {
-                    Some(moment) => moment.get(key),
-                    None if server.feed.is_watched() => server.get_watched(key),
-                    None => server.db.get(key),
+                let read = Db::sparing(allowed, || match (&mut self.transaction, moment) {
+                    (Some(transaction), _) => transaction.get(key),
+                    (_, Some(moment)) => moment.get(key),
+                    _ if server.feed.is_watched() => server.get_watched(key),
+                    _ => server.db.get(key),
                 });
                 match read {
                     Ok(found) => break found,
@@ -217,7 +258,7 @@ impl<'a> Dataset<'a> {
     /// # Errors
     /// [`Refusal::Crowded`].
     pub(crate) fn count_value(&mut self, size: usize) -> Result<(), Refusal> {
-        if size > LARGE_SIZE && !(self.is_writable() && self.is_patient) {
+        if size > LARGE_SIZE && (self.is_rehearsal || !(self.is_writable() && self.is_patient)) {
             self.claim(size)?;
             self.large_size += size;
         }
@@ -270,10 +311,12 @@ impl<'a> Dataset<'a> {
         attributes: Attributes,
     ) -> Result<(), Refusal> {
         self.check_room(value.len())?;
-        if self.is_hurried && !self.is_patient && value.len() > LARGE_SIZE {
+        if self.is_hurried && value.len() > LARGE_SIZE {
             return Err(Refusal::Large);
         }
-        self.written_size += value.len() + OPERATION_SIZE;
+        self.written_size += key.len() + value.len() + OPERATION_SIZE;
+        // Many rehearsals run at once, and none needs to be right.
+        let value = if self.is_rehearsal && value.len() > LARGE_SIZE { &[] } else { value };
         self.handled_size += value.len() + OPERATION_SIZE;
         let keyspace = self.keyspace_to_fill(database)?;
         self.writer().put_with(keyspace.key_ref(key), value, attributes);
@@ -284,20 +327,20 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// If it has already written too much.
-    pub(crate) fn check_room(&self, size: usize) -> Result<(), Refusal> {
+    fn check_room(&self, size: usize) -> Result<(), Refusal> {
         let most = match self.server.node.get() {
             Some(_) => REPLICATED_SIZE_MAX,
             None => WRITTEN_SIZE_MAX,
         };
         match self.written_size.saturating_add(size) > most {
-            true => refuse("ERR the transaction writes too much"),
+            true => refuse(TOO_MUCH),
             false => Ok(()),
         }
     }
 
     /// Deletes an existing key.
     pub(crate) fn delete(&mut self, database: usize, key: &[u8]) {
-        self.written_size += OPERATION_SIZE;
+        self.written_size += key.len() + OPERATION_SIZE;
         if let Some(keyspace) = self.keyspace(database) {
             self.tell_watchers(database, key);
             self.writer().delete(keyspace.key_ref(key));
@@ -317,10 +360,11 @@ impl<'a> Dataset<'a> {
         for key in self.server.watches.keys(database) {
             let is_in = *key >= *from && (to.is_empty() || *key < *to);
             if is_in && self.get(database, &key)?.is_some() {
-                self.server.watches.touch(database, &key);
+                self.tell_watchers(database, &key);
             }
         }
         let Some(keyspace) = self.keyspace(database) else { return Ok(()) };
+        self.written_size += from.len() + to.len() + OPERATION_SIZE;
         let end = if to.is_empty() { Bound::Unbounded } else { Bound::Excluded(keyspace.key(to)) };
         self.writer().delete_range((Bound::Included(keyspace.key(from)), end));
         Ok(())
@@ -334,14 +378,15 @@ impl<'a> Dataset<'a> {
         for database in [a, b] {
             for key in self.server.watches.keys(database) {
                 if self.get(a, &key)?.is_some() || self.get(b, &key)?.is_some() {
-                    self.server.watches.touch(database, &key);
+                    self.tell_watchers(database, &key);
                 }
             }
         }
         let mut databases = self.databases.clone();
-        databases.swap(self.writer(), a, b)?;
+        self.patiently_or_not(|this| databases.swap(this.writer(), a, b))?;
         self.databases = databases;
-        count(&self.server.swaps, 1);
+        self.written_size += OPERATION_SIZE;
+        self.effects.swapped(a, b);
         Ok(())
     }
 
@@ -366,14 +411,15 @@ impl<'a> Dataset<'a> {
             let from = Bound::Included(keyspace.key(from));
             let end = Bound::Excluded(keyspace.key(to));
             let to = if to.is_empty() { Bound::Unbounded } else { end };
-            match &mut self.transaction {
-                Some(transaction) => transaction.range((from, to)),
-                None => self.server.db.range::<StoredKey, _>((from, to)),
+            match (&mut self.transaction, &self.moment) {
+                (Some(transaction), _) => transaction.range((from, to)),
+                (_, Some(moment)) => moment.range::<StoredKey, _>((from, to)),
+                _ => self.server.db.range::<StoredKey, _>((from, to)),
             }
         });
         let gives_up = Arc::clone(&self.server.gives_up);
         let relied_ms = Arc::clone(&self.server.relied_ms);
-        let now_ms = self.server.node.get().map(Replica::now_ms);
+        let now_ms = self.server.node.get().map(|_| self.now_ms());
         let is_there = move |pair: &Result<(Vec<u8>, Value)>| match (now_ms, pair) {
             (Some(now_ms), Ok((_, value))) => !expired_by(value, now_ms, &relied_ms),
             _ => true,
@@ -393,25 +439,17 @@ impl<'a> Dataset<'a> {
 
     /// The clock for deadlines, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.server.now_ms()
+        self.frozen_ms.unwrap_or_else(|| self.server.now_ms())
     }
 
     /// Whether a value in the store has expired all the same. In a cluster the store goes by the committed time, and a leader
     /// by its clock, which is committed before any client gets the reply.
     fn has_expired(&self, value: &Value) -> bool {
         let node = self.server.node.get().filter(|_| value.attributes().expires_ms.is_some());
-        node.is_some_and(|node| expired_by(value, node.now_ms(), &self.server.relied_ms))
-    }
-
-    fn tell_watchers(&self, database: usize, key: &[u8]) {
-        if self.server.watches.any() {
-            self.server.watches.touch(database, key);
-        }
+        node.is_some_and(|_| expired_by(value, self.now_ms(), &self.server.relied_ms))
     }
 
     fn writer(&mut self) -> &mut Transaction {
-        // Half a command cannot be undone: from here on, its reads may block.
-        self.is_patient = true;
         self.transaction.as_deref_mut().expect("a command writes that is not marked so")
     }
 }
@@ -422,9 +460,4 @@ fn expired_by(value: &Value, now_ms: u64, relied_ms: &AtomicU64) -> bool {
         relied_ms.fetch_max(now_ms, Ordering::AcqRel);
     }
     is_over
-}
-
-/// Counts whether a read found something.
-pub(crate) fn count_read(server: &ServerState, is_found: bool) {
-    count(if is_found { &server.figures.hits } else { &server.figures.misses }, 1);
 }

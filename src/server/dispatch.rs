@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::client::{Answers, Client, ClientSession, each_request};
 use super::commands::{
-    self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SLOW,
+    self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SCRIPTED, SLOW,
     VALUES, WRITE,
 };
 use super::dataset::{Dataset, KEYS_AHEAD, Refusal};
@@ -42,6 +42,9 @@ pub(crate) enum Pause {
 /// The most output that may be pending. A client's next requests take less memory than their replies would.
 const OUTPUT_SIZE_MAX: usize = 1 << 20;
 
+/// The error for a command that may need more space than there is.
+pub(crate) const DISK_FULL: &str = "MISCONF the disk is nearly full; keys can be read and deleted";
+
 /// What one commit writes, or slightly more.
 const COMMIT_SIZE: usize = 4 << 20;
 
@@ -54,6 +57,10 @@ const SMALL_US: i64 = 1000;
 
 /// A client's turn ends after this many microseconds.
 const TURN_US: u64 = 5000;
+
+/// After this many rehearsals, or one that took this long, a request waits for the disk within its transaction.
+pub(crate) const COLD_TRIES_MAX: u32 = 3;
+const REHEARSAL_US_MAX: u64 = 1_000_000;
 
 /// Answers a client's requests in order, until there is a reason to pause.
 pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
@@ -108,6 +115,10 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
         client.input.next();
         client.note_answered();
         (client.cold_tries, client.writes_much, client.session.claim.wanted) = (0, false, 0);
+        if std::mem::take(&mut data.is_rehearsed) {
+            // The next request has a rehearsal of its own.
+            data.is_patient = false;
+        }
         answered += 1;
     };
     client.writes_much |= pause == Pause::Large;
@@ -164,8 +175,9 @@ fn answer_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Pause>
     };
     let is_public = session.last.is_some_and(|last| !last.command.is(ADMIN | NO_AUTH));
     if is_public && data.server.monitors.load(Ordering::Acquire) > 0 {
-        tell_monitors(args, session.database, &session.facts.lock().address, data);
+        data.monitor_request(args, session);
     }
+    data.end_request();
     if answers == Answers::SkipNext || session.answers != Answers::All {
         output.truncate(begin);
     }
@@ -180,14 +192,14 @@ pub(crate) fn refuse_next(client: &mut Client, server: &ServerState, why: &str) 
     let Client { input, session, output, .. } = client;
     if session.last.is_some_and(|last| last.command.name == EXEC) {
         session.queue = None;
-        session.unwatch(server, 0);
+        session.unwatch(server);
     }
     if session.answers == Answers::All {
         Reply::new(output, session.is_resp3).error(why);
     }
     session.answers = session.answers.after_one();
     server.note_refusal(why);
-    session.claim.wanted = 0;
+    (session.claim.wanted, session.is_script_killed) = (0, false);
     input.next();
 }
 
@@ -214,17 +226,20 @@ fn run_now(
     if !session.claim.try_again() {
         return Err(Pause::Crowded);
     }
-    if !data.is_writable() && command.key_positions(args.count()).nth(1).is_some() {
+    let reads_several = || command.is(SCRIPTED) || command.key_positions(args.count()).nth(1).is_some();
+    if !data.is_writable() && reads_several() {
         data.moment = Some(data.server.db.snapshot());
     }
     let is_patient = data.is_patient;
     data.returns_values = command.is(VALUES) || runs_queue;
     std::mem::swap(&mut data.claim, &mut session.claim);
+    data.begin_request();
     let done = commands::run(command, args, data, session, output);
     (data.is_patient, data.moment, data.large_size) = (is_patient, None, 0);
     std::mem::swap(&mut data.claim, &mut session.claim);
     match done {
-        Err(Refusal::Large) => return Err(Pause::Large),
+        Err(Refusal::Large) if data.is_hurried => return Err(Pause::Large),
+        Err(Refusal::Large) => return Err(Pause::Slow),
         Err(Refusal::Login) => return Err(Pause::Login),
         Err(Refusal::Crowded) => return Err(Pause::Crowded),
         Err(_) => return Err(Pause::Disk),
@@ -233,8 +248,9 @@ fn run_now(
         }
         Ok(()) => {}
     }
+    session.is_script_killed &= data.is_rehearsal;
     let is_unsure = data.is_writable() || data.server.node.get().is_some();
-    let is_about_keys = command.is(READ | WRITE) && !command.is(HERE);
+    let is_about_keys = command.is(READ | WRITE | SCRIPTED) && !command.is(HERE);
     Ok(is_unsure && (is_about_keys || runs_queue))
 }
 
@@ -245,6 +261,17 @@ fn allowed(
     server: &ServerState,
 ) -> Result<&'static Command, String> {
     let command = commands::find(args, &mut session.last).map_err(|why| format!("ERR {why}"))?;
+    check_allowed(command, args, session, server).map(|()| command)
+}
+
+/// Checks that this client may run a command now, itself or in a script.
+#[inline]
+pub(crate) fn check_allowed(
+    command: &'static Command,
+    args: Arguments<'_>,
+    session: &ClientSession,
+    server: &ServerState,
+) -> Result<(), String> {
     match &session.user {
         Some(user) => user.check(command, args)?,
         None if server.asks_who() && !command.is(NO_AUTH) => {
@@ -257,14 +284,14 @@ fn allowed(
         return Err(why.to_owned());
     }
     if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) {
-        return Err("MISCONF the disk is nearly full; keys can be read and deleted".to_owned());
+        return Err(DISK_FULL.to_owned());
     }
     // Hashing a password is slow, and everybody waits for a transaction.
     let hashes = || server.users.is_used() && matches!(command.name, "auth" | "hello");
     if session.queue.is_some() && (command.is(NO_MULTI) || hashes()) {
         return Err("ERR Command not allowed inside a transaction".to_owned());
     }
-    Ok(command)
+    Ok(())
 }
 
 /// Asks the disk for the keys of a request that has missed one, and of those after it, without waiting.
@@ -299,30 +326,29 @@ pub(crate) fn answer_from_disk(client: &mut Client, server: &ServerState, pause:
     }
     let pause = answer(client, &mut data);
     count(&server.figures.cold, 1);
-    if pause == Pause::Transaction {
-        client.cold_tries += 1;
-        let began_us = server.runtime.monotonic_us();
-        data.claim = std::mem::take(&mut client.session.claim);
-        warm(client, &mut data);
-        client.session.claim = data.claim;
-        client.waits.add(Wait::Disk, server.runtime.monotonic_us() - began_us);
-    }
-    pause
+    if pause == Pause::Transaction { rehearse(client, server, data.has_time) } else { pause }
 }
 
-fn warm(client: &Client, data: &mut Dataset<'_>) {
-    let database = client.session.database;
-    let mut read = |command: &'static Command, args: Arguments<'_>| {
-        data.returns_values = command.is(VALUES);
-        for position in command.key_positions(args.count()) {
-            // Running the command reports what is wrong.
-            let _ = data.get(database, &args[position]);
-        }
-        Ok::<(), ()>(())
-    };
-    let args = client.input.request();
-    let next = commands::find(args, &mut None).map(|command| read(command, args));
-    let _ = (next, client.session.queue.as_ref().map(|queue| queue.each(read)));
+/// Runs a client's next request without any effect but that what it reads is in memory afterwards.
+fn rehearse(client: &mut Client, server: &ServerState, has_time: bool) -> Pause {
+    let began_us = server.runtime.monotonic_us();
+    let (args, session) = (client.input.request(), &mut client.session);
+    let database = session.database;
+    let Ok(command) = commands::find(args, &mut None) else { return Pause::Transaction };
+    let done = server.db.rehearse(|tx| {
+        let mut data = Dataset::within(server, tx);
+        (data.is_rehearsal, data.is_patient, data.has_time) = (true, true, has_time);
+        run_now(command, args, &mut data, session, &mut Vec::new())
+    });
+    session.database = database;
+    let took_us = server.runtime.monotonic_us() - began_us;
+    client.waits.add(Wait::Disk, took_us);
+    if done == Err(Pause::Slow) {
+        return Pause::Slow;
+    }
+    client.cold_tries += if took_us > REHEARSAL_US_MAX { COLD_TRIES_MAX } else { 1 };
+    client.writes_much |= client.cold_tries >= COLD_TRIES_MAX;
+    Pause::Transaction
 }
 
 /// How many arguments of slow commands are recorded, and how many bytes of each.
@@ -347,15 +373,4 @@ fn note_slow(client: &Client, server: &ServerState, took_us: i64) {
         name: facts.name.clone(),
     });
     slow.truncate(server.parameters.get("slowlog-max-len").parse().unwrap_or(0));
-}
-
-fn tell_monitors(args: Arguments<'_>, database: usize, address: &str, data: &Dataset<'_>) {
-    let now_us = data.server.now_us();
-    let mut line =
-        format!("+{}.{:06} [{database} {address}]", now_us / 1_000_000, now_us % 1_000_000);
-    for argument in args.from(0) {
-        line += &format!(" \"{}\"", argument.escape_ascii()).replace("\\'", "'");
-    }
-    line += "\r\n";
-    data.server.monitored.lock().extend_from_slice(line.as_bytes());
 }

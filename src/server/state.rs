@@ -133,10 +133,15 @@ impl Databases {
         Ok(self.known.len() - 1)
     }
 
-    /// Swaps the keys of two databases, and records that in the store.
-    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
+    /// Gives two databases each other's keyspace.
+    pub(crate) fn exchange(&mut self, a: usize, b: usize) {
         Arc::make_mut(&mut self.names).swap(a, b);
         Arc::make_mut(&mut self.known).swap(a, b);
+    }
+
+    /// Swaps the keys of two databases, and records that in the store.
+    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
+        self.exchange(a, b);
         let own = tx.keyspace(OWN_KEYSPACE)?;
         tx.put(own.key(DATABASES_KEY), self.names[..DATABASES].join("\n"));
         Ok(())

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::client::Client;
 use super::commands::COMMANDS;
 use super::commit::{CommitGroup, run_group};
-use super::dispatch::Pause;
+use super::dispatch::{Pause, answer_from_disk};
 use super::state::{ClientFacts, ServerState};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -85,8 +85,6 @@ fn answers_survive_a_loss_of_power() {
             let bytes = bytes.concat();
             client.input.space()[..bytes.len()].copy_from_slice(&bytes);
             client.input.filled(bytes.len());
-            // There are no helpers here, so it reads the disk itself.
-            client.cold_tries = 3;
         }
         let (mut counters, mut races) = (Vec::new(), Vec::new());
         let mut next: CommitGroup = clients.drain(..).enumerate().map(waits).collect();
@@ -95,12 +93,14 @@ fn answers_survive_a_loss_of_power() {
             state.db.transact(run_group(&state, &group, false)).unwrap();
             for (at, mut client, pause) in std::mem::take(&mut *group.lock()) {
                 client.confirm();
-                if pause == Pause::Turn {
-                    // On a slow machine it takes several turns.
+                if pause == Pause::Disk {
+                    answer_from_disk(&mut client, &state, pause);
+                }
+                if pause != Pause::Input {
+                    // On a slow machine it takes several turns in any case.
                     next.push(waits((at, client)));
                     continue;
                 }
-                assert_eq!(pause, Pause::Input);
                 let output = String::from_utf8(std::mem::take(&mut client.output)).unwrap();
                 let (_, last) = output.split_once("*2\r\n+OK\r\n+OK\r\n:").expect("its answers");
                 let (counter, race) = last.split_once("\r\n").expect("two more");

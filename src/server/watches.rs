@@ -41,17 +41,20 @@ impl Watches {
         WatchedKey { expires_ms, changes }
     }
 
-    /// Stops watching a key, and returns whether it has changed.
-    pub(crate) fn release(&self, key: &KeyPlace, watched: &WatchedKey) -> bool {
+    /// Whether a key has changed since a client began to watch it.
+    pub(crate) fn has_changed(&self, key: &KeyPlace, watched: &WatchedKey) -> bool {
+        self.keys.lock().get(key).is_none_or(|watch| watch.changes != watched.changes)
+    }
+
+    /// Stops watching a key.
+    pub(crate) fn release(&self, key: &KeyPlace) {
         let mut keys = self.keys.lock();
-        let Some(watch) = keys.get_mut(key) else { return true };
+        let Some(watch) = keys.get_mut(key) else { return };
         watch.watchers -= 1;
-        let has_changed = watch.changes != watched.changes;
         if watch.watchers == 0 {
             keys.remove(key);
         }
         self.count.store(keys.len(), Ordering::Release);
-        has_changed
     }
 
     /// Whether any key is watched.
@@ -92,8 +95,9 @@ mod tests {
         watches.touch(0, b"a");
         let late = watches.watch(&key(0), None);
         assert_eq!(watches.keys(1), [b"a"]);
-        assert!(watches.release(&key(0), &early));
-        assert!(!watches.release(&key(1), &other) && !watches.release(&key(0), &late));
+        assert!(watches.has_changed(&key(0), &early));
+        assert!(!watches.has_changed(&key(1), &other) && !watches.has_changed(&key(0), &late));
+        [0, 1, 0].into_iter().for_each(|database| watches.release(&key(database)));
         assert!(!watches.any());
     }
 }

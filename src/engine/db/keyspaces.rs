@@ -156,7 +156,9 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if next >= Keyspace::NOWHERE {
         return Err(Error::InvalidArgument("the store has no keyspaces left".to_owned()));
     }
-    tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
+    if !tx.is_rehearsal {
+        tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
+    }
     tx.put(name_key(name), next.0.to_string());
     Ok(next)
 }

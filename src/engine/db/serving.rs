@@ -1,12 +1,31 @@
 //! What the server needs beyond the public face.
 
 use super::Db;
+use crate::engine::read::clock::ReadPoint;
 use crate::engine::read::trace::Trace;
 use crate::engine::read::value::Value;
+use crate::engine::write::transaction::Transaction;
 use crate::engine::write::wal::Wal;
 use crate::error::Result;
+use crate::types::SeqNo;
 
 impl Db {
+    /// Runs a transaction outside the queue and drops its writes: what it has read from disk is then in memory. It sees what
+    /// others write meanwhile, even half of a batch, so nothing may depend on what it finds.
+    pub(crate) fn rehearse<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> T {
+        let (view, at, _pin) = self.reader.present();
+        // Its own writes have numbers that nobody else's get.
+        let at = ReadPoint { seqno: SeqNo(SeqNo::MAX.0 - u64::from(u32::MAX)), ..at };
+        let mut transaction = Transaction::new(&self.reader, &view, at);
+        transaction.is_rehearsal = true;
+        work(&mut transaction)
+    }
+
+    /// Runs `read`, in which whatever needs the disk fails with [`Error::NotInMemory`](crate::Error::NotInMemory).
+    pub(crate) fn from_memory<T>(read: impl FnOnce() -> T) -> T {
+        crate::table::from_memory(read).0
+    }
+
     /// Runs `read`, which may read no block from a table that is larger than this. If it needs one, the block's size is returned
     /// instead of its error.
     pub(crate) fn sparing<T>(

@@ -241,7 +241,7 @@ impl StoreReader {
     }
 
     /// A consistent view, sequence number and time, for a read that may meet deadlines.
-    pub(super) fn present(&self) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&StoreReader>>) {
+    pub(crate) fn present(&self) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&StoreReader>>) {
         loop {
             let view = self.superversion.load_full();
             if self.is_in_forked_child() {

@@ -5,7 +5,8 @@
 //! its own writes. So they are serializable without conflicts, and the writes of each are one batch of the group.
 //!
 //! Writes that are not in the store yet are put into extra memtables on top of the view, under the sequence
-//! numbers that they will get, so that all read paths work unchanged.
+//! numbers that they will get, so that all read paths work unchanged. A memtable cannot forget, so the writes since the
+//! last mark have one of their own, which an undo drops.
 //!
 //! No writer waits for another's disk reads: in its turn, a transaction reads from memory only. If a block is
 //! missing, it gives up its turn, fetches the block, and queues again.
@@ -28,7 +29,7 @@ use crate::engine::read::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::batch::WriteBatch;
+use crate::format::batch::{BatchPlace, WriteBatch};
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::format::ranges;
@@ -44,22 +45,70 @@ const TURNS_MAX: u32 = 16;
 /// transaction returns `Ok`.
 pub struct Transaction {
     pub(crate) reader: Arc<StoreReader>,
-    view: Arc<SuperVersion>,
     /// The view without its own writes.
     below: Arc<SuperVersion>,
     /// The last sequence number before its own.
     before: SeqNo,
     now_ms: u64,
     batch: WriteBatch,
-    /// Its own writes, from the first read after a write on: this memtable is on top of `view`.
-    own: Option<MemtableWriter>,
+    /// Where the last mark is.
+    marked: BatchPlace,
+    /// Its own writes before that mark, and those since, as far as reads have needed them.
+    older: Option<OwnWrites>,
+    newer: Option<OwnWrites>,
+    /// It runs outside the queue, and nothing that it writes is committed.
+    pub(crate) is_rehearsal: bool,
+}
+
+/// A moment in a transaction, to which [`Transaction::undo_to`] goes back.
+#[derive(Clone, Copy, Debug)]
+pub struct UndoMark {
+    count: u32,
+    is_refused: bool,
+}
+
+/// A part of a transaction's batch, in the memtable on top of a view.
+struct OwnWrites {
+    view: Arc<SuperVersion>,
+    writer: MemtableWriter,
+    end: BatchPlace,
+}
+
+impl OwnWrites {
+    /// A part that begins at this place, and is still empty.
+    fn over(below: &Arc<SuperVersion>, end: BatchPlace) -> OwnWrites {
+        let mut view = Arc::clone(below);
+        OwnWrites { writer: on_top_of(&mut view), view, end }
+    }
+
+    fn extend(&mut self, reader: &StoreReader, before: SeqNo, batch: &WriteBatch, to: BatchPlace) {
+        let numbers = u64::from(self.end.count) + 1..=u64::from(to.count);
+        for (number, op) in numbers.zip(batch.between(self.end, to.count).flatten()) {
+            let trailer = Trailer::new(before.plus(number), op.kind());
+            self.writer.insert_entry(op.key(), trailer, op.value());
+        }
+        self.writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
+        self.end = to;
+    }
 }
 
 impl Transaction {
-    fn new(reader: &Arc<StoreReader>, view: &Arc<SuperVersion>, at: ReadPoint) -> Transaction {
-        let (reader, view, below) = (Arc::clone(reader), Arc::clone(view), Arc::clone(view));
-        let (before, now_ms) = (at.seqno, at.now_ms);
-        Transaction { reader, view, below, before, now_ms, batch: WriteBatch::new(), own: None }
+    pub(crate) fn new(
+        reader: &Arc<StoreReader>,
+        view: &Arc<SuperVersion>,
+        at: ReadPoint,
+    ) -> Transaction {
+        Transaction {
+            reader: Arc::clone(reader),
+            below: Arc::clone(view),
+            before: at.seqno,
+            now_ms: at.now_ms,
+            batch: WriteBatch::new(),
+            marked: BatchPlace::default(),
+            older: None,
+            newer: None,
+            is_rehearsal: false,
+        }
     }
 
     /// Returns the value of `key`, or `None`.
@@ -68,8 +117,8 @@ impl Transaction {
     /// [`Error::NotInMemory`] if it takes a disk read: return it, and the transaction runs again once the value is in
     /// memory. Otherwise as [`crate::Db::get`].
     pub fn get(&mut self, key: impl Key) -> Result<Option<Value>> {
-        let seqno = self.own_writes_seen();
-        let found = get(&self.view, &key.stored(), seqno, &mut Unwatched)?;
+        let seqno = self.last_seqno();
+        let found = get(self.view(), &key.stored(), seqno, &mut Unwatched)?;
         Ok(self.reader.unless_expired(found, self.now_ms)?.map(Found::into_value))
     }
 
@@ -99,9 +148,9 @@ impl Transaction {
     }
 
     fn iter_within(&mut self, bounds: KeyBounds) -> Iter {
-        let seqno = self.own_writes_seen();
-        let at = ReadPoint { seqno, now_ms: self.now_ms };
-        Iter::of(&self.reader, Arc::clone(&self.view), at, bounds)
+        let at = ReadPoint { seqno: self.last_seqno(), now_ms: self.now_ms };
+        let view = Arc::clone(self.view());
+        Iter::of(&self.reader, view, at, bounds)
     }
 
     /// Stores a key-value pair.
@@ -116,13 +165,8 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> &mut Transaction {
-        if self.own.is_none() {
-            // Nobody reads it yet, so it need not be in one piece.
-            self.batch.put_with(key, value, attributes);
-            return self;
-        }
-        let (kind, value) = attributes.stored(value.as_ref());
-        self.write(&key.stored(), kind, &value)
+        self.batch.put_with(key, value, attributes);
+        self
     }
 
     /// Deletes a key, whether or not it exists.
@@ -147,11 +191,63 @@ impl Transaction {
         }
     }
 
+    /// Marks this moment, so that what is written from now on can be undone.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let db = beachdb::Db::open(dir.path())?;
+    /// db.transact(|tx| -> beachdb::Result<()> {
+    ///     let mark = tx.put("tide", "low").mark();
+    ///     tx.delete("tide").put("wind", "west").undo_to(mark);
+    ///     Ok(())
+    /// })?;
+    /// assert!(db.get("tide")?.is_some() && db.get("wind")?.is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[inline]
+    pub fn mark(&mut self) -> UndoMark {
+        if self.marked != self.batch.end() {
+            self.drop_newer();
+            self.marked = self.batch.end();
+        }
+        self.inner_mark()
+    }
+
+    /// A mark that does not count as the last one: going back to it costs what was written since that.
+    #[inline]
+    pub(crate) fn inner_mark(&self) -> UndoMark {
+        UndoMark { count: self.batch.end().count, is_refused: self.batch.check().is_err() }
+    }
+
+    /// Forgets what was written since a mark, and the marks made since. For the last mark that costs nothing; after going back
+    /// to an earlier one, the next read costs as much as all of the transaction's writes.
+    pub fn undo_to(&mut self, mark: UndoMark) -> &mut Transaction {
+        if mark.count < self.marked.count {
+            (self.older, self.marked) = (None, BatchPlace::default());
+        }
+        if mark.count < self.batch.end().count {
+            self.drop_newer();
+            self.batch.truncate(self.marked, mark.count);
+        }
+        if !mark.is_refused {
+            self.batch.pardon();
+        }
+        self
+    }
+
+    #[inline]
+    fn drop_newer(&mut self) {
+        if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.view) > 1) {
+            // An iterator is still using both memtables, and must not find more under the same sequence numbers.
+            self.older = None;
+        }
+    }
+
     /// Takes the writes so far out of the transaction, which then does not commit them. For use with consensus.
     pub fn take_batch(&mut self) -> WriteBatch {
-        if self.own.take().is_some() {
-            self.view = Arc::clone(&self.below);
-        }
+        (self.older, self.newer, self.marked) = (None, None, BatchPlace::default());
         std::mem::take(&mut self.batch)
     }
 
@@ -161,25 +257,23 @@ impl Transaction {
         self.before.plus(self.batch.len() as u64)
     }
 
-    /// Adds an operation and makes it visible to later reads. After one that exceeds a limit, the batch is refused anyway.
+    /// Adds an operation. After one that exceeds a limit, the batch is refused.
     fn write(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> &mut Transaction {
         self.batch.push(kind, key, value);
-        let trailer = Trailer::new(self.last_seqno(), kind);
-        if let Some(own) = self.own.as_mut().filter(|_| self.batch.check().is_ok()) {
-            own.insert_entry(key, trailer, value);
-            own.publish_ranges(Some(&|newer| self.reader.snapshots.last_before(newer)));
-        }
         self
     }
 
-    /// Makes the writes so far visible to reads, and returns the sequence number to read at.
-    fn own_writes_seen(&mut self) -> SeqNo {
-        if self.own.is_none() && !self.batch.is_empty() {
-            let mut own = on_top_of(&mut self.view);
-            insert(&self.reader, &mut own, self.before.plus(1), &self.batch);
-            self.own = Some(own);
+    /// The view with the writes so far.
+    fn view(&mut self) -> &Arc<SuperVersion> {
+        let (mut view, mut from) = (&self.below, BatchPlace::default());
+        for (own, to) in [(&mut self.older, self.marked), (&mut self.newer, self.batch.end())] {
+            if from != to {
+                let own = own.get_or_insert_with(|| OwnWrites::over(view, from));
+                own.extend(&self.reader, self.before, &self.batch, to);
+                (view, from) = (&own.view, to);
+            }
         }
-        self.last_seqno()
+        view
     }
 }
 

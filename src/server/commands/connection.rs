@@ -149,7 +149,9 @@ fn choose_keyspace(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     // A reader would find nothing in a new keyspace, and could use up all names.
     let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
     // The client keeps the number even if this transaction fails.
-    let _ = call.server().databases.write().named(&name, may_add);
+    if call.data.is_writable() && !call.data.is_rehearsal {
+        let _ = call.server().databases.write().named(&name, may_add);
+    }
     call.session.database = call.data.databases.named(&name, may_add).map_err(Refusal::plain)?;
     call.reply.ok().finish()
 }

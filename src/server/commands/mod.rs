@@ -27,7 +27,7 @@ use super::protocol::Arguments;
 use super::reply::Reply;
 use super::state::ServerState;
 use crate::runtime::Runtime;
-use crate::{Attributes, Value};
+use crate::{Attributes, Db, Value};
 
 /// Command flags, under the names that `COMMAND` uses.
 pub(crate) const FLAGS: &[(u32, &str)] = &[
@@ -70,6 +70,8 @@ pub(crate) const HERE: u32 = 1 << 14;
 pub(crate) const LEADER: u32 = 1 << 15;
 /// Its reply may have values in it.
 pub(crate) const VALUES: u32 = 1 << 16;
+/// Runs a script, which says what it reads and writes only as it goes.
+pub(crate) const SCRIPTED: u32 = 1 << 20;
 /// Can do harm, so it needs the right to.
 pub(crate) const DANGEROUS: u32 = 1 << 12;
 
@@ -339,7 +341,7 @@ impl<'a, 'd> Call<'a, 'd> {
     }
 }
 
-/// Runs a command and writes its reply. It may run again if data it needs is not in memory.
+/// Runs a command and writes its reply, which may be an error.
 ///
 /// # Errors
 /// Those that say where it can run instead: nothing has changed then, and no reply is written.
@@ -351,23 +353,48 @@ pub(crate) fn run(
     output: &mut Vec<u8>,
 ) -> Result<(), Refusal> {
     let reply = Reply::new(output, session.is_resp3);
-    let begin = reply.size();
-    let mut call = Call { args, data, session, reply, command };
-    let refusal = match (command.run)(&mut call) {
-        Ok(()) => return Ok(()),
-        Err(refusal) => refusal,
-    };
-    call.reply.truncate(begin);
-    let text = match refusal {
-        Refusal::Cold | Refusal::Large | Refusal::Login | Refusal::Crowded => {
-            return Err(refusal);
+    Call { args, data, session, reply, command }.answer(Call::attempt)
+}
+
+impl Call<'_, '_> {
+    /// Runs the command whole, or changes nothing and writes no reply.
+    #[inline]
+    fn attempt(&mut self) -> Result<(), Refusal> {
+        let (mark, begin, database) = (self.data.mark(), self.reply.size(), self.session.database);
+        let done = match self.command.is(SLOW) && !self.data.is_patient {
+            true => Db::from_memory(|| (self.command.run)(self)),
+            false => (self.command.run)(self),
+        };
+        if done.is_err() {
+            self.data.undo_to(mark);
+            self.reply.truncate(begin);
+            self.session.database = database;
         }
-        Refusal::Error(text) => text,
-        Refusal::Store(error) => format!("ERR {error}").into(),
-    };
-    call.reply.error(&text);
-    call.server().note_refusal(&text);
-    Ok(())
+        done
+    }
+
+    /// The same for one command of an `EXEC` or a script, which may be undone with all the others.
+    pub(crate) fn attempt_among_others(&mut self) -> Result<(), Refusal> {
+        // These change the connection or the server, or may.
+        if self.command.is(ADMIN | NO_SCRIPT) && !self.command.is(SCRIPTED) {
+            if self.data.is_rehearsal {
+                return self.reply.null().finish();
+            }
+            self.data.insist()?;
+        }
+        self.attempt()
+    }
+
+    /// Makes an attempt, and replies with its error, if it has one for the client.
+    #[inline]
+    fn answer(&mut self, attempt: impl Fn(&mut Self) -> Result<(), Refusal>) -> Result<(), Refusal> {
+        if let Err(refusal) = attempt(self) {
+            let text = refusal.into_text()?;
+            self.reply.error(&text);
+            self.data.count_refusal(text);
+        }
+        Ok(())
+    }
 }
 
 /// Whether a value is a string, which has no tag. Other tags are reserved for other types.

@@ -63,9 +63,9 @@ fn info(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         let all = ["all", "everything", "default"];
         wanted.is_empty() || wanted.iter().any(|it| it == name || all.contains(&it.as_str()))
     };
-    if is_wanted("keyspace") && !call.data.is_patient {
+    if is_wanted("keyspace") {
         // Counting keys may need the disk.
-        return Err(Refusal::Cold);
+        call.data.insist()?;
     }
     let server = call.server();
     let mut text = String::new();

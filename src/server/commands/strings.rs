@@ -3,7 +3,7 @@
 use super::deadlines::{Lifetime, MS, S, TimeUnit};
 use super::ranges::check_answer;
 use super::*;
-use crate::server::dataset::{KEYS_AHEAD, OPERATION_SIZE, count_read};
+use crate::server::dataset::KEYS_AHEAD;
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 
@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn get(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let found = call.string(1)?;
-    count_read(call.server(), found.is_some());
+    call.data.count_read(found.is_some());
     call.reply.bulk_or_null(found).finish()
 }
 
@@ -52,7 +52,7 @@ fn get_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
         let found = call.found(index)?.filter(is_string);
         check_answer(call.reply.size() - begin)?;
-        count_read(call.server(), found.is_some());
+        call.data.count_read(found.is_some());
         call.reply.bulk_or_null(found);
     }
     Ok(())
@@ -198,8 +198,6 @@ fn check_pairs(call: &Call<'_, '_>) -> Result<(), Refusal> {
 
 fn put_pairs(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     check_pairs(call)?;
-    let sizes = call.args.from(2).step_by(2).map(|value| value.len() + OPERATION_SIZE);
-    call.data.check_room(sizes.sum())?;
     for index in (1..call.args.count()).step_by(2) {
         call.put(index, call.arg(index + 1), Attributes::default())?;
     }

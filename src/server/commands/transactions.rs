@@ -28,31 +28,32 @@ fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let Some(queue) = &call.session.queue else { return refuse("ERR EXEC without MULTI") };
-    // Half of them cannot be undone, so any wait for the disk comes before the first.
-    queue.each(|command, args| {
-        for position in command.key_positions(args.count()) {
-            if let Err(Refusal::Cold) = call.data.get(call.session.database, &args[position]) {
-                return Err(Refusal::Cold);
-            }
-        }
-        Ok(())
-    })?;
-    let queue = call.session.queue.take().unwrap_or_default();
-    let now_ms = call.data.now_ms();
-    let has_changed = call.session.unwatch(call.data.server, now_ms);
+    let Some(queue) = call.session.queue.take() else { return refuse("ERR EXEC without MULTI") };
+    let done = run_queued(call, &queue);
+    if call.data.is_rehearsal || !matches!(done, Ok(()) | Err(Refusal::Error(_))) {
+        // It will run again.
+        call.session.queue = Some(queue);
+    } else {
+        call.session.unwatch(call.data.server);
+    }
+    done
+}
+
+fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Refusal> {
     if queue.is_spoilt {
         return refuse("EXECABORT Transaction discarded because of previous errors.");
     }
-    if has_changed {
+    if call.session.sees_change(call.data.server) {
         return call.reply.null_array().finish();
     }
-    call.data.is_patient = true;
     call.reply.array(queue.count);
     let begin = call.reply.size();
-    queue.each(|command, args| match check_answer(call.reply.size() - begin) {
-        Err(Refusal::Error(why)) => call.reply.error(&why).finish(),
-        _ => run(command, args, call.data, call.session, call.reply.output()),
+    queue.each(|command, args| {
+        let reply = Reply::new(call.reply.output(), call.session.is_resp3);
+        Call { args, data: call.data, session: call.session, reply, command }.answer(|call| {
+            check_answer(call.reply.size() - begin)?;
+            call.attempt_among_others()
+        })
     })
 }
 
@@ -72,7 +73,7 @@ fn watch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     for index in 1..call.args.count() {
         found.push(call.found(index)?.map(|value| value.attributes().expires_ms));
     }
-    for (index, found) in (1..).zip(found) {
+    for (index, found) in (1..).zip(found).filter(|_| !call.data.is_rehearsal) {
         let key = (database, call.arg(index).to_vec());
         call.session.watch(call.data.server, key, found.flatten());
     }
@@ -80,6 +81,6 @@ fn watch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn unwatch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    call.session.unwatch(call.data.server, 0);
+    call.session.unwatch(call.data.server);
     call.reply.ok().finish()
 }
