@@ -229,7 +229,7 @@ impl BatchTarget for ServedBatches {
         self.send()?;
         let end = std::mem::take(&mut self.queued).end(self.server.0.answer().map_err(lost())?);
         if !matches!(end, Ok(BatchEnd::Written(_))) {
-            // It may have ended in any of its keyspaces.
+            // Its choices of keyspaces were undone too.
             self.chosen.clear();
         }
         end.or_else(|answer| Err(strange(&accepted(answer)?)))

@@ -14,13 +14,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     TRANSACTION.command(AT_ONCE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
     TRANSACTION.command(AT_ONCE | FAST, ("discard", ""), discard, "Discards the queued commands"),
     TRANSACTION.on(ALL_KEYS).command(AT_ONCE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
-    CONDITION.command(READ, ("expect", "key [value]"), expect, "Fails unless the key has this value or, without one, is absent; after MULTI, EXEC then fails and writes nothing"),
-    CONDITION.on(NO_KEY).command(0, ("atomic", ""), |call| call.reply.ok().finish(), "After MULTI: makes EXEC fail and write nothing if a later command fails"),
+    CONDITION.command(READ, (EXPECT, "key [value]"), expect, "Fails unless the key has this value or, without one, is absent; after MULTI, EXEC then fails and writes nothing"),
+    CONDITION.on(NO_KEY).command(0, (ATOMIC, ""), |call| call.reply.ok().finish(), "After MULTI: makes EXEC fail and write nothing if a later command fails"),
     TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
 ];
 
 /// The command that runs the queued ones.
 pub(crate) const EXEC: &str = "exec";
+
+/// The commands with which it may be undone.
+const EXPECT: &str = "expect";
+const ATOMIC: &str = "atomic";
 
 /// The error for a condition that does not hold.
 pub(crate) const UNMET: &str = "UNMET the key is not as expected";
@@ -37,31 +41,40 @@ fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let Some(queue) = &call.session.queue else { return refuse("ERR EXEC without MULTI") };
-    // Half of them cannot be undone, so any wait for the disk comes before the first.
-    queue.each(|command, args| {
-        for position in command.key_positions(args.count()) {
-            if let Err(Refusal::Cold) = call.data.get(call.session.database, &args[position]) {
-                return Err(Refusal::Cold);
-            }
-        }
-        Ok(())
-    })?;
-    let queue = call.session.queue.take().unwrap_or_default();
-    let now_ms = call.data.now_ms();
-    let has_changed = call.session.unwatch(call.data.server, now_ms);
+    let Some(queue) = call.session.queue.take() else { return refuse("ERR EXEC without MULTI") };
+    let done = run_queued(call, &queue);
+    if call.data.is_rehearsal || !matches!(done, Ok(()) | Err(Refusal::Error(_))) {
+        // It will run again.
+        call.session.queue = Some(queue);
+    } else {
+        call.session.unwatch(call.data.server);
+    }
+    done
+}
+
+fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Refusal> {
     if queue.is_spoilt {
         return refuse("EXECABORT Transaction discarded because of previous errors.");
     }
-    if has_changed {
+    if call.session.sees_change(call.data.server) {
         return call.reply.null_array().finish();
     }
-    call.data.is_patient = true;
     call.reply.array(queue.count);
     let begin = call.reply.size();
-    queue.each(|command, args| match check_answer(call.reply.size() - begin) {
-        Err(Refusal::Error(why)) => call.reply.error(&why).finish(),
-        _ => run(command, args, call.data, call.session, call.reply.output()),
+    let (mut number, mut is_atomic) = (0, false);
+    queue.each(|command, args| {
+        (number, is_atomic) = (number + 1, is_atomic || command.name == ATOMIC);
+        let reply = Reply::new(call.reply.output(), call.session.is_resp3);
+        let mut call = Call { args, data: call.data, session: call.session, reply, command };
+        let attempt = |call: &mut Call<'_, '_>| {
+            check_answer(call.reply.size() - begin)?;
+            call.attempt_among_others()
+        };
+        match is_atomic || command.name == EXPECT {
+            true => attempt(&mut call)
+                .or_else(|why| refuse(format!("{UNDONE}{number}: {}", why.into_text()?))),
+            false => call.answer(attempt),
+        }
     })
 }
 
@@ -89,7 +102,7 @@ fn watch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     for index in 1..call.args.count() {
         found.push(call.found(index)?.map(|value| value.attributes().expires_ms));
     }
-    for (index, found) in (1..).zip(found) {
+    for (index, found) in (1..).zip(found).filter(|_| !call.data.is_rehearsal) {
         let key = (database, call.arg(index).to_vec());
         call.session.watch(call.data.server, key, found.flatten());
     }
@@ -97,6 +110,6 @@ fn watch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn unwatch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    call.session.unwatch(call.data.server, 0);
+    call.session.unwatch(call.data.server);
     call.reply.ok().finish()
 }

@@ -152,8 +152,7 @@ impl HttpClient<'_> {
             }
         }
         let end = queued.end(at.asker.ask(&["EXEC"]).await.map_err(HttpRefusal::unknown)?)?;
-        // If it was undone, it may have ended in any of its keyspaces.
-        at.keyspace = Some(current).filter(|_| others.is_empty());
+        at.keyspace = Some(if matches!(end, BatchEnd::Written(_)) { current } else { keyspace });
         self.keep(at).await;
         match end {
             BatchEnd::Written(results) => {
