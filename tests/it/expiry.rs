@@ -10,7 +10,7 @@ use beachdb::runtime::{Priority, Runtime, StepFn, Worker};
 use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{
-    Attributes, Clock, Db, Durability, Error, Options, Result, Strategy, Transaction, WriteBatch,
+    Attributes, Clock, Db, Durability, Error, Options, Result, Transaction, WriteBatch,
 };
 
 use crate::history::{DIR, tiny};

@@ -43,7 +43,7 @@ impl Transaction {
     ) -> Result<Vec<u8>> {
         let stored = prefix.stored();
         let (keyspace, prefix) = Keyspace::split(&stored);
-        let key = |number: u64| [prefix, format!("{number:0$}", Self::DIGITS).as_bytes()].concat();
+        let key = |number: u64| [prefix, format!("{number:020}").as_bytes()].concat();
         let number_in = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u64>().ok();
         let counter = Keyspace::SYSTEM.key([LAST, &stored].concat());
         let mut last = self.get(&counter)?.and_then(|it| number_in(&it)).unwrap_or(0);
