@@ -10,6 +10,9 @@ use parking_lot::Mutex;
 /// The clock is read after this many steps; a step is about what it takes to look at a byte.
 const STEPS_UNCHECKED_MAX: usize = 1 << 14;
 
+/// The steps that it takes to fetch one of Lua's values, or to make one.
+pub(super) const VALUE_STEPS: usize = 64;
+
 /// The limits of one interpreter. Once one is reached, every check fails until the next start: `pcall` cannot hide it.
 #[derive(Debug)]
 pub(crate) struct Budget {

@@ -6,9 +6,9 @@
 use std::ffi::c_int;
 use std::sync::Arc;
 
-use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi};
+use mlua::{Function, IntoLuaMulti, Lua, LuaString, MaybeSend, MultiValue, Table, Value, ffi};
 
-use super::budget::{Budget, Exhausted, LuaBuffer};
+use super::budget::{Budget, Exhausted, LuaBuffer, VALUE_STEPS};
 
 /// An error of a native function.
 #[derive(Debug)]
@@ -31,6 +31,12 @@ impl From<Exhausted> for Raised {
 impl From<&str> for Raised {
     fn from(text: &str) -> Raised {
         Raised::Text(text.to_owned())
+    }
+}
+
+impl From<String> for Raised {
+    fn from(text: String) -> Raised {
+        Raised::Text(text)
     }
 }
 
@@ -64,6 +70,9 @@ impl NativeCall<'_> {
 
     /// A number, or a string that is one.
     pub(crate) fn number(&self, number: usize) -> Result<f64, Raised> {
+        if let Value::String(text) = self.get(number) {
+            self.budget.spend(text.as_bytes().len())?;
+        }
         let value = self.lua.coerce_number(self.get(number).clone())?;
         value.ok_or_else(|| self.expected(number, "number"))
     }
@@ -77,14 +86,25 @@ impl NativeCall<'_> {
         self.get(number).as_table().ok_or_else(|| self.expected(number, "table"))
     }
 
+    /// Lua's string with these bytes.
+    pub(crate) fn text(&self, bytes: &[u8]) -> Result<Value, Raised> {
+        self.budget.spend(VALUE_STEPS + bytes.len())?;
+        Ok(Value::String(self.lua.create_string(bytes)?))
+    }
+
     pub(crate) fn buffer(&self) -> LuaBuffer<'_> {
         self.budget.buffer(self.lua)
     }
 
-    fn expected(&self, number: usize, wanted: &str) -> Raised {
+    pub(crate) fn expected(&self, number: usize, wanted: &str) -> Raised {
         let found = self.arguments.get(number - 1).map_or("no value", type_name);
         Raised::Argument(number, format!("{wanted} expected, got {found}"))
     }
+}
+
+/// The value, if it is a number: `mlua` tells whole ones from others, which Lua 5.1 does not.
+pub(crate) fn number_of(value: &Value) -> Option<f64> {
+    value.as_number().or(value.as_integer().map(|whole| whole as f64))
 }
 
 /// What Lua's `type` says.
@@ -96,53 +116,108 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
     }
 }
 
+/// What a native function does.
+trait NativeBody: Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + MaybeSend + 'static {}
+
+impl<F: Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + MaybeSend + 'static> NativeBody for F {}
+
 /// Makes a function for scripts.
 pub(crate) fn native<R: IntoLuaMulti>(
     lua: &Lua,
     budget: &Arc<Budget>,
-    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
+    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + MaybeSend + 'static,
 ) -> mlua::Result<Function> {
-    boxed(lua, budget.clone(), Box::new(move |call| Ok(body(call)?.into_lua_multi(call.lua)?)))
+    native_with(lua, budget, Value::Nil, body)
 }
 
-type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send>;
+/// The same, with `state` before its arguments unless that is `nil`. Rust can hold only some thousand of Lua's values at a
+/// time, so a function of which a script may make any number keeps them this way.
+pub(super) fn native_with<R: IntoLuaMulti>(
+    lua: &Lua,
+    budget: &Arc<Budget>,
+    state: Value,
+    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + MaybeSend + 'static,
+) -> mlua::Result<Function> {
+    let body = move |call: &NativeCall<'_>| Ok(body(call)?.into_lua_multi(call.lua)?);
+    let inner = reporting(lua, budget.clone(), Box::new(body))?;
+    // SAFETY: the stack holds the two upvalues; the closure is left as the result.
+    unsafe { lua.exec_raw((inner, state), |it| ffi::lua_pushcclosure(it, return_or_raise, 2)) }
+}
 
-/// Not generic, so that it is compiled once.
-fn boxed(lua: &Lua, budget: Arc<Budget>, body: NativeBody) -> mlua::Result<Function> {
-    let inner = lua.create_function(move |lua, arguments| {
-        match body(&NativeCall { lua, budget: &budget, arguments }) {
-            Ok(results) => (true, results).into_lua_multi(lua),
-            Err(Raised::Value(value)) => (false, value).into_lua_multi(lua),
-            Err(Raised::Exhausted(why)) => {
-                (false, budget.exhaust(why).to_string()).into_lua_multi(lua)
+/// Replaces one of Lua's own functions: if it gets at least `count` arguments, it runs with those that `guard` makes of them.
+pub(super) fn guard(
+    (lua, budget): (&Lua, &Arc<Budget>),
+    (library, name): (&Table, &str),
+    count: usize,
+    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + MaybeSend + 'static,
+) -> mlua::Result<()> {
+    let original: Function = library.get(name)?;
+    let info = original.info();
+    assert!(info.what == "C" && info.num_upvalues == 0, "{name} is not Lua's own");
+    let upvalues = (reporting(lua, budget.clone(), Box::new(guard))?, Value::Nil, original, count);
+    // SAFETY: the stack holds the four upvalues; the closure is left as the result.
+    let guarded: Function =
+        unsafe { lua.exec_raw(upvalues, |it| ffi::lua_pushcclosure(it, guarded, 4))? };
+    library.set(name, guarded)
+}
+
+/// A function that returns its errors, for [`return_or_raise`]. Not generic, so that it is compiled once.
+fn reporting(lua: &Lua, budget: Arc<Budget>, body: Box<dyn NativeBody>) -> mlua::Result<Function> {
+    lua.create_function(move |lua, arguments| {
+        let (kind, error) = match body(&NativeCall { lua, budget: &budget, arguments }) {
+            Ok(mut results) => {
+                results.push_front(Value::Boolean(true));
+                return Ok(results);
             }
-            Err(Raised::Text(text)) => (0, text).into_lua_multi(lua),
-            Err(Raised::Argument(number, text)) => (number, text).into_lua_multi(lua),
-        }
-    })?;
-    // SAFETY: the stack holds `inner`, which becomes the closure's upvalue; the closure is left as the result.
-    unsafe { lua.exec_raw(inner, |state| ffi::lua_pushcclosure(state, return_or_raise, 1)) }
+            Err(Raised::Value(value)) => (Value::Boolean(false), value),
+            Err(Raised::Exhausted(why)) => {
+                (Value::Boolean(false), lua.pack(budget.exhaust(why).to_string())?)
+            }
+            Err(Raised::Text(text)) => (Value::Nil, lua.pack(text)?),
+            Err(Raised::Argument(number, text)) => (lua.pack(number)?, lua.pack(text)?),
+        };
+        Ok(MultiValue::from_vec(vec![kind, error]))
+    })
 }
 
-/// Calls its upvalue, whose first result says what the others are: `true` results, `false` a value to raise, 0 a text, and any
-/// other number a text about that argument.
+/// Calls its first upvalue, whose first result says what the others are: `true` results, `false` a value to raise, `nil` a
+/// text, and a number a text about that argument.
 unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: Lua leaves room for 20 values above the arguments, and a text is a string. An error jumps out of this frame, which
     // owns nothing.
     unsafe {
-        ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
-        ffi::lua_insert(state, 1);
-        ffi::lua_call(state, ffi::lua_gettop(state) - 1, ffi::LUA_MULTRET);
-        if ffi::lua_type(state, 1) == ffi::LUA_TNUMBER {
-            let text = ffi::lua_tostring(state, 2);
-            match ffi::lua_tonumber(state, 1) as c_int {
-                0 => ffi::luaL_error(state, c"%s".as_ptr(), text),
-                number => ffi::luaL_argerror(state, number, text),
+        for upvalue in [ffi::lua_upvalueindex(2), ffi::lua_upvalueindex(1)] {
+            if ffi::lua_type(state, upvalue) != ffi::LUA_TNIL {
+                ffi::lua_pushvalue(state, upvalue);
+                ffi::lua_insert(state, 1);
             }
-        } else if ffi::lua_toboolean(state, 1) == 0 {
-            ffi::lua_error(state)
-        } else {
-            ffi::lua_gettop(state) - 1
         }
+        ffi::lua_call(state, ffi::lua_gettop(state) - 1, ffi::LUA_MULTRET);
+        match ffi::lua_type(state, 1) {
+            ffi::LUA_TNIL => {
+                ffi::luaL_where(state, 1);
+                ffi::lua_insert(state, 2);
+                ffi::lua_concat(state, 2);
+                ffi::lua_error(state)
+            }
+            ffi::LUA_TNUMBER => {
+                let number = ffi::lua_tonumber(state, 1) as c_int;
+                ffi::luaL_argerror(state, number, ffi::lua_tostring(state, 2))
+            }
+            _ if ffi::lua_toboolean(state, 1) == 0 => ffi::lua_error(state),
+            _ => ffi::lua_gettop(state) - 1,
+        }
+    }
+}
+
+/// Lua's own function runs in this very frame, so that its errors name the script's line.
+unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: the upvalues are those of `guard`, and the original has none to miss. No guard returns more than it got, or three.
+    unsafe {
+        if f64::from(ffi::lua_gettop(state)) >= ffi::lua_tonumber(state, ffi::lua_upvalueindex(4)) {
+            return_or_raise(state);
+            ffi::lua_remove(state, 1);
+        }
+        ffi::lua_tocfunction(state, ffi::lua_upvalueindex(3)).map_or(0, |original| original(state))
     }
 }

@@ -1,0 +1,40 @@
+//! `bit`: operations on numbers as 32 bits with a sign.
+
+use super::{LuaLibrary, NativeCall, Raised};
+
+type BitOperation = (&'static str, fn(i32, i32) -> i32);
+
+pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
+    let of_many: [BitOperation; 3] =
+        [("band", |a, b| a & b), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)];
+    for (name, operation) in of_many {
+        bit.add(name, move |call| {
+            let mut others = (2..=call.arguments.len()).rev();
+            others.try_fold(bits(call, 1)?, |so_far, it| Ok(operation(so_far, bits(call, it)?)))
+        })?;
+    }
+    let shifts: [BitOperation; 5] = [
+        ("lshift", |a, by| a << by),
+        ("rshift", |a, by| (a as u32 >> by) as i32),
+        ("arshift", |a, by| a >> by),
+        ("rol", |a, by| a.rotate_left(by as u32)),
+        ("ror", |a, by| a.rotate_right(by as u32)),
+    ];
+    for (name, shift) in shifts {
+        bit.add(name, move |call| Ok(shift(bits(call, 1)?, bits(call, 2)? & 31)))?;
+    }
+    bit.add("tobit", |call| bits(call, 1))?;
+    bit.add("bnot", |call| Ok(!bits(call, 1)?))?;
+    bit.add("bswap", |call| Ok(bits(call, 1)?.swap_bytes()))?;
+    bit.add("tohex", |call| {
+        let all = format!("{:08x}", bits(call, 1)?);
+        let count = if call.arguments.len() < 2 { 8 } else { bits(call, 2)? };
+        let digits = &all[8 - count.unsigned_abs().min(8) as usize..];
+        Ok(if count < 0 { digits.to_uppercase() } else { digits.to_owned() })
+    })
+}
+
+/// An argument, rounded: the addition moves its whole part into the lowest bits.
+fn bits(call: &NativeCall<'_>, number: usize) -> Result<i32, Raised> {
+    Ok((call.number(number)? + (3u64 << 51) as f64).to_bits() as i32)
+}

@@ -1,0 +1,284 @@
+//! `cjson`: values as JSON, and its settings. They last as long as the interpreter; `cjson.new()` has its own.
+
+mod decode;
+
+use std::sync::Arc;
+
+use mlua::{Function, MultiValue, Table, Value};
+use parking_lot::Mutex;
+
+use super::budget::{LuaBuffer, VALUE_STEPS};
+use super::native::{number_of, type_name};
+use super::{LuaLibrary, NativeCall, Raised};
+
+/// No setting allows more: each level holds two of the few thousand values that Rust can hold.
+const DEPTH_MAX: usize = 3000;
+
+/// What scripts can choose. A switch is 0 or 1.
+#[derive(Clone, Copy)]
+struct JsonSettings {
+    /// An array is too sparse if its last index exceeds both `sparse_safe` and `sparse_ratio` times its elements.
+    sparse_as_object: usize,
+    sparse_ratio: usize,
+    sparse_safe: usize,
+    encode_depth_max: usize,
+    decode_depth_max: usize,
+    precision: usize,
+    /// Infinities and NaN are refused, written, or with 2 written as `null`.
+    encode_invalid: usize,
+    decode_invalid: usize,
+    /// Changes nothing.
+    keep_buffer: usize,
+}
+
+const DEFAULTS: JsonSettings = JsonSettings {
+    sparse_as_object: 0,
+    sparse_ratio: 2,
+    sparse_safe: 10,
+    encode_depth_max: 1000,
+    decode_depth_max: 1000,
+    precision: 14,
+    encode_invalid: 0,
+    decode_invalid: 1,
+    keep_buffer: 1,
+};
+
+/// What a setting may be.
+enum JsonChoice {
+    Between(i64, i64),
+    /// So many of `off`, `on` and `null`.
+    Words(usize),
+}
+
+type JsonSetting = (fn(&mut JsonSettings) -> &mut usize, JsonChoice);
+
+/// The functions that change and return settings, one for each argument.
+const SETTERS: [(&str, &[JsonSetting]); 7] = {
+    use JsonChoice::{Between, Words};
+    const MAX: i64 = i32::MAX as i64;
+    [
+        (
+            "encode_sparse_array",
+            &[
+                (|it| &mut it.sparse_as_object, Words(2)),
+                (|it| &mut it.sparse_ratio, Between(0, MAX)),
+                (|it| &mut it.sparse_safe, Between(0, MAX)),
+            ],
+        ),
+        ("encode_max_depth", &[(|it| &mut it.encode_depth_max, Between(1, MAX))]),
+        ("decode_max_depth", &[(|it| &mut it.decode_depth_max, Between(1, MAX))]),
+        ("encode_number_precision", &[(|it| &mut it.precision, Between(1, 14))]),
+        ("encode_invalid_numbers", &[(|it| &mut it.encode_invalid, Words(3))]),
+        ("decode_invalid_numbers", &[(|it| &mut it.decode_invalid, Words(2))]),
+        ("encode_keep_buffer", &[(|it| &mut it.keep_buffer, Words(2))]),
+    ]
+};
+
+/// Lua's `next` and `string.format`, whatever scripts do to these names.
+#[derive(Clone)]
+struct LuaOriginals {
+    next: Function,
+    format: Function,
+}
+
+pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
+    let globals = library.lua.globals();
+    let format = globals.get::<Table>("string")?.get("format")?;
+    fill(library, LuaOriginals { next: globals.get("next")?, format })
+}
+
+fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
+    library.table.set("_NAME", "cjson")?;
+    library.table.set("_VERSION", "2.1.0")?;
+    library.table.set("null", Value::NULL)?;
+    let shared = Arc::new(Mutex::new(DEFAULTS));
+    for (name, settings) in SETTERS {
+        let shared = shared.clone();
+        library.add(name, move |call| choose(call, settings, &mut shared.lock()))?;
+    }
+    let of_one = move |call: &NativeCall<'_>| match call.arguments.len() {
+        1 => Ok(*shared.lock()),
+        _ => Err(Raised::Argument(1, "expected 1 argument".into())),
+    };
+    let (settings, own) = (of_one.clone(), originals.clone());
+    library.add("encode", move |call| {
+        JsonEncoder { call, settings: settings(call)?, originals: &own, json: call.buffer() }.run()
+    })?;
+    library.add("decode", move |call| decode::decode(call, of_one(call)?))?;
+    library.add("new", move |&NativeCall { lua, budget, .. }| {
+        let library = LuaLibrary { lua, budget, table: lua.create_table()? };
+        fill(&library, originals.clone())?;
+        Ok(library.table)
+    })
+}
+
+fn choose(
+    call: &NativeCall<'_>,
+    settings: &[JsonSetting],
+    all: &mut JsonSettings,
+) -> Result<MultiValue, Raised> {
+    if call.arguments.len() > settings.len() {
+        return Err(Raised::Argument(settings.len() + 1, "found too many arguments".into()));
+    }
+    let choose = |(number, (field, choice)): (usize, &JsonSetting)| {
+        let setting = field(all);
+        *setting = match (choice, call.get(number)) {
+            (_, Value::Nil) => *setting,
+            (JsonChoice::Between(least, most), _) => {
+                let value =
+                    Some(call.number(number)? as i64).filter(|it| least <= it && it <= most);
+                let expected = format!("expected integer between {least} and {most}");
+                value.ok_or(Raised::Argument(1, expected))? as usize
+            }
+            (JsonChoice::Words(_), Value::Boolean(is_on)) => usize::from(*is_on),
+            (JsonChoice::Words(count), _) => {
+                let word = call.string(number)?.to_string_lossy();
+                let index = ["off", "on", "null"][..*count].iter().position(|it| *it == word);
+                index.ok_or(Raised::Argument(number, format!("invalid option '{word}'")))?
+            }
+        };
+        match (choice, *setting) {
+            (JsonChoice::Between(..), value) => Ok(Value::Integer(value as i64)),
+            (_, 2) => call.text(b"null"),
+            (_, switch) => Ok(Value::Boolean(switch == 1)),
+        }
+    };
+    (1..).zip(settings).map(choose).collect()
+}
+
+/// How far a table has been written.
+enum JsonProgress {
+    /// So many of so many elements.
+    Array(u64, u64),
+    /// Up to this key; at first `nil`.
+    Object(Value),
+}
+
+struct JsonEncoder<'a> {
+    call: &'a NativeCall<'a>,
+    settings: JsonSettings,
+    originals: &'a LuaOriginals,
+    json: LuaBuffer<'a>,
+}
+
+impl JsonEncoder<'_> {
+    fn run(mut self) -> Result<Value, Raised> {
+        let (mut open, mut next) = (Vec::new(), Some(self.call.get(1).clone()));
+        loop {
+            self.call.budget.spend(VALUE_STEPS)?;
+            match next {
+                Some(Value::Table(table)) => {
+                    open.push((self.begin(&table, open.len() + 1)?, table))
+                }
+                Some(value) => self.scalar(&value)?,
+                None => drop(open.pop()),
+            }
+            let Some((progress, table)) = open.last_mut() else {
+                return self.call.text(&self.json);
+            };
+            next = self.advance(table, progress)?;
+        }
+    }
+
+    fn begin(&mut self, table: &Table, depth: usize) -> Result<JsonProgress, Raised> {
+        let JsonSettings { sparse_ratio: ratio, sparse_safe: safe, .. } = self.settings;
+        if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
+            return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
+        }
+        let (count, last) = super::shape_of(self.call, table)?;
+        let last = last.unwrap_or(0);
+        let is_sparse = ratio > 0 && last > (count * ratio as u64).max(safe as u64);
+        if is_sparse && self.settings.sparse_as_object == 0 {
+            return Err("Cannot serialise table: excessively sparse array".into());
+        }
+        let is_array = last > 0 && !is_sparse;
+        self.json.push(if is_array { "[" } else { "{" })?;
+        Ok(if is_array { JsonProgress::Array(0, last) } else { JsonProgress::Object(Value::Nil) })
+    }
+
+    /// Writes what stands before the table's next value and returns that, or writes the table's end.
+    fn advance(&mut self, table: &Table, at: &mut JsonProgress) -> Result<Option<Value>, Raised> {
+        match at {
+            JsonProgress::Array(done, count) if done == count => self.json.push("]")?,
+            JsonProgress::Array(done, _) => {
+                self.json.push(if *done == 0 { "" } else { "," })?;
+                *done += 1;
+                return Ok(Some(table.raw_get(*done)?));
+            }
+            JsonProgress::Object(last) => {
+                let (key, value): (Value, Value) = self.originals.next.call((table, &*last))?;
+                let quote = match key {
+                    Value::Nil => return Ok(self.json.push("}").map(|()| None)?),
+                    Value::String(_) => "",
+                    Value::Integer(_) | Value::Number(_) => "\"",
+                    _ => return Err(refused(&key, "table key must be a number or string")),
+                };
+                self.json.push(if last.is_nil() { "" } else { "," })?;
+                self.json.push(quote)?;
+                self.scalar(&key)?;
+                self.json.push(quote)?;
+                self.json.push(":")?;
+                *last = key;
+                return Ok(Some(value));
+            }
+        }
+        Ok(None)
+    }
+
+    fn scalar(&mut self, value: &Value) -> Result<(), Raised> {
+        let JsonSettings { encode_invalid, precision, .. } = self.settings;
+        Ok(match (value, number_of(value)) {
+            (Value::String(text), _) => return self.string(&text.as_bytes()),
+            (Value::Boolean(truth), _) => self.json.push(truth.to_string()),
+            (_, Some(number)) if !number.is_finite() && encode_invalid == 0 => {
+                return Err(refused(value, "must not be NaN or Inf"));
+            }
+            (_, Some(number)) if !number.is_finite() && encode_invalid == 2 => {
+                self.json.push("null")
+            }
+            (_, Some(number)) if number.is_nan() => self.json.push("nan"),
+            (Value::Integer(whole), _) if whole.unsigned_abs() < 10u64.pow(precision as u32) => {
+                self.json.push(whole.to_string())
+            }
+            (_, Some(number)) => {
+                let text: String =
+                    self.originals.format.call((format!("%.{precision}g"), number))?;
+                self.json.push(text)
+            }
+            _ if value.is_nil() || value.is_null() => self.json.push("null"),
+            _ => return Err(refused(value, "type not supported")),
+        }?)
+    }
+
+    fn string(&mut self, mut text: &[u8]) -> Result<(), Raised> {
+        self.json.push("\"")?;
+        while let Some(at) =
+            text.iter().position(|it| it.is_ascii_control() || b"\"\\/".contains(it))
+        {
+            self.json.push(&text[..at])?;
+            match ESCAPES.iter().find(|(_, byte)| *byte == text[at]) {
+                Some((letter, _)) => self.json.push([b'\\', *letter])?,
+                None => self.json.push(format!("\\u{:04x}", text[at]))?,
+            }
+            text = &text[at + 1..];
+        }
+        self.json.push(text)?;
+        Ok(self.json.push("\"")?)
+    }
+}
+
+/// What follows a backslash, and the byte that it stands for.
+const ESCAPES: [(u8, u8); 8] = [
+    (b'"', b'"'),
+    (b'\\', b'\\'),
+    (b'/', b'/'),
+    (b'b', 8),
+    (b't', 9),
+    (b'n', 10),
+    (b'f', 12),
+    (b'r', 13),
+];
+
+fn refused(value: &Value, why: &str) -> Raised {
+    format!("Cannot serialise {}: {why}", type_name(value)).into()
+}

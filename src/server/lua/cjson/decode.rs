@@ -1,0 +1,205 @@
+//! `cjson.decode`. Unlike `serde_json` it takes any bytes in strings, and numbers as C reads them, and scripts see its errors.
+
+use mlua::{Table, Value};
+
+use super::{DEPTH_MAX, ESCAPES, JsonSettings, VALUE_STEPS};
+use crate::server::lua::pattern::before_zero;
+use crate::server::lua::{NativeCall, Raised};
+
+enum JsonToken {
+    /// One of `{}[],:`, or 0 at the end.
+    Sign(u8),
+    Scalar(Value),
+    Invalid(&'static str),
+}
+
+struct JsonDecoder<'a> {
+    call: &'a NativeCall<'a>,
+    json: &'a [u8],
+    takes_invalid_numbers: bool,
+    offset: usize,
+    /// Where the last token began, or what is wrong with it.
+    token_offset: usize,
+}
+
+pub(super) fn decode(call: &NativeCall<'_>, settings: JsonSettings) -> Result<Value, Raised> {
+    let json = call.string(1)?.as_bytes();
+    if let [0, _, ..] | [_, 0, ..] = json[..] {
+        return Err("JSON parser does not support UTF-16 or UTF-32".into());
+    }
+    let (json, takes_invalid_numbers) = (before_zero(&json), settings.decode_invalid == 1);
+    let mut decoder = JsonDecoder { call, json, takes_invalid_numbers, offset: 0, token_offset: 0 };
+    decoder.run(settings.decode_depth_max.min(DEPTH_MAX))
+}
+
+impl JsonDecoder<'_> {
+    fn run(&mut self, depth_max: usize) -> Result<Value, Raised> {
+        // The tables that have not ended, each with the key of its next value: in an array, a number.
+        let mut open: Vec<(Table, Value)> = Vec::new();
+        let mut token = self.token()?;
+        loop {
+            if let Some((_, key)) = open.last_mut().filter(|(_, key)| !key.is_integer()) {
+                match token {
+                    JsonToken::Scalar(name @ Value::String(_)) => *key = name,
+                    other => return Err(self.unexpected(&other, "object key string")),
+                }
+                match self.token()? {
+                    JsonToken::Sign(b':') => token = self.token()?,
+                    other => return Err(self.unexpected(&other, "colon")),
+                }
+            }
+            let mut value = match token {
+                JsonToken::Scalar(value) => value,
+                JsonToken::Sign(sign @ (b'[' | b'{')) => {
+                    if open.len() >= depth_max {
+                        let (depth, at) = (open.len() + 1, self.offset);
+                        Err(format!(
+                            "Found too many nested data structures ({depth}) at character {at}"
+                        ))?;
+                    }
+                    let table = self.call.lua.create_table()?;
+                    token = self.token()?;
+                    if !matches!(
+                        (sign, &token),
+                        (b'[', JsonToken::Sign(b']')) | (b'{', JsonToken::Sign(b'}'))
+                    ) {
+                        open.push((
+                            table,
+                            if sign == b'[' { Value::Integer(1) } else { Value::Nil },
+                        ));
+                        continue;
+                    }
+                    Value::Table(table)
+                }
+                other => return Err(self.unexpected(&other, "value")),
+            };
+            token = loop {
+                let (after, innermost) = (self.token()?, open.pop());
+                let Some((table, key)) = innermost else {
+                    let JsonToken::Sign(0) = after else {
+                        Err(self.unexpected(&after, "the end"))?
+                    };
+                    return Ok(value);
+                };
+                table.raw_set(&key, value)?;
+                match (&after, key.as_integer()) {
+                    (JsonToken::Sign(b','), index) => {
+                        open.push((table, index.map_or(Value::Nil, |it| Value::Integer(it + 1))));
+                        break self.token()?;
+                    }
+                    (JsonToken::Sign(b']'), Some(_)) | (JsonToken::Sign(b'}'), None) => {
+                        value = Value::Table(table);
+                    }
+                    (_, Some(_)) => return Err(self.unexpected(&after, "comma or array end")),
+                    (_, None) => return Err(self.unexpected(&after, "comma or object end")),
+                }
+            };
+        }
+    }
+
+    fn token(&mut self) -> Result<JsonToken, Raised> {
+        let blanks =
+            self.json[self.offset..].iter().take_while(|it| b" \t\n\r".contains(it)).count();
+        self.call.budget.spend(VALUE_STEPS + blanks)?;
+        self.offset += blanks;
+        self.token_offset = self.offset;
+        let (size, token) = match self.json[self.offset..] {
+            [] => (0, JsonToken::Sign(0)),
+            [sign @ (b'{' | b'}' | b'[' | b']' | b',' | b':'), ..] => (1, JsonToken::Sign(sign)),
+            [b't', b'r', b'u', b'e', ..] => (4, JsonToken::Scalar(Value::Boolean(true))),
+            [b'f', b'a', b'l', b's', b'e', ..] => (5, JsonToken::Scalar(Value::Boolean(false))),
+            [b'n', b'u', b'l', b'l', ..] => (4, JsonToken::Scalar(Value::NULL)),
+            [b'"', ..] => return self.string(),
+            _ => return self.number(),
+        };
+        self.offset += size;
+        Ok(token)
+    }
+
+    fn string(&mut self) -> Result<JsonToken, Raised> {
+        let mut text = self.call.buffer();
+        self.offset += 1;
+        let why = loop {
+            let rest = &self.json[self.offset..];
+            let size = memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
+            text.push(&rest[..size])?;
+            self.offset += size;
+            match &rest[size..] {
+                [] => break "unexpected end of string",
+                [b'"', ..] => {
+                    self.offset += 1;
+                    return Ok(JsonToken::Scalar(self.call.text(&text)?));
+                }
+                escapes @ [_, b'u', ..] => {
+                    let units = escapes.chunks_exact(6).map_while(|escape| {
+                        let mut digits =
+                            escape.strip_prefix(b"\\u")?.iter().map(|it| char::from(*it));
+                        digits.try_fold(0, |unit, it| Some(unit << 4 | it.to_digit(16)? as u16))
+                    });
+                    let Some(Ok(character)) = char::decode_utf16(units).next() else {
+                        break "invalid unicode escape code";
+                    };
+                    text.push(character.encode_utf8(&mut [0; 4]))?;
+                    self.offset += 6 * character.len_utf16();
+                }
+                escape => {
+                    let known = ESCAPES.iter().find(|(letter, _)| escape.get(1) == Some(letter));
+                    let Some((_, byte)) = known else { break "invalid escape code" };
+                    text.push([*byte])?;
+                    self.offset += 2;
+                }
+            }
+        };
+        self.token_offset = self.offset;
+        Ok(JsonToken::Invalid(why))
+    }
+
+    /// The longest number that C's `strtod` finds here.
+    fn number(&mut self) -> Result<JsonToken, Raised> {
+        let rest = &self.json[self.offset..];
+        let unsigned = rest.strip_prefix(b"-").unwrap_or(rest);
+        let begins =
+            |word: &[u8]| unsigned.get(..3).is_some_and(|it| it.eq_ignore_ascii_case(word));
+        let is_invalid = rest[0] == b'+'
+            || matches!(unsigned, [b'0', b'x' | b'X' | b'0'..=b'9', ..])
+            || begins(b"inf")
+            || begins(b"nan");
+        let is_allowed = !is_invalid || self.takes_invalid_numbers;
+        if !(matches!(rest[0], b'-' | b'0'..=b'9') || is_invalid && is_allowed) {
+            return Ok(JsonToken::Invalid("invalid token"));
+        }
+        let size_max =
+            rest.iter().take_while(|it| it.is_ascii_alphanumeric() || b"+-.".contains(it));
+        for size in (1..=size_max.count()).rev().take_while(|_| is_allowed) {
+            self.call.budget.spend(size)?;
+            let number = match String::from_utf8_lossy(&rest[..size]).parse() {
+                Ok(decimal) => Some(decimal),
+                Err(_) => self.call.lua.coerce_number(self.call.text(&rest[..size])?)?,
+            };
+            if let Some(number) = number {
+                self.offset += size;
+                return Ok(JsonToken::Scalar(Value::Number(number)));
+            }
+        }
+        Ok(JsonToken::Invalid("invalid number"))
+    }
+
+    fn unexpected(&self, token: &JsonToken, expected: &str) -> Raised {
+        let found = match token {
+            JsonToken::Sign(b'{') => "T_OBJ_BEGIN",
+            JsonToken::Sign(b'}') => "T_OBJ_END",
+            JsonToken::Sign(b'[') => "T_ARR_BEGIN",
+            JsonToken::Sign(b']') => "T_ARR_END",
+            JsonToken::Sign(b',') => "T_COMMA",
+            JsonToken::Sign(b':') => "T_COLON",
+            JsonToken::Sign(_) => "T_END",
+            JsonToken::Scalar(Value::String(_)) => "T_STRING",
+            JsonToken::Scalar(Value::Number(_)) => "T_NUMBER",
+            JsonToken::Scalar(Value::Boolean(_)) => "T_BOOLEAN",
+            JsonToken::Scalar(_) => "T_NULL",
+            JsonToken::Invalid(why) => why,
+        };
+        let at = self.token_offset + 1;
+        format!("Expected {expected} but found {found} at character {at}").into()
+    }
+}

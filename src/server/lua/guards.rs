@@ -1,0 +1,73 @@
+//! Keeps those of Lua's own functions short that could work for minutes without an instruction, or crash.
+//!
+//! The others take about as long as it takes to fill a script's memory once.
+
+use std::sync::Arc;
+
+use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Table, Value};
+
+use super::budget::VALUE_STEPS;
+use super::native::guard;
+use super::{Budget, NativeCall, RESULTS_MAX, Raised};
+
+/// A table with few elements can have a length of a billion, and each `nil` that is moved can make Lua rebuild it.
+const HOLES_MOVED_MAX: i64 = 1000;
+
+pub(super) fn install(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<()> {
+    let (within, globals) = ((lua, budget), lua.globals());
+    let (string, table): (Table, Table) = (globals.get("string")?, globals.get("table")?);
+    guard(within, (&string, "rep"), 2, |call| {
+        let text = call.string(1)?;
+        let count = if text.as_bytes().is_empty() { 0 } else { call.number(2)? as i32 };
+        call.budget.spend(text.as_bytes().len().saturating_mul(count.max(0) as usize))?;
+        Ok((text, count).into_lua_multi(call.lua)?)
+    })?;
+    guard(within, (&table, "insert"), 3, |call| before_moving(call, call.number(2)? as i32))?;
+    guard(within, (&table, "remove"), 2, |call| {
+        let length = call.table(1)?.raw_len() as i64;
+        let position = call.integer_or(2, length)? as i32;
+        before_moving(call, if position < 1 { i32::MAX } else { position })
+    })?;
+    // Lua's own count of the results overflows.
+    guard(within, (&globals, "unpack"), 2, |call| {
+        let table = call.table(1)?;
+        let (first, last) = (call.integer_or(2, 1)?, call.integer_or(3, table.raw_len() as i64)?);
+        let [first, last] = [first, last].map(|it| it.clamp(i32::MIN.into(), i32::MAX.into()));
+        if last - first > 2 * RESULTS_MAX as i64 {
+            return Err("too many results to unpack".into());
+        }
+        Ok((table, first, last).into_lua_multi(call.lua)?)
+    })?;
+    // These call a function for each element. If that is written in Lua, hooks run.
+    let in_lua = "local f = ... \
+        if f then return function(a, b) return (f(a, b)) end end \
+        return function(a, b) return a < b end";
+    for name in ["sort", "foreach", "foreachi"] {
+        let in_lua = lua.load(in_lua).set_name(format!("=table.{name}")).into_function()?;
+        guard(within, (&table, name), if name == "sort" { 1 } else { 2 }, move |call| {
+            let function = match call.get(2) {
+                Value::Function(it) if it.info().what == "C" => in_lua.call::<Function>(it)?,
+                Value::Nil if name == "sort" => in_lua.call(())?,
+                _ => return Ok(call.arguments.clone()),
+            };
+            Ok((call.get(1), function).into_lua_multi(call.lua)?)
+        })?;
+    }
+    Ok(())
+}
+
+/// The arguments of `table.insert` or `table.remove`, which are about to move the elements from `position` on.
+fn before_moving(call: &NativeCall<'_>, position: i32) -> Result<MultiValue, Raised> {
+    let table = call.table(1)?;
+    let (first, last, mut holes) = (i64::from(position), table.raw_len() as i64, 0);
+    call.budget.spend((last - first).max(0) as usize * VALUE_STEPS)?;
+    for index in (first..=last).take_while(|_| last - first > HOLES_MOVED_MAX) {
+        holes += i64::from(table.raw_get::<Value>(index)?.is_nil());
+        if holes > HOLES_MOVED_MAX {
+            return Err(Raised::Argument(1, "too many holes to move".into()));
+        }
+    }
+    let mut arguments = call.arguments.clone();
+    arguments[1] = Value::Integer(first);
+    Ok(arguments)
+}

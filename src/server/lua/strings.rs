@@ -1,0 +1,148 @@
+//! `string.find`, `match`, `gmatch` and `gsub`, with patterns that can be stopped.
+
+use std::ops::Range;
+
+use mlua::{Function, LuaString, MultiValue, Value};
+
+use super::budget::LuaBuffer;
+use super::native::{native_with, type_name};
+use super::pattern::{Captured, PatternMatcher, before_zero};
+use super::{LuaLibrary, NativeCall, Raised};
+
+pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
+    string.add("find", |call| find(call, true))?;
+    string.add("match", |call| find(call, false))?;
+    string.add("gmatch", |call| {
+        let state = call.lua.create_sequence_from([call.string(1)?, call.string(2)?])?;
+        Ok(native_with(call.lua, call.budget, Value::Table(state), next_match)?)
+    })?;
+    string.table.set("gfind", string.table.get::<Function>("gmatch")?)?;
+    // An error of the script's own passes through `pcall` as it is; `mlua` would make a text of it.
+    let pcall: Function = string.lua.globals().get("pcall")?;
+    let index = string.lua.load("local t, key = ... return t[key]").set_name("=string.gsub");
+    let index = index.into_function()?;
+    string.add("gsub", move |call| substitute(call, &pcall, &index))
+}
+
+/// `find`, which says where the match is, or `match`.
+fn find(call: &NativeCall<'_>, says_where: bool) -> Result<MultiValue, Raised> {
+    let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
+    let (from, size) = (call.integer_or(3, 1)?, subject.len() as i64);
+    let from = if from < 0 { from + size } else { from - 1 }.clamp(0, size) as usize;
+    let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
+    let is_plain = !matches!(call.get(4), Value::Nil | Value::Boolean(false))
+        || !before_zero(&pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte));
+    let found = if says_where && is_plain {
+        let offset = memchr::memmem::find(&subject[from..], &pattern);
+        call.budget.spend(offset.unwrap_or(subject.len() - from))?;
+        offset.map(|offset| from + offset..from + offset + pattern.len())
+    } else {
+        matcher.find(from)?
+    };
+    let Some(found) = found else { return Ok(vec![Value::Nil].into()) };
+    let mut results = captures(call, &subject, &matcher, &found, usize::from(!says_where))?;
+    if says_where {
+        results.push_front(Value::Integer(found.end as i64));
+        results.push_front(Value::Integer(found.start as i64 + 1));
+    }
+    Ok(results)
+}
+
+/// What `gmatch` returns. Its state is a list of subject, pattern and where to go on.
+fn next_match(call: &NativeCall<'_>) -> Result<MultiValue, Raised> {
+    let state = call.table(1)?;
+    let part = |index| state.raw_get::<LuaString>(index).map(|part| part.as_bytes());
+    let (subject, pattern) = (part(1)?, part(2)?);
+    let mut matcher = PatternMatcher::new(&subject, &pattern, false, call.budget)?;
+    let from = state.raw_get::<Option<usize>>(3)?.unwrap_or(0);
+    let Some(found) = matcher.find(from)? else { return Ok(MultiValue::new()) };
+    state.raw_set(3, found.end + usize::from(found.is_empty()))?;
+    captures(call, &subject, &matcher, &found, 1)
+}
+
+/// `gsub`.
+fn substitute(
+    call: &NativeCall<'_>,
+    pcall: &Function,
+    index: &Function,
+) -> Result<(Value, i64), Raised> {
+    let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
+    let count_max = call.integer_or(4, i64::MAX)?;
+    let (template, replacement) = (call.string(3).ok(), call.get(3));
+    if template.is_none() && !replacement.is_function() && !replacement.is_table() {
+        return Err(Raised::Argument(3, "string/function/table expected".into()));
+    }
+    let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
+    let (mut result, mut count, mut copied, mut from) = (call.buffer(), 0, 0, 0);
+    while count < count_max
+        && (count == 0 || !matcher.is_anchored)
+        && let Some(found) = matcher.find(from)?
+    {
+        result.push(&subject[copied..found.start])?;
+        (count, copied, from) = (count + 1, found.end, found.end + usize::from(found.is_empty()));
+        if let Some(template) = &template {
+            expand(&template.as_bytes(), &subject, &matcher, &found, &mut result)?;
+            continue;
+        }
+        call.budget.check()?;
+        let (is_done, value): (bool, Value) = if replacement.is_table() {
+            pcall.call((index, replacement, value_of(call, &subject, matcher.capture(0, &found)?)?))
+        } else {
+            pcall.call((replacement, captures(call, &subject, &matcher, &found, 1)?))
+        }?;
+        match value {
+            error if !is_done => return Err(Raised::Value(error)),
+            Value::Nil | Value::Boolean(false) => result.push(&subject[found])?,
+            value => {
+                let name = type_name(&value);
+                let text = call.lua.coerce_string(value)?;
+                let text = text.ok_or_else(|| format!("invalid replacement value (a {name})"))?;
+                result.push(text.as_bytes())?;
+            }
+        }
+    }
+    result.push(&subject[copied..])?;
+    Ok((call.text(&result)?, count))
+}
+
+/// Writes `template` with the match for `%0`, and its captures for `%1` to `%9`.
+fn expand(
+    mut template: &[u8],
+    subject: &[u8],
+    matcher: &PatternMatcher<'_>,
+    found: &Range<usize>,
+    result: &mut LuaBuffer<'_>,
+) -> Result<(), Raised> {
+    while let Some(sign) = memchr::memchr(b'%', template) {
+        result.push(&template[..sign])?;
+        match template.get(sign + 1).copied().unwrap_or(0) {
+            b'0' => result.push(&subject[found.clone()])?,
+            digit @ b'1'..=b'9' => match matcher.capture(usize::from(digit - b'1'), found)? {
+                Captured::Text(range) => result.push(&subject[range])?,
+                Captured::Position(offset) => result.push((offset + 1).to_string())?,
+            },
+            other => result.push([other])?,
+        }
+        template = template.get(sign + 2..).unwrap_or_default();
+    }
+    Ok(result.push(template)?)
+}
+
+/// The captures of a match; with `least` 1, the match itself if there are none.
+fn captures(
+    call: &NativeCall<'_>,
+    subject: &[u8],
+    matcher: &PatternMatcher<'_>,
+    found: &Range<usize>,
+    least: usize,
+) -> Result<MultiValue, Raised> {
+    let indexes = 0..matcher.capture_count().max(least);
+    indexes.map(|index| value_of(call, subject, matcher.capture(index, found)?)).collect()
+}
+
+fn value_of(call: &NativeCall<'_>, subject: &[u8], captured: Captured) -> Result<Value, Raised> {
+    match captured {
+        Captured::Text(range) => call.text(&subject[range]),
+        Captured::Position(offset) => Ok(Value::Integer(offset as i64 + 1)),
+    }
+}
