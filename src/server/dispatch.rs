@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use super::client::{Answers, Client, ClientSession, each_request};
 use super::commands::{
-    self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SCRIPTED, SLOW,
-    VALUES, WRITE,
+    self, ADMIN, AT_ONCE, Command, EXEC, GROWS, HERE, NO_AUTH, NO_MULTI, ORDERED, READ, SCRIPTED,
+    SLOW, VALUES, WRITE,
 };
 use super::dataset::{Dataset, KEYS_AHEAD, Refusal};
 use super::log::Wait;
@@ -226,7 +226,8 @@ fn run_now(
     if !session.claim.try_again() {
         return Err(Pause::Crowded);
     }
-    let reads_several = || command.is(SCRIPTED) || command.key_positions(args.count()).nth(1).is_some();
+    let reads_several =
+        || command.is(SCRIPTED) || command.key_positions(args.count()).nth(1).is_some();
     if !data.is_writable() && reads_several() {
         data.moment = Some(data.server.db.snapshot());
     }

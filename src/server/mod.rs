@@ -22,7 +22,6 @@ mod introduction;
 mod large;
 mod local;
 mod log;
-#[allow(dead_code, unused_imports, reason = "until there is EVAL")]
 mod lua;
 mod metrics;
 mod number;
@@ -30,6 +29,7 @@ mod parameters;
 pub(crate) mod protocol;
 mod reopening;
 mod reply;
+mod scripts;
 mod service_manager;
 mod state;
 #[cfg(test)]

@@ -30,6 +30,7 @@ const PARAMETERS: &[(&str, &str, Setting)] = &[
     ("databases", "16", Setting::Fixed),
     ("dir", "", Setting::Fixed),
     ("latency-monitor-threshold", "0", Setting::Number(0, i64::MAX)),
+    ("lua-time-limit", "5000", Setting::Number(1, 3_600_000)),
     ("maxclients", "10000", Setting::Number(1, 1_000_000)),
     ("maxmemory", "0", Setting::Fixed),
     ("maxmemory-policy", "noeviction", Setting::Fixed),
@@ -157,6 +158,11 @@ impl Parameters {
     /// After how long an idle connection is tried; zero means never.
     pub(crate) fn keep_alive(&self) -> Duration {
         Duration::from_secs(self.get("tcp-keepalive").parse().unwrap_or_default())
+    }
+
+    /// For how many milliseconds a script may run.
+    pub(crate) fn script_ms(&self) -> u64 {
+        self.get("lua-time-limit").parse().unwrap_or_default()
     }
 
     /// From how many milliseconds on delays are recorded; 0 means none are.

@@ -228,6 +228,11 @@ fn split_quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option
 }
 
 impl<'a> Arguments<'a> {
+    /// Arguments that begin and end at these places.
+    pub(crate) fn new(bytes: &'a [u8], places: &'a [(usize, usize)]) -> Arguments<'a> {
+        Arguments { bytes, places }
+    }
+
     /// The number of arguments.
     pub(crate) fn count(self) -> usize {
         self.places.len()

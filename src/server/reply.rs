@@ -46,8 +46,19 @@ impl<'a> Reply<'a> {
 
     /// An error, which begins with its code: `ERR`, `WRONGTYPE`.
     pub(crate) fn error(&mut self, text: &str) -> &mut Self {
+        self.typed(b'-', text.as_bytes())
+    }
+
+    /// A line of any kind, by its first byte. Those that RESP2 does not have are bytes there.
+    pub(crate) fn typed(&mut self, kind: u8, text: &[u8]) -> &mut Self {
         // It may contain client input, and must stay on one line.
-        self.raw(b"-").line(text.replace(['\r', '\n'], " ").as_bytes())
+        let text: Vec<u8> =
+            text.iter().map(|it| if b"\r\n".contains(it) { b' ' } else { *it }).collect();
+        if self.is_resp3 || b"+-".contains(&kind) {
+            self.raw(&[kind]).line(&text)
+        } else {
+            self.bulk(text)
+        }
     }
 
     /// A whole number.
@@ -105,7 +116,7 @@ impl<'a> Reply<'a> {
     }
 
     /// The head of a set; this many distinct replies must follow.
-    fn set(&mut self, count: usize) -> &mut Self {
+    pub(crate) fn set(&mut self, count: usize) -> &mut Self {
         self.head(if self.is_resp3 { b'~' } else { b'*' }, count)
     }
 
@@ -116,10 +127,16 @@ impl<'a> Reply<'a> {
 
     /// Text for people to read.
     pub(crate) fn text(&mut self, text: &str) -> &mut Self {
+        self.verbatim(b"txt", text.as_bytes())
+    }
+
+    /// The same in a format, which is named by three letters.
+    pub(crate) fn verbatim(&mut self, format: &[u8], text: &[u8]) -> &mut Self {
         if !self.is_resp3 {
             return self.bulk(text);
         }
-        self.head(b'=', text.len() + 4).raw(b"txt:").line(text.as_bytes())
+        let format = [0, 1, 2].map(|at| format.get(at).copied().unwrap_or(b' '));
+        self.head(b'=', text.len() + 4).raw(&format).raw(b":").line(text)
     }
 
     #[inline]

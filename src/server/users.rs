@@ -15,7 +15,7 @@ use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use blake2::{Blake2s256, Digest as _};
 use parking_lot::RwLock;
 
-use super::commands::{ADMIN, Command, NO_AUTH, READ, WRITE};
+use super::commands::{ADMIN, Command, NO_AUTH, READ, SCRIPTED, WRITE};
 use super::protocol::Arguments;
 use crate::format::ranges;
 use crate::runtime::Runtime as _;
@@ -164,6 +164,8 @@ impl User {
     fn has_keys_of(&self, command: &Command, args: Arguments<'_>) -> bool {
         let arg = |index| args.get(index).unwrap_or_default();
         match command.name {
+            // Each of its calls is checked.
+            _ if command.is(SCRIPTED) => true,
             "range" | "delrange" => self.has_range(arg(1), arg(2)),
             "keys" => self.has_pattern(arg(1)),
             "scan" => {

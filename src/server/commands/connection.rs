@@ -92,7 +92,7 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 /// The Redis version that commands follow; some clients choose features by it.
-pub(super) const REDIS_VERSION: &str = "7.0.15";
+pub(crate) const REDIS_VERSION: &str = "7.0.15";
 
 fn authenticate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     match call.args.count() {

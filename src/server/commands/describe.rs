@@ -66,12 +66,13 @@ fn categories(command: &Command) -> Vec<&'static str> {
         "bitmap" => "@bitmap",
         "connection" => "@connection",
         "transactions" => "@transaction",
+        "scripting" => "@scripting",
         _ => "",
     };
     let is_simple = command.subcommands.is_empty();
     let all = [
         (group, is_simple && !group.is_empty()),
-        ("@read", command.is(READ)),
+        ("@read", command.is(READ) && !command.is(SCRIPTED)),
         ("@write", command.is(WRITE)),
         ("@admin", command.is(ADMIN)),
         ("@dangerous", command.is(ADMIN | DANGEROUS)),
@@ -96,15 +97,21 @@ fn row(reply: &mut Reply<'_>, command: &'static Command) {
 
 fn key_specification(reply: &mut Reply<'_>, command: &Command) {
     let (first, last, step) = command.keys;
-    if first == 0 {
+    if first == 0 && !command.is(SCRIPTED) {
         reply.array(0);
         return;
     }
     let last = if last < 0 { last } else { last - first };
     reply.array(1).map(3).bulk("flags");
-    reply.words(if command.is(WRITE) { &["RW", "access", "update"] } else { &["RO", "access"] });
-    reply.bulk("begin_search").map(2).bulk("type").bulk("index").bulk("spec").map(1);
-    reply.bulk("index").integer(first.into());
+    let writes = command.is(WRITE) || command.is(SCRIPTED) && !command.is(READ);
+    reply.words(if writes { &["RW", "access", "update"] } else { &["RO", "access"] });
+    reply.bulk("begin_search").map(2).bulk("type").bulk("index").bulk("spec").map(1).bulk("index");
+    if command.is(SCRIPTED) {
+        reply.integer(2).bulk("find_keys").map(2).bulk("type").bulk("keynum").bulk("spec").map(3);
+        reply.bulk("keynumidx").integer(0).bulk("firstkey").integer(1).bulk("keystep").integer(1);
+        return;
+    }
+    reply.integer(first.into());
     reply.bulk("find_keys").map(2).bulk("type").bulk("range").bulk("spec").map(3);
     reply.bulk("lastkey").integer(last.into());
     reply.bulk("keystep").integer(step.into());
@@ -195,6 +202,10 @@ fn keys_of(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let Ok(command) = find(args, &mut None) else {
         return refuse("ERR Invalid command specified");
     };
+    if command.is(SCRIPTED) {
+        let keys = args.from(3).take(scripts::key_count(args).unwrap_or(0));
+        return call.reply.bulks(&keys.collect::<Vec<_>>()).finish();
+    }
     let keys: Vec<_> = command.key_positions(args.count()).map(|at| &args[at]).collect();
     if keys.is_empty() {
         return refuse("ERR The command has no key arguments");

@@ -10,6 +10,7 @@ mod keys;
 mod numbers;
 mod operations;
 mod ranges;
+mod scripts;
 mod strings;
 mod syntax;
 mod transactions;
@@ -18,6 +19,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+pub(crate) use connection::REDIS_VERSION;
 pub(crate) use transactions::EXEC;
 
 use super::client::{ClientSession, QueuedRequests};
@@ -41,6 +43,7 @@ pub(crate) const FLAGS: &[(u32, &str)] = &[
     (FAST, "fast"),
     (NO_AUTH, "no_auth"),
     (NO_MULTI, "no_multi"),
+    (SCRIPTED, "movablekeys"),
 ];
 /// May change keys, so it needs a transaction.
 pub(crate) const WRITE: u32 = 1;
@@ -178,6 +181,7 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
             deadlines::COMMANDS,
             ranges::COMMANDS,
             transactions::COMMANDS,
+            scripts::COMMANDS,
             connection::COMMANDS,
             operations::COMMANDS,
             describe::COMMANDS,
@@ -232,7 +236,8 @@ pub(crate) fn find(
     Ok(command)
 }
 
-fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
+/// The same without looking at the other arguments.
+pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
     let mut name = [0; COMMAND_NAME_SIZE_MAX];
     let known = name.get_mut(..said.len()).and_then(|name| {
         name.copy_from_slice(said);
@@ -387,7 +392,10 @@ impl Call<'_, '_> {
 
     /// Makes an attempt, and replies with its error, if it has one for the client.
     #[inline]
-    fn answer(&mut self, attempt: impl Fn(&mut Self) -> Result<(), Refusal>) -> Result<(), Refusal> {
+    fn answer(
+        &mut self,
+        attempt: impl Fn(&mut Self) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
         if let Err(refusal) = attempt(self) {
             let text = refusal.into_text()?;
             self.reply.error(&text);

@@ -6,7 +6,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use super::connection::REDIS_VERSION;
 use super::ranges::count_keys;
 use super::*;
 use crate::backup::{BackupDir, CheckOptions};
@@ -131,6 +130,7 @@ fn memory_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, Str
     let memory = server.db.stats().memory;
     let held = memory.memtable_bytes + memory.block_cache_bytes + memory.index_bytes;
     let (used, resident) = (held + memory.filter_bytes, usage::rss_bytes().unwrap_or_default());
+    let (scripts, scripts_size) = server.scripts.kept();
     fields(&[
         ("used_memory", &used),
         ("used_memory_human", &human(used)),
@@ -140,6 +140,8 @@ fn memory_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, Str
         ("maxmemory", &0),
         ("maxmemory_human", &"0B"),
         ("maxmemory_policy", &"noeviction"),
+        ("number_of_cached_scripts", &scripts),
+        ("used_memory_scripts", &scripts_size),
         ("memory_budget", &memory.budget),
         ("memtable_bytes", &memory.memtable_bytes),
         ("block_cache_bytes", &memory.block_cache_bytes),

@@ -32,6 +32,8 @@ enum Effect {
     Made(usize),
     Swapped(usize, usize),
     Refused(Cow<'static, str>),
+    /// A script's line for the log.
+    Logged(String),
 }
 
 impl Effects {
@@ -82,7 +84,7 @@ impl Dataset<'_> {
             match effect {
                 Effect::Made(database) => Arc::make_mut(&mut self.databases.known)[database] = None,
                 Effect::Swapped(a, b) => self.databases.exchange(a, b),
-                Effect::Changed(..) | Effect::Refused(_) => {}
+                Effect::Changed(..) | Effect::Refused(_) | Effect::Logged(_) => {}
             }
         }
     }
@@ -97,11 +99,15 @@ impl Dataset<'_> {
                 count(figure, std::mem::take(reads));
             }
         }
-        while let Some(effect) = effects.list.pop() {
+        if effects.list.is_empty() && effects.monitored.is_empty() {
+            return;
+        }
+        for effect in effects.list.drain(..) {
             match effect {
                 Effect::Changed(database, key) => server.watches.touch(database, &key),
                 Effect::Swapped(..) => count(&server.swaps, 1),
                 Effect::Refused(why) => server.note_refusal(&why),
+                Effect::Logged(text) => tracing::info!(text, "a script says"),
                 Effect::Made(_) => {}
             }
         }
@@ -133,6 +139,11 @@ impl Dataset<'_> {
     /// Counts an error that the client gets.
     pub(crate) fn count_refusal(&mut self, why: Cow<'static, str>) {
         self.effects.list.push(Effect::Refused(why));
+    }
+
+    /// Writes a script's line to the log.
+    pub(crate) fn log(&mut self, text: String) {
+        self.effects.list.push(Effect::Logged(text));
     }
 
     pub(super) fn tell_watchers(&mut self, database: usize, key: &[u8]) {

@@ -11,6 +11,9 @@ use super::*;
 /// How long the server goes on sending replies when it stops.
 const FAREWELL_MS: u64 = 5000;
 
+/// How much of that time scripts may take.
+const SCRIPTS_MS: u64 = 1000;
+
 /// The longest wait for clients while the store has to be opened again.
 const IMPATIENT_MS: u64 = 50;
 
@@ -42,6 +45,7 @@ impl EventLoop {
             *place = Arc::downgrade(&self.state);
             self.reopening.done();
         };
+        self.state.scripts.close();
         self.helpers.end();
         (Some(self.state), ended)
     }
@@ -78,6 +82,9 @@ impl EventLoop {
         while is_busy(self) && self.state.ticks_ms() < began_ms + FAREWELL_MS {
             self.pass(events, 50)?;
             self.is_closing = true;
+            if self.state.ticks_ms() > began_ms + SCRIPTS_MS {
+                self.state.scripts.close();
+            }
         }
         self.state.gives_up.store(true, Ordering::Release);
         self.state.log.tick();

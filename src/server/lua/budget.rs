@@ -32,6 +32,8 @@ pub(crate) enum Exhausted {
     Memory,
     #[error("the script was stopped")]
     Stopped,
+    #[error("a command of the script cannot run now")]
+    Refused,
 }
 
 #[allow(clippy::disallowed_methods, reason = "a script's time is real time")]

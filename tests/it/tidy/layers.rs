@@ -85,6 +85,7 @@ const UNSAFE: &[&str] = &[
     "src/runtime/trace.rs",
     "src/runtime/turns.rs",
     "src/server/lua/native.rs",
+    "src/server/scripts/host.rs",
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",

@@ -1,0 +1,93 @@
+//! Scripts in Lua: running them, and keeping them.
+
+use super::*;
+use crate::server::scripts::{self, LuaScript};
+
+const RUNNING: Family =
+    Family { group: "scripting", flags: SCRIPTED | NO_SCRIPT | STALE | VALUES, keys: NO_KEY };
+/// Scripts are kept where they run.
+const KEEPING: Family = Family { group: "scripting", flags: NO_SCRIPT | LEADER, keys: NO_KEY };
+
+/// The commands of this group.
+#[rustfmt::skip]
+pub(crate) const COMMANDS: &[Command] = &[
+    RUNNING.command(ORDERED, ("eval", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script in Lua, as one transaction"),
+    RUNNING.command(READ, ("eval_ro", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that only reads, for which no writer waits"),
+    RUNNING.command(ORDERED, ("evalsha", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before"),
+    RUNNING.command(READ, ("evalsha_ro", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before and only reads"),
+    Command::group_of("scripting", "script", "The scripts that the server keeps", &[
+        KEEPING.command(STALE, ("script|load", "script"), load, "Keeps a script and returns its SHA-1"),
+        KEEPING.command(0, ("script|exists", "sha1 [sha1 ...]"), exists, "Returns which of the scripts are kept"),
+        KEEPING.command(0, ("script|flush", "[ASYNC | SYNC]"), flush, "Forgets the user's scripts; for an admin, everybody's"),
+        KEEPING.command(0, ("script|kill", ""), kill, "Ends the user's running scripts and undoes what they wrote; for an admin, everybody's"),
+        KEEPING.command(0, ("script|debug", "YES | SYNC | NO"), debug, "Takes only NO: there is no debugger"),
+        Family { flags: 0, ..KEEPING }.command(LOADING | STALE, ("script|help", ""), help, "Lists these commands"),
+    ]),
+];
+
+const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
+/// How many keys a request for a script names.
+pub(super) fn key_count(args: Arguments<'_>) -> Result<usize, Refusal> {
+    match parse_integer(&args[2]).map(usize::try_from) {
+        None => refuse(NO_INTEGER),
+        Some(Err(_)) => refuse("ERR Number of keys can't be negative"),
+        Some(Ok(count)) if count <= args.count() - 3 => Ok(count),
+        Some(Ok(_)) => refuse("ERR Number of keys can't be greater than number of args"),
+    }
+}
+
+fn evaluate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let is_named = call.command.name.starts_with("evalsha");
+    if is_named && call.arg(1).len() != size_of::<scripts::ScriptName>() {
+        return refuse(UNKNOWN);
+    }
+    let key_count = key_count(call.args)?;
+    let script = match is_named {
+        true => call.server().scripts.find(call.session, call.arg(1)),
+        false => Some(LuaScript::new(call.arg(1))?),
+    };
+    let Some(script) = script else { return refuse(UNKNOWN) };
+    if call.command.is(READ) && script.writes == Some(true) {
+        return refuse("ERR Can not execute a script with write flag using *_ro command.");
+    }
+    scripts::run(call, &script, key_count, !is_named)
+}
+
+fn load(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let script = LuaScript::new(call.arg(2))?;
+    scripts::load(call, &script)?;
+    call.reply.bulk(script.name).finish()
+}
+
+fn exists(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    call.reply.array(call.args.count() - 2);
+    for name in call.args.from(2) {
+        call.reply.flag(call.data.server.scripts.find(call.session, name).is_some());
+    }
+    Ok(())
+}
+
+fn flush(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let has_option = call.args.is(2, "ASYNC") || call.args.is(2, "SYNC");
+    if call.args.count() != 2 + usize::from(has_option) {
+        return refuse("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+    }
+    call.server().scripts.flush(call.session);
+    call.reply.ok().finish()
+}
+
+fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    match call.server().scripts.kill(call.session) {
+        true => call.reply.ok().finish(),
+        false => refuse("NOTBUSY No scripts in execution right now."),
+    }
+}
+
+fn debug(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    match call.args.choice(2, [("YES", true), ("SYNC", true), ("NO", false)]) {
+        Some(false) => call.reply.ok().finish(),
+        Some(true) => refuse("ERR this server has no debugger for scripts"),
+        None => refuse("ERR Use SCRIPT DEBUG YES/SYNC/NO"),
+    }
+}

@@ -1,0 +1,320 @@
+//! The `redis` library: how a script reaches the request that runs it.
+#![allow(
+    unsafe_code,
+    reason = "functions that live as long as an interpreter borrow each request in turn"
+)]
+
+use std::cell::Cell;
+use std::ptr::NonNull;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use mlua::{Lua, Table, Value};
+
+use super::interpreter::{Interpreter, MEMORY_MAX};
+use super::replies::{ReplyWriter, read_reply};
+use super::{LuaScript, name_of};
+use crate::server::commands::{
+    self, ADMIN, Call, Command, HERE, NO_SCRIPT, READ, REDIS_VERSION, SLOW, WRITE,
+};
+use crate::server::dataset::{Refusal, TOO_MUCH};
+use crate::server::dispatch::{DISK_FULL, check_allowed};
+use crate::server::lua::{Budget, Exhausted, NativeCall, Raised, native};
+use crate::server::protocol::Arguments;
+use crate::server::reply::Reply;
+
+/// How many lines one script may log, and how many characters of each.
+const LOGGED_MAX: usize = 10;
+const LINE_SIZE_MAX: usize = 1000;
+
+/// The request of a running script.
+struct ScriptHost<'h, 'a, 'd> {
+    call: &'h mut Call<'a, 'd>,
+    interpreter: &'h Interpreter,
+    may_write: bool,
+    /// Whether the script gets its replies in RESP3.
+    is_resp3: bool,
+    /// The most that the transaction may have written.
+    written_max: usize,
+    logged: usize,
+    /// The reply to its last command.
+    output: Vec<u8>,
+    /// Why it is undone.
+    refusal: Option<Refusal>,
+}
+
+thread_local! {
+    /// The host of the script that this thread runs, while nobody uses it.
+    static HOST: Cell<Option<NonNull<()>>> = const { Cell::new(None) };
+}
+
+/// Makes a host available to [`with_host`] while `work` runs.
+fn lend<T>(host: &mut ScriptHost<'_, '_, '_>, work: impl FnOnce() -> T) -> T {
+    struct Lent;
+    impl Drop for Lent {
+        fn drop(&mut self) {
+            HOST.set(None);
+        }
+    }
+    HOST.set(Some(NonNull::from(host).cast()));
+    let _lent = Lent;
+    work()
+}
+
+/// Runs a function of the library with the host.
+fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, Raised> {
+    let host = HOST.take().ok_or("no script is running")?;
+    // SAFETY: the pointer is there only while `lend` holds the host's borrow, and nobody else gets it while it is taken. `work` has
+    // to accept any lifetimes, so it can neither keep a reference nor put one in.
+    let done = work(unsafe { host.cast().as_mut() }, call);
+    HOST.set(Some(host));
+    done
+}
+
+type HostFunction = fn(&mut ScriptHost<'_, '_, '_>, &NativeCall<'_>) -> Result<Value, Raised>;
+
+/// Runs a compiled script and writes its reply. An error of the script is such a reply, and what it wrote before stays.
+pub(super) fn run(
+    call: &mut Call<'_, '_>,
+    interpreter: &Interpreter,
+    script: &LuaScript,
+    key_count: usize,
+) -> Result<(), Refusal> {
+    let (lua, args) = (&interpreter.lua, call.args);
+    let strings = |from, count| {
+        let some = args.from(from).take(count).map(mlua::BString::from);
+        interpreter.checked(lua.create_sequence_from(some))
+    };
+    let (keys, others) = (strings(3, key_count)?, strings(3 + key_count, usize::MAX)?);
+    let database = call.session.database;
+    call.data.frozen_ms = Some(call.data.now_ms());
+    let mut host = ScriptHost {
+        may_write: !call.command.is(READ) && script.writes != Some(false),
+        written_max: call.data.written_size + MEMORY_MAX,
+        call,
+        interpreter,
+        is_resp3: false,
+        logged: 0,
+        output: Vec::new(),
+        refusal: None,
+    };
+    let result = lend(&mut host, || interpreter.run(script, keys, others));
+    let ScriptHost { refusal, is_resp3: has_booleans, .. } = host;
+    (call.session.database, call.data.frozen_ms) = (database, None);
+    let result = refusal.map_or_else(|| interpreter.checked(result), Err)?;
+    let begin = call.reply.size();
+    let mut writer = ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin };
+    interpreter.checked(writer.write(&result, 0))?;
+    if let [b'-', why @ ..] = &call.reply.output()[begin..] {
+        // Errors are counted by their first word, which a script may choose.
+        let code = ["NOPERM", "WRONGTYPE"].into_iter().find(|it| why.starts_with(it.as_bytes()));
+        call.data.count_refusal(code.unwrap_or("ERR").into());
+    }
+    Ok(())
+}
+
+/// The table `redis`.
+pub(super) fn library(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<Table> {
+    let functions: [(&str, HostFunction); _] = [
+        ("call", |host, call| host.command(call)),
+        ("pcall", |host, call| match host.command(call) {
+            Err(Raised::Value(error)) => Ok(error),
+            other => other,
+        }),
+        ("acl_check_cmd", |host, call| host.is_allowed(call)),
+        ("setresp", |host, call| host.choose_protocol(call)),
+        ("log", |host, call| host.log(call)),
+        ("error_reply", |_, call| special_reply(call, "err")),
+        ("status_reply", |_, call| special_reply(call, "ok")),
+        ("sha1hex", |_, call| sha1(call)),
+        ("set_repl", |_, call| choose_replication(call)),
+        ("replicate_commands", |_, _| Ok(Value::Boolean(true))),
+        ("breakpoint", |_, _| Ok(Value::Boolean(false))),
+        ("debug", |_, _| Ok(Value::Nil)),
+    ];
+    let redis = lua.create_table()?;
+    for (name, work) in functions {
+        redis.raw_set(name, native(lua, budget, move |call| with_host(call, work))?)?;
+    }
+    let levels = ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().zip(0..);
+    let targets = ["REPL_NONE", "REPL_AOF", "REPL_REPLICA", "REPL_ALL"].into_iter().zip(0..);
+    let version = REDIS_VERSION.split('.').fold(0, |sum, it| sum << 8 | it.parse().unwrap_or(0));
+    let others = [("REPL_SLAVE", 2), ("REDIS_VERSION_NUM", version)];
+    levels.chain(targets).chain(others).try_for_each(|(name, it)| redis.raw_set(name, it))?;
+    redis.raw_set("REDIS_VERSION", REDIS_VERSION)?;
+    Ok(redis)
+}
+
+/// An error as Redis raises them: a table with its text.
+fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, Raised> {
+    Err(Raised::Value(Value::Table(call.lua.create_table_from([("err", text)])?)))
+}
+
+impl ScriptHost<'_, '_, '_> {
+    /// Passes the arguments of a function to `work`, as a request.
+    fn request(
+        &mut self,
+        call: &NativeCall<'_>,
+        work: impl FnOnce(&mut Self, Arguments<'_>) -> Result<Value, Raised>,
+    ) -> Result<Value, Raised> {
+        if call.arguments.is_empty() {
+            return failure(
+                call,
+                "ERR Please specify at least one argument for this redis lib call",
+            );
+        }
+        let (mut bytes, mut places) = (call.buffer(), Vec::with_capacity(call.arguments.len()));
+        for argument in &call.arguments {
+            let begin = bytes.len();
+            match argument {
+                Value::String(text) => bytes.push(text.as_bytes())?,
+                Value::Integer(_) | Value::Number(_) => {
+                    bytes.push(self.interpreter.fields.digits(argument)?)?;
+                }
+                _ => {
+                    let why = "ERR Lua redis lib command arguments must be strings or integers";
+                    return failure(call, why);
+                }
+            }
+            places.push((begin, bytes.len()));
+        }
+        work(self, Arguments::new(&bytes, &places))
+    }
+
+    fn command(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+        call.budget.check()?;
+        self.request(call, |this, args| {
+            let command = match commands::find(args, &mut None) {
+                Ok(command) => command,
+                Err(why) if why.starts_with("unknown") => {
+                    return failure(call, "ERR Unknown Redis command called from script");
+                }
+                Err(why) if why.starts_with("wrong number") => {
+                    return failure(
+                        call,
+                        "ERR Wrong number of args calling Redis command from script",
+                    );
+                }
+                Err(why) => return failure(call, &format!("ERR {why}")),
+            };
+            match this.attempt(command, args) {
+                Ok(()) if this.call.data.written_size > this.written_max => {
+                    this.end(call, Refusal::Error(TOO_MUCH.into()))
+                }
+                Ok(()) => Ok(read_reply(call.lua, &mut &this.output[..])?),
+                // No script expects to run out of space half-way, or the store to fail.
+                Err(Refusal::Error(why)) if why != TOO_MUCH && why != DISK_FULL => {
+                    failure(call, &why)
+                }
+                Err(refusal) => this.end(call, refusal),
+            }
+        })
+    }
+
+    fn attempt(&mut self, command: &'static Command, args: Arguments<'_>) -> Result<(), Refusal> {
+        let Call { data, session, .. } = self.call;
+        if command.is(NO_SCRIPT | HERE) {
+            return Err(Refusal::plain("This Redis command is not allowed from script".to_owned()));
+        }
+        if command.is(WRITE) && !self.may_write {
+            let why = "Write commands are not allowed from read-only scripts.";
+            return Err(Refusal::plain(why.to_owned()));
+        }
+        check_allowed(command, args, session, data.server)
+            .map_err(|why| Refusal::Error(why.into()))?;
+        if command.is(SLOW) && data.holds_others_up() {
+            return Err(Refusal::Large);
+        }
+        if !command.is(ADMIN) && data.server.monitors.load(Ordering::Acquire) > 0 {
+            data.monitor(args, session.database, "lua");
+        }
+        self.output.clear();
+        let (reply, large_size) = (Reply::new(&mut self.output, self.is_resp3), data.large_size);
+        let done = Call { args, data, session, reply, command }.attempt_among_others();
+        // From here on, what it has read counts as the interpreter's memory.
+        data.large_size = large_size;
+        done
+    }
+
+    /// Ends the script, whatever it catches.
+    fn end(&mut self, call: &NativeCall<'_>, refusal: Refusal) -> Result<Value, Raised> {
+        self.refusal = Some(refusal);
+        Err(call.budget.exhaust(Exhausted::Refused).into())
+    }
+
+    fn is_allowed(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+        self.request(call, |this, args| {
+            let Ok(command) = commands::look_up(&args[0], args) else {
+                return failure(call, "ERR Invalid command passed to redis.acl_check_cmd()");
+            };
+            let user = this.call.session.user.as_ref();
+            Ok(Value::Boolean(user.is_none_or(|user| user.check(command, args).is_ok())))
+        })
+    }
+
+    fn choose_protocol(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+        self.is_resp3 = match (call.arguments.len(), call.integer_or(1, 0)) {
+            (1, Ok(version @ 2..=3)) => version == 3,
+            (1, _) => return failure(call, "ERR RESP version must be 2 or 3."),
+            _ => return failure(call, "ERR redis.setresp() requires one argument."),
+        };
+        Ok(Value::Nil)
+    }
+
+    fn log(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+        let level = match (call.arguments.len(), call.number(1).map(|level| level as i64)) {
+            (..2, _) => return failure(call, "ERR redis.log() requires two arguments or more."),
+            (_, Err(_)) => {
+                return failure(call, "ERR First argument must be a number (log level).");
+            }
+            (_, Ok(level @ 0..=3)) => level,
+            _ => return failure(call, "ERR Invalid debug level."),
+        };
+        if level >= 2 && self.logged < LOGGED_MAX {
+            let words = (2..=call.arguments.len()).filter_map(|number| call.string(number).ok());
+            let words = words.flat_map(|word| {
+                word.as_bytes().iter().take(LINE_SIZE_MAX).chain(b" ").copied().collect::<Vec<_>>()
+            });
+            let line: Vec<u8> = words.take(LINE_SIZE_MAX).collect();
+            self.call.data.log(String::from_utf8_lossy(line.trim_ascii_end()).into_owned());
+            self.logged += 1;
+        }
+        Ok(Value::Nil)
+    }
+}
+
+/// A table that stands for an error, or a status.
+fn special_reply(call: &NativeCall<'_>, field: &str) -> Result<Value, Raised> {
+    let (field, text) = match (call.arguments.len(), call.get(1)) {
+        (1, Value::String(text)) if field == "ok" => (field, text.as_bytes().to_vec()),
+        (1, Value::String(text)) => {
+            let text = text.to_string_lossy();
+            let text = text.strip_prefix('-').unwrap_or(&text);
+            let (code, why) = text.split_once(' ').unwrap_or(("ERR", text));
+            (field, format!("{code} {}", why.trim_matches(['\r', '\n'])).into_bytes())
+        }
+        _ => ("err", b"ERR wrong number or type of arguments".to_vec()),
+    };
+    Ok(Value::Table(call.lua.create_table_from([(field, mlua::BString::from(text))])?))
+}
+
+fn sha1(call: &NativeCall<'_>) -> Result<Value, Raised> {
+    if call.arguments.len() != 1 {
+        return failure(call, "ERR wrong number of arguments");
+    }
+    call.budget.check()?;
+    let name = call.string(1).map_or_else(|_| name_of(b""), |text| name_of(&text.as_bytes()));
+    Ok(Value::String(call.lua.create_string(name)?))
+}
+
+/// Changes nothing: every write is durable, and on every server of a cluster.
+fn choose_replication(call: &NativeCall<'_>) -> Result<Value, Raised> {
+    match (call.arguments.len(), call.integer_or(1, 0).unwrap_or(0)) {
+        (1, 0..=3) => Ok(Value::Nil),
+        (1, _) => failure(
+            call,
+            "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+        ),
+        _ => failure(call, "ERR redis.set_repl() requires two arguments."),
+    }
+}

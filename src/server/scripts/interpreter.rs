@@ -1,0 +1,163 @@
+//! An interpreter: Lua in its sandbox, and the scripts that it has compiled.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, Value, VmState};
+
+use super::replies::ReplyFields;
+use super::{LuaScript, ScriptName, host};
+use crate::server::dataset::{Refusal, refuse};
+use crate::server::lua::{self, Budget, Exhausted, NativeCall, Raised, native};
+
+/// The most memory of an interpreter, in bytes; also the most that a script may write, or return.
+pub(super) const MEMORY_MAX: usize = 64 << 20;
+
+/// What an interpreter may keep between scripts. Twice as much is the most for a script that others wait for: with small
+/// strings and tables, no single instruction takes long.
+const IDLE_MEMORY_MAX: usize = 4 << 20;
+
+/// The budget is checked after this many instructions, each of which may copy a large string.
+const INSTRUCTIONS_UNCHECKED: u32 = 100;
+
+/// The name of the code around scripts, which errors never point at.
+const SANDBOX: &str = "=sandbox";
+
+#[derive(Debug)]
+pub(super) struct Interpreter {
+    pub(super) lua: Lua,
+    pub(super) budget: Arc<Budget>,
+    pub(super) fields: ReplyFields,
+    /// Functions of the sandbox.
+    compile: Function,
+    run: Function,
+    compiled: HashMap<ScriptName, RegistryKey>,
+}
+
+impl Interpreter {
+    pub(super) fn new(seed: u64) -> mlua::Result<Interpreter> {
+        let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::OS;
+        let lua = Lua::new_with(libraries, LuaOptions::new())?;
+        let budget = Arc::new(Budget::new(MEMORY_MAX));
+        lua::install(&lua, &budget)?;
+        install_chance(&lua, &budget, seed)?;
+        lua.globals().raw_set("redis", host::library(&lua, &budget)?)?;
+        let helpers = (native(&lua, &budget, is_over)?, native(&lua, &budget, place)?);
+        let sandbox = lua.load(include_str!("sandbox.lua")).set_name(SANDBOX);
+        let (compile, run, digits) = sandbox.call(helpers)?;
+        let checked = Arc::clone(&budget);
+        let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_UNCHECKED);
+        lua.set_global_hook(triggers, move |_, _| {
+            checked.check().map(|()| VmState::Continue).map_err(mlua::Error::external)
+        })?;
+        let fields = ReplyFields::new(&lua, digits)?;
+        Ok(Interpreter { lua, budget, fields, compile, run, compiled: HashMap::new() })
+    }
+
+    /// Sets the limits for the next script.
+    pub(super) fn start(&self, time: Duration, is_short: bool) {
+        self.budget.start(time);
+        let limited =
+            self.lua.set_memory_limit(if is_short { 2 * IDLE_MEMORY_MAX } else { MEMORY_MAX });
+        limited.expect("only a module has no allocator of its own");
+    }
+
+    /// The interpreter, unless scripts have left too much in it.
+    pub(super) fn if_small(self) -> Option<Interpreter> {
+        let is_collected =
+            || self.lua.gc_collect().is_ok() && self.lua.used_memory() < IDLE_MEMORY_MAX / 2;
+        (self.lua.used_memory() < IDLE_MEMORY_MAX || is_collected()).then_some(self)
+    }
+
+    /// Compiles a script, unless that was done before.
+    pub(super) fn compile(&mut self, script: &LuaScript) -> Result<(), Refusal> {
+        if self.compiled.contains_key(&script.name) {
+            return Ok(());
+        }
+        let text = mlua::BString::from(&script.body[..]);
+        match self.checked(self.compile.call((text, "@user_script")))? {
+            (Value::Function(function), Value::Nil) => {
+                let key = self.checked(self.lua.create_registry_value(function))?;
+                self.compiled.insert(script.name, key);
+                Ok(())
+            }
+            (_, why) => {
+                let why = why.as_string().map(|why| why.to_string_lossy()).unwrap_or_default();
+                refuse(format!("ERR Error compiling script (new function): {why}"))
+            }
+        }
+    }
+
+    /// Runs a compiled script, and returns its result or, as a table with `err`, its error.
+    pub(super) fn run(&self, script: &LuaScript, keys: Table, args: Table) -> mlua::Result<Value> {
+        let (result, error, place): (Value, Option<mlua::BString>, Option<mlua::BString>) =
+            self.run.call((&self.compiled[&script.name], keys, args))?;
+        let Some(mut error) = error else { return Ok(result) };
+        if let Some(place) = place {
+            error.extend([&b" script: "[..], &script.name, b", on ", &place, b"."].concat());
+        }
+        self.lua.create_table_from([("err", error)]).map(Value::Table)
+    }
+
+    /// Turns a failure of the interpreter into a refusal, which the budget overrules if it is exhausted.
+    pub(super) fn checked<T>(&self, done: Result<T, impl Into<Raised>>) -> Result<T, Refusal> {
+        done.map_err(|error| match error.into() {
+            Raised::Exhausted(why) => Refusal::plain(self.budget.exhaust(why).to_string()),
+            Raised::Text(why) | Raised::Argument(_, why) => Refusal::plain(why),
+            Raised::Value(_) => Refusal::plain("the script has failed".to_owned()),
+        })
+    }
+}
+
+/// Whether the script must end; its argument is an error that was caught.
+fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
+    let lacks_memory = match call.get(1) {
+        Value::String(text) => text == "not enough memory",
+        // The same within `mlua`, or what the hook has raised.
+        other => other.is_error(),
+    };
+    if lacks_memory {
+        call.budget.exhaust(Exhausted::Memory);
+    }
+    Ok(call.budget.check().is_err())
+}
+
+/// Where the script is, as in `@user_script:7`.
+fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
+    let of = |frame: &mlua::debug::Debug<'_>| {
+        let source = frame.source().source.filter(|source| source != SANDBOX)?;
+        Some(format!("{source:.1000}:{}", frame.current_line()?))
+    };
+    Ok((0..20).find_map(|level| call.lua.inspect_stack(level, of)?))
+}
+
+/// Replaces the generator of the C library, which all users would share, by the `rand48` that Redis has.
+fn install_chance(lua: &Lua, budget: &Arc<Budget>, seed: u64) -> mlua::Result<()> {
+    let state = Arc::new(AtomicU64::new(seed));
+    let seeded = Arc::clone(&state);
+    let seed = move |call: &NativeCall<'_>| {
+        seeded.store(u64::from(call.number(1)? as i64 as u32) << 16 | 0x330e, Ordering::Relaxed);
+        Ok(())
+    };
+    let random = move |call: &NativeCall<'_>| {
+        let next = state.load(Ordering::Relaxed).wrapping_mul(0x5_deec_e66d).wrapping_add(11);
+        state.store(next, Ordering::Relaxed);
+        let most = i32::MAX as u64;
+        let fraction = ((next >> 17 & most) % most) as f64 / most as f64;
+        let (low, high) = match call.arguments.len() {
+            0 => return Ok(fraction),
+            1 => (1.0, call.number(1)?.trunc()),
+            2 => (call.number(1)?.trunc(), call.number(2)?.trunc()),
+            _ => return Err("wrong number of arguments".into()),
+        };
+        match low <= high {
+            true => Ok((fraction * (high - low + 1.0)).floor() + low),
+            false => Err(Raised::Argument(call.arguments.len(), "interval is empty".to_owned())),
+        }
+    };
+    let math: Table = lua.globals().raw_get("math")?;
+    math.raw_set("randomseed", native(lua, budget, seed)?)?;
+    math.raw_set("random", native(lua, budget, random)?)
+}

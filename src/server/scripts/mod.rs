@@ -1,0 +1,281 @@
+//! Scripts: which ones the server knows, and how long they may run.
+//!
+//! Each user has scripts and interpreters of its own. A script first gets a moment on the thread where its request is; if that is
+//! not enough, it is undone and begins again where nobody waits to be read from. A script that has to end early is always undone.
+
+mod host;
+mod interpreter;
+mod replies;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::client::ClientSession;
+use super::commands::Call;
+use super::dataset::{Refusal, refuse};
+use super::lua::{Budget, Exhausted};
+use super::users::{DEFAULT_USER, Role};
+use crate::runtime::Runtime;
+use interpreter::{Interpreter, MEMORY_MAX};
+
+/// The longest script, in bytes.
+const TEXT_SIZE_MAX: usize = 4 << 20;
+
+/// The memory for one user's scripts, and what each counts beyond its text.
+const KEPT_SIZE_MAX: usize = 16 << 20;
+const KEPT_SIZE: usize = 256;
+
+/// How many of a user's interpreters are kept while they have nothing to do.
+const IDLE_MAX: usize = 2;
+
+/// For how many microseconds a request's scripts may hold up the event loop, and a thread that reads from disk.
+const HURRIED_US: u64 = 2000;
+const READING_US: u64 = 100_000;
+
+/// The name of a script: the SHA-1 of its text, in hexadecimal digits of lower case.
+pub(crate) type ScriptName = [u8; 40];
+
+fn name_of(text: &[u8]) -> ScriptName {
+    let mut name = [0; 40];
+    let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, text);
+    hex::encode_to_slice(digest, &mut name).expect("SHA-1 has 20 bytes");
+    name
+}
+
+/// A script, and what its first line says about it.
+#[derive(Debug)]
+pub(crate) struct LuaScript {
+    pub(crate) name: ScriptName,
+    /// Without a line like `#!lua flags=no-writes`, but for its end.
+    body: Vec<u8>,
+    /// Whether it may write, if it has such a line.
+    pub(crate) writes: Option<bool>,
+}
+
+impl LuaScript {
+    /// # Errors
+    /// If it is too long, or its first line is wrong.
+    pub(crate) fn new(text: &[u8]) -> Result<Arc<LuaScript>, Refusal> {
+        if text.len() > TEXT_SIZE_MAX {
+            return refuse("ERR a script has at most 4 MiB; pass data as arguments");
+        }
+        let (writes, body) = match text.iter().position(|byte| *byte == b'\n') {
+            _ if !text.starts_with(b"#!") => (None, text),
+            None => return refuse("ERR Invalid script shebang"),
+            Some(end) => (Some(may_write(&String::from_utf8_lossy(&text[..end]))?), &text[end..]),
+        };
+        Ok(Arc::new(LuaScript { name: name_of(text), body: body.to_vec(), writes }))
+    }
+}
+
+/// Reads a script's first line. Its other flags concern what this server does not have.
+fn may_write(line: &str) -> Result<bool, Refusal> {
+    const KNOWN: &[&str] =
+        &["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+    let mut words = line.split_ascii_whitespace();
+    if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
+        return refuse(format!("ERR Unexpected engine in script shebang: {engine}"));
+    }
+    let mut writes = true;
+    for word in words {
+        let Some(flags) = word.strip_prefix("flags=") else {
+            return refuse(format!("ERR Unknown lua shebang option: {word}"));
+        };
+        for flag in flags.split(',').filter(|_| !flags.is_empty()) {
+            if !KNOWN.contains(&flag) {
+                return refuse(format!("ERR Unexpected flag in script shebang: {flag}"));
+            }
+            writes &= flag != "no-writes";
+        }
+    }
+    Ok(writes)
+}
+
+/// The scripts of all users.
+#[derive(Debug, Default)]
+pub(crate) struct Scripts {
+    users: Mutex<BTreeMap<String, UserScripts>>,
+    /// The server is stopping, and has no time for long scripts.
+    is_closed: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct UserScripts {
+    /// Each with how much it is wanted: whether `SCRIPT LOAD` brought it, and the number of its last use.
+    kept: HashMap<ScriptName, (Arc<LuaScript>, (bool, u64))>,
+    size: usize,
+    uses: u64,
+    idle: Vec<Interpreter>,
+    /// The budgets of the scripts that run and may take long.
+    running: Vec<Arc<Budget>>,
+}
+
+fn user_of(session: &ClientSession) -> &str {
+    session.user.as_ref().map_or(DEFAULT_USER, |user| &user.name)
+}
+
+impl Scripts {
+    fn of<T>(&self, session: &ClientSession, work: impl FnOnce(&mut UserScripts) -> T) -> T {
+        let mut users = self.users.lock();
+        match users.get_mut(user_of(session)) {
+            Some(own) => work(own),
+            None => work(users.entry(user_of(session).to_owned()).or_default()),
+        }
+    }
+
+    /// Does something to a user's scripts, and for an admin to everybody's.
+    fn each_of(&self, session: &ClientSession, work: impl FnMut(&mut UserScripts)) {
+        let is_admin = session.user.as_ref().is_none_or(|user| user.role == Role::Admin);
+        let mut users = self.users.lock();
+        let own = users.iter_mut().filter(|(name, _)| is_admin || *name == user_of(session));
+        own.map(|(_, scripts)| scripts).for_each(work);
+    }
+
+    /// The user's script with this name, in either case.
+    pub(crate) fn find(&self, session: &ClientSession, name: &[u8]) -> Option<Arc<LuaScript>> {
+        let name = ScriptName::try_from(name).ok()?.map(|digit| digit.to_ascii_lowercase());
+        self.of(session, |own| {
+            let (script, (_, used)) = own.kept.get_mut(&name)?;
+            own.uses += 1;
+            *used = own.uses;
+            Some(Arc::clone(script))
+        })
+    }
+
+    /// Keeps a script. If there is no room, those that are wanted least make half of it free.
+    fn keep(&self, session: &ClientSession, script: &Arc<LuaScript>, is_loaded: bool) {
+        self.of(session, |own| {
+            if own.size > KEPT_SIZE_MAX {
+                let mut all: Vec<_> = own.kept.drain().collect();
+                all.sort_unstable_by_key(|(_, (_, wanted))| std::cmp::Reverse(*wanted));
+                own.size = 0;
+                for (name, kept) in all {
+                    if own.size < KEPT_SIZE_MAX / 2 {
+                        own.size += kept.0.body.len() + KEPT_SIZE;
+                        own.kept.insert(name, kept);
+                    }
+                }
+            }
+            let (_, wanted) = own.kept.entry(script.name).or_insert_with(|| {
+                own.size += script.body.len() + KEPT_SIZE;
+                (Arc::clone(script), (false, 0))
+            });
+            own.uses += 1;
+            *wanted = (wanted.0 || is_loaded, own.uses);
+        });
+    }
+
+    /// Forgets scripts.
+    pub(crate) fn flush(&self, session: &ClientSession) {
+        self.each_of(session, |own| (own.kept, own.size, own.idle) = Default::default());
+    }
+
+    /// Ends the scripts that are running, and returns whether there were any.
+    pub(crate) fn kill(&self, session: &ClientSession) -> bool {
+        let mut has_killed = false;
+        self.each_of(session, |own| has_killed |= own.stop());
+        has_killed
+    }
+
+    /// Ends all scripts that take long, now and from now on.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.users.lock().values().for_each(|own| _ = own.stop());
+    }
+
+    /// How many scripts are kept, and their size in bytes.
+    pub(crate) fn kept(&self) -> (usize, usize) {
+        let users = self.users.lock();
+        users.values().fold((0, 0), |sum, own| (sum.0 + own.kept.len(), sum.1 + own.size))
+    }
+}
+
+impl UserScripts {
+    fn stop(&self) -> bool {
+        self.running.iter().for_each(|budget| _ = budget.exhaust(Exhausted::Stopped));
+        !self.running.is_empty()
+    }
+}
+
+/// Compiles a script and keeps it.
+pub(crate) fn load(call: &mut Call<'_, '_>, script: &Arc<LuaScript>) -> Result<(), Refusal> {
+    within_limits(call, |_, interpreter| interpreter.compile(script))?;
+    call.data.server.scripts.keep(call.session, script, true);
+    Ok(())
+}
+
+/// Runs a script whose keys and arguments are those of the request after the third, and writes its reply.
+pub(crate) fn run(
+    call: &mut Call<'_, '_>,
+    script: &Arc<LuaScript>,
+    key_count: usize,
+    is_new: bool,
+) -> Result<(), Refusal> {
+    within_limits(call, |call, interpreter| {
+        interpreter.compile(script)?;
+        if is_new {
+            call.data.server.scripts.keep(call.session, script, false);
+        }
+        host::run(call, interpreter, script, key_count)
+    })
+}
+
+const KILLED: &str = "ERR Script killed by user with SCRIPT KILL; what it wrote is undone";
+
+/// Lends an interpreter of the client's user to `work`, with as much time and memory as this thread can spare.
+fn within_limits(
+    call: &mut Call<'_, '_>,
+    work: impl FnOnce(&mut Call<'_, '_>, &mut Interpreter) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    if call.session.is_script_killed {
+        return refuse(KILLED);
+    }
+    let (server, is_short) = (call.data.server, call.data.holds_others_up());
+    let idle = server.scripts.of(call.session, |own| own.idle.pop());
+    let made = idle.map_or_else(|| Interpreter::new(server.runtime.random_u64()), Ok);
+    let mut interpreter = made.map_err(|error| Refusal::plain(error.to_string()))?;
+    let now_us = server.runtime.monotonic_us();
+    let spent_us = now_us - *call.data.scripts_began_us.get_or_insert(now_us);
+    let time_us = match (is_short, call.data.is_patient) {
+        (true, false) => HURRIED_US.saturating_sub(spent_us),
+        (true, true) => READING_US.saturating_sub(spent_us),
+        (false, _) => server.parameters.script_ms() * 1000,
+    };
+    interpreter.start(Duration::from_micros(time_us), is_short);
+    let budget = Arc::clone(&interpreter.budget);
+    if !is_short {
+        server.scripts.of(call.session, |own| own.running.push(Arc::clone(&budget)));
+        if server.scripts.is_closed.load(Ordering::Acquire) {
+            budget.exhaust(Exhausted::Stopped);
+        }
+    }
+    let done = work(call, &mut interpreter);
+    // So that the clock is read, and a client's turn ends in time.
+    call.data.handled_size = usize::MAX / 2;
+    let mut reusable = interpreter.if_small();
+    let exhausted = server.scripts.of(call.session, |own| {
+        own.running.retain(|other| !Arc::ptr_eq(other, &budget));
+        own.idle.extend(reusable.take_if(|_| own.idle.len() < IDLE_MAX));
+        budget.exhausted()
+    });
+    let why = match exhausted {
+        None | Some(Exhausted::Refused) => return done,
+        Some(_) if is_short => return Err(Refusal::Large),
+        Some(Exhausted::Time) => {
+            format!("ran for more than {} ms (lua-time-limit)", time_us / 1000)
+        }
+        Some(Exhausted::Memory) => format!("needs more than {} MiB of memory", MEMORY_MAX >> 20),
+        Some(_) if server.scripts.is_closed.load(Ordering::Acquire) => {
+            "was ended, since the server is stopping".to_owned()
+        }
+        Some(Exhausted::Stopped) => {
+            call.session.is_script_killed = true;
+            return refuse(KILLED);
+        }
+    };
+    refuse(format!("ERR the script {why}; what it wrote is undone"))
+}

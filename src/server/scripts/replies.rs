@@ -1,0 +1,167 @@
+//! Replies as Lua values, and Lua values as replies.
+
+use mlua::{Function, IntoLua, Lua, LuaString, Table, Value};
+
+use super::interpreter::{Interpreter, MEMORY_MAX};
+use crate::server::lua::{Exhausted, Raised};
+use crate::server::number::parse_integer;
+use crate::server::reply::Reply;
+
+/// How deeply the tables of a reply may be nested.
+const DEPTH_MAX: usize = 200;
+
+/// The fields that make a table something else than an array; the first that fits counts.
+const FIELDS: [&str; 7] = ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"];
+
+/// What an interpreter keeps at hand for conversions.
+#[derive(Debug)]
+pub(super) struct ReplyFields {
+    names: Vec<LuaString>,
+    /// Writes a number as C does.
+    digits: Function,
+}
+
+impl ReplyFields {
+    pub(super) fn new(lua: &Lua, digits: Function) -> mlua::Result<ReplyFields> {
+        let names = FIELDS.iter().map(|name| lua.create_string(name));
+        Ok(ReplyFields { names: names.collect::<Result<_, _>>()?, digits })
+    }
+
+    /// A number with all its digits, of which Lua would give only 14.
+    pub(super) fn digits(&self, number: &Value) -> mlua::Result<String> {
+        match number {
+            Value::Integer(whole) if whole.unsigned_abs() < 10_u64.pow(17) => Ok(whole.to_string()),
+            _ => self.digits.call(number),
+        }
+    }
+}
+
+/// Takes the first reply from what a command has written.
+pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
+    let end = rest.iter().position(|byte| *byte == b'\r').expect("a reply has a line");
+    let (kind, line) = (rest[0], &rest[1..end]);
+    *rest = &rest[end + 2..];
+    let number = parse_integer(line).unwrap_or_default();
+    let within = |field: &str, value| lua.create_table_from([(field, value)]).map(Value::Table);
+    let Ok(count) = usize::try_from(if matches!(kind, b'+' | b'-' | b':') { 0 } else { number })
+    else {
+        return Ok(Value::Boolean(false));
+    };
+    match kind {
+        b':' => Ok(Value::Number(number as f64)),
+        b'+' => within("ok", Value::String(lua.create_string(line)?)),
+        b'-' => within("err", Value::String(lua.create_string(line)?)),
+        b'$' | b'=' => {
+            let bytes = &rest[..count];
+            *rest = &rest[count + 2..];
+            if kind == b'$' {
+                return lua.create_string(bytes).map(Value::String);
+            }
+            let parts = [("format", &bytes[..3]), ("string", &bytes[4..])];
+            let parts = parts.map(|(field, part)| (field, mlua::BString::from(part)));
+            within("verbatim_string", Value::Table(lua.create_table_from(parts)?))
+        }
+        b'*' | b'%' | b'~' => {
+            let table = lua.create_table()?;
+            for index in 1..=count {
+                let first = read_reply(lua, rest)?;
+                match kind {
+                    b'*' => table.raw_set(index, first)?,
+                    b'%' => table.raw_set(first, read_reply(lua, rest)?)?,
+                    _ => table.raw_set(first, true)?,
+                }
+            }
+            match kind {
+                b'*' => table.into_lua(lua),
+                _ => within(if kind == b'%' { "map" } else { "set" }, Value::Table(table)),
+            }
+        }
+        _ => Ok(Value::Nil),
+    }
+}
+
+/// Writes what a script has returned.
+pub(super) struct ReplyWriter<'w, 'a> {
+    pub(super) reply: &'w mut Reply<'a>,
+    pub(super) interpreter: &'w Interpreter,
+    /// The script has chosen RESP3, where `false` is not null.
+    pub(super) has_booleans: bool,
+    /// Where the reply begins.
+    pub(super) begin: usize,
+}
+
+impl ReplyWriter<'_, '_> {
+    pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<(), Raised> {
+        // A small table may contain another many times, or itself.
+        self.interpreter.budget.spend(64)?;
+        match value {
+            Value::Table(_) if depth > DEPTH_MAX => self.reply.error("ERR reached lua stack limit"),
+            Value::Table(table) => return self.table(table, depth + 1),
+            Value::String(bytes) => self.reply.bulk(bytes.as_bytes()),
+            Value::Integer(whole) if *whole != i64::MAX => self.reply.integer(*whole),
+            Value::Number(number) if number.abs() < i64::MAX as f64 => {
+                self.reply.integer(*number as i64)
+            }
+            // What x86 makes of a number that does not fit.
+            Value::Integer(_) | Value::Number(_) => self.reply.integer(i64::MIN),
+            Value::Boolean(flag) if self.has_booleans && self.reply.is_resp3 => {
+                self.reply.typed(b'#', if *flag { b"t" } else { b"f" })
+            }
+            Value::Boolean(flag) if *flag || self.has_booleans => self.reply.flag(*flag),
+            _ => self.reply.null(),
+        };
+        self.check_size()
+    }
+
+    fn check_size(&self) -> Result<(), Raised> {
+        if self.reply.size() - self.begin > MEMORY_MAX {
+            Err(Exhausted::Memory.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<(), Raised> {
+        let fields = &self.interpreter.fields;
+        for (field, name) in FIELDS.into_iter().zip(&fields.names) {
+            match (field, table.raw_get(name)?) {
+                ("err", Value::String(text)) => self.reply.typed(b'-', &text.as_bytes()),
+                ("ok", Value::String(text)) => self.reply.typed(b'+', &text.as_bytes()),
+                ("big_number", Value::String(text)) => self.reply.typed(b'(', &text.as_bytes()),
+                ("double", number @ (Value::Integer(_) | Value::Number(_))) => {
+                    self.reply.typed(b',', fields.digits(&number)?.as_bytes())
+                }
+                ("verbatim_string", Value::Table(it)) => {
+                    match (it.raw_get("format")?, it.raw_get("string")?) {
+                        (Value::String(format), Value::String(text)) => {
+                            self.reply.verbatim(&format.as_bytes(), &text.as_bytes())
+                        }
+                        _ => continue,
+                    }
+                }
+                ("map" | "set", Value::Table(it)) => return self.pairs(&it, field == "map", depth),
+                _ => continue,
+            };
+            return self.check_size();
+        }
+        let count = table.sequence_values::<Value>().count();
+        self.interpreter.budget.spend(count)?;
+        self.reply.array(count);
+        (1..=count).try_for_each(|index| self.write(&table.raw_get(index)?, depth))?;
+        self.check_size()
+    }
+
+    fn pairs(&mut self, table: &Table, is_map: bool, depth: usize) -> Result<(), Raised> {
+        let count = table.pairs::<Value, Value>().count();
+        self.interpreter.budget.spend(count)?;
+        let _ = if is_map { self.reply.map(count) } else { self.reply.set(count) };
+        for pair in table.pairs() {
+            let (key, value) = pair?;
+            self.write(&key, depth)?;
+            if is_map {
+                self.write(&value, depth)?;
+            }
+        }
+        self.check_size()
+    }
+}
