@@ -23,7 +23,6 @@ mod introduction;
 mod large;
 mod local;
 mod log;
-#[allow(dead_code, unused_imports, reason = "until there is EVAL")]
 mod lua;
 mod metrics;
 mod number;
@@ -31,6 +30,7 @@ mod parameters;
 pub(crate) mod protocol;
 mod reopening;
 mod reply;
+mod scripts;
 mod service_manager;
 mod state;
 #[cfg(test)]

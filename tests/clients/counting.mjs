@@ -7,7 +7,13 @@ const [way, port, httpPort] = process.argv.slice(2);
 const io = new Redis(Number(port), "127.0.0.1").on("error", () => {});
 const node = await createClient({ url: `redis://127.0.0.1:${port}` }).on("error", () => {}).connect();
 
+const script = `if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
+  redis.call('INCRBY', KEYS[2], ARGV[2])
+  return redis.call('INCR', KEYS[1])`;
+
 const ways = {
+  ioredisScript: (offset, next) => io.eval(script, 2, "offset", "total", offset, next),
+  nodeRedisScript: (offset, next) => node.eval(script, { keys: ["offset", "total"], arguments: [offset, String(next)] }),
   ioredisExpect: (offset, next) => io.multi().call("EXPECT", "offset", offset).incrby("total", next).set("offset", next).exec(),
   // This counts twice: the transaction is sent again, the WATCH is not.
   async ioredisWatch(offset, next) {

@@ -187,10 +187,16 @@ fn nothing_is_counted_twice_when_answers_are_lost() {
             "python3",
             &["-c", "import redis"][..],
             "counting.py",
-            "with_expect with_watch over_http",
+            "with_script with_expect with_watch over_http",
             "plainly",
         ),
-        ("node", &node, "counting.mjs", "ioredisExpect nodeRedisExpect overHttp", "ioredisWatch"),
+        (
+            "node",
+            &node,
+            "counting.mjs",
+            "ioredisScript ioredisExpect nodeRedisScript nodeRedisExpect overHttp",
+            "ioredisWatch",
+        ),
         ("go", &["list", "github.com/gomodule/redigo/redis"], "run counting.go", "expect", ""),
     ] {
         let run =
