@@ -1,5 +1,7 @@
 //! The server without its sockets, on a disk that loses power.
 
+mod undo;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -79,7 +81,10 @@ fn answers_survive_a_loss_of_power() {
                 request(&["SET", &format!("left{at}"), &value]),
                 request(&["SET", &format!("right{at}"), &value]),
                 request(&["EXEC"]),
-                request(&["INCR", "counter"]),
+                match at {
+                    0 => request(&["INCR", "counter"]),
+                    _ => request(&["EVAL", "return redis.call('incr', 'counter')", "0"]),
+                },
                 request(&["SET", &race, "mine", "NX"]),
             ];
             let bytes = bytes.concat();

@@ -1,6 +1,8 @@
 //! Servers that hold the same store, from the point of view of an administrator who runs and loses them.
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
+mod scripts;
+
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;

@@ -18,6 +18,7 @@ mod ranges;
 mod reopening;
 mod rights;
 mod sameness;
+mod scripts;
 mod service;
 
 use std::io::{BufRead, BufReader, Write};

@@ -116,11 +116,11 @@ type Expected = Vec<(beachdb::Iter, BTreeMap<Vec<u8>, u8>)>;
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Puts, deletes of keys and of ranges, and reads in any order within a transaction give what a map gives; an
+    /// Puts, deletes of keys and of ranges, marks, undos and reads in any order within a transaction give what a map gives; an
     /// iterator stays where it was made, whatever is deleted afterwards.
     #[test]
     fn a_transaction_is_a_sorted_map(
-        steps in prop::collection::vec((0..6u8, 0..12u8, 0..13u8), 1..60),
+        steps in prop::collection::vec((0..9u8, 0..12u8, 0..13u8), 1..60),
     ) {
         let (_, db) = simulated();
         for n in 0..12u8 {
@@ -130,10 +130,10 @@ proptest! {
             }
         }
         db.delete_range([2]..[4])?;
-        db.transact(move |tx| -> Result<()> {
+        let map = db.transact(move |tx| -> Result<_> {
             let mut map: BTreeMap<_, _> =
                 (0..12u8).filter(|n| !(2..4).contains(n)).map(|n| (vec![n], 100 + n)).collect();
-            let mut held = Expected::new();
+            let (mut held, mut marks) = (Expected::new(), vec![(tx.mark(), map.clone())]);
             for (at, &(what, a, b)) in (0..).zip(&steps) {
                 match what {
                     0 | 1 => {
@@ -145,20 +145,32 @@ proptest! {
                         map.remove(&vec![a]);
                     }
                     3 => held.push((tx.range::<&[u8], _>(..), map.clone())),
+                    4 | 5 => marks.push((tx.mark(), map.clone())),
+                    6 => {
+                        marks.truncate(marks.len().saturating_sub(usize::from(b / 5)).max(1));
+                        let (mark, then) = marks.last().expect("the first");
+                        // An operation that would have the batch refused is forgotten too.
+                        tx.put([0; 70_000], "").undo_to(*mark);
+                        map = then.clone();
+                    }
                     _ => {
                         tx.delete_range([a]..[b]);
                         map.retain(|key, _| !(a..b.max(a)).contains(&key[0]));
                     }
                 }
-                assert_eq!(tx.get([a])?.map(|it| it[0]), map.get(&vec![a]).copied());
+                if b % 3 > 0 {
+                    assert_eq!(tx.get([a])?.map(|it| it[0]), map.get(&vec![a]).copied());
+                }
             }
-            held.push((tx.range::<&[u8], _>(..), map));
+            held.push((tx.range::<&[u8], _>(..), map.clone()));
             for (found, expected) in held {
                 let found = found.map(|pair| pair.map(|(key, value)| (key, value[0])));
                 assert_eq!(found.collect::<Result<BTreeMap<_, _>>>()?, expected);
             }
-            Ok(())
+            Ok(map)
         })?;
+        let found = db.iter().map(|pair| pair.map(|(key, value)| (key, value[0])));
+        assert_eq!(found.collect::<Result<BTreeMap<_, _>>>()?, map);
     }
 }
 
@@ -180,6 +192,18 @@ fn a_transaction_takes_time_for_each_range_once() -> Result<()> {
     })?;
     assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     Ok(())
+}
+
+/// An undo costs nothing for what was written before its mark: a value from before is still at the same place in memory.
+#[test]
+fn an_undo_leaves_earlier_writes_where_they_are() -> Result<()> {
+    simulated().1.transact(|tx| {
+        let mark = tx.put("early", "1").mark();
+        let early = tx.get("early")?.expect("a value");
+        assert!(tx.delete_prefix("e").get("early")?.is_none());
+        assert_eq!(tx.undo_to(mark).get("early")?.expect("a value").as_ptr(), early.as_ptr());
+        Ok(())
+    })
 }
 
 /// The closure of a submitted transaction has the only handle left: it runs, its caller is told, and the store is closed.

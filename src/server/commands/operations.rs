@@ -126,6 +126,7 @@ fn clients_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, St
         ("connected_clients", &server.clients.lock().len()),
         ("maxclients", &server.parameters.clients_max()),
         ("blocked_clients", &0),
+        ("running_scripts", &server.scripts.running()),
     ])
 }
 

@@ -68,7 +68,13 @@ fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Ref
         let mut call = Call { args, data: call.data, session: call.session, reply, command };
         let attempt = |call: &mut Call<'_, '_>| {
             check_answer(call.reply.size() - begin)?;
-            call.attempt_among_others()
+            let at = call.reply.size();
+            call.attempt_among_others()?;
+            // A script's error is its reply.
+            match call.reply.output()[at..].strip_prefix(b"-").filter(|_| is_atomic) {
+                Some(why) => refuse(String::from_utf8_lossy(why.trim_ascii_end()).into_owned()),
+                None => Ok(()),
+            }
         };
         match is_atomic || command.name == EXPECT {
             true => attempt(&mut call)

@@ -187,6 +187,11 @@ impl Scripts {
         self.users.lock().values().for_each(|own| _ = own.stop());
     }
 
+    /// How many scripts are running that take long.
+    pub(crate) fn running(&self) -> usize {
+        self.users.lock().values().map(|own| own.running.len()).sum()
+    }
+
     /// How many scripts are kept, and their size in bytes.
     pub(crate) fn kept(&self) -> (usize, usize) {
         let users = self.users.lock();

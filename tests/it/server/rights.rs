@@ -8,14 +8,14 @@ use super::doors::ask;
 use super::{Connection, ServerProcess, request};
 
 /// Creates a user and returns the password.
-fn user(file: &Path, words: &[&str]) -> String {
+pub(super) fn user(file: &Path, words: &[&str]) -> String {
     let made = Command::new(env!("CARGO_BIN_EXE_beach")).arg("user").arg(file).args(words).output();
     let made = made.expect("it runs");
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     String::from_utf8(made.stdout).expect("text").trim().to_owned()
 }
 
-fn known(server: &ServerProcess, name: &str, password: &str) -> Connection {
+pub(super) fn known(server: &ServerProcess, name: &str, password: &str) -> Connection {
     let mut client = server.connect();
     assert_eq!(client.ask(&["AUTH", name, password]), "+OK\r\n");
     client

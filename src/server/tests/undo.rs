@@ -1,0 +1,157 @@
+//! Requests that meet cold data half-way, on a disk of which the system keeps nothing in memory.
+
+use std::sync::atomic::Ordering;
+
+use super::*;
+use crate::runtime::inline::SplitMix64;
+use crate::server::dataset::Dataset;
+use crate::server::dispatch::{COLD_TRIES_MAX, answer};
+use crate::{Durability, WriteBatch};
+
+const KEYS: u64 = 600;
+
+/// A server that has just started, and its only client.
+struct Alone {
+    state: Arc<ServerState>,
+    client: Option<Box<Client>>,
+    /// It waits for the disk within its transactions, and so never undoes anything for that.
+    is_patient: bool,
+}
+
+impl Alone {
+    fn start(vfs: &SimVfs, is_patient: bool) -> Alone {
+        let options = Options::new().vfs(Arc::new(vfs.clone()));
+        let db = options.runtime(Arc::new(InlineRuntime::new(1))).open(DIR).unwrap();
+        let address = ([127, 0, 0, 1], 0).into();
+        let state = ServerState::new(Arc::new(db), Default::default(), address, PathBuf::from(DIR));
+        let client = Some(Box::new(Client::new(ClientFacts::default())));
+        Alone { state: Arc::new(state.unwrap()), client, is_patient }
+    }
+
+    /// Does for one request what the event loop and its helpers do.
+    fn ask(&mut self, words: &[&str]) -> String {
+        let (state, mut client, bytes) = (&self.state, self.client.take().unwrap(), request(words));
+        client.input.space()[..bytes.len()].copy_from_slice(&bytes);
+        client.input.filled(bytes.len());
+        let mut pause = Pause::Turn;
+        while client.input.size() > 0 {
+            pause = match pause {
+                Pause::Disk | Pause::Slow => answer_from_disk(&mut client, state, pause),
+                Pause::Transaction => {
+                    if self.is_patient {
+                        (client.cold_tries, client.writes_much) = (COLD_TRIES_MAX, true);
+                    }
+                    let (is_hurried, read) = (!client.writes_much, state.db.stats().reads.blocks_read);
+                    let group = Arc::new(Mutex::new(vec![(0, client, pause)]));
+                    let run = state.db.transact(run_group(state, &group, is_hurried)).unwrap();
+                    *state.databases.write() = run.databases;
+                    let waited = state.db.stats().reads.blocks_read > read;
+                    assert!(self.is_patient || !waited, "others have waited for the disk");
+                    (_, client, pause) = group.lock().pop().unwrap();
+                    client.confirm();
+                    pause
+                }
+                _ => answer(&mut client, &mut Dataset::outside(state, false)),
+            };
+        }
+        String::from_utf8(std::mem::take(&mut self.client.insert(client).output)).unwrap()
+    }
+
+    fn figures(&self) -> [u64; 4] {
+        let figures = &self.state.figures;
+        let all = [&figures.hits, &figures.misses, &figures.errors, &self.state.swaps];
+        all.map(|figure| figure.load(Ordering::Relaxed))
+    }
+}
+
+/// A disk with keys in tables, each of which names another.
+fn filled() -> SimVfs {
+    let (vfs, mut batch) = (SimVfs::new(), WriteBatch::new());
+    for number in 0..KEYS {
+        batch.put(format!("k{number}"), format!("k{:<400}", (number * 7 + 1) % KEYS));
+    }
+    let db = Arc::clone(&Alone::start(&vfs, true).state.db);
+    db.write(batch, Durability::Sync).and_then(|_| db.flush()).unwrap();
+    vfs
+}
+
+/// Writes, and follows keys that no request names, whatever fails.
+const WALK: &str = "local key, seen = KEYS[1], {redis.call('incr', 'walks')}
+    for step = 1, 3 do
+        local ok, value = pcall(redis.call, 'getset', key, 'k' .. step)
+        key = ok and value and value:match('k%d+') or 'k0'
+        seen[step + 1] = key
+    end
+    return seen";
+
+fn random_command(random: &mut SplitMix64) -> Vec<String> {
+    let [a, b, c] = [(); 3].map(|()| format!("k{}", random.below(KEYS)));
+    let database = random.below(16).to_string();
+    let words: &[&str] = match random.below(14) {
+        0 => &["INCR", "counter"],
+        1 => &["INCR", &a],
+        2 => &["DEL", &a, &b, &c],
+        3 => &["MGET", &a, "counter", "none"],
+        4 => &["APPEND", &a, "+"],
+        5 => &["RENAME", &a, &b],
+        6 => &["COPY", &a, &b, "DB", &database],
+        7 => &["SWAPDB", &database, "15"],
+        8 => &["RANGE", &a, "", "LIMIT", "2", "KEYSONLY"],
+        9 => &["DELRANGE", &a, &format!("{a}5")],
+        10 => &["SELECT", if random.below(3) == 0 { &database } else { "0" }],
+        11 => &["LOGADD", "k3", &a],
+        _ => &["EVAL", WALK, "1", &a],
+    };
+    words.iter().map(|word| (*word).to_owned()).collect()
+}
+
+/// The same random commands, transactions and scripts go to two servers that have just started. One waits for the disk wherever it
+/// is; the other never reads a block within a transaction. Their replies, counters and keys are the same.
+#[test]
+fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
+    let (disks, mut random, mut rehearsals) = ([filled(), filled()], SplitMix64::new(40), 0);
+    for round in 0..60 {
+        let mut servers = [Alone::start(&disks[0], true), Alone::start(&disks[1], false)];
+        let mut commands: Vec<_> = (0..6).map(|_| random_command(&mut random)).collect();
+        if round % 3 > 0 {
+            commands = [vec![vec!["MULTI".to_owned()]], commands, vec![vec!["EXEC".to_owned()]]].concat();
+        }
+        for command in &commands {
+            let words: Vec<_> = command.iter().map(String::as_str).collect();
+            assert_eq!(servers[0].ask(&words), servers[1].ask(&words), "{commands:?}");
+        }
+        assert_eq!(servers[0].figures(), servers[1].figures(), "{commands:?}");
+        rehearsals += servers[1].state.figures.cold.load(Ordering::Relaxed);
+        let [waiting, undoing] = servers.map(|mut server| {
+            server.state.db.flush().unwrap();
+            let all = (0..16).filter(|_| round % 10 == 9).map(|database| {
+                server.ask(&["SELECT", &database.to_string()]) + &server.ask(&["RANGE", "", ""])
+            });
+            all.collect::<String>() + &server.ask(&["KEYSPACES"])
+        });
+        assert!(waiting == undoing, "round {round}");
+    }
+    assert!(rehearsals > 60, "{rehearsals}");
+}
+
+/// A script that has deleted a key finds no room for the next: the first is still there, whatever the script catches.
+#[test]
+fn a_script_that_meets_a_full_disk_is_undone() {
+    let mut server = Alone::start(&filled(), false);
+    server.state.is_disk_full.store(true, Ordering::Release);
+    let script = "redis.call('del', 'k1') pcall(redis.pcall, 'set', 'k2', 'v') return 1";
+    assert!(server.ask(&["EVAL", script, "0"]).starts_with("-MISCONF the disk is nearly full"));
+    assert_eq!(server.ask(&["EVAL", "return redis.call('del', 'k1')", "0"]), ":1\r\n");
+}
+
+/// What cannot be undone happens once, although the transaction misses a key before it and after it.
+#[test]
+fn a_transaction_with_lasting_commands_runs_once() {
+    let mut server = Alone::start(&filled(), false);
+    server.ask(&["SCRIPT", "LOAD", "return 1"]);
+    let name = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    let commands: [&[&str]; _] =
+        [&["MULTI"], &["DEL", "k1"], &["EVALSHA", name, "0"], &["SCRIPT", "FLUSH"], &["DEL", "k500"]];
+    commands.into_iter().for_each(|words| _ = server.ask(words));
+    assert_eq!(server.ask(&["EXEC"]), "*4\r\n:1\r\n:1\r\n+OK\r\n:1\r\n");
+}

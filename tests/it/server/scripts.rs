@@ -1,0 +1,262 @@
+//! Scripts: their limits, their users, and what is left of them after a crash.
+
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::rights::{known, user};
+use super::{Connection, ServerProcess, request, served, until};
+
+fn eval(client: &mut Connection, script: &str) -> String {
+    client.ask(&["EVAL", script, "0"])
+}
+
+fn reply(client: &mut Connection) -> String {
+    String::from_utf8_lossy(&client.answer()).into_owned()
+}
+
+/// Ways never to end, most of which try to catch the error that ends them.
+const ENDLESS: &[&str] = &[
+    "while true do end",
+    "while true do pcall(function() while true do end end) end",
+    "xpcall(function() while true do end end, function() while true do end end)",
+    "xpcall(error, function() while true do end end)",
+    "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
+    "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(50)",
+    "while true do load(function() while true do end end) end",
+    "error(setmetatable({}, {__tostring = function() while true do end end}))",
+    "while true do redis.pcall('get', 'kept') end",
+    "pcall(string.find, ('a'):rep(100), ('a-'):rep(20) .. 'b') return 1",
+    "pcall(string.gsub, ('a'):rep(100), ('a-'):rep(20) .. 'b', '') return 1",
+    "table.sort({1, 2, 3}, function() while true do end end)",
+    "loadstring('local a return ' .. ('a or '):rep(500000) .. 'a') return 1",
+];
+
+/// And ways to take all memory.
+const GREEDY: &[&str] = &[
+    "local s = 'x' while true do s = s .. s end",
+    "pcall(function() local s = 'x' while true do s = s .. s end end) return 1",
+    "xpcall(function() local s = 'x' while true do s = s .. s end end, tostring) return 1",
+    "pcall(coroutine.wrap(function() local s = 'x' while true do s = s .. s end end)) return 1",
+    "pcall(string.rep, ('x'):rep(1000), 1e6) return 1",
+    "local t = {('x'):rep(1e5)} for i = 1, 40 do t = {t, t} end return t",
+    "local t = {} for i = 1, 1000 do t[i] = t[1] or ('x'):rep(1e6) end redis.pcall('del', unpack(t)) return 1",
+    "redis.call('setrange', 'wide', 1e7, 'x') local t = {} for i = 1, 9 do t[i] = redis.pcall('getrange', 'wide', i, -1) end",
+];
+
+/// Each script writes first, in several databases. Afterwards nothing shows that it ran: no key, no keyspace, no watcher.
+#[test]
+fn a_script_that_exceeds_a_limit_is_undone() {
+    let (_home, server) = served(&[]);
+    let (mut client, mut watcher) = (server.connect(), server.connect());
+    client.ask(&["SET", "kept", "1"]);
+    watcher.ask(&["WATCH", "kept", "new"]);
+    let writes = "redis.call('incr', 'kept') redis.call('set', 'new', 1) redis.call('swapdb', 0, 2)
+        redis.call('select', 3) redis.call('set', 'far', 1) redis.call('flushall') ";
+    let much = ["local s = ('x'):rep(1e6) for i = 1, 1000 do redis.pcall('set', i, s) end"];
+    let kinds =
+        [("50", ENDLESS, "ran for more than 50 ms"), ("60000", GREEDY, "64 MiB"), ("60000", &much, "too much")];
+    for (time, scripts, why) in kinds {
+        assert_eq!(client.ask(&["CONFIG", "SET", "lua-time-limit", time]), "+OK\r\n");
+        for script in scripts {
+            let said = eval(&mut client, &format!("{writes}{script}"));
+            assert!(said.starts_with("-ERR") && said.contains(why), "{script}: {said:.200}");
+            assert_eq!(eval(&mut client, "return redis.call('get', 'kept')"), "$1\r\n1\r\n", "{script}");
+        }
+    }
+    assert_eq!(client.ask(&["KEYSPACES"]), "*1\r\n$7\r\ndefault\r\n");
+    watcher.ask(&["MULTI"]);
+    watcher.ask(&["DBSIZE"]);
+    assert_eq!(watcher.ask(&["EXEC"]), "*1\r\n:1\r\n");
+}
+
+/// As in Redis, an error leaves what was written before it, unless `ATOMIC` says otherwise. A limit undoes one script, and not its
+/// neighbours. A script that begins again on another thread counts once.
+#[test]
+fn scripts_within_a_transaction_fail_alone() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    let scripts = ["error('no')", GREEDY[0], "for i = 1, 2e6 do end return redis.call('get', 'n')"];
+    client.ask(&["MULTI"]);
+    for script in scripts {
+        assert_eq!(eval(&mut client, &format!("redis.call('incr', 'n') {script}")), "+QUEUED\r\n");
+    }
+    let said = client.ask(&["EXEC"]);
+    assert!(said.starts_with("*3\r\n-ERR user_script:1: no script: "), "{said}");
+    assert!(said.ends_with("what it wrote is undone\r\n$1\r\n2\r\n"), "{said}");
+    client.ask(&["MULTI"]);
+    client.ask(&["ATOMIC"]);
+    eval(&mut client, "redis.call('incr', 'n') error('no')");
+    assert!(client.ask(&["EXEC"]).starts_with("-EXECABORT"));
+    assert_eq!(client.ask(&["GET", "n"]), "$1\r\n2\r\n");
+}
+
+/// With an hour's time for the script, others read, `SCRIPT KILL` undoes it and lets the writers go on, and a signal ends the server.
+#[test]
+fn a_script_that_hangs_can_be_stopped() {
+    let (home, mut server) = served(&[]);
+    let [mut client, mut reader, mut writer] = [(); 3].map(|()| server.connect());
+    client.ask(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
+    let hangs = |client: &mut Connection, name: &str, first: &str, how: usize| {
+        client.send(&request(&[name, &format!("{first} {}", ENDLESS[how]), "0"]));
+    };
+    let is_running = |reader: &mut Connection| {
+        until("it runs", || reader.ask(&["INFO", "clients"]).contains("running_scripts:1").then_some(()));
+    };
+    for how in [1, 9] {
+        hangs(&mut client, "EVAL", "redis.call('set', 'half', 1)", how);
+        is_running(&mut reader);
+        writer.send(&request(&["SET", "whole", "1"]));
+        assert_eq!(reader.ask(&["GET", "half"]), "$-1\r\n");
+        assert_eq!(reader.ask(&["EVAL_RO", "return redis.call('exists', 'half')", "0"]), ":0\r\n");
+        assert!(reader.ask(&["INFO"]).contains("redis_version") && reader.ask(&["METRICS"]).len() > 99);
+        assert_eq!(reader.ask(&["SCRIPT", "KILL"]), "+OK\r\n");
+        assert!(reply(&mut client).starts_with("-ERR Script killed by user"));
+        assert_eq!(reply(&mut writer), "+OK\r\n");
+    }
+    // Nobody waits for one that only reads.
+    hangs(&mut client, "EVAL_RO", "", 0);
+    is_running(&mut reader);
+    assert_eq!(writer.ask(&["INCR", "whole"]), ":2\r\n");
+    assert_eq!(reader.ask(&["SCRIPT", "KILL"]), "+OK\r\n");
+    assert!(reply(&mut client).starts_with("-ERR Script killed by user"));
+    assert!(reader.ask(&["SCRIPT", "KILL"]).starts_with("-NOTBUSY"));
+
+    hangs(&mut client, "EVAL", "redis.call('set', 'half', 1)", 10);
+    is_running(&mut reader);
+    kill_process(Pid::from_child(&server.process), Signal::TERM).expect("a signal");
+    assert!(reply(&mut client).contains("the server is stopping"));
+    assert!(until("it ends", || server.process.try_wait().expect("a status")).success());
+    let server = ServerProcess::start(&home.path().join("sand"), &[]);
+    assert_eq!(server.connect().ask(&["MGET", "half", "whole"]), "*2\r\n$-1\r\n$1\r\n2\r\n");
+}
+
+/// Each call is checked, whatever keys the request names; and nobody finds, changes, forgets or ends the scripts of another.
+#[test]
+fn a_script_has_the_rights_of_its_user() {
+    let home = tempfile::tempdir().expect("a directory");
+    let users = home.path().join("users.txt");
+    let all = [&["root", "--role", "admin"][..], &["shop", "--role", "write", "--prefix", "shop:"], &["reader", "--role", "read"]];
+    let passwords = all.map(|words| (words[0], user(&users, words)));
+    let server = ServerProcess::start(&home.path().join("sand"), &["--users", &users.display().to_string()]);
+    let [mut root, mut shop, mut reader] = passwords.map(|(name, word)| known(&server, name, &word));
+    assert!(eval(&mut server.connect(), "return 1").starts_with("-NOAUTH"));
+    root.ask(&["SET", "secret", "gold"]);
+    for name in ["EVAL", "EVAL_RO"] {
+        for call in ["'get', 'secret'", "'keys', '*'", "'range', '', ''", "'slowlog', 'get'"] {
+            let said = shop.ask(&[name, &format!("return redis.call({call})"), "1", "shop:1"]);
+            assert!(said.starts_with("-NOPERM"), "{call}: {said}");
+        }
+    }
+    assert_eq!(eval(&mut shop, "return redis.call('incr', 'shop:1')"), ":1\r\n");
+    assert_eq!(shop.ask(&["EVAL_RO", "return redis.call('get', 'shop:1')", "0"]), "$1\r\n1\r\n");
+    assert!(eval(&mut reader, "return redis.call('del', 'secret')").starts_with("-NOPERM"));
+    let may = "return {redis.acl_check_cmd('get', 'secret'), redis.acl_check_cmd('del', 'shop:1')}";
+    assert_eq!(eval(&mut shop, may), "*2\r\n$-1\r\n:1\r\n");
+    assert_eq!(eval(&mut reader, may), "*2\r\n:1\r\n$-1\r\n");
+
+    let loaded = shop.ask(&["SCRIPT", "LOAD", "return redis[1] or 0"]);
+    let name = loaded.lines().nth(1).expect("a name");
+    assert_eq!(reader.ask(&["SCRIPT", "EXISTS", name]), "*1\r\n:0\r\n");
+    eval(&mut reader, "table.insert(redis, 7)");
+    assert_eq!(reader.ask(&["SCRIPT", "FLUSH"]), "+OK\r\n");
+    assert_eq!(shop.ask(&["EVALSHA", name, "0"]), ":0\r\n");
+    root.ask(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
+    shop.send(&request(&["EVAL", ENDLESS[0], "0"]));
+    until("it runs", || root.ask(&["INFO", "clients"]).contains("running_scripts:1").then_some(()));
+    assert!(reader.ask(&["SCRIPT", "KILL"]).starts_with("-NOTBUSY"));
+    assert_eq!(root.ask(&["SCRIPT", "KILL"]) + &root.ask(&["SCRIPT", "FLUSH"]), "+OK\r\n+OK\r\n");
+    assert!(reply(&mut shop).contains("killed"));
+    assert!(shop.ask(&["EVALSHA", name, "0"]).starts_with("-NOSCRIPT"));
+}
+
+/// Nothing leads out of the sandbox, changes it, or ends the server.
+#[test]
+fn a_script_stays_in_its_sandbox() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    let absent = ["io", "require", "dofile", "loadfile", "debug", "getfenv", "setfenv", "newproxy", "print"];
+    for name in absent {
+        for script in [format!("return {name}"), format!("return loadstring('return {name}')()")] {
+            assert!(eval(&mut client, &script).contains("nonexistent global variable"), "{script}");
+        }
+    }
+    for (script, wanted) in [
+        ("return os.execute", "$-1"),
+        ("return {loadstring(string.dump(function() end))} and select(2, loadstring('\\27Lua'))", "binary"),
+        ("local b = string.dump(function() end) return select(2, load(function() local r = b b = nil return r end))", "binary"),
+        ("\x1bLua", "binary"),
+        ("x = 1", "readonly"),
+        ("rawset(_G, 'x', 1)", "readonly"),
+        ("getmetatable('').__index.rep = 1", "readonly"),
+        ("setmetatable(redis, nil)", "protected"),
+        ("error({})", "-ERR table"),
+        ("local t = {} t[1] = t return t", "stack limit"),
+        ("local function f() string.gsub('a', '.', f) end f()", "stack overflow"),
+        ("local function f() assert(pcall(f)) end f()", "stack overflow"),
+        ("local t = {} for i = 1, 7990 do t[i] = 'k' .. i end return redis.call('del', unpack(t))", ":0"),
+        ("return redis.call('config', 'set', 'requirepass', 'x')", "not allowed from script"),
+    ] {
+        let said = eval(&mut client, script);
+        assert!(said.contains(wanted), "{script}: {said:.300}");
+    }
+    // The clock for deadlines stands still.
+    let waits = "redis.call('set', 'brief', 1, 'px', 1) local began = os.clock()
+        repeat until os.clock() > began + 0.01 return redis.call('pttl', 'brief')";
+    assert_eq!(eval(&mut client, waits), ":1\r\n");
+}
+
+/// A program that puts its data into the text of its scripts fills no memory, and does not push out what was loaded.
+#[test]
+fn the_scripts_that_are_kept_are_bounded() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    let loaded = client.ask(&["SCRIPT", "LOAD", "return 7"]);
+    let data = "x".repeat(1 << 20);
+    for number in 0..24 {
+        assert_eq!(eval(&mut client, &format!("return #'{data}' * 0 + {number}")), format!(":{number}\r\n"));
+    }
+    let info = client.ask(&["INFO", "memory"]);
+    let size = info.lines().find_map(|line| line.strip_prefix("used_memory_scripts:")?.parse().ok());
+    assert!(size.is_some_and(|size: u32| (8 << 20..18 << 20).contains(&size)), "{info}");
+    assert_eq!(client.ask(&["EVALSHA", loaded.lines().nth(1).expect("a name"), "0"]), ":7\r\n");
+    assert!(eval(&mut client, &data.repeat(5)).contains("at most 4 MiB"));
+}
+
+/// Monitors see a script and then its commands, once, although it began twice.
+#[test]
+fn monitors_see_the_commands_of_a_script() {
+    let (_home, server) = served(&[]);
+    let (mut client, mut monitor) = (server.connect(), server.connect());
+    monitor.ask(&["MONITOR"]);
+    eval(&mut client, "redis.call('incr', 'n') redis.call('dbsize')");
+    client.ask(&["PING"]);
+    for wanted in ["] \"EVAL\"", "[0 lua] \"incr\" \"n\"", "[0 lua] \"dbsize\"", "] \"PING\""] {
+        let line = reply(&mut monitor);
+        assert!(line.contains(wanted), "{line}");
+    }
+}
+
+/// Clients move one from a key to another while the server is killed again and again: what was answered is there, and the sum is 0.
+#[test]
+fn a_script_is_whole_and_durable_through_kills() {
+    const MOVE: &str = "redis.call('decr', 'from') for i = 1, ARGV[1] do end return redis.call('incr', 'to')";
+    let (home, mut server) = served(&[]);
+    for round in 0..4 {
+        let (clients, mut looker) = (["0", "0", "1000000"].map(|work| (server.connect(), work)), server.connect());
+        let number = |said: String| said.lines().last()?.trim_start_matches(':').parse::<i64>().ok();
+        let answered = std::thread::scope(|scope| {
+            let threads = clients.map(|(mut client, work)| {
+                scope.spawn(move || std::iter::from_fn(|| number(client.try_ask(&["EVAL", MOVE, "0", work]))).max())
+            });
+            let first = number(looker.ask(&["INCRBY", "to", "0"]));
+            until("they work", || (number(looker.ask(&["GET", "to"])) > first.map(|it| it + 20)).then_some(()));
+            std::thread::sleep(Duration::from_micros(round * 700));
+            drop(server);
+            threads.map(|thread| thread.join().expect("no panic")).into_iter().max().flatten()
+        });
+        server = ServerProcess::start(&home.path().join("sand"), &[]);
+        let [from, to] = ["from", "to"].map(|key| number(server.connect().ask(&["GET", key])));
+        assert!(to >= answered && from == to.map(|it| -it), "{from:?} {to:?} {answered:?}");
+    }
+}
