@@ -3,6 +3,7 @@
 
 usage: benches/redis.py [--durability sync|none] [--rounds N] [--tests set,get] [--keys N] [--memory SIZE]
        benches/redis.py --latency
+       benches/redis.py --scripts [--durability sync|none] [--rounds N]
 
 The load comes from redis-benchmark; with --latency from `beach bench --server`: requests at fixed times.
 Needs redis-server and redis-benchmark, and `cargo build --release` before. With sync, Redis runs with `appendfsync always`;
@@ -31,6 +32,24 @@ RATES = [
     (40_000, ["--mix", "get=90,set=10", "--draw", "zipf"]),
 ]
 
+# What libraries send: a script, and what follows its hash. Nearly every call writes, so that both servers have to sync.
+SCRIPTS = {
+    # Takes the lock if it is free, and releases it if it is ours.
+    "lock": (
+        """local owner = redis.call('get', KEYS[1])
+        if not owner then redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2]) return 1 end
+        if owner == ARGV[1] then return redis.call('del', KEYS[1]) end
+        return 0""",
+        ["1", "lock:__rand_int__", "4f1c9a7e52d3b8604f1c9a7e52d3b860", "30000"],
+    ),
+    "rate limiter": (
+        """redis.call('set', KEYS[1], 0, 'EX', ARGV[2], 'NX')
+        local used = redis.call('incrby', KEYS[1], ARGV[1])
+        return {used, redis.call('pttl', KEYS[1])}""",
+        ["1", "rate:__rand_int__", "1", "60"],
+    ),
+}
+
 
 def free_port():
     with socket.socket() as probe:
@@ -47,10 +66,10 @@ def wait_for(port):
     raise SystemExit(f"nobody listens on port {port}")
 
 
-def measure(port, clients, pipeline, count, size, tests, keys):
-    words = ["redis-benchmark", "-p", port, "--csv", "-t", tests]
+def measure(port, clients, pipeline, count, size, what, keys):
+    words = ["redis-benchmark", "-p", port, "--csv"]
     words += ["-c", str(clients), "-P", str(pipeline), "-n", str(count), "-d", str(size)] + (["-r", str(keys)] if keys else [])
-    lines = subprocess.run(words, capture_output=True, text=True, check=True, timeout=120).stdout.splitlines()
+    lines = subprocess.run(words + what, capture_output=True, text=True, check=True, timeout=120).stdout.splitlines()
     cells = [[cell.strip('"') for cell in line.split(",")] for line in lines[1:]]
     return {row[0].split()[0]: (float(row[1]), float(row[6])) for row in cells}
 
@@ -63,6 +82,7 @@ def main():
     parser.add_argument("--keys", type=int, help="so many at random, instead of one")
     parser.add_argument("--memory", default="256M")
     parser.add_argument("--latency", action="store_true")
+    parser.add_argument("--scripts", action="store_true", help="EVALSHA of a lock and of a rate limiter")
     wanted = parser.parse_args()
     with tempfile.TemporaryDirectory() as home:
         ports = {"BeachDB": free_port(), "Redis": free_port()}
@@ -75,7 +95,7 @@ def main():
         try:
             for port in ports.values():
                 wait_for(port)
-            (compare_latency if wanted.latency else compare)(ports, wanted)
+            (compare_latency if wanted.latency else compare_scripts if wanted.scripts else compare)(ports, wanted)
         finally:
             for server in servers:
                 server.terminate()
@@ -92,7 +112,7 @@ def compare(ports, wanted):
             seen = {}
             for round_number in range(wanted.rounds):
                 for name in sorted(ports, reverse=round_number % 2 == 1):
-                    found = measure(ports[name], clients, pipeline, count, size, wanted.tests, wanted.keys)
+                    found = measure(ports[name], clients, pipeline, count, size, ["-t", wanted.tests], wanted.keys)
                     for test, figures in found.items():
                         seen.setdefault(test, {}).setdefault(name, []).append(figures)
             for test, both in seen.items():
@@ -104,6 +124,22 @@ def compare(ports, wanted):
                 print(f"| {what} | {ours:,.0f} | {theirs:,.0f} | {ours / theirs:.2f} | {late} |", flush=True)
     mean = math.exp(sum(map(math.log, ratios)) / len(ratios))
     print(f"\ngeometric mean of the ratios {mean:.2f}, the least {min(ratios):.2f}")
+
+
+def compare_scripts(ports, wanted):
+    print("| script, clients | BeachDB a second | Redis a second | ratio | p99 ms |")
+    print("|---|---|---|---|---|")
+    for what, (script, arguments) in SCRIPTS.items():
+        for port in ports.values():
+            sha = subprocess.check_output(["redis-cli", "-p", port, "script", "load", script], text=True).strip()
+        for clients, pipeline, count in LOADS[:2]:
+            seen = {name: [] for name in ports}
+            for round_number in range(wanted.rounds):
+                for name in sorted(ports, reverse=round_number % 2 == 1):
+                    found = measure(ports[name], clients, pipeline, count, 1, ["EVALSHA", sha, *arguments], wanted.keys or 10_000)
+                    seen[name].append(found["EVALSHA"])
+            (ours, our_p99), (theirs, their_p99) = (map(statistics.median, zip(*seen[name])) for name in ("BeachDB", "Redis"))
+            print(f"| {what}, {clients} | {ours:,.0f} | {theirs:,.0f} | {ours / theirs:.2f} | {our_p99:.1f} / {their_p99:.1f} |", flush=True)
 
 
 def compare_latency(ports, wanted):

@@ -14,6 +14,8 @@ mod decoders;
 mod files;
 #[cfg(feature = "cli")]
 mod foreign;
+#[cfg(feature = "server")]
+mod lua;
 mod plan;
 mod seal;
 
@@ -47,7 +49,7 @@ const OUT: &str = "/repaired";
 /// A name, which is also that of its example directory, and the function to call with the bytes.
 pub type FuzzTarget = (&'static str, fn(&[u8]));
 
-/// One for each decoder, for each kind of file, for whole stores, and for client requests.
+/// One for each decoder, for each kind of file, for whole stores, for client requests, and for the libraries of scripts.
 pub const TARGETS: &[FuzzTarget] = &[
     ("frame", decoders::frame),
     ("header", decoders::header),
@@ -76,6 +78,8 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("foreign_store", foreign::store),
     #[cfg(feature = "server")]
     ("request", request),
+    #[cfg(feature = "server")]
+    ("lua", lua::libraries),
 ];
 
 /// Calls the target with this name.

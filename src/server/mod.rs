@@ -23,7 +23,7 @@ mod large;
 mod local;
 mod log;
 #[allow(dead_code, unused_imports, reason = "until there is EVAL")]
-mod lua;
+pub(crate) mod lua;
 mod metrics;
 mod number;
 mod parameters;

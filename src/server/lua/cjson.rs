@@ -14,65 +14,27 @@ use super::{LuaLibrary, NativeCall, Raised};
 /// No setting allows more: each level holds two of the few thousand values that Rust can hold.
 const DEPTH_MAX: usize = 3000;
 
-/// What scripts can choose. A switch is 0 or 1.
-#[derive(Clone, Copy)]
-struct JsonSettings {
-    /// An array is too sparse if its last index exceeds both `sparse_safe` and `sparse_ratio` times its elements.
-    sparse_as_object: usize,
-    sparse_ratio: usize,
-    sparse_safe: usize,
-    encode_depth_max: usize,
-    decode_depth_max: usize,
-    precision: usize,
-    /// Infinities and NaN are refused, written, or with 2 written as `null`.
-    encode_invalid: usize,
-    decode_invalid: usize,
-    /// Changes nothing.
-    keep_buffer: usize,
-}
-
-const DEFAULTS: JsonSettings = JsonSettings {
-    sparse_as_object: 0,
-    sparse_ratio: 2,
-    sparse_safe: 10,
-    encode_depth_max: 1000,
-    decode_depth_max: 1000,
-    precision: 14,
-    encode_invalid: 0,
-    decode_invalid: 1,
-    keep_buffer: 1,
-};
-
 /// What a setting may be.
 enum JsonChoice {
-    Between(i64, i64),
-    /// So many of `off`, `on` and `null`.
+    Between(usize, usize),
+    /// One of the first so many of `off`, `on` and `null`; its value is its index.
     Words(usize),
 }
 
-type JsonSetting = (fn(&mut JsonSettings) -> &mut usize, JsonChoice);
+/// The function that changes and returns a setting, what it may be, and its default. A function with three takes three arguments.
+const SETTINGS: [(&str, JsonChoice, usize); 9] = [
+    ("encode_sparse_array", JsonChoice::Words(2), 0),
+    ("encode_sparse_array", JsonChoice::Between(0, i32::MAX as usize), 2),
+    ("encode_sparse_array", JsonChoice::Between(0, i32::MAX as usize), 10),
+    ("encode_max_depth", JsonChoice::Between(1, i32::MAX as usize), 1000),
+    ("encode_keep_buffer", JsonChoice::Words(2), 1),
+    ("encode_number_precision", JsonChoice::Between(1, 14), 14),
+    ("encode_invalid_numbers", JsonChoice::Words(3), 0),
+    ("decode_max_depth", JsonChoice::Between(1, i32::MAX as usize), 1000),
+    ("decode_invalid_numbers", JsonChoice::Words(2), 1),
+];
 
-/// The functions that change and return settings, one for each argument.
-const SETTERS: [(&str, &[JsonSetting]); 7] = {
-    use JsonChoice::{Between, Words};
-    const MAX: i64 = i32::MAX as i64;
-    [
-        (
-            "encode_sparse_array",
-            &[
-                (|it| &mut it.sparse_as_object, Words(2)),
-                (|it| &mut it.sparse_ratio, Between(0, MAX)),
-                (|it| &mut it.sparse_safe, Between(0, MAX)),
-            ],
-        ),
-        ("encode_max_depth", &[(|it| &mut it.encode_depth_max, Between(1, MAX))]),
-        ("decode_max_depth", &[(|it| &mut it.decode_depth_max, Between(1, MAX))]),
-        ("encode_number_precision", &[(|it| &mut it.precision, Between(1, 14))]),
-        ("encode_invalid_numbers", &[(|it| &mut it.encode_invalid, Words(3))]),
-        ("decode_invalid_numbers", &[(|it| &mut it.decode_invalid, Words(2))]),
-        ("encode_keep_buffer", &[(|it| &mut it.keep_buffer, Words(2))]),
-    ]
-};
+type JsonSettings = [usize; SETTINGS.len()];
 
 /// Lua's `next` and `string.format`, whatever scripts do to these names.
 #[derive(Clone)]
@@ -91,10 +53,10 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
     library.table.set("_NAME", "cjson")?;
     library.table.set("_VERSION", "2.1.0")?;
     library.table.set("null", Value::NULL)?;
-    let shared = Arc::new(Mutex::new(DEFAULTS));
-    for (name, settings) in SETTERS {
+    let shared = Arc::new(Mutex::new(SETTINGS.map(|(.., default)| default)));
+    for (name, ..) in &SETTINGS[2..] {
         let shared = shared.clone();
-        library.add(name, move |call| choose(call, settings, &mut shared.lock()))?;
+        library.add(name, move |call| choose(call, name, &mut shared.lock()))?;
     }
     let of_one = move |call: &NativeCall<'_>| match call.arguments.len() {
         1 => Ok(*shared.lock()),
@@ -104,7 +66,10 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
     library.add("encode", move |call| {
         JsonEncoder { call, settings: settings(call)?, originals: &own, json: call.buffer() }.run()
     })?;
-    library.add("decode", move |call| decode::decode(call, of_one(call)?))?;
+    library.add("decode", move |call| {
+        let [.., depth_max, takes_invalid_numbers] = of_one(call)?;
+        decode::decode(call, depth_max.min(DEPTH_MAX), takes_invalid_numbers == 1)
+    })?;
     library.add("new", move |&NativeCall { lua, budget, .. }| {
         let library = LuaLibrary { lua, budget, table: lua.create_table()? };
         fill(&library, originals.clone())?;
@@ -112,23 +77,19 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
     })
 }
 
-fn choose(
-    call: &NativeCall<'_>,
-    settings: &[JsonSetting],
-    all: &mut JsonSettings,
-) -> Result<MultiValue, Raised> {
-    if call.arguments.len() > settings.len() {
-        return Err(Raised::Argument(settings.len() + 1, "found too many arguments".into()));
+fn choose(call: &NativeCall<'_>, name: &str, all: &mut JsonSettings) -> Result<MultiValue, Raised> {
+    let own: Vec<_> = SETTINGS.iter().zip(all).filter(|((it, ..), _)| *it == name).collect();
+    if call.arguments.len() > own.len() {
+        return Err(Raised::Argument(own.len() + 1, "found too many arguments".into()));
     }
-    let choose = |(number, (field, choice)): (usize, &JsonSetting)| {
-        let setting = field(all);
+    let mut results = MultiValue::new();
+    for (number, ((_, choice, _), setting)) in (1..).zip(own) {
         *setting = match (choice, call.get(number)) {
             (_, Value::Nil) => *setting,
             (JsonChoice::Between(least, most), _) => {
-                let value =
-                    Some(call.number(number)? as i64).filter(|it| least <= it && it <= most);
+                let value = usize::try_from(call.number(number)? as i64).ok();
                 let expected = format!("expected integer between {least} and {most}");
-                value.ok_or(Raised::Argument(1, expected))? as usize
+                value.filter(|it| least <= it && it <= most).ok_or(Raised::Argument(1, expected))?
             }
             (JsonChoice::Words(_), Value::Boolean(is_on)) => usize::from(*is_on),
             (JsonChoice::Words(count), _) => {
@@ -137,13 +98,13 @@ fn choose(
                 index.ok_or(Raised::Argument(number, format!("invalid option '{word}'")))?
             }
         };
-        match (choice, *setting) {
-            (JsonChoice::Between(..), value) => Ok(Value::Integer(value as i64)),
-            (_, 2) => call.text(b"null"),
-            (_, switch) => Ok(Value::Boolean(switch == 1)),
-        }
-    };
-    (1..).zip(settings).map(choose).collect()
+        results.push_back(match (choice, *setting) {
+            (JsonChoice::Between(..), value) => Value::Integer(value as i64),
+            (_, 2) => call.text(b"null")?,
+            (_, switch) => Value::Boolean(switch == 1),
+        });
+    }
+    Ok(results)
 }
 
 /// How far a table has been written.
@@ -181,14 +142,14 @@ impl JsonEncoder<'_> {
     }
 
     fn begin(&mut self, table: &Table, depth: usize) -> Result<JsonProgress, Raised> {
-        let JsonSettings { sparse_ratio: ratio, sparse_safe: safe, .. } = self.settings;
-        if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
+        let [sparse_as_object, ratio, safe, depth_max, ..] = self.settings;
+        if depth > depth_max.min(DEPTH_MAX) {
             return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
         }
         let (count, last) = super::shape_of(self.call, table)?;
         let last = last.unwrap_or(0);
         let is_sparse = ratio > 0 && last > (count * ratio as u64).max(safe as u64);
-        if is_sparse && self.settings.sparse_as_object == 0 {
+        if is_sparse && sparse_as_object == 0 {
             return Err("Cannot serialise table: excessively sparse array".into());
         }
         let is_array = last > 0 && !is_sparse;
@@ -226,16 +187,14 @@ impl JsonEncoder<'_> {
     }
 
     fn scalar(&mut self, value: &Value) -> Result<(), Raised> {
-        let JsonSettings { encode_invalid, precision, .. } = self.settings;
+        let [.., precision, invalid, _, _] = self.settings;
         Ok(match (value, number_of(value)) {
             (Value::String(text), _) => return self.string(&text.as_bytes()),
             (Value::Boolean(truth), _) => self.json.push(truth.to_string()),
-            (_, Some(number)) if !number.is_finite() && encode_invalid == 0 => {
+            (_, Some(number)) if !number.is_finite() && invalid == 0 => {
                 return Err(refused(value, "must not be NaN or Inf"));
             }
-            (_, Some(number)) if !number.is_finite() && encode_invalid == 2 => {
-                self.json.push("null")
-            }
+            (_, Some(number)) if !number.is_finite() && invalid == 2 => self.json.push("null"),
             (_, Some(number)) if number.is_nan() => self.json.push("nan"),
             (Value::Integer(whole), _) if whole.unsigned_abs() < 10u64.pow(precision as u32) => {
                 self.json.push(whole.to_string())

@@ -1,6 +1,6 @@
 //! `cmsgpack`: values as MessagePack, without its binary and extension types.
 
-use mlua::{MultiValue, Table, Value};
+use mlua::{MultiValue, Value};
 use rmp::{Marker, encode};
 
 use super::budget::{LuaBuffer, VALUE_STEPS};
@@ -9,6 +9,12 @@ use super::{LuaLibrary, NativeCall, RESULTS_MAX, Raised};
 
 /// A table within so many others is packed as `nil`: it may be within itself.
 const PACKED_DEPTH_MAX: usize = 16;
+
+/// Each level takes room on the stack.
+const UNPACKED_DEPTH_MAX: usize = 128;
+
+const OVERFLOW: &str =
+    "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)";
 
 pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
     library.table.set("_NAME", "cmsgpack")?;
@@ -78,40 +84,11 @@ fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, 
     }
     let too_far = || format!("Start offset {offset} greater than input length {size}.");
     let mut rest = packed.get(offset as usize..).ok_or_else(too_far)?;
-    // The tables that are not complete, each with the number of keys and values that it lacks, and the key of the next value.
-    let mut open: Vec<(Table, u64, UnpackedKey)> = Vec::new();
-    while !open.is_empty() || !rest.is_empty() && (is_all || values.len() < limit as usize) {
-        if values.len() + 2 * open.len() > RESULTS_MAX {
-            Err(
-                "stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)",
-            )?;
+    while !rest.is_empty() && (is_all || values.len() < limit as usize) {
+        if values.len() == RESULTS_MAX {
+            return Err(OVERFLOW.into());
         }
-        let (mut value, count, key) = unpack_head(call, &mut rest)?;
-        if let (Value::Table(table), 1..) = (&value, count) {
-            open.push((table.clone(), count, key));
-            continue;
-        }
-        loop {
-            let Some((table, lacking, key)) = open.last_mut() else {
-                break values.push_back(value);
-            };
-            *key = match std::mem::replace(key, UnpackedKey::Next) {
-                UnpackedKey::Next => UnpackedKey::Read(value),
-                UnpackedKey::Read(Value::Nil) => {
-                    Err(Raised::Value(call.text(b"table index is nil")?))?
-                }
-                UnpackedKey::Read(Value::Number(key)) if key.is_nan() => {
-                    Err(Raised::Value(call.text(b"table index is NaN")?))?
-                }
-                UnpackedKey::Read(key) => table.raw_set(key, value).map(|()| UnpackedKey::Next)?,
-                UnpackedKey::Index(index) => {
-                    table.raw_set(index, value).map(|()| UnpackedKey::Index(index + 1))?
-                }
-            };
-            *lacking -= 1;
-            let Some((table, ..)) = open.pop_if(|(_, lacking, _)| *lacking == 0) else { break };
-            value = Value::Table(table);
-        }
+        values.push_back(unpack_one(call, &mut rest, 0)?);
     }
     if !is_all {
         let next = if rest.is_empty() { -1 } else { (size - rest.len()) as i64 };
@@ -120,19 +97,7 @@ fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, 
     Ok(values)
 }
 
-/// Where the next value goes in a table that is being unpacked.
-enum UnpackedKey {
-    Index(u64),
-    /// It is a key itself.
-    Next,
-    Read(Value),
-}
-
-/// The next value. A table is still empty, and comes with the number of keys and values that follow.
-fn unpack_head(
-    call: &NativeCall<'_>,
-    rest: &mut &[u8],
-) -> Result<(Value, u64, UnpackedKey), Raised> {
+fn unpack_one(call: &NativeCall<'_>, rest: &mut &[u8], depth: usize) -> Result<Value, Raised> {
     use Marker::*;
     call.budget.spend(VALUE_STEPS)?;
     let mut take = |size: u64| rest.split_off(..size as usize).ok_or("Missing bytes in input.");
@@ -148,10 +113,25 @@ fn unpack_head(
         FixPos(small) | FixStr(small) | FixArray(small) | FixMap(small) => small.into(),
         _ => take(size)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)),
     };
-    let table = || call.lua.create_table().map(Value::Table);
-    let value = match marker {
-        FixArray(_) | Array16 | Array32 => return Ok((table()?, number, UnpackedKey::Index(1))),
-        FixMap(_) | Map16 | Map32 => return Ok((table()?, 2 * number, UnpackedKey::Next)),
+    Ok(match marker {
+        FixArray(_) | Array16 | Array32 | FixMap(_) | Map16 | Map32 => {
+            let (table, is_map) =
+                (call.lua.create_table()?, matches!(marker, FixMap(_) | Map16 | Map32));
+            let mut next = || match depth {
+                UNPACKED_DEPTH_MAX => Err(OVERFLOW.into()),
+                _ => unpack_one(call, rest, depth + 1),
+            };
+            for index in 1..=number as i64 {
+                let (key, value) = (if is_map { next()? } else { Value::Integer(index) }, next()?);
+                if key.is_nil() || key.as_number().is_some_and(f64::is_nan) {
+                    let text =
+                        format!("table index is {}", if key.is_nil() { "nil" } else { "NaN" });
+                    return Err(Raised::Value(call.text(text.as_bytes())?));
+                }
+                table.raw_set(key, value)?;
+            }
+            Value::Table(table)
+        }
         FixStr(_) | Str8 | Str16 | Str32 => call.text(take(number)?)?,
         FixPos(_) | U8 | U16 | U32 | U64 | I64 => Value::Integer(number as i64),
         I8 | I16 | I32 => Value::Integer((number << (64 - 8 * size)) as i64 >> (64 - 8 * size)),
@@ -161,6 +141,5 @@ fn unpack_head(
         True | False => Value::Boolean(marker == True),
         Null => Value::Nil,
         _ => return Err("Bad data format in input.".into()),
-    };
-    Ok((value, 0, UnpackedKey::Next))
+    })
 }

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Lua's hooks run only between its instructions. So whatever can take long here spends from a [`Budget`], and collects its
 //!   result in a buffer that counts as the script's memory.
-//! - No function calls itself as often as a script likes: what is nested is kept in a list.
+//! - No function calls itself as often as a script likes: the stack of any thread is enough.
 
 mod bit;
 mod budget;

@@ -1,8 +1,9 @@
 //! Clients as applications use them: `tests/clients` connects to a server from Python, Node and Go.
 
-use std::process::Command;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
 
-use super::served;
+use super::{Companion, ServerProcess, free_port, served};
 
 /// Makes Go use the libraries that Debian installs.
 const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
@@ -99,5 +100,46 @@ fn applications_find_nothing_missing() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{script}: {said}{errors}");
         assert_eq!(said.matches("ok:").count(), parts, "{said}");
+    }
+}
+
+/// redis-py's `Lock`, `limits`, Redlock, rate-limit-redis and rate-limiter-flexible, as they are installed. Each job asks for the
+/// server to be killed while its workers are busy, and checks that the lock was kept, or the limit.
+#[test]
+fn locks_and_rate_limits_hold_through_a_kill() {
+    let (home, port) = (tempfile::tempdir().expect("a directory"), free_port());
+    let start = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        command.args(["--db", "sand", "serve", "-q", "--listen", &format!("127.0.0.1:{port}")]);
+        ServerProcess::run(command.current_dir(home.path()), false)
+    };
+    let mut server = start();
+    let modules = "import 'redlock'; import 'rate-limit-redis'; import 'rate-limiter-flexible'";
+    for (interpreter, probe, script, parts) in [
+        ("python3", &["-c", "import redis, limits"][..], "scripts.py", 2),
+        ("node", &["--input-type=module", "-e", modules], "scripts.mjs", 3),
+    ] {
+        let command = |args: &[&str]| {
+            let mut command = Command::new(interpreter);
+            command.args(args).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients"));
+            command
+        };
+        if !command(probe).output().is_ok_and(|output| output.status.success()) {
+            eprintln!("skipped: {script}, for lack of {interpreter} {probe:?}");
+            continue;
+        }
+        let mut job = command(&[script, &port.to_string()]);
+        let job = job.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+        let (mut job, mut said) = (Companion(job), String::new());
+        for line in BufReader::new(job.0.stdout.take().expect("its output")).lines() {
+            said += &line.expect("a line");
+            if said.ends_with("kill") {
+                drop(server);
+                server = start();
+                writeln!(job.0.stdin.as_mut().expect("its input")).expect("it listens");
+            }
+        }
+        assert!(job.0.wait().expect("it ends").success(), "{script}: {said}");
+        assert_eq!((said.matches("ok:").count(), said.matches("kill").count()), (parts, 3));
     }
 }

@@ -4,6 +4,8 @@
 //! `redis-server` on the machine there is nothing to compare with, and the test says so. `BEACH_MODELS` names later
 //! versions of Redis and Valkey, with colons between them.
 
+mod scripts;
+
 use std::path::Path;
 use std::process::Command;
 
@@ -397,19 +399,29 @@ fn shown(words: &Words) -> String {
 /// Three clients send the same to both servers, several commands at a time, and compare the replies.
 #[test]
 fn answers_are_those_of_redis() {
-    let further = std::env::var_os("BEACH_MODELS");
-    let further = further.iter().flat_map(std::env::split_paths);
-    compare_with(Path::new("redis-server"), false);
-    further.for_each(|program| compare_with(&program, true));
+    compare(Talker::words, 100_000);
 }
 
-fn compare_with(program: &Path, is_later: bool) {
+/// The same with random scripts, and other commands between them that see what they have written.
+#[test]
+fn scripts_do_what_they_do_in_redis() {
+    compare(Talker::script, 10_000);
+}
+
+fn compare(talk: fn(&mut Talker) -> Words, count: u64) {
+    let further = std::env::var_os("BEACH_MODELS");
+    let further = further.iter().flat_map(std::env::split_paths);
+    compare_with(Path::new("redis-server"), false, talk, count);
+    further.for_each(|program| compare_with(&program, true, talk, count));
+}
+
+fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, count: u64) {
     let home = tempfile::tempdir().expect("a directory");
     let Some(redis) = redis(program, home.path()) else { return };
     let number = |name: &str, or: u64| {
         std::env::var(name).ok().map_or(or, |text| text.parse().expect("a number"))
     };
-    let (count, seed) = (number("BEACH_COMPARED", 100_000), number("BEACH_SEED", 1));
+    let (count, seed) = (number("BEACH_COMPARED", count), number("BEACH_SEED", 1));
     let server = ServerProcess::start(&home.path().join("sand"), &["--durability", "none"]);
     let now_ms = ThreadRuntime::default().now_ms();
     let mut talker = Talker { random: SplitMix64::new(seed), now_ms };
@@ -423,7 +435,7 @@ fn compare_with(program: &Path, is_later: bool) {
     let (mut compared, mut said) = (0, Vec::<(usize, Words)>::new());
     while compared < count {
         let client = talker.below(3) as usize;
-        let batch: Vec<Words> = (0..1 + talker.below(40)).map(|_| talker.words()).collect();
+        let batch: Vec<Words> = (0..1 + talker.below(40)).map(|_| talk(&mut talker)).collect();
         let bytes: Vec<u8> = batch.iter().flat_map(|words| request(words)).collect();
         let pair = &mut clients[client];
         pair.ours.send(&bytes);

@@ -2,7 +2,7 @@
 
 use mlua::{Table, Value};
 
-use super::{DEPTH_MAX, ESCAPES, JsonSettings, VALUE_STEPS};
+use super::{ESCAPES, VALUE_STEPS};
 use crate::server::lua::pattern::before_zero;
 use crate::server::lua::{NativeCall, Raised};
 
@@ -16,20 +16,24 @@ enum JsonToken {
 struct JsonDecoder<'a> {
     call: &'a NativeCall<'a>,
     json: &'a [u8],
-    takes_invalid_numbers: bool,
+    /// Whether numbers may be what only C takes for one.
+    is_lax: bool,
     offset: usize,
     /// Where the last token began, or what is wrong with it.
     token_offset: usize,
 }
 
-pub(super) fn decode(call: &NativeCall<'_>, settings: JsonSettings) -> Result<Value, Raised> {
+pub(super) fn decode(
+    call: &NativeCall<'_>,
+    depth_max: usize,
+    is_lax: bool,
+) -> Result<Value, Raised> {
     let json = call.string(1)?.as_bytes();
     if let [0, _, ..] | [_, 0, ..] = json[..] {
         return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
-    let (json, takes_invalid_numbers) = (before_zero(&json), settings.decode_invalid == 1);
-    let mut decoder = JsonDecoder { call, json, takes_invalid_numbers, offset: 0, token_offset: 0 };
-    decoder.run(settings.decode_depth_max.min(DEPTH_MAX))
+    JsonDecoder { call, json: before_zero(&json), is_lax, offset: 0, token_offset: 0 }
+        .run(depth_max)
 }
 
 impl JsonDecoder<'_> {
@@ -164,7 +168,7 @@ impl JsonDecoder<'_> {
             || matches!(unsigned, [b'0', b'x' | b'X' | b'0'..=b'9', ..])
             || begins(b"inf")
             || begins(b"nan");
-        let is_allowed = !is_invalid || self.takes_invalid_numbers;
+        let is_allowed = !is_invalid || self.is_lax;
         if !(matches!(rest[0], b'-' | b'0'..=b'9') || is_invalid && is_allowed) {
             return Ok(JsonToken::Invalid("invalid token"));
         }

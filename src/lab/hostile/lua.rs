@@ -1,0 +1,51 @@
+//! The libraries of scripts. The bytes are JSON, MessagePack, and three lines: a pattern or format, a subject, a replacement.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mlua::{Function, Lua};
+
+use crate::server::lua::{Budget, install};
+
+const MEMORY_MAX: usize = 16 << 20;
+
+/// Lua's own matcher is asked only what ours has answered in time.
+const CHECKS: &str = r#"
+local own = {find = string.find, match = string.match, gsub = string.gsub, gmatch = string.gmatch}
+local function all(gmatch, subject, pattern)
+    local found = {}
+    for first, second in gmatch(subject, pattern) do found[#found + 1] = first .. ',' .. (second or '') end
+    return table.concat(found, ';')
+end
+local function shown(...) return select('#', ...) .. table.concat({...}, ',', 2, select(2, ...) and select('#', ...) or 1) end
+return function(bytes, is_in_time)
+    local pattern, subject, replacement = own.match(bytes, '([^\n]*)\n?([^\n]*)\n?(.*)')
+    for _, try in ipairs {
+        function(it) return it.find(subject, pattern) end,
+        function(it) return it.match(subject, pattern, #replacement - 3) end,
+        function(it) return it.gsub(subject, pattern, replacement) end,
+        function(it) return all(it.gmatch, subject, pattern) end,
+    } do
+        local ours = shown(pcall(try, string))
+        if not is_in_time() then return end
+        assert(ours == shown(pcall(try, own)), ours)
+    end
+    pcall(function() struct.pack(pattern, struct.unpack(pattern, subject)) end)
+    for decode, encode in pairs {[cjson.decode] = cjson.encode, [cmsgpack.unpack] = cmsgpack.pack} do
+        local is_valid, again = pcall(function() return encode((decode(bytes))) end)
+        assert(not is_valid or pcall(decode, again) or not is_in_time())
+    end
+end"#;
+
+/// Patterns match as in Lua itself, and what was decoded and encoded can be decoded again.
+pub(super) fn libraries(bytes: &[u8]) {
+    let run = || {
+        let (lua, budget) = (Lua::new(), Arc::new(Budget::new(MEMORY_MAX)));
+        let checks: Function = lua.load(CHECKS).eval()?;
+        install(&lua, &budget)?;
+        budget.start(Duration::from_millis(200));
+        let is_in_time = lua.create_function(move |_, ()| Ok(budget.check().is_ok()))?;
+        checks.call::<()>((lua.create_string(bytes)?, is_in_time))
+    };
+    run().unwrap_or_else(|error| panic!("{error}"));
+}
