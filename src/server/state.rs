@@ -11,6 +11,7 @@ use super::large::LargeValues;
 use super::log::ClientLog;
 use super::metrics::Tallies;
 use super::parameters::Parameters;
+use super::scripts::Scripts;
 use super::service_manager::ServiceManager;
 use super::users::{User, UserFile};
 use super::watches::Watches;
@@ -133,10 +134,15 @@ impl Databases {
         Ok(self.known.len() - 1)
     }
 
-    /// Swaps the keys of two databases, and records that in the store.
-    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
+    /// Gives two databases each other's keyspace.
+    pub(crate) fn exchange(&mut self, a: usize, b: usize) {
         Arc::make_mut(&mut self.names).swap(a, b);
         Arc::make_mut(&mut self.known).swap(a, b);
+    }
+
+    /// Swaps the keys of two databases, and records that in the store.
+    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
+        self.exchange(a, b);
         let own = tx.keyspace(OWN_KEYSPACE)?;
         tx.put(own.key(DATABASES_KEY), self.names[..DATABASES].join("\n"));
         Ok(())
@@ -240,6 +246,7 @@ pub(crate) struct ServerState {
     pub(crate) page_writes: bool,
     pub(crate) databases: RwLock<Databases>,
     pub(crate) watches: Watches,
+    pub(crate) scripts: Scripts,
     pub(crate) cursors: Mutex<ScanCursors>,
     pub(crate) large_values: LargeValues,
     pub(crate) clients: Mutex<BTreeMap<u64, Arc<Mutex<ClientFacts>>>>,
@@ -319,6 +326,7 @@ impl ServerState {
             memtable_entries: None,
             page_writes: false,
             watches: Watches::default(),
+            scripts: Scripts::default(),
             cursors: Mutex::new(ScanCursors::new(runtime.random_u64())),
             large_values: LargeValues::new(memory_max),
             clients: Mutex::default(),
