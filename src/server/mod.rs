@@ -23,7 +23,7 @@ mod introduction;
 mod large;
 mod local;
 mod log;
-mod lua;
+pub(crate) mod lua;
 mod metrics;
 mod number;
 mod parameters;
