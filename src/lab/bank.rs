@@ -59,6 +59,10 @@ pub(super) fn transfer(dice: &mut SeededDice) -> (WriteVia, Task) {
 
 /// Reads two accounts, writes their new balances and the teller's counter, and returns the last sequence number.
 pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -> Result<SeqNo> {
+    // A robbery that is undone.
+    let (mark, robbed) = (tx.mark(), account((to + 1) % ACCOUNTS));
+    tx.delete(&robbed).get(&robbed)?;
+    tx.undo_to(mark);
     let mut before = Pairs::new();
     for account in [account(from), account(to)] {
         if let Some(value) = tx.get(&account)? {

@@ -82,7 +82,7 @@ pub(super) fn run(
 ) -> Result<(), Refusal> {
     let (lua, args) = (&interpreter.lua, call.args);
     let strings = |from, count| {
-        let some = args.from(from).take(count).map(mlua::BString::from);
+        let some = args.from(from).take(count).map(mlua::LuaString::wrap);
         interpreter.checked(lua.create_sequence_from(some))
     };
     let (keys, others) = (strings(3, key_count)?, strings(3 + key_count, usize::MAX)?);

@@ -22,6 +22,9 @@ const IDLE_MEMORY_MAX: usize = 4 << 20;
 /// The budget is checked after this many instructions, each of which may copy a large string.
 const INSTRUCTIONS_UNCHECKED: u32 = 100;
 
+/// How Lua says that it has reached its limit.
+const NO_MEMORY: &str = "not enough memory";
+
 /// The name of the code around scripts, which errors never point at.
 const SANDBOX: &str = "=sandbox";
 
@@ -76,7 +79,7 @@ impl Interpreter {
         if self.compiled.contains_key(&script.name) {
             return Ok(());
         }
-        let text = mlua::BString::from(&script.body[..]);
+        let text = mlua::LuaString::wrap(&script.body);
         match self.checked(self.compile.call((text, "@user_script")))? {
             (Value::Function(function), Value::Nil) => {
                 let key = self.checked(self.lua.create_registry_value(function))?;
@@ -114,9 +117,9 @@ impl Interpreter {
 /// Whether the script must end; its argument is an error that was caught.
 fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
     let lacks_memory = match call.get(1) {
-        Value::String(text) => text == "not enough memory",
-        // The same within `mlua`, or what the hook has raised.
-        other => other.is_error(),
+        Value::String(text) => text == NO_MEMORY,
+        Value::Error(error) => error.to_string().contains(NO_MEMORY),
+        _ => false,
     };
     if lacks_memory {
         call.budget.exhaust(Exhausted::Memory);

@@ -194,7 +194,8 @@ fn a_script_stays_in_its_sandbox() {
         ("local t = {} t[1] = t return t", "stack limit"),
         ("local function f() string.gsub('a', '.', f) end f()", "stack overflow"),
         ("local function f() assert(pcall(f)) end f()", "stack overflow"),
-        ("local t = {} for i = 1, 7990 do t[i] = 'k' .. i end return redis.call('del', unpack(t))", ":0"),
+        ("local t = {} for i = 1, 7900 do t[i] = 'k' .. i end return redis.call('del', unpack(t))", ":0"),
+        ("local t = {} for i = 1, 7990 do t[i] = 'k' .. i end return redis.call('del', unpack(t))", "too many"),
         ("return redis.call('config', 'set', 'requirepass', 'x')", "not allowed from script"),
     ] {
         let said = eval(&mut client, script);
