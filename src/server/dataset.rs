@@ -310,17 +310,45 @@ impl<'a> Dataset<'a> {
         value: &[u8],
         attributes: Attributes,
     ) -> Result<(), Refusal> {
+        let value = self.admit(key.len(), value)?;
+        let keyspace = self.keyspace_to_fill(database)?;
+        self.writer().put_with(keyspace.key_ref(key), value, attributes);
+        Ok(())
+    }
+
+    /// Stores a value under the next key of a log, and returns that key.
+    ///
+    /// # Errors
+    /// As [`Dataset::get`] and [`Dataset::put_untold`].
+    pub(crate) fn append(
+        &mut self,
+        database: usize,
+        prefix: &[u8],
+        value: &[u8],
+        attributes: Attributes,
+    ) -> Result<Vec<u8>, Refusal> {
+        if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
+            return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
+        }
+        // The log's last number is written too.
+        let value = self.admit(2 * prefix.len() + OPERATION_SIZE, value)?;
+        let prefix = self.keyspace_to_fill(database)?.key_ref(prefix);
+        let key = self.patiently_or_not(|this| this.writer().append(prefix, value, attributes))?;
+        self.tell_watchers(database, &key);
+        Ok(key)
+    }
+
+    /// Counts a value that is about to be written, if that may be here, and returns what to write.
+    fn admit<'v>(&mut self, key_size: usize, value: &'v [u8]) -> Result<&'v [u8], Refusal> {
         self.check_room(value.len())?;
         if self.is_hurried && value.len() > LARGE_SIZE {
             return Err(Refusal::Large);
         }
-        self.written_size += key.len() + value.len() + OPERATION_SIZE;
+        self.written_size += key_size + value.len() + OPERATION_SIZE;
         // Many rehearsals run at once, and none needs to be right.
         let value = if self.is_rehearsal && value.len() > LARGE_SIZE { &[] } else { value };
         self.handled_size += value.len() + OPERATION_SIZE;
-        let keyspace = self.keyspace_to_fill(database)?;
-        self.writer().put_with(keyspace.key_ref(key), value, attributes);
-        Ok(())
+        Ok(value)
     }
 
     /// Checks that this transaction has room for more bytes.

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use super::{Companion, ServerProcess, free_port, served};
 
 /// Makes Go use the libraries that Debian installs.
-const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
+pub(super) const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
 
 /// A Rust application: typed values, pipelines, and a transaction that is retried until no other client interferes.
 #[test]
