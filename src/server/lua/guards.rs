@@ -16,13 +16,20 @@ const HOLES_MOVED_MAX: i64 = 1000;
 pub(super) fn install(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<()> {
     let (within, globals) = ((lua, budget), lua.globals());
     let (string, table): (Table, Table) = (globals.get("string")?, globals.get("table")?);
+    // These read any number of strings as numbers; it is enough that their sizes are checked.
+    let math: Table = globals.get("math")?;
+    for function in [(&math, "max"), (&math, "min"), (&string, "char"), (&string, "format")] {
+        guard(within, function, usize::MAX, |_| Ok(MultiValue::new()))?;
+    }
     guard(within, (&string, "rep"), 2, |call| {
         let text = call.string(1)?;
         let count = if text.as_bytes().is_empty() { 0 } else { call.number(2)? as i32 };
         call.budget.spend(text.as_bytes().len().saturating_mul(count.max(0) as usize))?;
         Ok((text, count).into_lua_multi(call.lua)?)
     })?;
-    guard(within, (&table, "insert"), 3, |call| before_moving(call, call.number(2)? as i32))?;
+    guard(within, (&table, "insert"), 3, |call| {
+        before_moving(call, call.table(1).and(call.number(2))? as i32)
+    })?;
     guard(within, (&table, "remove"), 2, |call| {
         let length = call.table(1)?.raw_len() as i64;
         let position = call.integer_or(2, length)? as i32;

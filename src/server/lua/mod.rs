@@ -19,15 +19,15 @@ mod tests;
 
 use std::sync::Arc;
 
-use mlua::{IntoLuaMulti, Lua, MaybeSend, Table, Value};
+use mlua::{IntoLuaMulti, Lua, Table, Value};
 
 pub(crate) use budget::{Budget, Exhausted};
 pub(crate) use native::{NativeCall, Raised, native};
 
-/// The most values that a function can return, in Lua itself.
-const RESULTS_MAX: usize = 7990;
+/// The most values that a function returns: Rust can hold fewer than 8,000 of Lua's at a time.
+const RESULTS_MAX: usize = 7900;
 
-/// Adds `cjson`, `cmsgpack`, `struct` and `bit` to the globals, and replaces functions in `string` and `table`, and `unpack`.
+/// Adds `cjson`, `cmsgpack`, `struct` and `bit` to the globals, and replaces those of Lua's functions that could not be stopped.
 /// The globals must still be Lua's own.
 pub(crate) fn install(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<()> {
     let globals = lua.globals();
@@ -54,7 +54,7 @@ impl LuaLibrary<'_> {
     fn add<R: IntoLuaMulti>(
         &self,
         name: &str,
-        body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + MaybeSend + 'static,
+        body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
     ) -> mlua::Result<()> {
         self.table.set(name, native(self.lua, self.budget, body)?)
     }

@@ -6,9 +6,12 @@
 use std::ffi::c_int;
 use std::sync::Arc;
 
-use mlua::{Function, IntoLuaMulti, Lua, LuaString, MaybeSend, MultiValue, Table, Value, ffi};
+use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi};
 
 use super::budget::{Budget, Exhausted, LuaBuffer, VALUE_STEPS};
+
+/// The most bytes in all arguments of a guarded function: one long string, passed thousands of times, takes minutes to read.
+const GUARDED_SIZE_MAX: usize = 32 << 20;
 
 /// An error of a native function.
 #[derive(Debug)]
@@ -117,29 +120,21 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
 }
 
 /// What a native function does.
-trait NativeBody: Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + MaybeSend + 'static {}
-
-impl<F: Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + MaybeSend + 'static> NativeBody for F {}
+type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send>;
 
 /// Makes a function for scripts.
 pub(crate) fn native<R: IntoLuaMulti>(
     lua: &Lua,
     budget: &Arc<Budget>,
-    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + MaybeSend + 'static,
-) -> mlua::Result<Function> {
-    native_with(lua, budget, Value::Nil, body)
-}
-
-/// The same, with `state` before its arguments unless that is `nil`. Rust can hold only some thousand of Lua's values at a
-/// time, so a function of which a script may make any number keeps them this way.
-pub(super) fn native_with<R: IntoLuaMulti>(
-    lua: &Lua,
-    budget: &Arc<Budget>,
-    state: Value,
-    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + MaybeSend + 'static,
+    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
 ) -> mlua::Result<Function> {
     let body = move |call: &NativeCall<'_>| Ok(body(call)?.into_lua_multi(call.lua)?);
-    let inner = reporting(lua, budget.clone(), Box::new(body))?;
+    raising(lua, &reporting(lua, budget, Box::new(body))?, Value::Nil)
+}
+
+/// Makes a function for scripts of one that is [`reporting`], which gets `state` before its arguments unless that is `nil`. Rust
+/// can hold only some thousand of Lua's values at a time, so a function of which a script may make any number keeps them this way.
+pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result<Function> {
     // SAFETY: the stack holds the two upvalues; the closure is left as the result.
     unsafe { lua.exec_raw((inner, state), |it| ffi::lua_pushcclosure(it, return_or_raise, 2)) }
 }
@@ -149,12 +144,12 @@ pub(super) fn guard(
     (lua, budget): (&Lua, &Arc<Budget>),
     (library, name): (&Table, &str),
     count: usize,
-    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + MaybeSend + 'static,
+    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send + 'static,
 ) -> mlua::Result<()> {
     let original: Function = library.get(name)?;
     let info = original.info();
     assert!(info.what == "C" && info.num_upvalues == 0, "{name} is not Lua's own");
-    let upvalues = (reporting(lua, budget.clone(), Box::new(guard))?, Value::Nil, original, count);
+    let upvalues = (reporting(lua, budget, Box::new(guard))?, Value::Nil, original, count);
     // SAFETY: the stack holds the four upvalues; the closure is left as the result.
     let guarded: Function =
         unsafe { lua.exec_raw(upvalues, |it| ffi::lua_pushcclosure(it, guarded, 4))? };
@@ -162,7 +157,12 @@ pub(super) fn guard(
 }
 
 /// A function that returns its errors, for [`return_or_raise`]. Not generic, so that it is compiled once.
-fn reporting(lua: &Lua, budget: Arc<Budget>, body: Box<dyn NativeBody>) -> mlua::Result<Function> {
+pub(super) fn reporting(
+    lua: &Lua,
+    budget: &Arc<Budget>,
+    body: NativeBody,
+) -> mlua::Result<Function> {
+    let budget = Arc::clone(budget);
     lua.create_function(move |lua, arguments| {
         let (kind, error) = match body(&NativeCall { lua, budget: &budget, arguments }) {
             Ok(mut results) => {
@@ -214,6 +214,11 @@ unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int
 unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: the upvalues are those of `guard`, and the original has none to miss. No guard returns more than it got, or three.
     unsafe {
+        let strings = (1..=ffi::lua_gettop(state)).filter(|it| ffi::lua_type(state, *it) == ffi::LUA_TSTRING);
+        if strings.map(|it| ffi::lua_objlen(state, it)).sum::<usize>() > GUARDED_SIZE_MAX {
+            ffi::lua_pushstring(state, c"not enough memory".as_ptr());
+            ffi::lua_error(state);
+        }
         if f64::from(ffi::lua_gettop(state)) >= ffi::lua_tonumber(state, ffi::lua_upvalueindex(4)) {
             return_or_raise(state);
             ffi::lua_remove(state, 1);

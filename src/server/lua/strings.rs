@@ -5,16 +5,17 @@ use std::ops::Range;
 use mlua::{Function, LuaString, MultiValue, Value};
 
 use super::budget::LuaBuffer;
-use super::native::{native_with, type_name};
+use super::native::{raising, reporting, type_name};
 use super::pattern::{Captured, PatternMatcher, before_zero};
 use super::{LuaLibrary, NativeCall, Raised};
 
 pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
     string.add("find", |call| find(call, true))?;
     string.add("match", |call| find(call, false))?;
-    string.add("gmatch", |call| {
+    let next = reporting(string.lua, string.budget, Box::new(next_match))?;
+    string.add("gmatch", move |call| {
         let state = call.lua.create_sequence_from([call.string(1)?, call.string(2)?])?;
-        Ok(native_with(call.lua, call.budget, Value::Table(state), next_match)?)
+        Ok(raising(call.lua, &next, Value::Table(state))?)
     })?;
     string.table.set("gfind", string.table.get::<Function>("gmatch")?)?;
     // An error of the script's own passes through `pcall` as it is; `mlua` would make a text of it.

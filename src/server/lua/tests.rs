@@ -70,6 +70,7 @@ fn extreme_arguments_get_an_answer_at_once() {
         ("return s:find(('a?'):rep(3e5))", "script:1: pattern too complex"),
         ("return #(''):rep(2^31 - 1)", "0"),
         ("return unpack({}, -2^31, 2^31 - 1)", "script:1: too many results to unpack"),
+        ("for i = 1, 7000 do t[i] = s end math.max(unpack(t))", "not enough memory"),
         ("table.insert({}, -2^31, 1)", "too many holes"),
         (&format!("table.remove({{{powers}}}, 1)"), "too many holes"),
         ("cjson.decode_max_depth(1e9) cjson.decode(('['):rep(1e6))", "too many nested"),

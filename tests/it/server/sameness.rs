@@ -339,6 +339,8 @@ fn has_changed(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
         b"BITCOUNT" if words.len() == 3 => true,
         // They check the arguments even if there is no such key.
         b"BITCOUNT" | b"BITPOS" | b"GETEX" => refuse.1,
+        // Valkey's Lua has the keys of a table in another order.
+        b"EVAL" | b"EVAL_RO" => words[1].windows(5).any(|word| word == b"'IDX'"),
         // Other words for the same error.
         b"MULTI" | b"WATCH" | b"NOSUCH" => refuse == (true, true),
         _ => false,
@@ -445,6 +447,11 @@ fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, 
             let difference = pair.difference(&words);
             said.push((client, words));
             if let Some((words, ours, theirs)) = difference.filter(|_| !have_parted) {
+                let is_script = is_later && words[0].starts_with(b"EVAL");
+                if is_script && scripts::without_names(&ours) == scripts::without_names(&theirs) {
+                    compared += 1;
+                    continue;
+                }
                 if is_later && has_changed(&words, &ours, &theirs) {
                     have_parted = true;
                     continue;
