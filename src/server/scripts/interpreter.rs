@@ -22,7 +22,7 @@ const IDLE_MEMORY_MAX: usize = 4 << 20;
 /// The budget is checked after this many instructions, each of which may copy a large string.
 const INSTRUCTIONS_UNCHECKED: u32 = 100;
 
-/// The name of the code around scripts, which errors never point at.
+/// The name of the code around scripts. Errors never point at code whose name begins like this.
 const SANDBOX: &str = "=sandbox";
 
 #[derive(Debug)]
@@ -127,7 +127,7 @@ fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
 /// Where the script is, as in `@user_script:7`.
 fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
     let of = |frame: &mlua::debug::Debug<'_>| {
-        let source = frame.source().source.filter(|source| source != SANDBOX)?;
+        let source = frame.source().source.filter(|source| !source.starts_with('='))?;
         Some(format!("{source:.1000}:{}", frame.current_line()?))
     };
     Ok((0..20).find_map(|level| call.lua.inspect_stack(level, of)?))
