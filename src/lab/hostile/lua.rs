@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mlua::{Function, Lua};
 
-use crate::server::lua::{Budget, install};
+use crate::server::lua::{ScriptBudget, install};
 
 const MEMORY_MAX: usize = 16 << 20;
 
@@ -40,7 +40,7 @@ end"#;
 /// Patterns match as in Lua itself, and what was decoded and encoded can be decoded again.
 pub(super) fn libraries(bytes: &[u8]) {
     let run = || {
-        let (lua, budget) = (Lua::new(), Arc::new(Budget::new(MEMORY_MAX)));
+        let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
         let checks: Function = lua.load(CHECKS).eval()?;
         install(&lua, &budget)?;
         budget.start(Duration::from_millis(200));

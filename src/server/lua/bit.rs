@@ -2,10 +2,10 @@
 
 use super::{LuaLibrary, NativeCall, Raised};
 
-type BitOperation = (&'static str, fn(i32, i32) -> i32);
+type BitFunction = (&'static str, fn(i32, i32) -> i32);
 
 pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
-    let of_many: [BitOperation; 3] =
+    let of_many: [BitFunction; 3] =
         [("band", |a, b| a & b), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)];
     for (name, operation) in of_many {
         bit.add(name, move |call| {
@@ -13,7 +13,7 @@ pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
             others.try_fold(bits(call, 1)?, |so_far, it| Ok(operation(so_far, bits(call, it)?)))
         })?;
     }
-    let shifts: [BitOperation; 5] = [
+    let shifts: [BitFunction; 5] = [
         ("lshift", |a, by| a << by),
         ("rshift", |a, by| (a as u32 >> by) as i32),
         ("arshift", |a, by| a >> by),

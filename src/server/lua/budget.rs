@@ -15,7 +15,7 @@ pub(super) const VALUE_STEPS: usize = 64;
 
 /// The limits of one interpreter. Once one is reached, every check fails until the next start: `pcall` cannot hide it.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct ScriptBudget {
     deadline: Mutex<Result<Instant, Exhausted>>,
     steps: AtomicUsize,
     memory_max: usize,
@@ -37,11 +37,11 @@ pub(crate) enum Exhausted {
 }
 
 #[allow(clippy::disallowed_methods, reason = "a script's time is real time")]
-impl Budget {
+impl ScriptBudget {
     /// A budget without time, for an interpreter whose own limit of memory is `memory_max` too.
-    pub(crate) fn new(memory_max: usize) -> Budget {
+    pub(crate) fn new(memory_max: usize) -> ScriptBudget {
         let deadline = Mutex::new(Err(Exhausted::Time));
-        Budget { deadline, steps: 0.into(), memory_max, buffered: 0.into() }
+        ScriptBudget { deadline, steps: 0.into(), memory_max, buffered: 0.into() }
     }
 
     /// Begins anew, for the next script.
@@ -89,7 +89,7 @@ impl Budget {
 pub(crate) struct LuaBuffer<'a> {
     bytes: Vec<u8>,
     lua: &'a Lua,
-    budget: &'a Budget,
+    budget: &'a ScriptBudget,
 }
 
 impl LuaBuffer<'_> {

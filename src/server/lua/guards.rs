@@ -8,12 +8,12 @@ use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Table, Value};
 
 use super::budget::VALUE_STEPS;
 use super::native::guard;
-use super::{Budget, NativeCall, RESULTS_MAX, Raised};
+use super::{NativeCall, RESULTS_MAX, Raised, ScriptBudget};
 
 /// A table with few elements can have a length of a billion, and each `nil` that is moved can make Lua rebuild it.
 const HOLES_MOVED_MAX: i64 = 1000;
 
-pub(super) fn install(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<()> {
+pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
     let (within, globals) = ((lua, budget), lua.globals());
     let (string, table): (Table, Table) = (globals.get("string")?, globals.get("table")?);
     // These read any number of strings as numbers; it is enough that their sizes are checked.

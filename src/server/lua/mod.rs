@@ -1,7 +1,7 @@
 //! What Redis adds to Lua 5.1, and replacements for those of Lua's own functions that could not be stopped.
 //!
 //! Invariants:
-//! - Lua's hooks run only between its instructions. So whatever can take long here spends from a [`Budget`], and collects its
+//! - Lua's hooks run only between its instructions. So whatever can take long here spends from a [`ScriptBudget`], and collects its
 //!   result in a buffer that counts as the script's memory.
 //! - No function calls itself as often as a script likes: the stack of any thread is enough.
 
@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use mlua::{IntoLuaMulti, Lua, Table, Value};
 
-pub(crate) use budget::{Budget, Exhausted};
+pub(crate) use budget::{Exhausted, ScriptBudget};
 pub(crate) use native::{NativeCall, Raised, native};
 
 /// The most values that a function returns: Rust can hold fewer than 8,000 of Lua's at a time.
@@ -29,7 +29,7 @@ const RESULTS_MAX: usize = 7900;
 
 /// Adds `cjson`, `cmsgpack`, `struct` and `bit` to the globals, and replaces those of Lua's functions that could not be stopped.
 /// The globals must still be Lua's own.
-pub(crate) fn install(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<()> {
+pub(crate) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
     let globals = lua.globals();
     let library = |name: &str| {
         let table = globals.get::<Option<Table>>(name)?.map_or_else(|| lua.create_table(), Ok)?;
@@ -46,7 +46,7 @@ pub(crate) fn install(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<()> {
 /// A table that is being filled with functions.
 struct LuaLibrary<'a> {
     lua: &'a Lua,
-    budget: &'a Arc<Budget>,
+    budget: &'a Arc<ScriptBudget>,
     table: Table,
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi};
 
-use super::budget::{Budget, Exhausted, LuaBuffer, VALUE_STEPS};
+use super::budget::{Exhausted, LuaBuffer, ScriptBudget, VALUE_STEPS};
 
 /// The most bytes in all arguments of a guarded function: one long string, passed thousands of times, takes minutes to read.
 const GUARDED_SIZE_MAX: usize = 32 << 20;
@@ -55,7 +55,7 @@ impl From<mlua::Error> for Raised {
 /// One call of a native function. Arguments are counted from 1.
 pub(crate) struct NativeCall<'a> {
     pub(crate) lua: &'a Lua,
-    pub(crate) budget: &'a Arc<Budget>,
+    pub(crate) budget: &'a Arc<ScriptBudget>,
     pub(crate) arguments: MultiValue,
 }
 
@@ -125,7 +125,7 @@ type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Se
 /// Makes a function for scripts.
 pub(crate) fn native<R: IntoLuaMulti>(
     lua: &Lua,
-    budget: &Arc<Budget>,
+    budget: &Arc<ScriptBudget>,
     body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
 ) -> mlua::Result<Function> {
     let body = move |call: &NativeCall<'_>| Ok(body(call)?.into_lua_multi(call.lua)?);
@@ -141,7 +141,7 @@ pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result
 
 /// Replaces one of Lua's own functions: if it gets at least `count` arguments, it runs with those that `guard` makes of them.
 pub(super) fn guard(
-    (lua, budget): (&Lua, &Arc<Budget>),
+    (lua, budget): (&Lua, &Arc<ScriptBudget>),
     (library, name): (&Table, &str),
     count: usize,
     guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send + 'static,
@@ -159,7 +159,7 @@ pub(super) fn guard(
 /// A function that returns its errors, for [`return_or_raise`]. Not generic, so that it is compiled once.
 pub(super) fn reporting(
     lua: &Lua,
-    budget: &Arc<Budget>,
+    budget: &Arc<ScriptBudget>,
     body: NativeBody,
 ) -> mlua::Result<Function> {
     let budget = Arc::clone(budget);
@@ -214,7 +214,8 @@ unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int
 unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: the upvalues are those of `guard`, and the original has none to miss. No guard returns more than it got, or three.
     unsafe {
-        let strings = (1..=ffi::lua_gettop(state)).filter(|it| ffi::lua_type(state, *it) == ffi::LUA_TSTRING);
+        let strings =
+            (1..=ffi::lua_gettop(state)).filter(|it| ffi::lua_type(state, *it) == ffi::LUA_TSTRING);
         if strings.map(|it| ffi::lua_objlen(state, it)).sum::<usize>() > GUARDED_SIZE_MAX {
             ffi::lua_pushstring(state, c"not enough memory".as_ptr());
             ffi::lua_error(state);

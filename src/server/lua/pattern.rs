@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use super::{Budget, Raised};
+use super::{Raised, ScriptBudget};
 
 const CAPTURES_MAX: usize = 32;
 
@@ -40,7 +40,7 @@ enum Repetition {
 pub(super) struct PatternMatcher<'a> {
     subject: &'a [u8],
     pattern: &'a [u8],
-    budget: &'a Budget,
+    budget: &'a ScriptBudget,
     /// Whether the pattern matches only where the search begins.
     pub(super) is_anchored: bool,
     at: MatchPoint,
@@ -54,7 +54,7 @@ impl<'a> PatternMatcher<'a> {
         subject: &'a [u8],
         pattern: &'a [u8],
         may_anchor: bool,
-        budget: &'a Budget,
+        budget: &'a ScriptBudget,
     ) -> Result<PatternMatcher<'a>, Raised> {
         budget.spend(pattern.len())?;
         let is_anchored = may_anchor && pattern.starts_with(b"^");

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use mlua::{Function, Lua};
 
-use super::{Budget, Exhausted, install};
+use super::{Exhausted, ScriptBudget, install};
 use crate::runtime::inline::SplitMix64;
 
 const MEMORY_MAX: usize = 8 << 20;
 
 /// Runs `prepare`, and then `script` with so much time. There is no hook: only the libraries can stop it.
 fn run(prepare: &str, script: &str, time: Duration) -> (String, Option<Exhausted>) {
-    let (lua, budget) = (Lua::new(), Arc::new(Budget::new(MEMORY_MAX)));
+    let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
     install(&lua, &budget).unwrap();
     lua.set_memory_limit(MEMORY_MAX).unwrap();
     budget.start(Duration::from_secs(600));
@@ -87,7 +87,7 @@ fn extreme_arguments_get_an_answer_at_once() {
 /// Random patterns of a few pieces, most of them valid: Lua's own matcher judges.
 #[test]
 fn patterns_match_as_in_lua() {
-    let (lua, budget) = (Lua::new(), Arc::new(Budget::new(MEMORY_MAX)));
+    let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
     let script = "local find, gsub = string.find, string.gsub
         local function shown(_, ...) return table.concat({...}, ',') end
         return function(s, p) return

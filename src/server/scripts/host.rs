@@ -19,7 +19,7 @@ use crate::server::commands::{
 };
 use crate::server::dataset::{Refusal, TOO_MUCH};
 use crate::server::dispatch::{DISK_FULL, check_allowed};
-use crate::server::lua::{Budget, Exhausted, NativeCall, Raised, native};
+use crate::server::lua::{Exhausted, NativeCall, Raised, ScriptBudget, native};
 use crate::server::protocol::Arguments;
 use crate::server::reply::Reply;
 
@@ -114,7 +114,7 @@ pub(super) fn run(
 }
 
 /// The table `redis`.
-pub(super) fn library(lua: &Lua, budget: &Arc<Budget>) -> mlua::Result<Table> {
+pub(super) fn library(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Table> {
     let functions: [(&str, HostFunction); _] = [
         ("call", |host, call| host.command(call)),
         ("pcall", |host, call| match host.command(call) {

@@ -10,7 +10,7 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, 
 use super::replies::ReplyFields;
 use super::{LuaScript, ScriptName, host};
 use crate::server::dataset::{Refusal, refuse};
-use crate::server::lua::{self, Budget, Exhausted, NativeCall, Raised, native};
+use crate::server::lua::{self, Exhausted, NativeCall, Raised, ScriptBudget, native};
 
 /// The most memory of an interpreter, in bytes; also the most that a script may write, or return.
 pub(super) const MEMORY_MAX: usize = 64 << 20;
@@ -28,7 +28,7 @@ const SANDBOX: &str = "=sandbox";
 #[derive(Debug)]
 pub(super) struct Interpreter {
     pub(super) lua: Lua,
-    pub(super) budget: Arc<Budget>,
+    pub(super) budget: Arc<ScriptBudget>,
     pub(super) fields: ReplyFields,
     /// Functions of the sandbox.
     compile: Function,
@@ -40,7 +40,7 @@ impl Interpreter {
     pub(super) fn new(seed: u64) -> mlua::Result<Interpreter> {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::OS;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
-        let budget = Arc::new(Budget::new(MEMORY_MAX));
+        let budget = Arc::new(ScriptBudget::new(MEMORY_MAX));
         lua::install(&lua, &budget)?;
         install_chance(&lua, &budget, seed)?;
         lua.globals().raw_set("redis", host::library(&lua, &budget)?)?;
@@ -134,7 +134,7 @@ fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
 }
 
 /// Replaces the generator of the C library, which all users would share, by the `rand48` that Redis has.
-fn install_chance(lua: &Lua, budget: &Arc<Budget>, seed: u64) -> mlua::Result<()> {
+fn install_chance(lua: &Lua, budget: &Arc<ScriptBudget>, seed: u64) -> mlua::Result<()> {
     let state = Arc::new(AtomicU64::new(seed));
     let seeded = Arc::clone(&state);
     let seed = move |call: &NativeCall<'_>| {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::client::ClientSession;
 use super::commands::Call;
 use super::dataset::{Refusal, refuse};
-use super::lua::{Budget, Exhausted};
+use super::lua::{Exhausted, ScriptBudget};
 use super::users::{DEFAULT_USER, Role};
 use crate::runtime::Runtime;
 use interpreter::{Interpreter, MEMORY_MAX};
@@ -111,7 +111,7 @@ struct UserScripts {
     uses: u64,
     idle: Vec<Interpreter>,
     /// The budgets of the scripts that run and may take long.
-    running: Vec<Arc<Budget>>,
+    running: Vec<Arc<ScriptBudget>>,
 }
 
 fn user_of(session: &ClientSession) -> &str {
