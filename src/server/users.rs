@@ -189,7 +189,7 @@ impl User {
 
     /// Whether everything that matches begins with an allowed prefix.
     fn has_pattern(&self, pattern: &[u8]) -> bool {
-        self.has(glob::literal_head(pattern))
+        self.has(&glob::literal_head(pattern))
     }
 
     /// Whether all keys from `from` up to `to` share one allowed prefix.

@@ -35,8 +35,17 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// A literal prefix that all matches share; not necessarily the longest.
-pub(crate) fn literal_head(pattern: &[u8]) -> &[u8] {
-    pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default()
+pub(crate) fn literal_head(mut pattern: &[u8]) -> Vec<u8> {
+    let mut head = Vec::new();
+    loop {
+        match pattern {
+            [] | [b'*' | b'?' | b'[', ..] => return head,
+            [b'\\', byte, rest @ ..] | [byte, rest @ ..] => {
+                head.push(*byte);
+                pattern = rest;
+            }
+        }
+    }
 }
 
 /// The size of the first element of the pattern, if it matches a byte.
@@ -108,7 +117,9 @@ mod tests {
             ("a", "", false),
         ] {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), wanted, "{pattern} {text}");
+            assert!(!wanted || text.as_bytes().starts_with(&literal_head(pattern.as_bytes())));
         }
+        assert_eq!(literal_head(br"\[7\]:\\*a"), br"[7]:\");
     }
 
     /// Naive matchers take exponential time for patterns like this.

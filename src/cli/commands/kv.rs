@@ -319,7 +319,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
     let pattern =
         wanted.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
     let head = pattern.as_deref().map(glob::literal_head).filter(|head| !head.is_empty());
-    let range = range::both(range, head.map(KeyRange::prefix).unwrap_or_default());
+    let range = range::both(range, head.as_deref().map(KeyRange::prefix).unwrap_or_default());
     let limit = wanted.limit.unwrap_or(u64::MAX);
     let is_wanted = |key: &[u8]| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
     let end = |count: u64, status, left_out: LeftOut, out: &mut Output| {

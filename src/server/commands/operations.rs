@@ -329,6 +329,9 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
         _ => return refuse(SYNTAX_ERROR),
     };
+    if server.is_ending.load(Ordering::Acquire) {
+        return refuse("TRYAGAIN the server is stopping");
+    }
     // Several would take all threads for slow commands.
     if server.is_compacting.swap(true, Ordering::AcqRel) {
         return refuse("BUSY another COMPACT is running");

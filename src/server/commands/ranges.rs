@@ -36,9 +36,10 @@ pub(super) fn check_answer(size: usize) -> Result<(), Refusal> {
 }
 
 /// Where keys that match a pattern can be: from its literal beginning up to the next one of that length.
-fn matching_range(pattern: &[u8]) -> (&[u8], Vec<u8>) {
+fn matching_range(pattern: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let head = glob::literal_head(pattern);
-    (head, ranges::after_prefix(head).unwrap_or_default())
+    let end = ranges::after_prefix(&head).unwrap_or_default();
+    (head, end)
 }
 
 fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -72,7 +73,7 @@ fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let (mut keys, mut next) = (Vec::new(), None);
     let mut size = 0;
     let (first, end) = matching_range(pattern.unwrap_or_default());
-    let from = from.as_slice().max(first);
+    let from = from.as_slice().max(&first);
     // The cursor may be from a scan for something else, beyond all matches.
     let from = if end.is_empty() { from } else { from.min(&end) };
     let pairs = call.data.range(call.session.database, from, &end);
@@ -99,7 +100,7 @@ fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let pattern = call.arg(1);
     let (mut keys, mut size) = (Vec::new(), 0);
     let (first, end) = matching_range(pattern);
-    for pair in call.data.range(call.session.database, first, &end) {
+    for pair in call.data.range(call.session.database, &first, &end) {
         let (key, _) = pair?;
         if glob::matches(pattern, &key) {
             size += key.len() + 32;

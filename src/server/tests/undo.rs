@@ -41,7 +41,8 @@ impl Alone {
                     if self.is_patient {
                         (client.cold_tries, client.writes_much) = (COLD_TRIES_MAX, true);
                     }
-                    let (is_hurried, read) = (!client.writes_much, state.db.stats().reads.blocks_read);
+                    let (is_hurried, read) =
+                        (!client.writes_much, state.db.stats().reads.blocks_read);
                     let group = Arc::new(Mutex::new(vec![(0, client, pause)]));
                     let run = state.db.transact(run_group(state, &group, is_hurried)).unwrap();
                     *state.databases.write() = run.databases;
@@ -114,7 +115,8 @@ fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
         let mut servers = [Alone::start(&disks[0], true), Alone::start(&disks[1], false)];
         let mut commands: Vec<_> = (0..6).map(|_| random_command(&mut random)).collect();
         if round % 3 > 0 {
-            commands = [vec![vec!["MULTI".to_owned()]], commands, vec![vec!["EXEC".to_owned()]]].concat();
+            commands =
+                [vec![vec!["MULTI".to_owned()]], commands, vec![vec!["EXEC".to_owned()]]].concat();
         }
         for command in &commands {
             let words: Vec<_> = command.iter().map(String::as_str).collect();
@@ -150,8 +152,13 @@ fn a_transaction_with_lasting_commands_runs_once() {
     let mut server = Alone::start(&filled(), false);
     server.ask(&["SCRIPT", "LOAD", "return 1"]);
     let name = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
-    let commands: [&[&str]; _] =
-        [&["MULTI"], &["DEL", "k1"], &["EVALSHA", name, "0"], &["SCRIPT", "FLUSH"], &["DEL", "k500"]];
+    let commands: [&[&str]; _] = [
+        &["MULTI"],
+        &["DEL", "k1"],
+        &["EVALSHA", name, "0"],
+        &["SCRIPT", "FLUSH"],
+        &["DEL", "k500"],
+    ];
     commands.into_iter().for_each(|words| _ = server.ask(words));
     assert_eq!(server.ask(&["EXEC"]), "*4\r\n:1\r\n:1\r\n+OK\r\n:1\r\n");
 }

@@ -8,7 +8,8 @@ use crate::server::request;
 #[test]
 fn scripts_are_replicated_by_their_effects() {
     let mut servers = Servers::begin(3);
-    let script = "redis.call('append', 'drawn', math.random(1e9)) return redis.call('get', 'drawn')";
+    let script =
+        "redis.call('append', 'drawn', math.random(1e9)) return redis.call('get', 'drawn')";
     let (name, drawn) = until("one leader has run it", || {
         let name = servers.ask(2, &["SCRIPT", "LOAD", script]).lines().nth(1)?.to_owned();
         let drawn = [3, 1].map(|number| servers.ask(number, &["EVALSHA", &name, "0"]));
@@ -19,7 +20,9 @@ fn scripts_are_replicated_by_their_effects() {
     servers.connect(leader).ask(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
     let mut client = servers.connect(other);
     client.send(&request(&["EVAL", "redis.call('del', 'drawn') while true do end", "0"]));
-    until("it runs", || servers.ask(leader, &["INFO", "clients"]).contains("running_scripts:1").then_some(()));
+    until("it runs", || {
+        servers.ask(leader, &["INFO", "clients"]).contains("running_scripts:1").then_some(())
+    });
     assert_eq!(servers.ask(other, &["GET", "drawn"]), drawn);
     assert_eq!(servers.ask(other, &["SCRIPT", "KILL"]), "+OK\r\n");
     assert!(client.answer().starts_with(b"-"));
@@ -27,7 +30,8 @@ fn scripts_are_replicated_by_their_effects() {
     assert_eq!(servers.ask(other, &["GET", "drawn"]), drawn);
     assert!(servers.ask(other, &["EVALSHA", &name, "0"]).starts_with("-NOSCRIPT"));
     // What one proposal cannot hold is undone whole.
-    let much = "redis.call('del', 'drawn') for i = 1, 30 do redis.pcall('setrange', i, 1e6, 'x') end";
+    let much =
+        "redis.call('del', 'drawn') for i = 1, 30 do redis.pcall('setrange', i, 1e6, 'x') end";
     assert!(servers.ask(other, &["EVAL", much, "0"]).contains("writes too much"));
     assert_eq!(servers.ask(other, &["DBSIZE"]), ":1\r\n");
 }

@@ -70,9 +70,10 @@ fn a_pattern_goes_straight_to_its_literal_beginning() {
         client.ask(&["SCAN", "0", "MATCH", "room:7:?"]),
         format!("*2\r\n$1\r\n0\r\n{members}")
     );
+    assert_eq!(client.ask(&["KEYS", "\\room\\:7:*"]), members);
     let few = blocks(&mut client) - before;
     assert_eq!(client.ask(&["KEYS", "*m:7:*"]), members);
-    assert!(few < 10 && blocks(&mut client) - before > 200, "{few}");
+    assert!(few < 20 && blocks(&mut client) - before > 200, "{few}");
 }
 
 /// The report is the same as without a server, and its clients go on.

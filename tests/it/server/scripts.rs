@@ -54,14 +54,21 @@ fn a_script_that_exceeds_a_limit_is_undone() {
     let writes = "redis.call('incr', 'kept') redis.call('set', 'new', 1) redis.call('swapdb', 0, 2)
         redis.call('select', 3) redis.call('set', 'far', 1) redis.call('flushall') ";
     let much = ["local s = ('x'):rep(1e6) for i = 1, 1000 do redis.pcall('set', i, s) end"];
-    let kinds =
-        [("50", ENDLESS, "ran for more than 50 ms"), ("60000", GREEDY, "64 MiB"), ("60000", &much, "too much")];
+    let kinds = [
+        ("50", ENDLESS, "ran for more than 50 ms"),
+        ("60000", GREEDY, "64 MiB"),
+        ("60000", &much, "too much"),
+    ];
     for (time, scripts, why) in kinds {
         assert_eq!(client.ask(&["CONFIG", "SET", "lua-time-limit", time]), "+OK\r\n");
         for script in scripts {
             let said = eval(&mut client, &format!("{writes}{script}"));
             assert!(said.starts_with("-ERR") && said.contains(why), "{script}: {said:.200}");
-            assert_eq!(eval(&mut client, "return redis.call('get', 'kept')"), "$1\r\n1\r\n", "{script}");
+            assert_eq!(
+                eval(&mut client, "return redis.call('get', 'kept')"),
+                "$1\r\n1\r\n",
+                "{script}"
+            );
         }
     }
     assert_eq!(client.ask(&["KEYSPACES"]), "*1\r\n$7\r\ndefault\r\n");
@@ -101,7 +108,9 @@ fn a_script_that_hangs_can_be_stopped() {
         client.send(&request(&[name, &format!("{first} {}", ENDLESS[how]), "0"]));
     };
     let is_running = |reader: &mut Connection| {
-        until("it runs", || reader.ask(&["INFO", "clients"]).contains("running_scripts:1").then_some(()));
+        until("it runs", || {
+            reader.ask(&["INFO", "clients"]).contains("running_scripts:1").then_some(())
+        });
     };
     for how in [1, 9] {
         hangs(&mut client, "EVAL", "redis.call('set', 'half', 1)", how);
@@ -109,7 +118,9 @@ fn a_script_that_hangs_can_be_stopped() {
         writer.send(&request(&["SET", "whole", "1"]));
         assert_eq!(reader.ask(&["GET", "half"]), "$-1\r\n");
         assert_eq!(reader.ask(&["EVAL_RO", "return redis.call('exists', 'half')", "0"]), ":0\r\n");
-        assert!(reader.ask(&["INFO"]).contains("redis_version") && reader.ask(&["METRICS"]).len() > 99);
+        assert!(
+            reader.ask(&["INFO"]).contains("redis_version") && reader.ask(&["METRICS"]).len() > 99
+        );
         assert_eq!(reader.ask(&["SCRIPT", "KILL"]), "+OK\r\n");
         assert!(reply(&mut client).starts_with("-ERR Script killed by user"));
         assert_eq!(reply(&mut writer), "+OK\r\n");
@@ -136,10 +147,16 @@ fn a_script_that_hangs_can_be_stopped() {
 fn a_script_has_the_rights_of_its_user() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
-    let all = [&["root", "--role", "admin"][..], &["shop", "--role", "write", "--prefix", "shop:"], &["reader", "--role", "read"]];
+    let all = [
+        &["root", "--role", "admin"][..],
+        &["shop", "--role", "write", "--prefix", "shop:"],
+        &["reader", "--role", "read"],
+    ];
     let passwords = all.map(|words| (words[0], user(&users, words)));
-    let server = ServerProcess::start(&home.path().join("sand"), &["--users", &users.display().to_string()]);
-    let [mut root, mut shop, mut reader] = passwords.map(|(name, word)| known(&server, name, &word));
+    let server =
+        ServerProcess::start(&home.path().join("sand"), &["--users", &users.display().to_string()]);
+    let [mut root, mut shop, mut reader] =
+        passwords.map(|(name, word)| known(&server, name, &word));
     assert!(eval(&mut server.connect(), "return 1").starts_with("-NOAUTH"));
     root.ask(&["SET", "secret", "gold"]);
     for name in ["EVAL", "EVAL_RO"] {
@@ -175,7 +192,8 @@ fn a_script_has_the_rights_of_its_user() {
 fn a_script_stays_in_its_sandbox() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
-    let absent = ["io", "require", "dofile", "loadfile", "debug", "getfenv", "setfenv", "newproxy", "print"];
+    let absent =
+        ["io", "require", "dofile", "loadfile", "debug", "getfenv", "setfenv", "newproxy", "print"];
     for name in absent {
         for script in [format!("return {name}"), format!("return loadstring('return {name}')()")] {
             assert!(eval(&mut client, &script).contains("nonexistent global variable"), "{script}");
@@ -183,8 +201,14 @@ fn a_script_stays_in_its_sandbox() {
     }
     for (script, wanted) in [
         ("return os.execute", "$-1"),
-        ("return {loadstring(string.dump(function() end))} and select(2, loadstring('\\27Lua'))", "binary"),
-        ("local b = string.dump(function() end) return select(2, load(function() local r = b b = nil return r end))", "binary"),
+        (
+            "return {loadstring(string.dump(function() end))} and select(2, loadstring('\\27Lua'))",
+            "binary",
+        ),
+        (
+            "local b = string.dump(function() end) return select(2, load(function() local r = b b = nil return r end))",
+            "binary",
+        ),
         ("\x1bLua", "binary"),
         ("x = 1", "readonly"),
         ("rawset(_G, 'x', 1)", "readonly"),
@@ -194,7 +218,10 @@ fn a_script_stays_in_its_sandbox() {
         ("local t = {} t[1] = t return t", "stack limit"),
         ("local function f() string.gsub('a', '.', f) end f()", "stack overflow"),
         ("local function f() assert(pcall(f)) end f()", "stack overflow"),
-        ("local t = {} for i = 1, 7990 do t[i] = 'k' .. i end return redis.call('del', unpack(t))", ":0"),
+        (
+            "local t = {} for i = 1, 7990 do t[i] = 'k' .. i end return redis.call('del', unpack(t))",
+            ":0",
+        ),
         ("return redis.call('config', 'set', 'requirepass', 'x')", "not allowed from script"),
     ] {
         let said = eval(&mut client, script);
@@ -214,10 +241,14 @@ fn the_scripts_that_are_kept_are_bounded() {
     let loaded = client.ask(&["SCRIPT", "LOAD", "return 7"]);
     let data = "x".repeat(1 << 20);
     for number in 0..24 {
-        assert_eq!(eval(&mut client, &format!("return #'{data}' * 0 + {number}")), format!(":{number}\r\n"));
+        assert_eq!(
+            eval(&mut client, &format!("return #'{data}' * 0 + {number}")),
+            format!(":{number}\r\n")
+        );
     }
     let info = client.ask(&["INFO", "memory"]);
-    let size = info.lines().find_map(|line| line.strip_prefix("used_memory_scripts:")?.parse().ok());
+    let size =
+        info.lines().find_map(|line| line.strip_prefix("used_memory_scripts:")?.parse().ok());
     assert!(size.is_some_and(|size: u32| (8 << 20..18 << 20).contains(&size)), "{info}");
     assert_eq!(client.ask(&["EVALSHA", loaded.lines().nth(1).expect("a name"), "0"]), ":7\r\n");
     assert!(eval(&mut client, &data.repeat(5)).contains("at most 4 MiB"));
@@ -240,17 +271,24 @@ fn monitors_see_the_commands_of_a_script() {
 /// Clients move one from a key to another while the server is killed again and again: what was answered is there, and the sum is 0.
 #[test]
 fn a_script_is_whole_and_durable_through_kills() {
-    const MOVE: &str = "redis.call('decr', 'from') for i = 1, ARGV[1] do end return redis.call('incr', 'to')";
+    const MOVE: &str =
+        "redis.call('decr', 'from') for i = 1, ARGV[1] do end return redis.call('incr', 'to')";
     let (home, mut server) = served(&[]);
     for round in 0..4 {
-        let (clients, mut looker) = (["0", "0", "1000000"].map(|work| (server.connect(), work)), server.connect());
-        let number = |said: String| said.lines().last()?.trim_start_matches(':').parse::<i64>().ok();
+        let (clients, mut looker) =
+            (["0", "0", "1000000"].map(|work| (server.connect(), work)), server.connect());
+        let number =
+            |said: String| said.lines().last()?.trim_start_matches(':').parse::<i64>().ok();
         let answered = std::thread::scope(|scope| {
             let threads = clients.map(|(mut client, work)| {
-                scope.spawn(move || std::iter::from_fn(|| number(client.try_ask(&["EVAL", MOVE, "0", work]))).max())
+                scope.spawn(move || {
+                    std::iter::from_fn(|| number(client.try_ask(&["EVAL", MOVE, "0", work]))).max()
+                })
             });
             let first = number(looker.ask(&["INCRBY", "to", "0"]));
-            until("they work", || (number(looker.ask(&["GET", "to"])) > first.map(|it| it + 20)).then_some(()));
+            until("they work", || {
+                (number(looker.ask(&["GET", "to"])) > first.map(|it| it + 20)).then_some(())
+            });
             std::thread::sleep(Duration::from_micros(round * 700));
             drop(server);
             threads.map(|thread| thread.join().expect("no panic")).into_iter().max().flatten()

@@ -135,6 +135,9 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply", "--ack"], &operation("b", "2"));
     let expiring = r#"{"op":"put","key":"t","value":"1","tag":7,"expires_ms":9999999999999}"#;
     run(&["apply"], expiring);
+    run(&["apply"], r#"{"op":"expect","key":"t","absent":true}"#);
+    run(&["apply"], r#"{"op":"incr","key":"n"}"#);
+    run(&["apply"], r#"{"op":"append","prefix":"log:","value":""}"#);
     run(&["put", "t", "1", "--in", "users"], "");
     run(&["load", "--lenient", "-"], "x\ty\nz\n");
     run(&["flush"], "");

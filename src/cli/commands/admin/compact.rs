@@ -43,19 +43,22 @@ pub(in crate::cli::commands) fn compact(
 /// Has the server do it that has the store open. The figures include what it does for others meanwhile.
 #[cfg(feature = "server")]
 fn by_server(args: &Args, range: &KeyRange, out: &mut Output) -> Outcome {
+    use crate::cli::commands::served::ServedStore;
+    use crate::cli::waiting;
+
     let look = |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
     let (before, flushed) = session::read(args, out, look)?;
     let name = args.store.keyspace.as_deref();
     let [from, to] = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
     let words = [name.unwrap_or("default").as_bytes(), from, to];
     let is_whole = name.is_none() && *range == KeyRange::default();
-    let figures =
-        super::super::served::ServedStore::compact(args, if is_whole { &[] } else { &words })?;
+    let figures = ServedStore::compact(args, if is_whole { &[] } else { &words })?;
     let Some(Ok(figures)) = figures.map(<[u64; 6]>::try_from) else {
         let why = std::io::ErrorKind::ConnectionReset.into();
         return Err(CommandError::trying("talk to the server that has the store open")(why));
     };
-    let (after, _) = session::read(args, out, look)?;
+    let dir = args.store.dir()?;
+    let after = lsm::total(&waiting::while_moved(|| Db::open_read_only(dir))?.tables());
     print(&before, &after, flushed, figures, out).map(|()| Status::Done)
 }
 
