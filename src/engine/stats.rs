@@ -188,6 +188,7 @@ pub struct Stats {
 
 impl Stats {
     /// What merges have done so far, by the names that `beach compact` reports.
+    #[cfg(feature = "cli")]
     pub(crate) fn merge_figures(&self) -> [(&'static str, u64); 6] {
         [
             ("dropped_shadowed", self.dropped_shadowed),

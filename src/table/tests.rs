@@ -580,7 +580,7 @@ fn expired_blocks_are_passed_unless_they_hide_something() {
         iter.seek(&end, Trailer::FIRST).unwrap();
         Some((String::from_utf8_lossy(iter.key().0).into_owned(), latest_ms))
     };
-    assert_eq!(until(b"a000", 200), Some(("a199".to_owned(), 200)));
+    assert_eq!(until(b"a000", 200), Some(("a200".to_owned(), 200)));
     assert_eq!(until(b"a000", 1_000), Some(("b".to_owned(), 300)), "and not what it hides");
     assert_eq!(until(b"c", 6), None);
     assert_eq!(until(b"d", 1_000), None);

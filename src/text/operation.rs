@@ -177,6 +177,7 @@ pub(crate) enum BatchEnd {
     /// Nothing is written, since the condition in this line does not hold.
     Unmet(u64),
     /// Nothing is written, since the operation in this line is wrong, and why.
+    #[cfg_attr(not(feature = "server"), allow(dead_code, reason = "only a server answers so"))]
     Refused(u64, String),
 }
 

@@ -195,6 +195,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the batch exceeds a limit.
+    #[cfg(feature = "cli")]
     pub(crate) fn write_all(&mut self, batch: &WriteBatch) -> Result<()> {
         batch.check().map_err(Error::InvalidArgument)?;
         for op in batch.ops() {

@@ -83,7 +83,7 @@ impl HttpClient<'_> {
                 AnswerHead::Whole(answer) => return Err(answer.into()),
                 AnswerHead::Bytes(_) => return Err(HttpRefusal::from(Answer::List(None))),
             };
-            if let Some(until) = until.filter(|_| count == 0)
+            if let Some(until) = until.filter(|_| count == 0 && limit != Some(b"0"))
                 && self.gets_key(keyspace_in(&query), (from, &to), until).await
             {
                 if std::mem::replace(&mut has_looked, true) {
