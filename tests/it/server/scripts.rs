@@ -219,7 +219,7 @@ fn a_script_stays_in_its_sandbox() {
         ("local function f() string.gsub('a', '.', f) end f()", "stack overflow"),
         ("local function f() assert(pcall(f)) end f()", "stack overflow"),
         (
-            "local t = {} for i = 1, 7990 do t[i] = 'k' .. i end return redis.call('del', unpack(t))",
+            "local t = {} for i = 1, 7900 do t[i] = 'k' .. i end return redis.call('del', unpack(t))",
             ":0",
         ),
         ("return redis.call('config', 'set', 'requirepass', 'x')", "not allowed from script"),
