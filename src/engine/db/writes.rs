@@ -33,7 +33,7 @@ impl Db {
     /// Stores a key-value pair with attributes (a deadline, a tag); durable when it returns.
     ///
     /// For every read that begins at or after the deadline the key is absent. The store's clock decides, and
-    /// never goes back. [`Value::attributes`] returns the attributes.
+    /// never goes back. [`crate::Value::attributes`] returns the attributes.
     ///
     /// # Errors
     /// As [`Db::write`].
