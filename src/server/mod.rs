@@ -7,6 +7,7 @@
 //! ```
 
 mod ahead;
+mod batch;
 mod caller;
 mod checkpoint;
 mod client;
@@ -23,12 +24,14 @@ mod introduction;
 mod large;
 mod local;
 mod log;
+pub(crate) mod lua;
 mod metrics;
 mod number;
 mod parameters;
 pub(crate) mod protocol;
 mod reopening;
 mod reply;
+mod scripts;
 mod service_manager;
 mod state;
 #[cfg(test)]
@@ -48,7 +51,7 @@ use crate::cluster::{NodeOptions, Replica};
 use crate::live::EventFeed;
 use crate::runtime::sockets::widen;
 use crate::{Db, Error, Options, Result};
-pub(crate) use caller::commands_of;
+pub(crate) use batch::{QueuedBatch, commands_of};
 pub use caller::{Answer, Caller};
 pub use doors::TlsFiles;
 pub(crate) use doors::check_origin;

@@ -11,6 +11,7 @@ use super::large::LargeValues;
 use super::log::ClientLog;
 use super::metrics::Tallies;
 use super::parameters::Parameters;
+use super::scripts::Scripts;
 use super::service_manager::ServiceManager;
 use super::users::{User, UserFile};
 use super::watches::Watches;
@@ -133,10 +134,15 @@ impl Databases {
         Ok(self.known.len() - 1)
     }
 
-    /// Swaps the keys of two databases, and records that in the store.
-    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
+    /// Gives two databases each other's keyspace.
+    pub(crate) fn exchange(&mut self, a: usize, b: usize) {
         Arc::make_mut(&mut self.names).swap(a, b);
         Arc::make_mut(&mut self.known).swap(a, b);
+    }
+
+    /// Swaps the keys of two databases, and records that in the store.
+    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
+        self.exchange(a, b);
         let own = tx.keyspace(OWN_KEYSPACE)?;
         tx.put(own.key(DATABASES_KEY), self.names[..DATABASES].join("\n"));
         Ok(())
@@ -240,6 +246,7 @@ pub(crate) struct ServerState {
     pub(crate) page_writes: bool,
     pub(crate) databases: RwLock<Databases>,
     pub(crate) watches: Watches,
+    pub(crate) scripts: Scripts,
     pub(crate) cursors: Mutex<ScanCursors>,
     pub(crate) large_values: LargeValues,
     pub(crate) clients: Mutex<BTreeMap<u64, Arc<Mutex<ClientFacts>>>>,
@@ -260,6 +267,8 @@ pub(crate) struct ServerState {
     pub(crate) saved_s: AtomicI64,
     pub(crate) is_saving: AtomicBool,
     pub(crate) wants_save: AtomicBool,
+    /// A client waits for `COMPACT`.
+    pub(crate) is_compacting: AtomicBool,
     /// Enough was deleted that its space should be freed soon.
     pub(crate) wants_space: AtomicBool,
     pub(crate) save_failure: Mutex<Option<String>>,
@@ -319,6 +328,7 @@ impl ServerState {
             memtable_entries: None,
             page_writes: false,
             watches: Watches::default(),
+            scripts: Scripts::default(),
             cursors: Mutex::new(ScanCursors::new(runtime.random_u64())),
             large_values: LargeValues::new(memory_max),
             clients: Mutex::default(),
@@ -335,6 +345,7 @@ impl ServerState {
             saved_s: AtomicI64::new(i64::try_from(now_ms / 1000).unwrap_or(0)),
             is_saving: AtomicBool::new(false),
             wants_save: AtomicBool::new(false),
+            is_compacting: AtomicBool::new(false),
             wants_space: AtomicBool::new(false),
             save_failure: Mutex::default(),
             is_disk_full: AtomicBool::new(false),

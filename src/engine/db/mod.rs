@@ -1,6 +1,7 @@
 //! The handle that programs hold: everything public, in terms of a reader and a writer.
 
 pub(super) mod checkpoint;
+mod counting;
 mod figures;
 mod keyspaces;
 #[cfg(feature = "server")]
@@ -250,6 +251,7 @@ impl Drop for Db {
             return;
         }
         writer.close_quietly();
+        writer.bell.ring();
         // The handle and its writer have one each.
         if Arc::strong_count(&self.reader) > 2 {
             error::note_holder(Arc::<StoreReader>::downgrade(&self.reader));

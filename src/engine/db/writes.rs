@@ -4,7 +4,7 @@ use std::ops::RangeBounds;
 use std::path::Path;
 
 use super::Db;
-use crate::engine::read::value::Value;
+use crate::engine::write::bell::NextWrite;
 use crate::engine::write::ingest::IngestWriter;
 use crate::engine::write::queue::Durability;
 use crate::engine::write::transaction::Transaction;
@@ -12,7 +12,7 @@ use crate::engine::write::writer::StoreWriter;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::batch::WriteBatch;
-use crate::format::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
+use crate::format::keyspace::{Key, KeyBounds, StoredKey};
 use crate::types::SeqNo;
 
 impl Db {
@@ -33,7 +33,7 @@ impl Db {
     /// Stores a key-value pair with attributes (a deadline, a tag); durable when it returns.
     ///
     /// For every read that begins at or after the deadline the key is absent. The store's clock decides, and
-    /// never goes back. [`Value::attributes`] returns the attributes.
+    /// never goes back. [`crate::Value::attributes`] returns the attributes.
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -205,25 +205,35 @@ impl Db {
     /// out of range; nothing is changed then. Otherwise as [`Db::write`].
     pub fn increment(&self, key: impl Key, by: i64) -> Result<i64> {
         let key = StoredKey::from_stored(key.stored());
-        self.transact(move |tx| {
-            let found = tx.get(&key)?;
-            let attributes = found.as_ref().map(Value::attributes).unwrap_or_default();
-            // Canonical form only: `007` is an identifier, or a mistake.
-            let number = |old: &[u8]| {
-                let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
-                (number.to_string().as_bytes() == old).then_some(number)
-            };
-            let old = found.as_deref().map_or(Some(0), number);
-            let wrong = |what: &str| {
-                let stored = key.stored();
-                let key = Keyspace::split(&stored).1.escape_ascii();
-                Error::InvalidArgument(format!("{what} \"{key}\""))
-            };
-            let old: i64 = old.ok_or_else(|| wrong("there is no integer under"))?;
-            let sum = old.checked_add(by).ok_or_else(|| wrong("the sum is too large for"))?;
-            tx.put_with(&key, sum.to_string(), attributes);
-            Ok(sum)
-        })
+        self.transact(move |tx| tx.increment(&key, by))
+    }
+
+    /// Something to wait for the next write with, which costs writers nothing while nobody waits. Take it first, then read,
+    /// and wait if that found nothing: no write can slip in between.
+    ///
+    /// The wait ends once a write or an ingest can be read (a durable one is durable by then), and also after a sync, a
+    /// flush, and when the store is closed.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let db = beachdb::Db::open(dir.path())?;
+    /// use std::time::Duration;
+    ///
+    /// let next = db.next_write()?;
+    /// assert!(db.get("job")?.is_none() && !next.wait(Duration::ZERO));
+    /// std::thread::scope(|scope| {
+    ///     scope.spawn(|| db.put("job", "dig"));
+    ///     assert!(next.wait(Duration::MAX));          // in async code: next.await
+    ///     assert!(db.get("job").unwrap().is_some());
+    /// });
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::ReadOnly`].
+    pub fn next_write(&self) -> Result<NextWrite> {
+        Ok(self.writer()?.bell.listen())
     }
 
     /// Makes everything written so far durable.

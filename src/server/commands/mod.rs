@@ -10,6 +10,7 @@ mod keys;
 mod numbers;
 mod operations;
 mod ranges;
+mod scripts;
 mod strings;
 mod syntax;
 mod transactions;
@@ -18,7 +19,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-pub(crate) use transactions::EXEC;
+pub(crate) use connection::REDIS_VERSION;
+pub(crate) use ranges::ends_of;
+pub(crate) use transactions::{EXEC, UNDONE, UNMET};
 
 use super::client::{ClientSession, QueuedRequests};
 use super::dataset::{Dataset, NAME_SIZE_MAX, Refusal, STRING_SIZE_MAX, WRONG_TYPE, refuse};
@@ -27,7 +30,7 @@ use super::protocol::Arguments;
 use super::reply::Reply;
 use super::state::ServerState;
 use crate::runtime::Runtime;
-use crate::{Attributes, Value};
+use crate::{Attributes, Db, Value};
 
 /// Command flags, under the names that `COMMAND` uses.
 pub(crate) const FLAGS: &[(u32, &str)] = &[
@@ -41,6 +44,7 @@ pub(crate) const FLAGS: &[(u32, &str)] = &[
     (FAST, "fast"),
     (NO_AUTH, "no_auth"),
     (NO_MULTI, "no_multi"),
+    (SCRIPTED, "movablekeys"),
 ];
 /// May change keys, so it needs a transaction.
 pub(crate) const WRITE: u32 = 1;
@@ -70,6 +74,8 @@ pub(crate) const HERE: u32 = 1 << 14;
 pub(crate) const LEADER: u32 = 1 << 15;
 /// Its reply may have values in it.
 pub(crate) const VALUES: u32 = 1 << 16;
+/// Runs a script, which says what it reads and writes only as it goes.
+pub(crate) const SCRIPTED: u32 = 1 << 20;
 /// Can do harm, so it needs the right to.
 pub(crate) const DANGEROUS: u32 = 1 << 12;
 
@@ -176,6 +182,7 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
             deadlines::COMMANDS,
             ranges::COMMANDS,
             transactions::COMMANDS,
+            scripts::COMMANDS,
             connection::COMMANDS,
             operations::COMMANDS,
             describe::COMMANDS,
@@ -230,7 +237,8 @@ pub(crate) fn find(
     Ok(command)
 }
 
-fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
+/// The same without looking at the other arguments.
+pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
     let mut name = [0; COMMAND_NAME_SIZE_MAX];
     let known = name.get_mut(..said.len()).and_then(|name| {
         name.copy_from_slice(said);
@@ -339,7 +347,7 @@ impl<'a, 'd> Call<'a, 'd> {
     }
 }
 
-/// Runs a command and writes its reply. It may run again if data it needs is not in memory.
+/// Runs a command and writes its reply, which may be an error.
 ///
 /// # Errors
 /// Those that say where it can run instead: nothing has changed then, and no reply is written.
@@ -351,23 +359,51 @@ pub(crate) fn run(
     output: &mut Vec<u8>,
 ) -> Result<(), Refusal> {
     let reply = Reply::new(output, session.is_resp3);
-    let begin = reply.size();
-    let mut call = Call { args, data, session, reply, command };
-    let refusal = match (command.run)(&mut call) {
-        Ok(()) => return Ok(()),
-        Err(refusal) => refusal,
-    };
-    call.reply.truncate(begin);
-    let text = match refusal {
-        Refusal::Cold | Refusal::Large | Refusal::Login | Refusal::Crowded => {
-            return Err(refusal);
+    Call { args, data, session, reply, command }.answer(Call::attempt)
+}
+
+impl Call<'_, '_> {
+    /// Runs the command whole, or changes nothing and writes no reply.
+    #[inline]
+    fn attempt(&mut self) -> Result<(), Refusal> {
+        let (mark, begin, database) = (self.data.mark(), self.reply.size(), self.session.database);
+        let done = match self.command.is(SLOW) && !self.data.is_patient {
+            true => Db::from_memory(|| (self.command.run)(self)),
+            false => (self.command.run)(self),
+        };
+        if done.is_err() {
+            self.data.undo_to(mark);
+            self.reply.truncate(begin);
+            self.session.database = database;
         }
-        Refusal::Error(text) => text,
-        Refusal::Store(error) => format!("ERR {error}").into(),
-    };
-    call.reply.error(&text);
-    call.server().note_refusal(&text);
-    Ok(())
+        done
+    }
+
+    /// The same for one command of an `EXEC` or a script, which may be undone with all the others.
+    pub(crate) fn attempt_among_others(&mut self) -> Result<(), Refusal> {
+        // These change the connection or the server, or may.
+        if self.command.is(ADMIN | NO_SCRIPT) && !self.command.is(SCRIPTED) {
+            if self.data.is_rehearsal {
+                return self.reply.null().finish();
+            }
+            self.data.insist()?;
+        }
+        self.attempt()
+    }
+
+    /// Makes an attempt, and replies with its error, if it has one for the client.
+    #[inline]
+    fn answer(
+        &mut self,
+        attempt: impl Fn(&mut Self) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        if let Err(refusal) = attempt(self) {
+            let text = refusal.into_text()?;
+            self.reply.error(&text);
+            self.data.count_refusal(text);
+        }
+        Ok(())
+    }
 }
 
 /// Whether a value is a string, which has no tag. Other tags are reserved for other types.

@@ -3,7 +3,6 @@
 use super::deadlines::{Lifetime, MS, S, TimeUnit};
 use super::ranges::check_answer;
 use super::*;
-use crate::server::dataset::{OPERATION_SIZE, count_read};
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 
@@ -24,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     STRING.on(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
     STRING.on(PAIRS).command(WRITE | GROWS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
     STRING.command(WRITE | GROWS | FAST, ("append", "key value"), append, "Adds to the end of a string and returns its length"),
+    STRING.command(WRITE | GROWS | FAST, ("logadd", "prefix value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]"), add_to_log, "Stores a value under the next key of a log, and returns that key"),
     STRING.command(READ | FAST, ("strlen", "key"), length, "Returns the length of a string"),
     STRING.command(READ | VALUES, ("getrange", "key start end"), part, "Returns a part of a string"),
     STRING.command(READ | VALUES, ("substr", "key start end"), part, "Returns a part of a string; the older name of GETRANGE"),
@@ -33,7 +33,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn get(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let found = call.string(1)?;
-    count_read(call.server(), found.is_some());
+    call.data.count_read(found.is_some());
     call.reply.bulk_or_null(found).finish()
 }
 
@@ -54,7 +54,7 @@ fn get_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
         let found = call.found(index)?.filter(is_string);
         check_answer(call.reply.size() - begin)?;
-        count_read(call.server(), found.is_some());
+        call.data.count_read(found.is_some());
         call.reply.bulk_or_null(found);
     }
     Ok(())
@@ -117,6 +117,17 @@ fn set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         (false, true) => call.reply.ok().finish(),
         (false, false) => call.reply.null().finish(),
     }
+}
+
+fn add_to_log(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+    let mut lifetime = Lifetime::Unsaid;
+    if call.args.count() > 3 && (call.args.count() != 5 || lifetime.read(call.args, 3, "")? == 0) {
+        return refuse(SYNTAX_ERROR);
+    }
+    let attributes = Attributes { expires_ms: lifetime.deadline(call)?, tag: 0 };
+    check_size(call.arg(2).len())?;
+    let key = call.data.append(call.session.database, call.arg(1), call.arg(2), attributes)?;
+    call.reply.bulk(key).finish()
 }
 
 fn set_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -200,8 +211,6 @@ fn check_pairs(call: &Call<'_, '_>) -> Result<(), Refusal> {
 
 fn put_pairs(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     check_pairs(call)?;
-    let sizes = call.args.from(2).step_by(2).map(|value| value.len() + OPERATION_SIZE);
-    call.data.check_room(sizes.sum())?;
     for index in (1..call.args.count()).step_by(2) {
         call.put(index, call.arg(index + 1), Attributes::default())?;
     }

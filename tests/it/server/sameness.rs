@@ -4,6 +4,8 @@
 //! `redis-server` on the machine there is nothing to compare with, and the test says so. `BEACH_MODELS` names later
 //! versions of Redis and Valkey, with colons between them.
 
+mod scripts;
+
 use std::path::Path;
 use std::process::Command;
 
@@ -337,6 +339,8 @@ fn has_changed(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
         b"BITCOUNT" if words.len() == 3 => true,
         // They check the arguments even if there is no such key.
         b"BITCOUNT" | b"BITPOS" | b"GETEX" => refuse.1,
+        // Valkey's Lua has the keys of a table in another order.
+        b"EVAL" | b"EVAL_RO" => words[1].windows(5).any(|word| word == b"'IDX'"),
         // Other words for the same error.
         b"MULTI" | b"WATCH" | b"NOSUCH" => refuse == (true, true),
         _ => false,
@@ -397,19 +401,29 @@ fn shown(words: &Words) -> String {
 /// Three clients send the same to both servers, several commands at a time, and compare the replies.
 #[test]
 fn answers_are_those_of_redis() {
-    let further = std::env::var_os("BEACH_MODELS");
-    let further = further.iter().flat_map(std::env::split_paths);
-    compare_with(Path::new("redis-server"), false);
-    further.for_each(|program| compare_with(&program, true));
+    compare(Talker::words, 100_000);
 }
 
-fn compare_with(program: &Path, is_later: bool) {
+/// The same with random scripts, and other commands between them that see what they have written.
+#[test]
+fn scripts_do_what_they_do_in_redis() {
+    compare(Talker::script, 10_000);
+}
+
+fn compare(talk: fn(&mut Talker) -> Words, count: u64) {
+    let further = std::env::var_os("BEACH_MODELS");
+    let further = further.iter().flat_map(std::env::split_paths);
+    compare_with(Path::new("redis-server"), false, talk, count);
+    further.for_each(|program| compare_with(&program, true, talk, count));
+}
+
+fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, count: u64) {
     let home = tempfile::tempdir().expect("a directory");
     let Some(redis) = redis(program, home.path()) else { return };
     let number = |name: &str, or: u64| {
         std::env::var(name).ok().map_or(or, |text| text.parse().expect("a number"))
     };
-    let (count, seed) = (number("BEACH_COMPARED", 100_000), number("BEACH_SEED", 1));
+    let (count, seed) = (number("BEACH_COMPARED", count), number("BEACH_SEED", 1));
     let server = ServerProcess::start(&home.path().join("sand"), &["--durability", "none"]);
     let now_ms = ThreadRuntime::default().now_ms();
     let mut talker = Talker { random: SplitMix64::new(seed), now_ms };
@@ -423,7 +437,7 @@ fn compare_with(program: &Path, is_later: bool) {
     let (mut compared, mut said) = (0, Vec::<(usize, Words)>::new());
     while compared < count {
         let client = talker.below(3) as usize;
-        let batch: Vec<Words> = (0..1 + talker.below(40)).map(|_| talker.words()).collect();
+        let batch: Vec<Words> = (0..1 + talker.below(40)).map(|_| talk(&mut talker)).collect();
         let bytes: Vec<u8> = batch.iter().flat_map(|words| request(words)).collect();
         let pair = &mut clients[client];
         pair.ours.send(&bytes);
@@ -433,6 +447,11 @@ fn compare_with(program: &Path, is_later: bool) {
             let difference = pair.difference(&words);
             said.push((client, words));
             if let Some((words, ours, theirs)) = difference.filter(|_| !have_parted) {
+                let is_script = is_later && words[0].starts_with(b"EVAL");
+                if is_script && scripts::without_names(&ours) == scripts::without_names(&theirs) {
+                    compared += 1;
+                    continue;
+                }
                 if is_later && has_changed(&words, &ours, &theirs) {
                     have_parted = true;
                     continue;

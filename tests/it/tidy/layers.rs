@@ -84,6 +84,8 @@ const UNSAFE: &[&str] = &[
     "src/runtime/signals.rs",
     "src/runtime/trace.rs",
     "src/runtime/turns.rs",
+    "src/server/lua/native.rs",
+    "src/server/scripts/host.rs",
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",

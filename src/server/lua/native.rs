@@ -1,0 +1,229 @@
+//! Rust functions that scripts cannot tell from C functions: they take arguments and raise errors in the same way.
+//!
+//! An error that `mlua` raises is a userdata, where scripts expect a string with their line in it, or a table.
+#![allow(unsafe_code, reason = "only a C function can raise any value in its caller's name")]
+
+use std::ffi::c_int;
+use std::sync::Arc;
+
+use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi};
+
+use super::budget::{Exhausted, LuaBuffer, ScriptBudget, VALUE_STEPS};
+
+/// The most bytes in all arguments of a guarded function: one long string, passed thousands of times, takes minutes to read.
+const GUARDED_SIZE_MAX: usize = 32 << 20;
+
+/// An error of a native function.
+#[derive(Debug)]
+pub(crate) enum Raised {
+    /// A string, after the place in the script from which the function was called.
+    Text(String),
+    /// The same, about the argument with this number, counted from 1.
+    Argument(usize, String),
+    /// Any value, as it is.
+    Value(Value),
+    Exhausted(Exhausted),
+}
+
+impl From<Exhausted> for Raised {
+    fn from(why: Exhausted) -> Raised {
+        Raised::Exhausted(why)
+    }
+}
+
+impl From<&str> for Raised {
+    fn from(text: &str) -> Raised {
+        Raised::Text(text.to_owned())
+    }
+}
+
+impl From<String> for Raised {
+    fn from(text: String) -> Raised {
+        Raised::Text(text)
+    }
+}
+
+impl From<mlua::Error> for Raised {
+    fn from(error: mlua::Error) -> Raised {
+        match error {
+            mlua::Error::MemoryError(_) => Exhausted::Memory.into(),
+            other => Raised::Text(other.to_string()),
+        }
+    }
+}
+
+/// One call of a native function. Arguments are counted from 1.
+pub(crate) struct NativeCall<'a> {
+    pub(crate) lua: &'a Lua,
+    pub(crate) budget: &'a Arc<ScriptBudget>,
+    pub(crate) arguments: MultiValue,
+}
+
+impl NativeCall<'_> {
+    /// An argument; `nil` if there are fewer.
+    pub(crate) fn get(&self, number: usize) -> &Value {
+        self.arguments.get(number - 1).unwrap_or(&Value::Nil)
+    }
+
+    /// A string, or a number as one.
+    pub(crate) fn string(&self, number: usize) -> Result<LuaString, Raised> {
+        let string = self.lua.coerce_string(self.get(number).clone())?;
+        string.ok_or_else(|| self.expected(number, "string"))
+    }
+
+    /// A number, or a string that is one.
+    pub(crate) fn number(&self, number: usize) -> Result<f64, Raised> {
+        if let Value::String(text) = self.get(number) {
+            self.budget.spend(text.as_bytes().len())?;
+        }
+        let value = self.lua.coerce_number(self.get(number).clone())?;
+        value.ok_or_else(|| self.expected(number, "number"))
+    }
+
+    /// A number without its fraction, or `default` for `nil`.
+    pub(crate) fn integer_or(&self, number: usize, default: i64) -> Result<i64, Raised> {
+        if self.get(number).is_nil() { Ok(default) } else { Ok(self.number(number)? as i64) }
+    }
+
+    pub(crate) fn table(&self, number: usize) -> Result<&Table, Raised> {
+        self.get(number).as_table().ok_or_else(|| self.expected(number, "table"))
+    }
+
+    /// Lua's string with these bytes.
+    pub(crate) fn text(&self, bytes: &[u8]) -> Result<Value, Raised> {
+        self.budget.spend(VALUE_STEPS + bytes.len())?;
+        Ok(Value::String(self.lua.create_string(bytes)?))
+    }
+
+    pub(crate) fn buffer(&self) -> LuaBuffer<'_> {
+        self.budget.buffer(self.lua)
+    }
+
+    pub(crate) fn expected(&self, number: usize, wanted: &str) -> Raised {
+        let found = self.arguments.get(number - 1).map_or("no value", type_name);
+        Raised::Argument(number, format!("{wanted} expected, got {found}"))
+    }
+}
+
+/// The value, if it is a number: `mlua` tells whole ones from others, which Lua 5.1 does not.
+pub(crate) fn number_of(value: &Value) -> Option<f64> {
+    value.as_number().or(value.as_integer().map(|whole| whole as f64))
+}
+
+/// What Lua's `type` says.
+pub(crate) fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Integer(_) => "number",
+        Value::LightUserData(_) | Value::Error(_) => "userdata",
+        other => other.type_name(),
+    }
+}
+
+/// What a native function does.
+type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send>;
+
+/// Makes a function for scripts.
+pub(crate) fn native<R: IntoLuaMulti>(
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
+) -> mlua::Result<Function> {
+    let body = move |call: &NativeCall<'_>| Ok(body(call)?.into_lua_multi(call.lua)?);
+    raising(lua, &reporting(lua, budget, Box::new(body))?, Value::Nil)
+}
+
+/// Makes a function for scripts of one that is [`reporting`], which gets `state` before its arguments unless that is `nil`. Rust
+/// can hold only some thousand of Lua's values at a time, so a function of which a script may make any number keeps them this way.
+pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result<Function> {
+    // SAFETY: the stack holds the two upvalues; the closure is left as the result.
+    unsafe { lua.exec_raw((inner, state), |it| ffi::lua_pushcclosure(it, return_or_raise, 2)) }
+}
+
+/// Replaces one of Lua's own functions: if it gets at least `count` arguments, it runs with those that `guard` makes of them.
+pub(super) fn guard(
+    (lua, budget): (&Lua, &Arc<ScriptBudget>),
+    (library, name): (&Table, &str),
+    count: usize,
+    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send + 'static,
+) -> mlua::Result<()> {
+    let original: Function = library.get(name)?;
+    let info = original.info();
+    assert!(info.what == "C" && info.num_upvalues == 0, "{name} is not Lua's own");
+    let upvalues = (reporting(lua, budget, Box::new(guard))?, Value::Nil, original, count);
+    // SAFETY: the stack holds the four upvalues; the closure is left as the result.
+    let guarded: Function =
+        unsafe { lua.exec_raw(upvalues, |it| ffi::lua_pushcclosure(it, guarded, 4))? };
+    library.set(name, guarded)
+}
+
+/// A function that returns its errors, for [`return_or_raise`]. Not generic, so that it is compiled once.
+pub(super) fn reporting(
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+    body: NativeBody,
+) -> mlua::Result<Function> {
+    let budget = Arc::clone(budget);
+    lua.create_function(move |lua, arguments| {
+        let (kind, error) = match body(&NativeCall { lua, budget: &budget, arguments }) {
+            Ok(mut results) => {
+                results.push_front(Value::Boolean(true));
+                return Ok(results);
+            }
+            Err(Raised::Value(value)) => (Value::Boolean(false), value),
+            Err(Raised::Exhausted(why)) => {
+                (Value::Boolean(false), lua.pack(budget.exhaust(why).to_string())?)
+            }
+            Err(Raised::Text(text)) => (Value::Nil, lua.pack(text)?),
+            Err(Raised::Argument(number, text)) => (lua.pack(number)?, lua.pack(text)?),
+        };
+        Ok(MultiValue::from_vec(vec![kind, error]))
+    })
+}
+
+/// Calls its first upvalue, whose first result says what the others are: `true` results, `false` a value to raise, `nil` a
+/// text, and a number a text about that argument.
+unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: Lua leaves room for 20 values above the arguments, and a text is a string. An error jumps out of this frame, which
+    // owns nothing.
+    unsafe {
+        for upvalue in [ffi::lua_upvalueindex(2), ffi::lua_upvalueindex(1)] {
+            if ffi::lua_type(state, upvalue) != ffi::LUA_TNIL {
+                ffi::lua_pushvalue(state, upvalue);
+                ffi::lua_insert(state, 1);
+            }
+        }
+        ffi::lua_call(state, ffi::lua_gettop(state) - 1, ffi::LUA_MULTRET);
+        match ffi::lua_type(state, 1) {
+            ffi::LUA_TNIL => {
+                ffi::luaL_where(state, 1);
+                ffi::lua_insert(state, 2);
+                ffi::lua_concat(state, 2);
+                ffi::lua_error(state)
+            }
+            ffi::LUA_TNUMBER => {
+                let number = ffi::lua_tonumber(state, 1) as c_int;
+                ffi::luaL_argerror(state, number, ffi::lua_tostring(state, 2))
+            }
+            _ if ffi::lua_toboolean(state, 1) == 0 => ffi::lua_error(state),
+            _ => ffi::lua_gettop(state) - 1,
+        }
+    }
+}
+
+/// Lua's own function runs in this very frame, so that its errors name the script's line.
+unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: the upvalues are those of `guard`, and the original has none to miss. No guard returns more than it got, or three.
+    unsafe {
+        let strings =
+            (1..=ffi::lua_gettop(state)).filter(|it| ffi::lua_type(state, *it) == ffi::LUA_TSTRING);
+        if strings.map(|it| ffi::lua_objlen(state, it)).sum::<usize>() > GUARDED_SIZE_MAX {
+            ffi::lua_pushstring(state, c"not enough memory".as_ptr());
+            ffi::lua_error(state);
+        }
+        if f64::from(ffi::lua_gettop(state)) >= ffi::lua_tonumber(state, ffi::lua_upvalueindex(4)) {
+            return_or_raise(state);
+            ffi::lua_remove(state, 1);
+        }
+        ffi::lua_tocfunction(state, ffi::lua_upvalueindex(3)).map_or(0, |original| original(state))
+    }
+}

@@ -1,0 +1,81 @@
+//! Random small scripts: calls, conversions, errors, patterns and libraries.
+
+use std::sync::LazyLock;
+
+use super::{Talker, Words};
+
+/// `show` describes values exactly, whatever replies would make of them, but for a note that Redis leaves in errors.
+const SHOW: &str = "local function show(...) local all = {} for i = 1, select('#', ...) do \
+    local it = select(i, ...) \
+    if type(it) == 'table' then \
+        local parts = {} it.ignore_error_stats_update = nil \
+        for k, v in pairs(it) do parts[#parts + 1] = show(k, v) end \
+        table.sort(parts) all[i] = '{' .. table.concat(parts, ';') .. '}' \
+    elseif type(it) == 'number' then all[i] = it ~= it and 'nan' or ('%.17g'):format(it) \
+    elseif type(it) == 'string' then all[i] = '<' .. it .. '>' \
+    else all[i] = type(it) == 'boolean' and tostring(it) or type(it) end \
+    end return table.concat(all, ',') end\n";
+
+/// The names in `scripts.txt`, with their texts.
+static GRAMMAR: LazyLock<Vec<(&str, Vec<&str>)>> = LazyLock::new(|| {
+    let lines = include_str!("scripts.txt").lines();
+    let rules = lines.filter_map(|line| line.strip_suffix('|')?.split_once(" |"));
+    rules.map(|(name, texts)| (name, texts.split('|').collect())).collect()
+});
+
+impl Talker {
+    /// A script, or now and then another command.
+    pub(super) fn script(&mut self) -> Words {
+        if self.below(8) == 0 {
+            return self.words();
+        }
+        let script = SHOW.to_owned() + &self.expanded("@program");
+        let name = if self.below(10) == 0 { "EVAL_RO" } else { "EVAL" };
+        let key_count = if self.below(50) == 0 { self.one(&["0", "3", "-1", "x"]) } else { "1" };
+        vec![name.into(), script.into(), key_count.into(), self.key().into(), self.value()]
+    }
+
+    fn expanded(&mut self, text: &str) -> String {
+        let Some((before, rest)) = text.split_once('@') else { return text.to_owned() };
+        let rule = GRAMMAR.iter().filter(|(name, _)| rest.starts_with(name));
+        let (name, chosen) = match rule.max_by_key(|(name, _)| name.len()) {
+            Some((name, texts)) => {
+                let chosen = self.one(texts);
+                (*name, self.expanded(chosen))
+            }
+            None if rest.starts_with("newline") => ("newline", "\n".to_owned()),
+            None => ("words", self.arguments()),
+        };
+        [before, &chosen, &self.expanded(rest.strip_prefix(name).expect("a rule"))].concat()
+    }
+
+    /// A command in Lua, whose reply depends neither on the clock nor on the version of Redis.
+    fn arguments(&mut self) -> String {
+        let words = self.words();
+        let varies =
+            "TTL PTTL EXPIRETIME PEXPIRETIME KEYS BITCOUNT BITPOS GETEX OBJECT CONFIG CLIENT GT lt";
+        if words.iter().any(|word| varies.split(' ').any(|it| it.as_bytes() == word)) {
+            return self.arguments();
+        }
+        let letter = |byte: &u8| match byte {
+            b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(*byte).to_string(),
+            _ => format!("\\{byte:03}"),
+        };
+        let literal = |word: &Vec<u8>| format!("'{}'", word.iter().map(letter).collect::<String>());
+        words.iter().map(literal).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// A reply without what Valkey says differently: the script's name in errors, its own name, and so the lengths of texts.
+pub(super) fn without_names(reply: &[u8]) -> String {
+    let mut text = reply.escape_ascii().to_string().replace("Lua redis lib command", "Command");
+    for name in [" Redis", " Valkey", " redis lib"] {
+        text = text.replace(name, "");
+    }
+    let places = text.split(" script: ").map(|part| match part.get(40..) {
+        Some(rest) if rest.starts_with(", on @") => &rest[2..],
+        _ => part,
+    });
+    let text = places.collect::<Vec<_>>().join(" script: ");
+    text.split("\\r\\n").filter(|line| !line.starts_with('$')).collect()
+}
