@@ -100,6 +100,15 @@ pub enum Error {
     /// The handle was opened read-only.
     #[error("the store is open read-only")]
     ReadOnly,
+
+    /// A clone of this handle has closed the store; nothing was written.
+    #[error("the store was closed")]
+    Closed,
+
+    /// The changes since a position cannot be told, and why. The follower has to drop what it has built from them, and start over
+    /// with [`Db::changes`](crate::Db::changes).
+    #[error("{0}; begin again, without a position")]
+    BeginAgain(&'static str),
 }
 
 impl Error {

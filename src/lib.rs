@@ -36,6 +36,10 @@
 //!
 //! The guarantees are listed in `docs/semantics.md`; the on-disk format is documented in [`mod@format`].
 
+#[cfg(doctest)]
+#[doc = include_str!("../docs/your-program.md")]
+struct YourProgram;
+
 pub mod backup;
 #[cfg(feature = "cli")]
 mod bench;
@@ -64,15 +68,15 @@ pub mod types;
 pub mod vfs;
 
 pub use engine::{
-    Action, Cause, Checkpoint, Clock, Cursor, Db, DroppedTail, Durability, Event, IngestWriter,
-    Iter, LevelStats, Listener, MemoryStats, NextWrite, Options, ReadStats, Recovery, Snapshot,
-    StallStats, Stats, Strategy, SyncTimes, TableBuilder, Trace, TraceBlock, TraceOutcome,
-    TracePlace, TraceStep, Transaction, Value,
+    Action, Cause, Change, ChangePosition, Changes, Checkpoint, Clock, Cursor, Db, DroppedTail,
+    Durability, Event, IngestWriter, Iter, LevelStats, Listener, MemoryStats, NextWrite, Options,
+    ReadStats, Recovery, Snapshot, StallStats, Stats, Strategy, SyncTimes, TableBuilder, Trace,
+    TraceBlock, TraceOutcome, TracePlace, TraceStep, Transaction, Value,
 };
 pub use error::{Corruption, Error, Result};
 pub use format::FORMAT_VERSION;
 pub use format::attributes::Attributes;
-pub use format::batch::WriteBatch;
+pub use format::batch::{Op, WriteBatch};
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
 #[cfg(feature = "lab")]

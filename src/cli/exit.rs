@@ -80,7 +80,7 @@ impl Status {
         match error {
             Error::InvalidArgument(_) => Status::Usage,
             Error::Corruption(_) => Status::Damage,
-            Error::Locked { .. } | Error::Moved { .. } => Status::Undecided,
+            Error::Locked { .. } | Error::Moved { .. } | Error::BeginAgain(_) => Status::Undecided,
             Error::Io { .. }
             | Error::Poisoned(_)
             | Error::NoStore { .. }
@@ -88,6 +88,7 @@ impl Status {
             | Error::Unsupported { .. }
             | Error::Outdated { .. }
             | Error::NotInMemory
+            | Error::Closed
             | Error::ReadOnly => Status::Trouble,
         }
     }

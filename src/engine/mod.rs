@@ -24,6 +24,7 @@ mod write;
 
 pub use compaction::{Action, Cause, Strategy};
 pub use db::Db;
+pub use db::changes::{Change, ChangePosition, Changes};
 pub use db::checkpoint::Checkpoint;
 pub(crate) use db::checkpoint::{TableSource, check_vacant};
 pub use events::{Event, Listener};

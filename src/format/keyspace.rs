@@ -344,6 +344,18 @@ impl KeyBounds {
         (key(self.from, false), key(self.to, true))
     }
 
+    /// A key to seek to, as an iterator over this range has it.
+    pub(crate) fn user_key<'k>(&self, stored: &'k [u8]) -> Result<&'k [u8], String> {
+        match Keyspace::split(stored) {
+            (Keyspace::DEFAULT, key) => Ok(key),
+            _ if self.is_plain => Ok(stored),
+            (keyspace, key) if keyspace == self.keyspace => Ok(key),
+            (keyspace, _) => {
+                Err(format!("the key is in keyspace {keyspace}, not in {}", self.keyspace))
+            }
+        }
+    }
+
     /// Whether the range begins at or before this stored key.
     #[must_use]
     pub fn begins_before(&self, key: &[u8]) -> bool {

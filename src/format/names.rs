@@ -35,7 +35,7 @@ const MANIFEST_PREFIX: &str = "MANIFEST-";
 pub enum FileName {
     /// A sorted table, `000007.sst`.
     Table(FileNumber),
-    /// A table that does not count: unfinished ([`table_temp`]) or obsolete ([`table_obsolete`]).
+    /// A table that does not count: unfinished ([`table_temp`]), obsolete ([`table_obsolete`]), or [`table_kept`].
     TableAside(FileNumber),
     /// A write-ahead log, `000006.wal`.
     Log(FileNumber),
@@ -73,6 +73,18 @@ pub fn table_obsolete(number: FileNumber) -> String {
     format!("{number}.sst.old")
 }
 
+/// The second name of an ingested table, while it is kept like an old log.
+#[must_use]
+pub fn table_kept(number: FileNumber) -> String {
+    format!("{number}.sst.kept")
+}
+
+/// Whether this is such a name, or a path that ends with one.
+pub(crate) fn is_table_kept(path: &(impl AsRef<std::path::Path> + ?Sized)) -> bool {
+    let name = path.as_ref().file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    name.strip_suffix(".sst.kept").and_then(parse_number).is_some()
+}
+
 /// The name of a log.
 #[must_use]
 pub fn log(number: FileNumber) -> String {
@@ -108,7 +120,7 @@ pub fn parse(name: &str) -> FileName {
             } else if let Some(digits) = name.strip_suffix(".sst") {
                 numbered(digits, FileName::Table)
             } else if let Some(digits) =
-                name.strip_suffix(".sst.tmp").or_else(|| name.strip_suffix(".sst.old"))
+                [".sst.tmp", ".sst.old", ".sst.kept"].iter().find_map(|end| name.strip_suffix(end))
             {
                 numbered(digits, FileName::TableAside)
             } else if let Some(digits) = name.strip_suffix(".wal") {

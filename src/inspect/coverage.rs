@@ -130,7 +130,9 @@ impl Account {
             FileName::Manifest(_) => {
                 (FileType::Manifest, frames::layout(file, FileKind::Manifest, expect, &mut take))
             }
-            FileName::Table(_) => (FileType::Table, table::layout(file, false, &mut take)),
+            name if matches!(name, FileName::Table(_)) || names::is_table_kept(file.path()) => {
+                (FileType::Table, table::layout(file, false, &mut take))
+            }
             name => {
                 if let Some(purpose) = purpose_of(name, &vfs::read_all(file, 1024)?) {
                     self.put(self.size, purpose);

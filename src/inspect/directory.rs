@@ -20,7 +20,7 @@ use super::view::View;
 use crate::error::Result;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::named;
-use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, FileName};
+use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
 use crate::format::state::State;
 use crate::record::{self, Item, Scanner, readable};
 use crate::table;
@@ -92,6 +92,7 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> 
     for (name, path) in view.others() {
         let leftover = match name {
             FileName::Current | FileName::Lock | FileName::OldLog(_) => continue,
+            FileName::TableAside(_) if is_table_kept(&path) => continue,
             FileName::Table(_) | FileName::Log(_) | FileName::Manifest(_) => {
                 findings.extend(check_ours(vfs, view, name, path)?);
                 continue;

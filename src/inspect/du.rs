@@ -11,7 +11,7 @@ use super::versions::{Dead, KeyVersion, LastKey, Progress, VersionQuery, Version
 use super::view::View;
 use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
-use crate::format::names::FileName;
+use crate::format::names::{FileName, is_table_kept};
 use crate::types::ValueKind;
 use crate::vfs::{Vfs, open_if_there};
 
@@ -258,6 +258,13 @@ impl Du {
             let what = match name {
                 FileName::Manifest(_) => ByteUse::History,
                 FileName::OldLog(_) => ByteUse::OldLogs,
+                // While the table is in the tree, its second name takes no space.
+                FileName::TableAside(number) if is_table_kept(&path) => {
+                    match view.state.as_ref().and_then(|state| state.tree.table(number)) {
+                        Some(_) => continue,
+                        None => ByteUse::OldLogs,
+                    }
+                }
                 FileName::Current | FileName::Lock => ByteUse::Names,
                 FileName::Table(_)
                 | FileName::Log(_)

@@ -18,6 +18,7 @@ use crate::cluster::Replica;
 use crate::live::EventFeed;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, limits};
+use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
 use crate::{Db, Durability, Key, KeyRef, Keyspace, Result, Transaction, Value};
 
 /// The number of databases for `SELECT`.
@@ -41,8 +42,6 @@ const LATENCIES_MAX: usize = 160;
 /// How many keyspaces without a key clients may choose while the server runs: only its memory holds their names.
 const UNUSED_MAX: usize = 10_000;
 
-/// The keyspace for the server's own keys.
-const OWN_KEYSPACE: &str = "beach server";
 /// Key for the names of the databases' keyspaces, one per line, once databases were swapped.
 const DATABASES_KEY: &str = "databases";
 /// Key for the last time that a test write succeeded.

@@ -1,5 +1,6 @@
 //! The engine's public API, on a real directory with real threads.
 
+mod clones;
 mod cold;
 mod cursors;
 mod directories;

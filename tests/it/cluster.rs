@@ -497,6 +497,28 @@ fn a_store_is_at_work_once_and_in_its_own_cluster() {
 }
 
 /// Writers at a follower, whose leader is killed: what was refused is not there, and what was acknowledged is.
+/// A follower of the cluster tells its own history, through a change of leader; another server's position is refused.
+#[test]
+fn each_server_tells_its_own_changes() {
+    use crate::server::changes::{follow, position};
+    let mut servers = Servers::begin(3);
+    let leader = servers.leader();
+    let number = leader % 3 + 1;
+    servers.ask(leader, &["SET", "a", "1"]);
+    let (_, of_leader, _) = servers.beach(leader, &["changes"]);
+    assert!(
+        of_leader.starts_with(r#"{"op":"put","key":"a","#) && !of_leader.contains("raft"),
+        "{of_leader}"
+    );
+    let lines = follow(servers.running[number - 1].as_ref().expect("it runs"), "");
+    let mut puts = lines.filter(|it| !it.contains("commit"));
+    assert_eq!(puts.next().as_deref(), of_leader.lines().next());
+    servers.kill(leader);
+    servers.ask(servers.leader(), &["SET", "b", "2"]);
+    assert_eq!(puts.next().as_deref(), Some(r#"{"op":"put","key":"b","value":"2"}"#));
+    assert_eq!(servers.beach(number, &["changes", "--since", &position(&of_leader)]).0, 4);
+}
+
 #[test]
 fn http_statuses_are_true_when_the_leader_fails() {
     let mut servers = Servers::begin(3);

@@ -2,6 +2,7 @@
 
 mod api;
 mod busy;
+mod changes;
 mod checkpoint;
 mod cluster;
 mod compaction;

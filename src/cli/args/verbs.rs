@@ -55,6 +55,22 @@ pub(crate) enum Verb {
         #[arg(long)]
         bom: bool,
     },
+    /// Print what was written since a position, and follow: for copies, caches and search indexes
+    ///
+    /// Prints every durable write to any keyspace, in order, as the operations that `beach apply` reads, also beside a server or
+    /// another writer. Each batch ends with a `commit` that has the position after it: keep the last one, and go on from
+    /// there with --since. Without --since it begins with everything that the store holds.
+    ///
+    /// Changes come from the logs, which the writer's --old-logs keeps. If they are gone, or the position is from another store
+    /// or from before a restore, the exit status is 4: drop what you have built, and begin again without --since.
+    Changes {
+        /// Begin after this position; `now` for only what comes next
+        #[arg(long, value_name = "POSITION")]
+        since: Option<String>,
+        /// Wait for more, until interrupted
+        #[arg(long, short)]
+        follow: bool,
+    },
     /// List the keyspaces that have keys
     Keyspaces {
         /// Instead, delete this keyspace with all its keys, atomically

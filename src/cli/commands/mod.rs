@@ -7,6 +7,7 @@ mod bench;
 mod bulk;
 #[cfg(feature = "server")]
 pub(crate) mod cert;
+mod changes;
 mod check;
 #[cfg(feature = "server")]
 pub(crate) mod cluster;
@@ -90,6 +91,7 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::Dump { format, bom } => bulk::dump(args, *format, *bom, out),
         Verb::Keyspaces { drop: None } => keyspaces::list(args, out),
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),
+        Verb::Changes { since, follow } => changes::changes(args, since.as_deref(), *follow, out),
         Verb::Flush => admin::flush(args, out),
         Verb::Checkpoint { out: target } => admin::checkpoint(args, target, out),
         Verb::Backup(wanted) => backup::back_up(args, wanted, out),

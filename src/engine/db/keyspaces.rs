@@ -42,6 +42,14 @@ impl Db {
         self.transact_with(Durability::Buffered, move |tx| number_of(tx, &name))
     }
 
+    /// The keyspace that an operation gives a name to, if it does.
+    #[cfg(feature = "cli")]
+    pub(crate) fn keyspace_named(op: crate::Op<'_>) -> Option<(Keyspace, String)> {
+        let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };
+        let name = String::from_utf8_lossy(key.strip_prefix(NAME.as_bytes())?).into_owned();
+        Some((read_number(&name, op.value()).ok()?, name))
+    }
+
     /// The keyspaces that have a key; see [`Snapshot::keyspaces`].
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The handle that programs hold: everything public, in terms of a reader and a writer.
 
+pub(super) mod changes;
 pub(super) mod checkpoint;
 mod figures;
 mod keyspaces;
@@ -31,16 +32,26 @@ use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::table::Unwatched;
 
-/// An open store. Share it between threads in an [`Arc`]; every method takes `&self`.
+/// An open store. Clones are cheap and are the same store, for any thread or task.
 ///
-/// Dropping it closes the store without a sync: durable writes stay durable, and buffered ones stay
+/// Dropping the last one closes the store without a sync: durable writes stay durable, and buffered ones stay
 /// buffered. [`Db::close`] syncs and reports errors.
+#[derive(Clone)]
 pub struct Db {
     /// Present only on writing handles.
     pub(super) writer: Option<Arc<StoreWriter>>,
     pub(super) reader: Arc<StoreReader>,
+    /// Last, so that it counts the references to the reader when those above are gone.
+    clones: Arc<DbClones>,
+}
+
+/// What the clones of a handle share. The store is closed with it.
+struct DbClones {
+    writer: Option<Arc<StoreWriter>>,
     /// What a read-only handle has read, to continue from there. Held while it is refreshed.
     last_image: Mutex<Option<Image>>,
+    /// How closing ended. Held meanwhile.
+    closed: Mutex<Option<Result<()>>>,
 }
 
 impl Options {
@@ -55,7 +66,7 @@ impl Options {
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Db> {
         let writer = open::open(dir.as_ref(), self)?;
         let reader = Arc::clone(&writer.reader);
-        Ok(Db { writer: Some(writer), reader, last_image: Mutex::default() })
+        Ok(Db::new(Some(writer), reader))
     }
 
     /// Opens the store in `dir` read-only: takes no lock, writes nothing, works alongside a writer,
@@ -66,11 +77,20 @@ impl Options {
     /// than they can be opened.
     pub fn open_read_only(self, dir: impl AsRef<Path>) -> Result<Db> {
         let reader = read_only::open_read_only(dir.as_ref(), self)?;
-        Ok(Db { writer: None, reader, last_image: Mutex::default() })
+        Ok(Db::new(None, reader))
     }
 }
 
 impl Db {
+    fn new(writer: Option<Arc<StoreWriter>>, reader: Arc<StoreReader>) -> Db {
+        let clones = DbClones {
+            writer: writer.clone(),
+            last_image: Mutex::default(),
+            closed: Mutex::default(),
+        };
+        Db { writer, reader, clones: Arc::new(clones) }
+    }
+
     /// Opens the store in `dir` for reading and writing, creating it if the directory is missing or
     /// empty. To change settings, use [`Options`].
     ///
@@ -98,7 +118,7 @@ impl Db {
     pub fn refresh(&self) -> Result<()> {
         match self.writer {
             Some(_) => Ok(()),
-            None => self.reader.refresh(&mut self.last_image.lock()),
+            None => self.reader.refresh(&mut self.clones.last_image.lock()),
         }
     }
 
@@ -221,8 +241,7 @@ impl Db {
     /// ```
     #[must_use]
     pub fn expiring_in(&self, lifetime: Duration) -> Attributes {
-        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-        Attributes::expiring(self.now_ms().saturating_add(lifetime_ms))
+        Attributes::expiring_after(self.now_ms(), lifetime)
     }
 
     /// What recovery found when the store was opened.
@@ -232,16 +251,32 @@ impl Db {
     }
 
     /// Closes the store: flushes if the next open would have much to replay, syncs buffered writes,
-    /// and marks the log as closed. It stays locked while an iterator, a cursor or a snapshot of it is left.
+    /// and marks the log as closed. It stays locked while a clone, an iterator, a cursor or a snapshot of it is left.
+    ///
+    /// It is closed for all clones. Writes that they have queued are committed first; later ones fail with
+    /// [`crate::Error::Closed`] and change nothing. Their reads go on, and see the store as it was closed. Closing another one
+    /// returns what this call did. Clones of a read-only handle are not affected.
     ///
     /// # Errors
     /// As [`Db::write`]. The store is closed even then, and the next open recovers it.
     pub fn close(self) -> Result<()> {
-        self.writer.as_ref().map_or(Ok(()), |writer| writer.close())
+        let Some(writer) = &self.writer else { return Ok(()) };
+        writer.check_turn()?;
+        if Arc::strong_count(&self.clones) > 1 {
+            error::note_holder(Arc::<DbClones>::downgrade(&self.clones));
+        }
+        self.clones.closed.lock().get_or_insert_with(|| writer.close()).clone()
     }
 }
 
-impl Drop for Db {
+impl error::LockHolder for DbClones {
+    fn describe(self: Arc<Self>, lock: &Path) -> Option<String> {
+        let reader = Arc::clone(&self.writer.as_ref()?.reader);
+        reader.describe(lock).map(|_| "a clone of its Db".to_owned())
+    }
+}
+
+impl Drop for DbClones {
     fn drop(&mut self) {
         let Some(writer) = &self.writer else { return };
         if writer.is_in_forked_child() {
@@ -250,10 +285,9 @@ impl Drop for Db {
             return;
         }
         writer.close_quietly();
-        writer.bell.ring();
-        // The handle and its writer have one each.
-        if Arc::strong_count(&self.reader) > 2 {
-            error::note_holder(Arc::<StoreReader>::downgrade(&self.reader));
+        // The writer has one.
+        if Arc::strong_count(&writer.reader) > 1 {
+            error::note_holder(Arc::<StoreReader>::downgrade(&writer.reader));
         }
     }
 }

@@ -250,9 +250,10 @@ impl Db {
     /// ```
     ///
     /// # Errors
-    /// [`Error::ReadOnly`].
+    /// [`Error::ReadOnly`] and [`Error::Closed`].
     pub fn next_write(&self) -> Result<NextWrite> {
-        Ok(self.writer()?.bell.listen())
+        let bell = &self.writer()?.bell;
+        if bell.is_closed() { Err(Error::Closed) } else { Ok(bell.listen()) }
     }
 
     /// Makes everything written so far durable.

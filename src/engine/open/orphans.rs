@@ -37,7 +37,8 @@ pub(super) fn remove_left_over(
             FileName::Manifest(number) => {
                 number > manifest || number < manifest && state.lineage.is_none()
             }
-            FileName::TableAside(_) | FileName::CurrentTemp | FileName::CheckpointTemp => true,
+            FileName::TableAside(_) => !names::is_table_kept(&name),
+            FileName::CurrentTemp | FileName::CheckpointTemp => true,
             FileName::OldLog(_) | FileName::Current | FileName::Lock | FileName::Other => false,
         };
         if !left_over {

@@ -13,9 +13,12 @@ use crate::engine::tree::files::{Files, or_here};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::version::Version;
 use crate::error::{Corruption, Error, Result};
+use crate::format::edit::LogMeta;
 use crate::format::names;
+use crate::format::state::State;
 use crate::record;
 use crate::runtime::Runtime;
+use crate::types::{FileNumber, SeqNo};
 use crate::vfs::{Access, Vfs};
 
 /// How often a reader retries because a writer changed the files in the meantime.
@@ -37,7 +40,43 @@ pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Arc<StoreRe
     read_until_sound(&*vfs, &*options.runtime, dir, make).map(Arc::new)
 }
 
+/// The tables at some moment, all durable, and where the logs go on from them.
+pub(crate) struct DurableTables {
+    pub(crate) version: Arc<Version>,
+    pub(crate) seqno: SeqNo,
+    pub(crate) log: LogMeta,
+    /// Where the manifest ended, and the logs.
+    pub(crate) manifest: (FileNumber, u64),
+    pub(crate) written: SeqNo,
+}
+
+impl DurableTables {
+    pub(crate) fn of(
+        state: &State,
+        manifest: (FileNumber, u64),
+        version: Arc<Version>,
+        written: SeqNo,
+    ) -> Self {
+        let log = state.logs.values().next().map(|log| log.meta).unwrap_or_default();
+        DurableTables { version, seqno: state.last_seqno, log, manifest, written }
+    }
+}
+
 impl StoreReader {
+    /// Reads which tables the store has now, without moving the handle there.
+    pub(crate) fn durable_tables(&self) -> Result<DurableTables> {
+        read_until_sound(&*self.files.vfs, &*self.files.runtime, &self.files.dir, |image| {
+            // The writer is just syncing its last edit, or was killed before it could say that it had.
+            if image.manifest_promised < image.manifest_end && image.state.edits > 1 {
+                image.manifest_file.sync()?;
+            }
+            let version =
+                Version::from_state(&image.state, &self.superversion.load().version, &self.tables)?;
+            let manifest = (image.manifest_header.number, image.manifest_end);
+            Ok(DurableTables::of(&image.state, manifest, Arc::new(version), image.last_seqno))
+        })
+    }
+
     /// Moves a read-only handle to the current state of the store.
     /// The first time, everything is read again: most handles never look twice, and remember nothing for it.
     pub(crate) fn refresh(&self, last: &mut Option<Image>) -> Result<()> {

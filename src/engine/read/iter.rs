@@ -12,8 +12,8 @@ use super::cursor::Cursor;
 use super::reader::{ReadPin, StoreReader};
 use super::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::error::Result;
-use crate::format::keyspace::KeyBounds;
+use crate::error::{Error, Result};
+use crate::format::keyspace::{Key, KeyBounds};
 
 /// The visible pairs of a range in key order; [`DoubleEndedIterator`], so `.rev()` goes backwards
 /// and both ends can be used in turn.
@@ -82,9 +82,12 @@ impl Iter {
     /// back. Pairs that were skipped or already taken from the front are yielded again, from either end.
     ///
     /// # Errors
-    /// As for reads; the iterator then yields nothing more.
-    pub fn seek(&mut self, key: impl AsRef<[u8]>) -> Result<()> {
-        self.from = Bound::Included(key.as_ref().to_vec());
+    /// As for reads; the iterator then yields nothing more. [`Error::InvalidArgument`] for a key of another keyspace; plain bytes
+    /// are a key of the iterator's own.
+    pub fn seek(&mut self, key: impl Key) -> Result<()> {
+        let stored = key.stored();
+        let key = self.bounds.user_key(&stored).map_err(Error::InvalidArgument)?;
+        self.from = Bound::Included(key.to_vec());
         self.front_ended = false;
         self.front_waits = true;
         let mut front = self.front.take().unwrap_or_else(|| self.cursor());

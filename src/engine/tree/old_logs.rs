@@ -1,4 +1,5 @@
 //! Logs whose writes are in tables. The latest are kept, as `000006.wal.old`, for those who want to know what happened.
+//! Ingests are in no log, so their tables get a second name, `000007.sst.kept`, under which they outlive a merge.
 //!
 //! The store never depends on them, so nothing here is synced, and no failure is an error: what should have gone goes with the
 //! next flush.
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use super::files::Files;
 use crate::error::{Error, Result};
 use crate::format::names::{self, FileName};
+use crate::format::table::TableMeta;
 use crate::runtime::Step;
 use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
@@ -68,10 +70,38 @@ impl OldLogs {
             kept = size.unwrap_or(u64::MAX).saturating_add(kept);
             (is_latest || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
         };
-        let all = newest_first(vfs, &files.dir);
+        let all = newest_first(vfs, &files.dir, is_old_log);
         let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
         // The oldest first, so that those that are left follow each other.
         all[count..].iter().rev().for_each(|path| self.remove(files, path));
+        // Followers reach an ingest only through the logs before it.
+        self.trim_ingested(
+            files,
+            0,
+            all.get(count).map(|path| number_of(path)).unwrap_or_default(),
+        );
+    }
+
+    /// Keeps the tables of an ingest.
+    pub(crate) fn keep_ingested(&self, files: &Files, tables: &[TableMeta]) {
+        for number in tables.iter().map(|table| table.number).filter(|_| self.size_max > 0) {
+            let _ =
+                files.vfs.link(&files.table_path(number), &files.path(names::table_kept(number)));
+        }
+    }
+
+    /// Of the ingested tables after `gone`, leaves as many as would be left of logs, and the `latest` whatever their size.
+    pub(crate) fn trim_ingested(&self, files: &Files, latest: usize, gone: FileNumber) {
+        let (vfs, mut kept) = (&*files.vfs, 0);
+        let all = newest_first(vfs, &files.dir, |name| names::is_table_kept(name));
+        let spare = || vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_PART);
+        let fits = |(index, path): &(usize, &PathBuf)| {
+            kept = size_of(vfs, path, false).unwrap_or(u64::MAX).saturating_add(kept);
+            let is_wanted = *index < latest || kept <= self.size_max && *index < COUNT_MAX;
+            is_wanted && kept <= spare() && number_of(path) > gone
+        };
+        let count = all.iter().enumerate().take_while(fits).count();
+        all[count..].iter().rev().for_each(|path| drop(vfs.remove(path)));
     }
 
     fn remove(&self, files: &Files, path: &Path) {
@@ -123,7 +153,8 @@ pub(crate) fn wants_only_space(error: &Error) -> bool {
 
 /// Removes the old logs in a store's directory, and returns whether there were any.
 pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
-    newest_first(vfs, dir).iter().rev().filter(|path| vfs.remove(path).is_ok()).count() > 0
+    let all = newest_first(vfs, dir, |name| is_old_log(name) || names::is_table_kept(name));
+    all.iter().rev().filter(|path| vfs.remove(path).is_ok()).count() > 0
 }
 
 /// The size of an old log; if it `trims`, after giving back what was allocated for it and never used.
@@ -144,9 +175,17 @@ fn size_of(vfs: &dyn Vfs, path: &Path, trims: bool) -> Result<u64> {
     file.size()
 }
 
-fn newest_first(vfs: &dyn Vfs, dir: &Path) -> Vec<PathBuf> {
+fn is_old_log(name: &str) -> bool {
+    matches!(names::parse(name), FileName::OldLog(_))
+}
+
+fn number_of(path: &Path) -> FileNumber {
+    path.file_name().and_then(|name| names::parse(name.to_str()?).number()).unwrap_or_default()
+}
+
+fn newest_first(vfs: &dyn Vfs, dir: &Path, is_wanted: fn(&str) -> bool) -> Vec<PathBuf> {
     let mut all = vfs.list(dir).unwrap_or_default();
-    all.retain(|name| matches!(names::parse(name), FileName::OldLog(_)));
+    all.retain(|name| is_wanted(name));
     all.sort_by_key(|name| std::cmp::Reverse(names::parse(name)));
     all.iter().map(|name| dir.join(name)).collect()
 }

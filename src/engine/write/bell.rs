@@ -6,15 +6,20 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::types::SeqNo;
+
 /// Wakes those who wait for the next write.
 #[derive(Debug, Default)]
 pub(crate) struct Bell {
+    /// The last sequence number that can be read, for followers, which do not hold the store.
+    visible: AtomicU64,
+    is_closed: AtomicBool,
     /// Whether anybody has signed up since it last rang.
     is_awaited: AtomicBool,
     listeners: Mutex<BellListeners>,
@@ -33,13 +38,34 @@ impl Bell {
         let mut listeners = self.listeners.lock();
         listeners.count += 1;
         let number = listeners.count;
-        listeners.waiting.insert(number, None);
+        if !self.is_closed() {
+            listeners.waiting.insert(number, None);
+        }
         self.is_awaited.store(true, Ordering::SeqCst);
         fence(Ordering::SeqCst);
         NextWrite { bell: Arc::clone(self), number }
     }
 
-    /// Rings for a sequence number that was just stored with [`Ordering::SeqCst`]. If nobody waits, this is one load.
+    pub(crate) fn visible(&self) -> SeqNo {
+        SeqNo(self.visible.load(Ordering::SeqCst))
+    }
+
+    #[inline]
+    pub(super) fn set_visible(&self, seqno: SeqNo) {
+        self.visible.store(seqno.0, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::SeqCst)
+    }
+
+    /// Rings for the last time.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+        self.ring();
+    }
+
+    /// Rings for a sequence number that was just set. If nobody waits, this is one load.
     #[inline]
     pub(super) fn ring_if_awaited(&self) {
         if self.is_awaited.load(Ordering::SeqCst) {

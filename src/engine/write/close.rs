@@ -1,7 +1,7 @@
 //! Closing: flush and compact what the next open should not have to, sync, and write the log's last frames.
 
 use super::writer::StoreWriter;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::runtime::Step;
 
 /// A handle that replayed more than this flushes when it closes, so that many short-lived processes in a
@@ -15,12 +15,17 @@ const CLOSING_COMPACTION_MAX: u64 = 16 << 20;
 impl StoreWriter {
     /// Flushes if the next open would have much to replay, syncs, and closes.
     pub(crate) fn close(&self) -> Result<()> {
-        self.check_process()?;
-        self.poison.check()?;
-        let closed = self.close_flushed();
+        // Other handles may be writing: what they have queued is committed, and nothing after that.
+        while !self.queue.shut() {
+            if self.commit_step() != Step::Worked {
+                self.files.runtime.sleep_us(100);
+            }
+        }
+        let closed = self.poison.check().and_then(|()| self.close_flushed());
         if let Err(error) = &closed {
             // Dropping the handle must not mark the store as cleanly closed after an error.
             self.poison.set(error);
+            self.close_quietly();
         }
         closed
     }
@@ -78,6 +83,13 @@ impl StoreWriter {
             while self.commit_step() == Step::Worked {}
         }
         self.compactions.close();
+        // Before the workers stop: another handle may hold this lock, and wait for a flush.
+        let writing = self.writing.lock();
+        if !self.poison.close() {
+            return Ok(());
+        }
+        drop(writing);
+        self.bell.close();
         for worker in [&self.compactor, &self.flusher] {
             if let Some(worker) = worker.get() {
                 worker.stop();
@@ -86,7 +98,7 @@ impl StoreWriter {
         self.tables.collect_garbage();
         let mut writing = self.writing.lock();
         // Rule 17: a store is never marked clean after an error.
-        self.poison.check()?;
+        self.poison.check_failure()?;
         if let Some(error) = self.background_error.lock().clone() {
             return Err(error);
         }
@@ -94,10 +106,7 @@ impl StoreWriter {
         if !writing.wal.touched() || self.counters.background_errors.get() > 0 {
             return Ok(());
         }
-        let closed = writing.wal.close();
-        // Whatever happens, this handle writes nothing more.
-        self.poison.set(&Error::Poisoned("the store was closed".to_owned()));
-        closed
+        writing.wal.close()
     }
 
     /// Whether the next open would have too much to replay, so that closing should flush.

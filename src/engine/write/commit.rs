@@ -51,7 +51,7 @@ impl StoreWriter {
                 "a submitted transaction's callback must not block: submit this write, too";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
-        let (lead, request) = match self.queue.enter(request) {
+        let (lead, request) = match self.queue.enter(request)? {
             Entered::Lead(request) => (Lead::alone(self), request),
             Entered::Wait(ticket) => match ticket.wait(&self.queue.worker) {
                 Turn::Lead(request) => (Lead::with_followers(self), request),
@@ -235,7 +235,8 @@ impl StoreWriter {
             self.clock.set(time_ms, !writing.wal.is_dirty());
             held
         });
-        self.visible.store(writing.last_seqno.0, Ordering::SeqCst);
+        self.visible.store(writing.last_seqno.0, Ordering::Release);
+        self.bell.set_visible(writing.last_seqno);
         self.counters.writes.add(next.0 - first.0);
         Ok(())
     }

@@ -262,6 +262,7 @@ impl<'a> IngestWriter<'a> {
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
         store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
         store.bell.ring();
+        store.old_logs.trim_ingested(&store.files, tables as usize, FileNumber(0));
         store.compactions.tree_changed();
         store.update_pressure();
         store.wake_compactor();
@@ -291,7 +292,7 @@ impl<'a> IngestWriter<'a> {
             Ok(edit) => edit,
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
-        self.made.clear();
+        store.old_logs.keep_ingested(&store.files, &std::mem::take(&mut self.made));
         let version = store.version_after(&edit)?;
         store.check_version(&manifest, &version)?;
         let (memtable, memtable_writer) = Memtable::new();
@@ -304,6 +305,7 @@ impl<'a> IngestWriter<'a> {
         });
         writing.last_seqno = self.seqno;
         store.visible.store(self.seqno.0, Ordering::Release);
+        store.bell.set_visible(self.seqno);
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::engine::read::clock::ReadPoint;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
 use crate::runtime::Worker;
 use crate::types::SeqNo;
@@ -91,6 +91,8 @@ pub(crate) struct CommitQueue {
 struct QueueState {
     /// Whether a group is being committed.
     led: bool,
+    /// Whether the store is being closed, so that nobody may join.
+    is_shut: bool,
     waiting: VecDeque<Arc<Ticket>>,
     /// Has the lead, which the worker takes over.
     handed: Option<Arc<Ticket>>,
@@ -108,26 +110,40 @@ pub(crate) enum Turn {
 
 impl CommitQueue {
     /// Takes the lead if it is free, else joins the queue.
-    pub(super) fn enter(&self, request: Request) -> Entered {
+    pub(super) fn enter(&self, request: Request) -> Result<Entered> {
         let mut state = self.state.lock();
+        if state.is_shut {
+            return Err(Error::Closed);
+        }
         if !state.led {
             state.led = true;
-            return Entered::Lead(request);
+            return Ok(Entered::Lead(request));
         }
         let ticket = Ticket::new(request, None);
         state.waiting.push_back(Arc::clone(&ticket));
-        Entered::Wait(ticket)
+        Ok(Entered::Wait(ticket))
     }
 
     /// Joins the queue for a caller that does not wait: the leader's thread calls `callback` with the result.
-    pub(crate) fn submit(&self, request: Request, callback: Callback) {
+    pub(crate) fn submit(&self, request: Request, callback: Callback) -> Result<()> {
         let ticket = Ticket::new(request, Some(callback));
         let mut state = self.state.lock();
+        if state.is_shut {
+            return Err(Error::Closed);
+        }
         state.waiting.push_back(ticket);
         if !std::mem::replace(&mut state.led, true) {
             drop(state);
             self.leave();
         }
+        Ok(())
+    }
+
+    /// Lets nobody join any more; returns whether all who had are through.
+    pub(super) fn shut(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_shut = true;
+        !state.led
     }
 
     /// The request whose lead the worker takes over, if there is one.

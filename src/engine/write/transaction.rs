@@ -155,6 +155,12 @@ impl Transaction {
         std::mem::take(&mut self.batch)
     }
 
+    /// Attributes of a value that expires after this time, like [`Db::expiring_in`](crate::Db::expiring_in).
+    #[must_use]
+    pub fn expiring_in(&self, lifetime: std::time::Duration) -> Attributes {
+        Attributes::expiring_after(self.now_ms, lifetime)
+    }
+
     /// The sequence number of its last write so far, or of the last write before it if it has none.
     #[must_use]
     pub fn last_seqno(&self) -> SeqNo {
@@ -297,8 +303,7 @@ impl StoreWriter {
                 }
             });
         };
-        self.queue.submit(request, Box::new(callback));
-        Ok(())
+        self.queue.submit(request, Box::new(callback))
     }
 
     /// Makes a request that runs `work` when its turn comes, and the slot for the outcome.

@@ -76,6 +76,7 @@ pub(crate) struct Writing {
 #[derive(Debug, Default)]
 pub(crate) struct Poison {
     set: AtomicBool,
+    is_closed: AtomicBool,
     reason: Mutex<Option<String>>,
 }
 
@@ -83,6 +84,12 @@ impl Poison {
     pub(crate) fn set(&self, error: &Error) {
         self.reason.lock().get_or_insert_with(|| error.to_string());
         self.set.store(true, Ordering::Release);
+    }
+
+    /// Stops writing without a failure; returns whether it had not been stopped like this before.
+    pub(super) fn close(&self) -> bool {
+        self.set.store(true, Ordering::Release);
+        !self.is_closed.swap(true, Ordering::AcqRel)
     }
 
     pub(super) fn is_set(&self) -> bool {
@@ -93,8 +100,11 @@ impl Poison {
         if !self.is_set() {
             return Ok(());
         }
-        let reason = self.reason.lock().clone();
-        Err(Error::Poisoned(reason.unwrap_or_default()))
+        self.check_failure().and(Err(Error::Closed))
+    }
+
+    pub(super) fn check_failure(&self) -> Result<()> {
+        self.reason.lock().clone().map_or(Ok(()), |reason| Err(Error::Poisoned(reason)))
     }
 }
 
@@ -119,6 +129,8 @@ pub(super) fn retry_us(failures: u32) -> u64 {
 impl StoreWriter {
     pub(crate) fn new(reader: StoreReader, manifest: Manifest, writing: Writing) -> StoreWriter {
         let (edits, options) = (manifest.state().edits, &reader.options);
+        let bell = Arc::new(Bell::default());
+        bell.set_visible(writing.last_seqno);
         StoreWriter {
             queue: CommitQueue::default(),
             writing: Mutex::new(writing),
@@ -133,7 +145,7 @@ impl StoreWriter {
             compactions: Compactions::default(),
             throttle: Throttle::default(),
             new_ranges: NewRanges::default(),
-            bell: Arc::default(),
+            bell,
             // Every job appends an edit, so the number of edits is above all job ids so far.
             next_job: AtomicU64::new(edits.saturating_add(1)),
             reader: Arc::new(reader),

@@ -132,8 +132,8 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<Stock> {
         stock.missing_by_history(vfs)?;
     }
     let has_state = stock.has_state();
-    let strays = others.into_iter().filter(|(name, _)| match name {
-        FileName::TableAside(_) => true,
+    let strays = others.into_iter().filter(|(name, path)| match name {
+        FileName::TableAside(_) => !names::is_table_kept(path),
         FileName::Table(_) | FileName::Log(_) => has_state,
         _ => false,
     });

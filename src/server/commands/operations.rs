@@ -23,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     OPERATION.command(DANGEROUS, ("info", "[section ...]"), info, "Returns information and statistics about the server"),
     OPERATION.command(DANGEROUS, ("metrics", ""), |call| call.reply.bulk(metrics::page(call.data.server)).finish(), "Returns all metrics in Prometheus's format"),
     OPERATION.command(READ | FAST | HERE, ("events", ""), |call| { call.session.is_watching = true; call.reply.ok().finish() }, "Answers OK if this client may watch the store through /v1/events"),
+    OPERATION.command(READ | SLOW | HERE | NO_SCRIPT | NO_MULTI, ("changes", ""), |call| { call.session.is_watching = true; call.data.server.db.sync()?; call.reply.ok().finish() }, "Makes buffered writes durable, so that /v1/changes and beach changes show them"),
     OPERATION.command(WRITE | GROWS | NO_AUTH, ("ready", ""), ready, "Answers OK if a write has succeeded within the last second, or makes one: for health checks"),
     OPERATION.command(FAST, ("time", ""), time, "Returns the time in seconds and microseconds"),
     OPERATION.command(ADMIN | FAST | DANGEROUS, ("lastsave", ""), last_save, "Returns when the last checkpoint was made, in seconds since 1970"),

@@ -3,6 +3,7 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 mod answers;
+mod changes;
 mod events;
 mod keys;
 mod page;
@@ -145,6 +146,7 @@ impl<'a> HttpClient<'a> {
         match &*path {
             "/v1/keys" if is_read => self.range(request).await,
             "/v1/events" if is_read => self.events(request).await,
+            "/v1/changes" if is_read => self.changes(request).await,
             "/v1/batch" if request.method() == Method::POST => self.batch(request).await,
             "/metrics" if is_read => self.metrics(request).await,
             "/health/live" if is_read => self.live().await,
@@ -153,7 +155,7 @@ impl<'a> HttpClient<'a> {
             "/" if is_read => self.front(request).await,
             "/v1/batch" => Err(HttpRefusal::Method("POST")),
             "/v1/keys" | "/v1/events" | "/metrics" | "/health/live" | "/health/ready"
-            | "/openapi.json" | "/" => only_reads(),
+            | "/v1/changes" | "/openapi.json" | "/" => only_reads(),
             _ => {
                 let what = format!("there is nothing at {path}; see /openapi.json");
                 Err(HttpRefusal::Wrong(StatusCode::NOT_FOUND, what))

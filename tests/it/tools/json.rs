@@ -41,6 +41,7 @@ fn every_verb_prints_objects_and_a_summary() {
     run(&["ttl", "k"], "", 0, &["summary"]);
     run(&["ttl", "no"], "", 1, &["absent", "summary"]);
     run(&["keyspaces"], "", 0, &["keyspace", "summary"]);
+    run(&["changes", "--since", "now"], "", 0, &["op", "summary"]);
     run(&["apply"], &apply, 0, &["summary"]);
     run(&["apply", "--ack", "--batch", "2"], &apply, 0, &["ack", "ack", "summary"]);
     run(&["del", "k"], "", 0, &["summary"]);

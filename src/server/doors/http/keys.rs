@@ -376,9 +376,9 @@ fn too_large(size_max: usize) -> HttpRefusal {
 }
 
 /// A value being sent to a client that may be slow, and what is dropped when it has left.
-struct HeldValue<T> {
-    value: Vec<u8>,
-    _held: T,
+pub(super) struct HeldValue<T> {
+    pub(super) value: Vec<u8>,
+    pub(super) _held: T,
 }
 
 impl<T> AsRef<[u8]> for HeldValue<T> {

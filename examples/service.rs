@@ -1,0 +1,96 @@
+//! The store in a tokio service: no task ever blocks on the disk.
+//!
+//! ```text
+//! cargo run --example service
+//! ```
+
+use std::time::Duration;
+
+use beachdb::{Changes, Db, Durability, Error, Keyspace, Op, Result, Value};
+use tokio::sync::oneshot;
+use tokio::task::{JoinSet, spawn_blocking};
+
+/// Runs a call that may wait for the disk.
+async fn blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> T {
+    spawn_blocking(call).await.expect("it does not panic")
+}
+
+/// What is in memory is read on the spot.
+async fn get(db: &Db, key: &str) -> Result<Option<Value>> {
+    match db.get_in_memory(key) {
+        Err(Error::NotInMemory) => {
+            let (db, key) = (db.clone(), key.to_owned());
+            blocking(move || db.get(key)).await
+        }
+        found => found,
+    }
+}
+
+/// A durable write takes no thread while it waits, and all that wait share one sync.
+async fn put(db: &Db, key: String, value: &'static str, lifetime: Duration) -> Result<()> {
+    let (tell, told) = oneshot::channel();
+    db.submit(
+        Durability::Sync,
+        move |tx| {
+            tx.put_with(&key, value, tx.expiring_in(lifetime));
+            Ok(())
+        },
+        |result| drop(tell.send(result)),
+    )?;
+    told.await.expect("every transaction is answered")
+}
+
+/// Counts the sessions that are begun, until the store is closed.
+async fn count_sessions(db: Db, mut changes: Changes) -> Result<usize> {
+    let is_session = |op: &Op<'_>| Keyspace::split(op.key()).1.starts_with(b"session ");
+    let mut count = 0;
+    loop {
+        // Taken before reading, so that no write can slip in between.
+        let next = db.next_write();
+        let read;
+        (read, changes) =
+            blocking(|| (changes.by_ref().take(1000).collect::<Vec<_>>(), changes)).await;
+        match next {
+            _ if !read.is_empty() => {}
+            Ok(next) => next.await,
+            Err(Error::Closed) => return Ok(count),
+            Err(error) => return Err(error),
+        }
+        for change in read {
+            count += change?.batch.ops().filter(is_session).count();
+        }
+    }
+}
+
+/// Returns how many sessions the follower has seen.
+pub(crate) async fn serve(dir: std::path::PathBuf) -> Result<usize> {
+    let (db, changes) = blocking(|| {
+        let db = Db::open(dir)?;
+        db.changes_since(db.position()?).map(|changes| (db, changes))
+    })
+    .await?;
+    let counter = tokio::spawn(count_sessions(db.clone(), changes));
+
+    let mut requests = JoinSet::new();
+    for user in 0..100 {
+        let db = db.clone();
+        requests.spawn(async move {
+            put(&db, format!("session {user}"), "open", Duration::from_secs(3600)).await?;
+            get(&db, &format!("session {user}")).await
+        });
+    }
+    for found in requests.join_all().await {
+        assert_eq!(found?.as_deref(), Some(&b"open"[..]));
+    }
+
+    blocking(|| db.close()).await?; // for all clones
+    counter.await.expect("it does not panic")
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let dir = std::env::temp_dir().join(format!("beachdb-service-{}", std::process::id()));
+    println!("{} sessions", serve(dir.clone()).await?);
+    let _ = std::fs::remove_dir_all(&dir);
+    Ok(())
+}

@@ -1,0 +1,51 @@
+//! `changes`: prints what was written since a position, and follows.
+
+use std::time::Duration;
+
+use super::session;
+use crate::cli::{Args, Outcome, Output, Status, fields};
+use crate::text::changes::ChangeLines;
+
+/// The pause between two looks at the log.
+const PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut Output) -> Outcome {
+    // The handle is dropped at once: it would keep the space of all tables that it has open.
+    let mut feed = session::read(args, out, |db| ChangeLines::since(&db, since))?;
+    feed.kind = out.is_json().then_some("op");
+    let mut has_synced = false;
+    loop {
+        let (change, mut lines) = (feed.changes.next().transpose()?, Vec::new());
+        match &change {
+            Some(change) => feed.add(change, &mut lines),
+            None if feed.changes.awaits_sync && !has_synced => {
+                has_synced = true;
+                ask_for_sync(args.store.dir()?);
+                continue;
+            }
+            None => feed.add_position(&mut lines),
+        }
+        out.bytes(&lines)?;
+        if change.is_none() {
+            if !follow {
+                break;
+            }
+            out.finish()?;
+            out.pause(PAUSE * if has_synced { 5 } else { 1 })?;
+            has_synced = false;
+        }
+    }
+    if feed.changes.awaits_sync {
+        out.hint("later writes are not durable yet; they are shown after the next sync or flush");
+    }
+    out.end(Status::Done, fields!(position: feed.told.map(|it| it.to_string())))
+}
+
+/// Has the server sync what it has buffered, if there is one.
+fn ask_for_sync(_dir: &std::path::Path) {
+    #[cfg(feature = "server")]
+    if let Some(mut server) = crate::server::Caller::beside(_dir) {
+        // If that fails, the writes are not durable, and rightly not shown.
+        let _ = server.ask(&["CHANGES"]);
+    }
+}

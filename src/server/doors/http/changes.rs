@@ -1,0 +1,166 @@
+//! `/v1/changes`: the durable writes to this server's store since a position.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::channel::Sender;
+use hyper::body::{Bytes, Incoming};
+use hyper::{Request, StatusCode};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::task::block_in_place;
+use tokio::time::{sleep, timeout};
+
+use super::super::{DoorState, SILENCE_MAX};
+use super::answers::{HttpPage, HttpRefusal, streamed};
+use super::keys::HeldValue;
+use super::{Asker, HttpClient, accepted, find, query_of};
+use crate::Error;
+use crate::text::changes::ChangeLines;
+use crate::text::{fields, json};
+
+/// Lines are sent when there are this many bytes of them. A larger batch has to wait for memory.
+const LINES_SIZE: usize = 64 << 10;
+
+/// The least time between two syncs that one follower asks for.
+const SYNC_PAUSE: Duration = Duration::from_millis(50);
+
+/// After this long without a change the position is sent again, so that both ends notice when the other is gone.
+const QUIET_MAX: Duration = Duration::from_secs(15);
+
+/// Lines, and the permit to hold them in memory.
+type HeldLines = (Vec<u8>, Option<OwnedSemaphorePermit>);
+
+impl HttpClient<'_> {
+    /// `GET /v1/changes`
+    pub(super) async fn changes(
+        &self,
+        request: &Request<Incoming>,
+    ) -> Result<HttpPage, HttpRefusal> {
+        let query = query_of(request, &["since", "follow"])?;
+        let since = find(&query, "since").map(String::from_utf8_lossy);
+        let follows = find(&query, "follow").is_some_and(|it| !matches!(it, b"0" | b"false"));
+        // A new connection: the last one may have been passed on to the cluster's leader.
+        let mut asker = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
+        accepted(asker.ask(&["CHANGES"]).await?)?;
+        let feed = block_in_place(|| {
+            self.state.server.with(|it| ChangeLines::since(&it.db, since.as_deref()))
+        });
+        let feed = feed.unwrap_or(Err(Error::Closed))?;
+        let mut follower = HttpFollower { state: Arc::clone(self.state), asker, feed, follows };
+        // Before the status is sent, since it may be too late for this position.
+        let first = follower.read().await?;
+        let (mut out, page) = streamed("application/x-ndjson");
+        tokio::spawn(async move {
+            match follower.run(first, &mut out).await {
+                Some(Ok(())) => finish(Vec::new(), out).await,
+                Some(Err(error)) => {
+                    let (status, error) = (status_of(&error).as_u16(), error.to_string());
+                    finish(json::line(&fields!("error", error, status)), out).await;
+                }
+                None => out.abort(io::ErrorKind::ConnectionAborted.into()),
+            }
+        });
+        Ok(page)
+    }
+}
+
+struct HttpFollower {
+    state: Arc<DoorState>,
+    asker: Asker,
+    feed: ChangeLines,
+    follows: bool,
+}
+
+impl HttpFollower {
+    /// Sends changes; `None` if the client is gone or has lost its rights, or the store is closed.
+    async fn run(
+        mut self,
+        first: HeldLines,
+        out: &mut Sender<Bytes, io::Error>,
+    ) -> Option<Result<(), Error>> {
+        let mut lines = first;
+        loop {
+            let piece = Bytes::from_owner(HeldValue { value: lines.0, _held: lines.1 });
+            // A slow client must not keep a store that the server wants to open again.
+            let mut sent = std::pin::pin!(out.send_data(piece));
+            while timeout(SYNC_PAUSE, &mut sent).await.ok().transpose().ok()?.is_none() {
+                (!self.feed.changes.is_closed()).then_some(())?;
+            }
+            lines = loop {
+                // The event loop closes the connection of a user that is no longer allowed.
+                let next = self.feed.changes.next_write()?;
+                (self.asker.is_connected() && !self.feed.changes.is_closed()).then_some(())?;
+                match self.read().await {
+                    Err(error) => return Some(Err(error)),
+                    Ok(lines) if !lines.0.is_empty() => break lines,
+                    Ok(_) if !self.follows => return Some(Ok(())),
+                    Ok(_) if self.feed.changes.awaits_sync => {
+                        sleep(SYNC_PAUSE).await;
+                        accepted(self.asker.ask(&["CHANGES"]).await.ok()?).ok()?;
+                    }
+                    Ok(_) => tokio::select! {
+                        () = next => {}
+                        () = sleep(QUIET_MAX) => self.feed.told = None,
+                        _ = self.asker.head() => return None,
+                    },
+                }
+            };
+        }
+    }
+
+    /// The next lines; none if it has caught up and has said so.
+    async fn read(&mut self) -> Result<HeldLines, Error> {
+        let (mut lines, mut held) = (Vec::new(), None);
+        self.feed.changes.room = LINES_SIZE;
+        loop {
+            let feed = &mut self.feed;
+            block_in_place(|| {
+                while lines.len() < LINES_SIZE {
+                    let Some(change) = feed.changes.next().transpose()? else { break };
+                    feed.add(&change, &mut lines);
+                    feed.changes.room = LINES_SIZE;
+                }
+                Ok::<(), Error>(())
+            })?;
+            let wanted = feed.changes.wanted;
+            if wanted == 0 || !lines.is_empty() {
+                feed.add_position(&mut lines);
+                if held.is_none() && lines.len() > 2 * LINES_SIZE {
+                    // A piece of tables, whose size was not known before.
+                    held = Some(self.state.hold(lines.len()).await.ok_or(Error::NotInMemory)?);
+                }
+                return Ok((lines, held));
+            }
+            // The record, the batch and its lines.
+            drop(held.take());
+            held = Some(self.state.hold(3 * wanted).await.ok_or(Error::NotInMemory)?);
+            feed.changes.room = wanted;
+        }
+    }
+}
+
+/// Sends the last piece, which the channel can lose if the sender is dropped before it was taken.
+async fn finish(last: Vec<u8>, mut out: Sender<Bytes, io::Error>) {
+    let (held, taken) = oneshot::channel::<()>();
+    if out.send_data(Bytes::from_owner(HeldValue { value: last, _held: held })).await.is_ok() {
+        let _ = timeout(SILENCE_MAX, taken).await;
+    }
+}
+
+fn status_of(error: &Error) -> StatusCode {
+    match error {
+        Error::BeginAgain(_) => StatusCode::GONE,
+        Error::InvalidArgument(_) => StatusCode::BAD_REQUEST,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+impl From<Error> for HttpRefusal {
+    fn from(error: Error) -> HttpRefusal {
+        match error {
+            Error::NotInMemory => HttpRefusal::crowded(),
+            error => HttpRefusal::Wrong(status_of(&error), error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Following changes from outside: over HTTP, and with `beach changes`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use super::doors::ask;
+use super::{Companion, ServerProcess, served};
+
+const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
+
+/// Runs a line of the shell in a directory: status and standard output.
+fn shell(dir: &Path, line: &str) -> (i32, String) {
+    let line = line.replace("beach ", concat!(env!("CARGO_BIN_EXE_beach"), " -q "));
+    let ran = Command::new("sh").args(["-c", &line]).current_dir(dir).output().expect("a shell");
+    (ran.status.code().expect("a status"), String::from_utf8(ran.stdout).expect("text"))
+}
+
+/// The position in the last line.
+pub(crate) fn position(lines: &str) -> String {
+    let last: Value = serde_json::from_str(lines.lines().last().expect("a line")).expect("JSON");
+    last["position"].as_str().unwrap_or_else(|| panic!("{lines}")).to_owned()
+}
+
+/// The lines of an answer that does not end.
+pub(crate) fn follow(server: &ServerProcess, query: &str) -> impl Iterator<Item = String> + use<> {
+    let mut stream =
+        TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("a server");
+    stream.set_read_timeout(Some(std::time::Duration::from_secs(60))).expect("a timeout");
+    write!(stream, "GET /v1/changes?follow&{query} HTTP/1.0\r\n\r\n").expect("it is sent");
+    BufReader::new(stream).lines().map(|it| it.expect("a line")).filter(|it| it.starts_with('{'))
+}
+
+/// With keyspaces, deadlines, ranges, a large value and a load; through a kill, and whatever the server's durability.
+#[test]
+fn what_is_printed_makes_a_copy() {
+    for durability in ["sync", "none"] {
+        let options = [HTTP, &["--durability", durability]].concat();
+        let (home, server) = served(&options);
+        let mut client = server.connect();
+        let large = "v".repeat(300_000);
+        for words in [
+            &["MSET", "a", "1", "b", "2", "c", "\0\n"][..],
+            &["SET", "lease", "ada", "EX", "9000"],
+            &["SET", "large", &large],
+            &["KEYSPACE", "users"],
+            &["MSET", "ada", "1", "bob", "2"],
+            &["DELRANGE", "b", ""],
+        ] {
+            assert!(!client.ask(words).starts_with('-'));
+        }
+        let copy = |lines: &str| {
+            std::fs::write(home.path().join("lines"), lines).expect("a file");
+            let line = "beach --db copy apply --batch 0 lines && beach diff sand copy";
+            assert_eq!(shell(home.path(), line), (0, String::new()));
+        };
+        let (status, printed) = shell(home.path(), "beach --db sand changes");
+        let first = ask(&server, "GET /v1/changes", "").body;
+        assert!(status == 0 && printed == first, "{printed}");
+        copy(&first);
+
+        client.ask(&["FLUSHDB"]);
+        drop(server);
+        assert_eq!(
+            shell(home.path(), r"printf 'a\t7\nz\t8\n' | beach --db sand load --sorted -").0,
+            0
+        );
+        let server = ServerProcess::start(&home.path().join("sand"), &options);
+        server.connect().ask(&["DEL", "b"]);
+        copy(&ask(&server, &format!("GET /v1/changes?since={}", position(&first)), "").body);
+    }
+}
+
+#[test]
+fn followers_are_told_each_transaction_as_it_happens() {
+    for durability in ["sync", "none"] {
+        let (home, server) = served(&[HTTP, &["--durability", durability]].concat());
+        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        command
+            .args(["changes", "--since", "now", "--follow", "--db"])
+            .arg(home.path().join("sand"));
+        let mut tool = Companion(command.stdout(Stdio::piped()).spawn().expect("it starts"));
+        let printed = BufReader::new(tool.0.stdout.take().expect("a pipe")).lines();
+        let both: [Box<dyn Iterator<Item = String>>; 2] = [
+            Box::new(follow(&server, "since=now")),
+            Box::new(printed.map(|it| it.expect("a line"))),
+        ];
+        let mut both = both.map(|mut lines| lines.next().map(|_| lines).expect("a position"));
+        let mut client = server.connect();
+        for round in ["1", "2"] {
+            assert_eq!(ask(&server, "GET /health/ready", "").status, 200);
+            for words in [&["MULTI"][..], &["INCR", "n"], &["SET", "m", "x"], &["EXEC"]] {
+                client.ask(words);
+            }
+            for lines in &mut both {
+                let told: Vec<_> = lines.skip_while(|it| it.contains("commit")).take(3).collect();
+                assert_eq!(told[0], format!(r#"{{"op":"put","key":"n","value":"{round}"}}"#));
+                assert!(told[1].contains(r#""key":"m""#) && !position(&told[2]).is_empty());
+            }
+        }
+    }
+}
+
+/// After a restore and a repair, also for a follower that runs meanwhile.
+#[test]
+fn a_follower_is_told_to_begin_again() {
+    let home = tempfile::tempdir().expect("a directory");
+    let run = |line: &str| shell(home.path(), line);
+    let made =
+        run("beach --db sand put a 1 && beach --db sand backup all && beach --db sand changes");
+    let position = position(&made.1);
+    assert_eq!(run("beach --db sand repair -o mended").0, 0);
+    assert_eq!(run(&format!("beach --db mended changes --since {position}")).0, 4);
+    assert_eq!(run("beach --db sand changes --since yesterday").0, 2);
+    let line = "{ beach --db sand changes --since now -f; echo $?; } |
+        { read begun; mv sand before; beach --db sand restore all > /dev/null; cat; }";
+    assert_eq!(run(line).1, "4\n");
+    let server = ServerProcess::start(&home.path().join("sand"), HTTP);
+    let gone = ask(&server, &format!("GET /v1/changes?since={position}"), "");
+    assert!(gone.status == 410 && gone.body.contains("begin again"), "{}", gone.body);
+    assert_eq!(ask(&server, "GET /v1/changes?since=yesterday", "").status, 400);
+}
+
+#[test]
+fn only_who_may_read_all_keys_may_follow() {
+    let home = tempfile::tempdir().expect("a directory");
+    let users = "echo open > secret; beach user users all --role read --password-file secret &&
+        beach user users some --role write --prefix a --password-file secret";
+    assert_eq!(shell(home.path(), users).0, 0);
+    let users = home.path().join("users");
+    let options = [HTTP, &["--users", users.to_str().expect("text")]].concat();
+    let server = ServerProcess::start(&home.path().join("sand"), &options);
+    for (who, status) in [("all:wrong", 401), ("some:open", 403), ("all:open", 200)] {
+        let head = format!("GET /v1/changes\nAuthorization: Bearer {who}");
+        assert_eq!(ask(&server, &head, "").status, status);
+    }
+    assert_eq!(ask(&server, "GET /v1/changes", "").status, 401);
+}
