@@ -76,13 +76,13 @@ pub fn table_obsolete(number: FileNumber) -> String {
 /// The second name of an ingested table, while it is kept like an old log.
 #[must_use]
 pub fn table_kept(number: FileNumber) -> String {
-    format!("{number}.sst.kept")
+    format!("{number}.ingest.old")
 }
 
 /// Whether this is such a name, or a path that ends with one.
 pub(crate) fn is_table_kept(path: &(impl AsRef<std::path::Path> + ?Sized)) -> bool {
     let name = path.as_ref().file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    name.strip_suffix(".sst.kept").and_then(parse_number).is_some()
+    name.strip_suffix(".ingest.old").and_then(parse_number).is_some()
 }
 
 /// The name of a log.
@@ -119,8 +119,9 @@ pub fn parse(name: &str) -> FileName {
                 numbered(digits, FileName::Manifest)
             } else if let Some(digits) = name.strip_suffix(".sst") {
                 numbered(digits, FileName::Table)
-            } else if let Some(digits) =
-                [".sst.tmp", ".sst.old", ".sst.kept"].iter().find_map(|end| name.strip_suffix(end))
+            } else if let Some(digits) = [".sst.tmp", ".sst.old", ".ingest.old"]
+                .iter()
+                .find_map(|end| name.strip_suffix(end))
             {
                 numbered(digits, FileName::TableAside)
             } else if let Some(digits) = name.strip_suffix(".wal") {

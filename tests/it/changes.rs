@@ -247,7 +247,7 @@ fn ingested_tables_are_kept_like_old_logs() -> Result<()> {
         let sim = SimVfs::new();
         let db = tiny(sim.clone(), &InlineRuntime::new(1)).old_logs_size(limit).open(DIR)?;
         let kept =
-            || sim.dump().keys().filter(|it| it.to_string_lossy().ends_with(".kept")).count();
+            || sim.dump().keys().filter(|it| it.to_string_lossy().ends_with(".ingest.old")).count();
         (0..40).try_for_each(|_| ingest(&db, "tide"))?;
         assert_eq!(kept(), count);
         (0..34).try_for_each(|_| db.put("a", "1").and_then(|_| db.flush()))?;

@@ -26,6 +26,7 @@ use super::read::snapshot::Snapshot;
 use super::read::trace::Trace;
 use super::read::value::Value;
 use super::stats::Recovery;
+use super::write::queue::is_in_callback;
 use super::write::writer::StoreWriter;
 use crate::error::{self, Result};
 use crate::format::attributes::Attributes;
@@ -265,7 +266,10 @@ impl Db {
         if Arc::strong_count(&self.clones) > 1 {
             error::note_holder(Arc::<DbClones>::downgrade(&self.clones));
         }
-        self.clones.closed.lock().get_or_insert_with(|| writer.close()).clone()
+        // Whoever is closing it already may be waiting for this callback.
+        let closed = &self.clones.closed;
+        let closed = if is_in_callback() { closed.try_lock() } else { Some(closed.lock()) };
+        closed.ok_or(error::Error::Closed)?.get_or_insert_with(|| writer.close()).clone()
     }
 }
 

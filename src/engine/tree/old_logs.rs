@@ -1,5 +1,5 @@
 //! Logs whose writes are in tables. The latest are kept, as `000006.wal.old`, for those who want to know what happened.
-//! Ingests are in no log, so their tables get a second name, `000007.sst.kept`, under which they outlive a merge.
+//! Ingests are in no log, so their tables get a second name, `000007.ingest.old`, under which they outlive a merge.
 //!
 //! The store never depends on them, so nothing here is synced, and no failure is an error: what should have gone goes with the
 //! next flush.

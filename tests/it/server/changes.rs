@@ -112,7 +112,7 @@ fn a_follower_is_told_to_begin_again() {
     let made =
         run("beach --db sand put a 1 && beach --db sand backup all && beach --db sand changes");
     let position = position(&made.1);
-    assert_eq!(run("beach --db sand repair -o mended").0, 0);
+    assert_eq!(run("cp -r sand hurt; rm hurt/CURRENT; beach --db hurt repair -o mended").0, 0);
     assert_eq!(run(&format!("beach --db mended changes --since {position}")).0, 4);
     assert_eq!(run("beach --db sand changes --since yesterday").0, 2);
     let line = "{ beach --db sand changes --since now -f; echo $?; } |
