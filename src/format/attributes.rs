@@ -35,8 +35,8 @@ impl Attributes {
         Attributes { expires_ms: Some(at_ms), tag: 0 }
     }
 
-    pub(crate) fn expiring_after(now_ms: u64, lifetime: std::time::Duration) -> Attributes {
-        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+    pub(crate) fn expiring_after(now_ms: u64, lifetime_ms: u128) -> Attributes {
+        let lifetime_ms = u64::try_from(lifetime_ms).unwrap_or(u64::MAX);
         Attributes::expiring(now_ms.saturating_add(lifetime_ms))
     }
 

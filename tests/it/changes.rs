@@ -221,6 +221,36 @@ fn only_durable_writes_are_told() -> Result<()> {
     told(&[])
 }
 
+/// Right before each sync, when the files have the most that is not durable: in flushes, ingests and new manifests too.
+#[test]
+fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
+    let (sim, _, db) = fresh()?;
+    let start = db.position()?;
+    let looks = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let noted = Arc::clone(&looks);
+    sim.set_observer(Box::new(move |_, disk| {
+        let open = |sim: &SimVfs| options(sim, &InlineRuntime::new(1)).open_read_only(DIR);
+        let look = || {
+            let mut changes = open(&disk.kill())?.changes_since(start)?;
+            keys(&mut changes)?;
+            let left = open(&disk.crash(&CrashPlan::LOSE_ALL))?.snapshot().seqno();
+            Ok((changes.reached().expect("a position").seqno(), left))
+        };
+        noted.lock().push(look());
+    }));
+    let mut dice = SplitMix64::new(1);
+    for round in 0..8 {
+        (0..5).try_for_each(|_| random_write(&db, &mut dice))?;
+        buffered(&db, "last")?;
+        if round % 2 == 0 { db.flush()? } else { ingest(&db, "loaded")? }
+    }
+    sim.clear_observer();
+    let looks = std::mem::take(&mut *looks.lock()).into_iter().collect::<Result<Vec<_>>>()?;
+    assert!(looks.iter().all(|(told, left)| told <= left), "{looks:?}");
+    assert!(looks.last().is_some_and(|(told, _)| told.0 > 50), "{looks:?}");
+    Ok(())
+}
+
 /// It is told in pieces, of which only the last has a position; also when its tables have been merged away.
 #[test]
 fn a_large_ingest_comes_in_pieces() -> Result<()> {

@@ -125,7 +125,7 @@ pub struct Changes {
     log: FrameTail,
     /// What was told so far, or will have been with the last of `pieces`.
     at: ChangePosition,
-    pieces: Option<Pieces>,
+    pieces: Option<TablePieces>,
     failure: Option<Error>,
     /// A batch of more bytes than this is not read; `wanted` then says how many it has.
     pub(crate) room: usize,
@@ -135,7 +135,7 @@ pub struct Changes {
 }
 
 /// What is being told from tables.
-enum Pieces {
+enum TablePieces {
     Store(Box<Iter>),
     /// The table being read, and the others, the next one last.
     Ingest(Option<Box<TableIter>>, Vec<TableMeta>),
@@ -172,7 +172,7 @@ impl Db {
         // With what has expired: the store's time is a write like any other, and may not be durable yet.
         let at = ReadPoint { seqno, now_ms: 0 };
         let pairs = Iter::of(&self.reader, Arc::new(view), at, KeyBounds::everything());
-        changes.pieces = Some(Pieces::Store(Box::new(pairs)));
+        changes.pieces = Some(TablePieces::Store(Box::new(pairs)));
         Ok(changes)
     }
 
@@ -372,7 +372,7 @@ impl Changes {
                     return Err(too_old());
                 }
                 ingest.tables.reverse();
-                self.pieces = Some(Pieces::Ingest(None, ingest.tables));
+                self.pieces = Some(TablePieces::Ingest(None, ingest.tables));
                 self.move_to(fate.id, ingest.seqno, (0, ingest.checksum));
                 return Ok(Some(WriteBatch::new()));
             }
@@ -445,7 +445,7 @@ impl Changes {
         let mut batch = WriteBatch::new();
         while let Some(pieces) = self.pieces.as_mut().filter(|_| batch.size_bytes() < PIECE_SIZE) {
             match pieces {
-                Pieces::Store(pairs) => match pairs.next().transpose()? {
+                TablePieces::Store(pairs) => match pairs.next().transpose()? {
                     Some((key, value)) => drop(batch.put_with(
                         StoredKey::from_stored(key),
                         &value,
@@ -453,12 +453,12 @@ impl Changes {
                     )),
                     None => self.pieces = None,
                 },
-                Pieces::Ingest(Some(entries), _) if entries.valid() => {
+                TablePieces::Ingest(Some(entries), _) if entries.valid() => {
                     let (key, trailer) = entries.key();
                     trailer.kind().map(|kind| batch.push(kind, key, entries.value()));
                     entries.next()?;
                 }
-                Pieces::Ingest(entries, tables) => match tables.pop() {
+                TablePieces::Ingest(entries, tables) => match tables.pop() {
                     Some(table) => *entries = Some(Box::new(ingested(&self.dir, &table)?)),
                     None => self.pieces = None,
                 },

@@ -242,7 +242,7 @@ impl Db {
     /// ```
     #[must_use]
     pub fn expiring_in(&self, lifetime: Duration) -> Attributes {
-        Attributes::expiring_after(self.now_ms(), lifetime)
+        Attributes::expiring_after(self.now_ms(), lifetime.as_millis())
     }
 
     /// What recovery found when the store was opened.

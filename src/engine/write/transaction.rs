@@ -158,7 +158,7 @@ impl Transaction {
     /// Attributes of a value that expires after this time, like [`Db::expiring_in`](crate::Db::expiring_in).
     #[must_use]
     pub fn expiring_in(&self, lifetime: std::time::Duration) -> Attributes {
-        Attributes::expiring_after(self.now_ms, lifetime)
+        Attributes::expiring_after(self.now_ms, lifetime.as_millis())
     }
 
     /// The sequence number of its last write so far, or of the last write before it if it has none.

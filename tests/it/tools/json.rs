@@ -159,6 +159,9 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["get", note, "--enc", "escape", "--db", &browser, "--decode", "chromium"], "");
     run(&["get", "m00000", "m00001", "--db", &rocks, "--decode", "json"], "");
     run(&["keyspaces", "--drop", "users"], "");
+    run(&["apply"], r#"{"op":"del_range","from":"y","to":"z"}"#);
+    run(&["apply"], r#"{"op":"del_range","from_b64":"/A==","to_b64":"/Q=="}"#);
+    run(&["changes"], "");
     run(&["lsm", "--from", "b"], "");
     run(&["del", "a"], "");
     run(&["del", "a", "--if-equals", "1"], "");
