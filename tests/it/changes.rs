@@ -27,7 +27,10 @@ fn fresh() -> Result<(SimVfs, InlineRuntime, Db)> {
     Ok((sim, runtime, db))
 }
 
-fn contents(db: &Db) -> Result<Vec<(Vec<u8>, Vec<u8>, Attributes)>> {
+/// Key, value and attributes.
+type Pair = (Vec<u8>, Vec<u8>, Attributes);
+
+fn contents(db: &Db) -> Result<Vec<Pair>> {
     db.everything().map(|pair| pair.map(|(key, it)| (key, it.to_vec(), it.attributes()))).collect()
 }
 

@@ -131,6 +131,7 @@ pub struct Changes {
     pub(crate) room: usize,
     pub(crate) wanted: usize,
     /// Whether it has stopped before a batch that is not known to be durable.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "the tools ask a server to sync"))]
     pub(crate) awaits_sync: bool,
 }
 

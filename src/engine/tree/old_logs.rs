@@ -93,7 +93,7 @@ impl OldLogs {
     /// Of the ingested tables after `gone`, leaves as many as would be left of logs, and the `latest` whatever their size.
     pub(crate) fn trim_ingested(&self, files: &Files, latest: usize, gone: FileNumber) {
         let (vfs, mut kept) = (&*files.vfs, 0);
-        let all = newest_first(vfs, &files.dir, |name| names::is_table_kept(name));
+        let all = newest_first(vfs, &files.dir, names::is_table_kept);
         let spare = || vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_PART);
         let fits = |(index, path): &(usize, &PathBuf)| {
             kept = size_of(vfs, path, false).unwrap_or(u64::MAX).saturating_add(kept);

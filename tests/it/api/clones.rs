@@ -1,4 +1,5 @@
 //! Handles that are cloned and closed, as programs with threads and tasks use them.
+#![allow(clippy::disallowed_methods, reason = "each thread owns a clone, and outlives no test")]
 
 use std::sync::mpsc;
 use std::time::Duration;
