@@ -162,7 +162,7 @@ impl StoreWriter {
         if let Some(last) = immutable.logs.last() {
             writing.wal.forget_before(FileNumber(last.0.saturating_add(1)));
         }
-        if self.poison.is_set() {
+        if self.poison.has_failed() {
             return Ok(());
         }
         writing.wal.mark().map_err(Failure::Poison)

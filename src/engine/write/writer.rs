@@ -103,6 +103,11 @@ impl Poison {
         self.check_failure().and(Err(Error::Closed))
     }
 
+    /// A worker that finishes its step while the store is being closed still leaves its mark, unless this is so.
+    pub(super) fn has_failed(&self) -> bool {
+        self.is_set() && self.check_failure().is_err()
+    }
+
     pub(super) fn check_failure(&self) -> Result<()> {
         self.reason.lock().clone().map_or(Ok(()), |reason| Err(Error::Poisoned(reason)))
     }
@@ -233,7 +238,7 @@ impl StoreWriter {
     /// the room for marks is used up, the next writer does: a full disk must not fail a cleanup.
     pub(super) fn leave_mark(&self) -> Result<(), Failure> {
         match self.writing.try_lock() {
-            Some(mut writing) if !self.poison.is_set() && writing.wal.has_room_to_mark() => {
+            Some(mut writing) if !self.poison.has_failed() && writing.wal.has_room_to_mark() => {
                 writing.wal.mark().map_err(Failure::Poison)
             }
             _ => Ok(()),

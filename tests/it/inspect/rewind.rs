@@ -287,7 +287,7 @@ fn damage_makes_keys_unknown_and_none_wrong() {
     for seed in 0..20 {
         let mut store = Remembered::new(seed, Strategy::Hybrid, 20 << 10);
         (0..150).for_each(|_| store.step(&mut false));
-        let files = store.names(if seed % 2 == 0 { ".sst" } else { ".old" });
+        let files = store.names(if seed % 2 == 0 { ".sst" } else { ".wal.old" });
         let (file, place) = (store.dice.one_of(&files), store.dice.below(400) as usize);
         let flip = |bytes: &mut Vec<u8>| {
             let place = place / [6, 1][seed as usize % 2] % bytes.len();
