@@ -41,6 +41,7 @@ fn every_verb_prints_objects_and_a_summary() {
     run(&["ttl", "k"], "", 0, &["summary"]);
     run(&["ttl", "no"], "", 1, &["absent", "summary"]);
     run(&["keyspaces"], "", 0, &["keyspace", "summary"]);
+    run(&["changes", "--since", "now"], "", 0, &["op", "summary"]);
     run(&["apply"], &apply, 0, &["summary"]);
     run(&["apply", "--ack", "--batch", "2"], &apply, 0, &["ack", "ack", "summary"]);
     run(&["del", "k"], "", 0, &["summary"]);
@@ -161,6 +162,9 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["get", note, "--enc", "escape", "--db", &browser, "--decode", "chromium"], "");
     run(&["get", "m00000", "m00001", "--db", &rocks, "--decode", "json"], "");
     run(&["keyspaces", "--drop", "users"], "");
+    run(&["apply"], r#"{"op":"del_range","from":"y","to":"z"}"#);
+    run(&["apply"], r#"{"op":"del_range","from_b64":"/A==","to_b64":"/Q=="}"#);
+    run(&["changes"], "");
     run(&["lsm", "--from", "b"], "");
     run(&["del", "a"], "");
     run(&["del", "a", "--if-equals", "1"], "");
