@@ -116,6 +116,7 @@ impl Memtable {
     }
 
     /// Makes the gets of these user keys that follow soon faster, by letting their cache misses overlap.
+    #[cfg(feature = "server")]
     pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
         let Some(newest) = self.newest.get() else { return };
         let places: Vec<_> = user_keys.iter().map(|user| newest.place(user)).collect();

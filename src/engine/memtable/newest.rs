@@ -9,7 +9,6 @@
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU64};
 
-use super::arena::LINE_SIZE;
 use super::entry::{MemEntry, prefetch};
 use crate::format::filter;
 
@@ -89,9 +88,12 @@ impl<'t> NewestPlace<'t> {
     }
 
     /// Prefetches the beginning of the entry.
+    #[cfg(feature = "server")]
     pub(super) fn prefetch_entry(self) {
         if let Newest::Perhaps(entry) = self.get() {
-            (0..3).for_each(|line| prefetch(entry.as_ptr().wrapping_add(line * LINE_SIZE)));
+            (0..3).for_each(|line| {
+                prefetch(entry.as_ptr().wrapping_add(line * super::arena::LINE_SIZE))
+            });
         }
     }
 

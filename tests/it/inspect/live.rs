@@ -223,6 +223,7 @@ const LOOKING: &[(&str, &str)] = &[
     (BEACH, "--db sand ttl key001"),
     (BEACH, "--db sand keyspaces"),
     (BEACH, "--db sand dump"),
+    (BEACH, "--db sand changes"),
     (BEACH, "--db sand lsm"),
     (BEACH, "--db sand stats"),
     (BEACH, "--db sand stats --watch 0.01 --count 1"),
