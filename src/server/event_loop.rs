@@ -47,6 +47,9 @@ const LOCAL_LISTENER: Token = Token(usize::MAX - 2);
 /// Without a sync to share, small commits are faster: what they copy stays in the CPU cache.
 const WARM_COMMIT_SIZE: usize = 64 << 10;
 
+/// A group of clients whose requests take this long to run is worth another thread.
+const LONG_RUN_NS: u64 = 1_000_000;
+
 /// How much all clients together may pipeline; the rest stays in the network until their turn.
 const AHEAD_SIZE: usize = 16 << 20;
 
@@ -100,6 +103,8 @@ pub(crate) struct EventLoop {
     /// How many clients wanted to write when the last commit was done.
     writers: usize,
     began_us: u64,
+    /// How long the requests of one client took to run in the last commits, in nanoseconds.
+    run_ns: u64,
     /// Whether there are unsynced writes, and whether replies may depend on them.
     is_dirty: bool,
     is_lenient: bool,
@@ -164,6 +169,7 @@ impl EventLoop {
             is_confirming: false,
             writers: 0,
             began_us: 0,
+            run_ns: 0,
             is_dirty: false,
             is_lenient: false,
             written_size: 0,
@@ -303,7 +309,7 @@ impl EventLoop {
 
     /// Runs the waiting writes, and answers their clients after the commit.
     ///
-    /// Switching threads takes longer than a small commit. A large one goes to the store's own
+    /// Switching threads takes longer than a small commit. A large or long one goes to the store's own
     /// thread, so that others are served meanwhile; their writes form the next commit.
     fn commit(&mut self) {
         if self.is_committing || self.waiting.is_empty() {
@@ -317,7 +323,10 @@ impl EventLoop {
         self.began_us = self.state.runtime.monotonic_us();
         let size: usize = group.lock().iter().map(|(_, client, _)| client.waiting_size()).sum();
         let writes_much = group.lock().iter().any(|(_, client, _)| client.writes_much);
-        let is_hurried = !writes_much && (durability == Durability::Buffered || size < LARGE_SIZE);
+        let has_many = self.committing > 1 && self.state.node.get().is_none();
+        let is_long =
+            size >= LARGE_SIZE || has_many && self.run_ns * self.committing as u64 > LONG_RUN_NS;
+        let is_hurried = !writes_much && (durability == Durability::Buffered || !is_long);
         self.look_at_disk(size);
         let work = run_group(&self.state, &group, is_hurried);
         if self.state.node.get().is_some() {
@@ -365,6 +374,8 @@ impl EventLoop {
                         self.state.wants_space.store(true, Ordering::Release);
                     }
                 }
+                let run_ns = 1000 * (run.ended_us - run.began_us) / self.committing.max(1) as u64;
+                self.run_ns = (7 * self.run_ns + run_ns) / 8;
                 let stall_us = run.began_us.saturating_sub(self.began_us);
                 (None, stall_us, now_us.saturating_sub(run.ended_us))
             }

@@ -194,12 +194,13 @@ fn a_transaction_takes_time_for_each_range_once() -> Result<()> {
     Ok(())
 }
 
-/// An undo costs nothing for what was written before its mark: a value from before is still at the same place in memory.
+/// Undos do not handle again and again what was written before their marks: after the first, it stays at its place in memory.
 #[test]
 fn an_undo_leaves_earlier_writes_where_they_are() -> Result<()> {
     simulated().1.transact(|tx| {
         let mark = tx.put("early", "1").mark();
-        let early = tx.get("early")?.expect("a value");
+        let early = tx.put("late", "2").undo_to(mark).get("early")?.expect("a value");
+        let mark = tx.put("later", "3").mark();
         assert!(tx.delete_prefix("e").get("early")?.is_none());
         assert_eq!(tx.undo_to(mark).get("early")?.expect("a value").as_ptr(), early.as_ptr());
         Ok(())

@@ -51,9 +51,11 @@ pub struct Transaction {
     before: SeqNo,
     now_ms: u64,
     batch: WriteBatch,
-    /// Where the last mark is.
+    /// Where the last mark is, and where it was at the last undo.
     marked: BatchPlace,
-    /// Its own writes before that mark, and those since, as far as reads have needed them.
+    settled: BatchPlace,
+    /// Its own writes before `settled`, and those since, as far as reads have needed them. An undo drops the newer ones, so a
+    /// write is inserted twice at most.
     older: Option<OwnWrites>,
     newer: Option<OwnWrites>,
     /// It runs outside the queue, and nothing that it writes is committed.
@@ -105,6 +107,7 @@ impl Transaction {
             now_ms: at.now_ms,
             batch: WriteBatch::new(),
             marked: BatchPlace::default(),
+            settled: BatchPlace::default(),
             older: None,
             newer: None,
             is_rehearsal: false,
@@ -221,10 +224,7 @@ impl Transaction {
     /// ```
     #[inline]
     pub fn mark(&mut self) -> UndoMark {
-        if self.marked != self.batch.end() {
-            self.drop_newer();
-            self.marked = self.batch.end();
-        }
+        self.marked = self.batch.end();
         self.inner_mark()
     }
 
@@ -234,14 +234,18 @@ impl Transaction {
         UndoMark { count: self.batch.end().count, is_refused: self.batch.check().is_err() }
     }
 
-    /// Forgets what was written since a mark, and the marks made since. For the last mark that costs nothing; after going back
-    /// to an earlier one, the next read costs as much as all of the transaction's writes.
+    /// Forgets what was written since a mark, and the marks made since. Going back to the last mark is cheap, however often; after
+    /// going back to an earlier one, the next read costs as much as all of the transaction's writes.
     pub fn undo_to(&mut self, mark: UndoMark) -> &mut Transaction {
         if mark.count < self.marked.count {
             (self.older, self.marked) = (None, BatchPlace::default());
         }
         if mark.count < self.batch.end().count {
-            self.drop_newer();
+            if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.view) > 1) {
+                // An iterator is still using both memtables, and must not find more under the same sequence numbers.
+                self.older = None;
+            }
+            self.settled = self.marked;
             self.batch.truncate(self.marked, mark.count);
         }
         if !mark.is_refused {
@@ -250,17 +254,9 @@ impl Transaction {
         self
     }
 
-    #[inline]
-    fn drop_newer(&mut self) {
-        if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.view) > 1) {
-            // An iterator is still using both memtables, and must not find more under the same sequence numbers.
-            self.older = None;
-        }
-    }
-
     /// Takes the writes so far out of the transaction, which then does not commit them. For use with consensus.
     pub fn take_batch(&mut self) -> WriteBatch {
-        (self.older, self.newer, self.marked) = (None, None, BatchPlace::default());
+        (self.older, self.newer, self.marked, self.settled) = Default::default();
         std::mem::take(&mut self.batch)
     }
 
@@ -285,7 +281,7 @@ impl Transaction {
     /// The view with the writes so far.
     fn view(&mut self) -> &Arc<SuperVersion> {
         let (mut view, mut from) = (&self.below, BatchPlace::default());
-        for (own, to) in [(&mut self.older, self.marked), (&mut self.newer, self.batch.end())] {
+        for (own, to) in [(&mut self.older, self.settled), (&mut self.newer, self.batch.end())] {
             if from != to {
                 let own = own.get_or_insert_with(|| OwnWrites::over(view, from));
                 own.extend(&self.reader, self.before, &self.batch, to);

@@ -159,7 +159,13 @@ impl Command {
 
     /// The number of arguments, including the name; if negative, the minimum.
     pub(crate) fn arity(&self) -> i64 {
-        syntax::arity(self.syntax, self.name.split('|').count() as i64)
+        // Parsing a syntax takes longer than most commands.
+        static ARITIES: LazyLock<HashMap<&str, i64>> = LazyLock::new(|| {
+            let all = COMMANDS.values().flat_map(|it| it.subcommands.iter().chain([*it]));
+            all.map(|it| (it.name, syntax::arity(it.syntax, it.name.split('|').count() as i64)))
+                .collect()
+        });
+        ARITIES[self.name]
     }
 
     /// The positions of keys among `count` arguments.

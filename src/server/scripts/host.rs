@@ -81,9 +81,10 @@ pub(super) fn run(
     key_count: usize,
 ) -> Result<(), Refusal> {
     let (lua, args) = (&interpreter.lua, call.args);
+    let size = args.from(3).map(|argument| argument.len() + 1).sum();
     let strings = |from, count| {
         let some = args.from(from).take(count).map(mlua::LuaString::wrap);
-        interpreter.checked(lua.create_sequence_from(some))
+        interpreter.checked(interpreter.making(size, || lua.create_sequence_from(some)))
     };
     let (keys, others) = (strings(3, key_count)?, strings(3 + key_count, usize::MAX)?);
     let database = call.session.database;
@@ -201,7 +202,10 @@ impl ScriptHost<'_, '_, '_> {
                 Ok(()) if this.call.data.written_size > this.written_max => {
                     this.end(call, Refusal::Error(TOO_MUCH.into()))
                 }
-                Ok(()) => Ok(read_reply(call.lua, &mut &this.output[..])?),
+                Ok(()) => {
+                    let read = || read_reply(call.lua, &mut &this.output[..]);
+                    Ok(this.interpreter.making(this.output.len(), read)?)
+                }
                 // No script expects to run out of space half-way, or the store to fail.
                 Err(Refusal::Error(why)) if why != TOO_MUCH && why != DISK_FULL => {
                     failure(call, &why)

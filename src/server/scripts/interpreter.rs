@@ -67,6 +67,16 @@ impl Interpreter {
         limited.expect("only a module has no allocator of its own");
     }
 
+    /// Runs `make`, which turns `size` bytes into Lua's values. If the limit of memory is far away it is lifted meanwhile, since
+    /// with one `mlua` makes a protected call for each value: a sixth of a short script's time.
+    pub(super) fn making<T>(&self, size: usize, make: impl FnOnce() -> T) -> T {
+        let is_far = size <= 4096 && self.lua.used_memory() < IDLE_MEMORY_MAX;
+        let limit = is_far.then(|| self.lua.set_memory_limit(0).ok()).flatten();
+        let made = make();
+        limit.map(|limit| self.lua.set_memory_limit(limit));
+        made
+    }
+
     /// The interpreter, unless scripts have left too much in it.
     pub(super) fn if_small(self) -> Option<Interpreter> {
         let is_collected =
