@@ -5,8 +5,8 @@
 //! its own writes. So they are serializable without conflicts, and the writes of each are one batch of the group.
 //!
 //! Writes that are not in the store yet are put into extra memtables on top of the view, under the sequence
-//! numbers that they will get, so that all read paths work unchanged. A memtable cannot forget, so the writes since the
-//! last mark have one of their own, which an undo drops.
+//! numbers that they will get, so that all read paths work unchanged. A memtable cannot forget, so an undo drops
+//! the top one; what it keeps of that moves to a second one below, which later undos leave alone.
 //!
 //! No writer waits for another's disk reads: in its turn, a transaction reads from memory only. If a block is
 //! missing, it gives up its turn, fetches the block, and queues again.
