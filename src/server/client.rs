@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::commands::{self, CalledCommand, Command};
+use super::commands::{self, Command};
 use super::dataset::LARGE_SIZE;
 use super::large::{LargeValues, MemoryClaim};
 use super::log::Waits;
@@ -250,7 +250,7 @@ pub(crate) struct ClientSession {
     pub(crate) stays: bool,
     /// `SCRIPT KILL` has hit its next request, which may have been only a rehearsal.
     pub(crate) is_script_killed: bool,
-    pub(crate) last: Option<CalledCommand>,
+    pub(crate) last: Option<&'static Command>,
     pub(crate) facts: Arc<Mutex<ClientFacts>>,
 }
 
@@ -268,7 +268,7 @@ impl ClientSession {
         facts.queued = self.queue.as_ref().map(|queue| queue.count);
         facts.watched = self.watched.len();
         facts.user.clone_from(&self.user);
-        facts.command = self.last.map_or("", |last| last.command.name);
+        facts.command = self.last.map_or("", |last| last.name);
     }
 
     /// Starts to watch a key, if it does not already.
@@ -352,7 +352,7 @@ impl Client {
 
     /// Records that its last request was answered.
     pub(crate) fn note_answered(&mut self) {
-        let command = self.session.last.map_or("", |last| last.command.name);
+        let command = self.session.last.map_or("", |last| last.name);
         match self.answered.last_mut() {
             Some((last, count)) if *last == command => *count += 1,
             _ => self.answered.push((command, 1)),

@@ -133,7 +133,7 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
 
 /// What the time for a client's last command was spent on.
 fn kind_of_work(client: &Client, data: &Dataset<'_>) -> Wait {
-    let is = |flags| client.session.last.is_some_and(|last| last.command.is(flags));
+    let is = |flags| client.session.last.is_some_and(|last| last.is(flags));
     match (is(READ | WRITE), is(SLOW)) {
         (true, true) => Wait::Scan,
         (true, false) if data.is_patient => Wait::Disk,
@@ -178,7 +178,7 @@ fn answer_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Pause>
             })?,
         },
     };
-    let is_public = session.last.is_some_and(|last| !last.command.is(ADMIN | NO_AUTH));
+    let is_public = session.last.is_some_and(|last| !last.is(ADMIN | NO_AUTH));
     if is_public && data.server.monitors.load(Ordering::Acquire) > 0 {
         data.monitor_request(args, session);
     }
@@ -195,7 +195,7 @@ fn answer_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Pause>
 /// Answers a request that was waiting for a transaction with the reason why there is none.
 pub(crate) fn refuse_next(client: &mut Client, server: &ServerState, why: &str) {
     let Client { input, session, output, .. } = client;
-    if session.last.is_some_and(|last| last.command.name == EXEC) {
+    if session.last.is_some_and(|last| last.name == EXEC) {
         session.queue = None;
         session.unwatch(server);
     }
@@ -344,7 +344,7 @@ const SLOW_ARGUMENT_SIZE_MAX: usize = 128;
 fn note_slow(client: &Client, server: &ServerState, took_us: i64) {
     let args = client.input.request();
     // Passwords must not be recorded.
-    let is_secret = client.session.last.is_some_and(|last| last.command.is(ADMIN | NO_AUTH));
+    let is_secret = client.session.last.is_some_and(|last| last.is(ADMIN | NO_AUTH));
     let shown = if is_secret { 1 } else { SLOW_ARGUMENTS_MAX };
     let cut = |argument: &[u8]| argument[..argument.len().min(SLOW_ARGUMENT_SIZE_MAX)].to_vec();
     let facts = client.session.facts.lock();

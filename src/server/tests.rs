@@ -133,7 +133,7 @@ fn answers_survive_a_loss_of_power() {
 #[test]
 fn the_table_of_commands_is_sound() {
     for command in COMMANDS.values().flat_map(|it| std::iter::once(*it).chain(it.subcommands)) {
-        let arity = command.arity();
+        let arity = command.arity;
         let least = usize::try_from(arity.abs()).unwrap();
         assert!(command.key_positions(least).all(|position| position < least), "{command:?}");
         assert!(!command.summary.ends_with('.') && !command.summary.is_empty(), "{command:?}");

@@ -122,32 +122,30 @@ impl BPlusTree {
         LeafPosition { leaf: node, permutation, index: found.index, head: found.head, upper }
     }
 
-    /// Brings into the processor's cache the nodes in which these user keys belong. They go down side by side, a level at a
-    /// time, so that each waits for memory while the others work.
+    /// Brings into the processor's cache the nodes in which up to [`ABREAST`] user keys belong. They go down side by side,
+    /// a level at a time, so that each waits for memory while the others work.
     pub(super) fn prefetch(&self, users: &[&[u8]]) {
         let target = |user| SearchKey { user, trailer: Trailer::seek(SeqNo::MAX) };
-        for users in users.chunks(ABREAST) {
-            let mut nodes = [self.root(); ABREAST];
-            let mut at_root = true;
-            // All leaves are equally deep.
-            while nodes[0].as_inner().is_some() {
-                for node in &nodes[..users.len()] {
-                    node.prefetch(LEAF_SIZE / LINE_SIZE..INNER_SIZE / LINE_SIZE);
-                }
-                for (node, user) in nodes.iter_mut().zip(users) {
-                    let Some(inner) = node.as_inner() else { continue };
-                    let permutation = inner.keys().permutation();
-                    let found = match at_root {
-                        true => inner.keys().find_any(permutation, target(user)),
-                        false => inner.keys().find(permutation, target(user)),
-                    };
-                    *node = inner.child(permutation, found.index);
-                }
-                at_root = false;
+        let mut nodes = [self.root(); ABREAST];
+        let mut at_root = true;
+        // All leaves are equally deep.
+        while nodes[0].as_inner().is_some() {
+            for node in &nodes[..users.len()] {
+                node.prefetch(LEAF_SIZE / LINE_SIZE..INNER_SIZE / LINE_SIZE);
             }
-            for (leaf, user) in nodes.iter().zip(users) {
-                leaf.keys().prefetch_entries(target(user));
+            for (node, user) in nodes.iter_mut().zip(users) {
+                let Some(inner) = node.as_inner() else { continue };
+                let permutation = inner.keys().permutation();
+                let found = match at_root {
+                    true => inner.keys().find_any(permutation, target(user)),
+                    false => inner.keys().find(permutation, target(user)),
+                };
+                *node = inner.child(permutation, found.index);
             }
+            at_root = false;
+        }
+        for (leaf, user) in nodes.iter().zip(users) {
+            leaf.keys().prefetch_entries(target(user));
         }
     }
 }

@@ -275,7 +275,7 @@ pub(super) fn new_reader(
     let tables = Arc::new(TableSpace::new(&options, &files, writer.is_none()));
     let version = Arc::new(Version::from_state(state, &Version::default(), &tables)?);
     let recovery = Recovery { network: files.vfs.network_name(&files.dir), ..recovery };
-    let visible = AtomicU64::new(recovery.last_seqno.0);
+    let visible = Arc::new(AtomicU64::new(recovery.last_seqno.0));
     let frozen_at = writer.is_none().then_some(recovery.last_seqno);
     let view = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
     let clock = StoreClock::default();

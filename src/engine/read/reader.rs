@@ -46,7 +46,7 @@ pub(crate) struct StoreReader {
 
     /// The last sequence number that reads see. It and all before it are in the memtable and, if
     /// asked for, durable.
-    pub(crate) visible: AtomicU64,
+    pub(crate) visible: Arc<AtomicU64>,
     pub(crate) clock: StoreClock,
     pub(crate) snapshots: SnapshotList,
     /// The highest number of a keyspace so far; 0 until a transaction has read all names. See `keyspaces`.

@@ -17,8 +17,8 @@ use crate::types::SeqNo;
 /// Wakes those who wait for the next write.
 #[derive(Debug, Default)]
 pub(crate) struct Bell {
-    /// The last sequence number that can be read, for followers, which do not hold the store.
-    visible: AtomicU64,
+    /// The reader's own, for followers, which do not hold the store.
+    visible: Arc<AtomicU64>,
     is_closed: AtomicBool,
     /// Whether anybody has signed up since it last rang.
     is_awaited: AtomicBool,
@@ -34,6 +34,10 @@ struct BellListeners {
 }
 
 impl Bell {
+    pub(super) fn new(visible: &Arc<AtomicU64>) -> Bell {
+        Bell { visible: Arc::clone(visible), ..Bell::default() }
+    }
+
     pub(crate) fn listen(self: &Arc<Self>) -> NextWrite {
         let mut listeners = self.listeners.lock();
         listeners.count += 1;

@@ -10,7 +10,6 @@
 //! - However a commit ends, its leader hands the lead on or gives it up. A panic poisons the store and fails the group.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::queue::{Durability, Entered, Request, Ticket, Turn, is_in_callback};
 use super::transaction;
@@ -243,7 +242,6 @@ impl StoreWriter {
             self.clock.set(time_ms, !writing.wal.is_dirty());
             held
         });
-        self.visible.store(writing.last_seqno.0, Ordering::Release);
         self.bell.set_visible(writing.last_seqno);
         self.counters.writes.add(next.0 - first.0);
         Ok(())

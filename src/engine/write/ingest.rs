@@ -304,7 +304,6 @@ impl<'a> IngestWriter<'a> {
             frozen_at: None,
         });
         writing.last_seqno = self.seqno;
-        store.visible.store(self.seqno.0, Ordering::Release);
         store.bell.set_visible(self.seqno);
         Ok(())
     }

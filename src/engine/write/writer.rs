@@ -137,8 +137,7 @@ pub(super) fn retry_us(failures: u32) -> u64 {
 impl StoreWriter {
     pub(crate) fn new(reader: StoreReader, manifest: Manifest, writing: Writing) -> StoreWriter {
         let (edits, options) = (manifest.state().edits, &reader.options);
-        let bell = Arc::new(Bell::default());
-        bell.set_visible(writing.last_seqno);
+        let bell = Arc::new(Bell::new(&reader.visible));
         StoreWriter {
             queue: CommitQueue::default(),
             writing: Mutex::new(writing),

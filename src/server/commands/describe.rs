@@ -86,7 +86,7 @@ fn categories(command: &Command) -> Vec<&'static str> {
 fn row(reply: &mut Reply<'_>, command: &'static Command) {
     let flags: Vec<_> =
         FLAGS.iter().filter(|(flag, _)| command.is(*flag)).map(|(_, name)| *name).collect();
-    reply.array(10).bulk(command.name).integer(command.arity()).words(&flags);
+    reply.array(10).bulk(command.name).integer(command.arity).words(&flags);
     let (first, last, step) = command.keys;
     reply.integer(first.into()).integer(last.into()).integer(step.into());
     reply.words(&categories(command)).array(0);

@@ -89,6 +89,8 @@ pub(crate) struct Command {
     pub(crate) name: &'static str,
     /// What follows the name, in the notation of the Redis manual.
     pub(crate) syntax: &'static str,
+    /// The number of arguments, including the name; if negative, the minimum.
+    pub(crate) arity: i64,
     pub(crate) group: &'static str,
     pub(crate) flags: u32,
     /// The first argument that is a key, the last, and the step between them; negative ones count from the end.
@@ -128,7 +130,8 @@ impl Family {
         summary: &'static str,
     ) -> Command {
         let (group, flags, keys) = (self.group, self.flags | flags, self.keys);
-        Command { name, syntax, group, flags, keys, summary, run, subcommands: &[] }
+        let arity = syntax::arity(name, syntax);
+        Command { name, syntax, arity, group, flags, keys, summary, run, subcommands: &[] }
     }
 }
 
@@ -142,7 +145,17 @@ impl Command {
     ) -> Command {
         let run = |_: &mut Call<'_, '_>| refuse(SYNTAX_ERROR);
         let syntax = "subcommand [argument ...]";
-        Command { name, syntax, group, flags: 0, keys: NO_KEY, summary, run, subcommands }
+        Command {
+            name,
+            syntax,
+            arity: -2,
+            group,
+            flags: 0,
+            keys: NO_KEY,
+            summary,
+            run,
+            subcommands,
+        }
     }
 
     /// Whether it has one of these flags.
@@ -155,17 +168,6 @@ impl Command {
     #[inline]
     pub(crate) fn needs_leader(&self) -> bool {
         self.is(READ | WRITE | ORDERED | AT_ONCE | LEADER) && !self.is(HERE)
-    }
-
-    /// The number of arguments, including the name; if negative, the minimum.
-    pub(crate) fn arity(&self) -> i64 {
-        // Parsing a syntax takes longer than most commands.
-        static ARITIES: LazyLock<HashMap<&str, i64>> = LazyLock::new(|| {
-            let all = COMMANDS.values().flat_map(|it| it.subcommands.iter().chain([*it]));
-            all.map(|it| (it.name, syntax::arity(it.syntax, it.name.split('|').count() as i64)))
-                .collect()
-        });
-        ARITIES[self.name]
     }
 
     /// The positions of keys among `count` arguments.
@@ -197,25 +199,6 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
         groups.into_iter().flatten().map(|command| (command.name, command)).collect()
     });
 
-/// A command and its arity.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CalledCommand {
-    pub(crate) command: &'static Command,
-    arity: i64,
-}
-
-impl CalledCommand {
-    fn new(command: &'static Command) -> CalledCommand {
-        CalledCommand { command, arity: command.arity() }
-    }
-
-    /// Whether a request that begins with this word is for the same command; groups are looked up each time.
-    fn is_again(self, said: &[u8]) -> bool {
-        self.command.subcommands.is_empty()
-            && said.eq_ignore_ascii_case(self.command.name.as_bytes())
-    }
-}
-
 /// The longest command name.
 const COMMAND_NAME_SIZE_MAX: usize = 24;
 
@@ -225,15 +208,16 @@ const COMMAND_NAME_SIZE_MAX: usize = 24;
 /// The error for the client.
 pub(crate) fn find(
     args: Arguments<'_>,
-    last: &mut Option<CalledCommand>,
+    last: &mut Option<&'static Command>,
 ) -> Result<&'static Command, String> {
     let said = args.get(0).unwrap_or_default();
-    let called = match last.filter(|last| last.is_again(said)) {
+    let is_again =
+        |it: &&Command| it.subcommands.is_empty() && said.eq_ignore_ascii_case(it.name.as_bytes());
+    let command = match last.filter(is_again) {
         Some(again) => again,
-        None => *last.insert(CalledCommand::new(look_up(said, args)?)),
+        None => *last.insert(look_up(said, args)?),
     };
-    let (arity, count) = (called.arity, args.count() as i64);
-    let command = called.command;
+    let (arity, count) = (command.arity, args.count() as i64);
     if arity > 0 && count != arity || count < -arity {
         return Err(format!("wrong number of arguments for '{}' command", command.name));
     }

@@ -85,29 +85,25 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
     vec![part("choice", SyntaxKind::OneOf(choice.collect()), false)]
 }
 
-/// The number of arguments, with `words` for the command's name; negative if there may be more.
-pub(crate) fn arity(syntax: &str, words: i64) -> i64 {
-    fn least(parts: &[SyntaxPart]) -> (i64, bool) {
-        let mut sum = (0, false);
-        for part in parts {
-            let (size, is_open) = match &part.kind {
-                SyntaxKind::Word | SyntaxKind::Argument => (1, false),
-                SyntaxKind::Block(parts) => least(parts),
-                SyntaxKind::OneOf(parts) => {
-                    let sizes = parts.iter().map(|part| least(std::slice::from_ref(part)));
-                    let (min, max) = sizes.fold((i64::MAX, 0), |(min, max), (size, is_open)| {
-                        (min.min(size), max.max(if is_open { i64::MAX } else { size }))
-                    });
-                    (min, min != max)
-                }
-            };
-            sum.0 += if part.is_optional { 0 } else { size };
-            sum.1 |= part.is_optional || part.is_repeated || is_open;
-        }
-        sum
+/// The number of arguments, with the one or two words of the command's name; negative if there may be more.
+pub(crate) const fn arity(name: &str, syntax: &str) -> i64 {
+    let (mut rest, mut words) = (name.as_bytes(), 1);
+    while let [byte, after @ ..] = rest {
+        (rest, words) = (after, words + (*byte == b'|') as i64);
     }
-    let (size, is_open) = least(&parts(syntax));
-    if is_open { -(size + words) } else { size + words }
+    // Choices outside of brackets are equally long.
+    let (mut rest, mut depth, mut is_open, mut before) = (syntax.as_bytes(), 0, false, b' ');
+    while let [byte, after @ ..] = rest {
+        match byte {
+            b'[' => (depth, is_open) = (depth + 1, true),
+            b']' => depth -= 1,
+            b'|' if depth == 0 => break,
+            _ if depth == 0 && before == b' ' => words += 1,
+            _ => {}
+        }
+        (rest, before) = (after, *byte);
+    }
+    if is_open { -words } else { words }
 }
 
 #[cfg(test)]
@@ -125,8 +121,9 @@ mod tests {
             ("key value [NX | XX] [GET] [EX seconds | PX milliseconds | KEEPTTL]", -3),
             ("ON | OFF", 2),
         ] {
-            assert_eq!(arity(syntax, 1), wanted, "{syntax}");
+            assert_eq!(arity("name", syntax), wanted, "{syntax}");
         }
+        assert_eq!(arity("group|name", "key"), 3);
     }
 
     #[test]

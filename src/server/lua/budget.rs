@@ -97,7 +97,7 @@ impl LuaBuffer<'_> {
         let (bytes, budget, had) = (bytes.as_ref(), self.budget, self.bytes.capacity());
         budget.spend(1 + bytes.len())?;
         if bytes.len() > had - self.bytes.len() {
-            let more = bytes.len().max(had / 4).max(64);
+            let more = bytes.len().max(had / 4).max(256);
             if self.lua.used_memory() + budget.buffered.load(Relaxed) + more > budget.memory_max {
                 return Err(budget.exhaust(Exhausted::Memory));
             }

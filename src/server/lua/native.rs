@@ -165,10 +165,7 @@ pub(super) fn reporting(
     let budget = Arc::clone(budget);
     lua.create_function(move |lua, arguments| {
         let (kind, error) = match body(&NativeCall { lua, budget: &budget, arguments }) {
-            Ok(mut results) => {
-                results.push_front(Value::Boolean(true));
-                return Ok(results);
-            }
+            Ok(results) => return Ok((Value::Boolean(true), results)),
             Err(Raised::Value(value)) => (Value::Boolean(false), value),
             Err(Raised::Exhausted(why)) => {
                 (Value::Boolean(false), lua.pack(budget.exhaust(why).to_string())?)
@@ -176,7 +173,7 @@ pub(super) fn reporting(
             Err(Raised::Text(text)) => (Value::Nil, lua.pack(text)?),
             Err(Raised::Argument(number, text)) => (lua.pack(number)?, lua.pack(text)?),
         };
-        Ok(MultiValue::from_vec(vec![kind, error]))
+        Ok((kind, MultiValue::from_vec(vec![error])))
     })
 }
 

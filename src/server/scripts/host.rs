@@ -83,10 +83,10 @@ pub(super) fn run(
     let (lua, args) = (&interpreter.lua, call.args);
     let size = args.from(3).map(|argument| argument.len() + 1).sum();
     let strings = |from, count| {
-        let some = args.from(from).take(count).map(mlua::LuaString::wrap);
-        interpreter.checked(interpreter.making(size, || lua.create_sequence_from(some)))
+        lua.create_sequence_from(args.from(from).take(count).map(mlua::LuaString::wrap))
     };
-    let (keys, others) = (strings(3, key_count)?, strings(3 + key_count, usize::MAX)?);
+    let both = || mlua::Result::Ok((strings(3, key_count)?, strings(3 + key_count, usize::MAX)?));
+    let (keys, others) = interpreter.checked(interpreter.making(size, both))?;
     let database = call.session.database;
     call.data.frozen_ms = Some(call.data.now_ms());
     let mut host = ScriptHost {
@@ -96,7 +96,7 @@ pub(super) fn run(
         interpreter,
         is_resp3: false,
         logged: 0,
-        output: Vec::new(),
+        output: Vec::with_capacity(256),
         refusal: None,
     };
     let result = lend(&mut host, || interpreter.run(script, keys, others));
