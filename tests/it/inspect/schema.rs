@@ -4,6 +4,7 @@
 //! `"t"`; those that several commands print are in `common.schema.json`. The schemas allow
 //! additional fields, but these tests do not: a field without a schema is undocumented.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -17,6 +18,15 @@ fn schema(name: &str) -> Value {
     let path = folder().join(format!("{name}.schema.json"));
     let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
     serde_json::from_str(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+}
+
+/// Every schema, with its name.
+pub(crate) fn schemas() -> impl Iterator<Item = (String, Value)> {
+    fs::read_dir(folder()).expect("the schemas").map(|entry| {
+        let file = entry.expect("an entry").file_name().into_string().expect("a name");
+        let name = file.strip_suffix(".schema.json").expect("a schema");
+        (name.to_owned(), schema(name))
+    })
 }
 
 /// The definition of a kind: the command's own, or else the common one.
@@ -67,21 +77,37 @@ fn a_wrong_object_is_noticed() {
     assert!(wrong("explain", &json!({"t": "summary", "complete": true})).is_some());
 }
 
-/// A field that is in a schema but not on the page would be only half documented.
-#[test]
-fn every_field_of_every_schema_is_on_the_page() {
-    let page = include_str!("../../../docs/json.md");
-    let mut fields = 0;
-    for entry in fs::read_dir(folder()).expect("the schemas") {
-        let file = entry.expect("an entry").file_name().into_string().expect("a name");
-        let name = file.strip_suffix(".schema.json").expect("a schema");
-        for (kind, definition) in schema(name)["$defs"].as_object().expect("kinds") {
-            assert!(page.contains(&format!("`{kind}`")), "{file}: {kind} is not in docs/json.md");
-            for field in definition["properties"].as_object().expect("fields").keys() {
-                assert!(page.contains(&format!("`{field}`")), "{file}: {kind}.{field}");
-                fields += 1;
+/// Adds the kinds, fields and enumerated values in a part of a schema.
+fn collect_names(part: &Value, names: &mut BTreeSet<String>) {
+    for (keyword, value) in part.as_object().into_iter().flatten() {
+        match (keyword.as_str(), value) {
+            ("$defs" | "properties", Value::Object(named)) => {
+                names.extend(named.keys().cloned());
+                named.values().for_each(|part| collect_names(part, names));
             }
+            ("enum", Value::Array(values)) => {
+                names.extend(values.iter().filter_map(Value::as_str).map(str::to_owned));
+            }
+            _ => collect_names(value, names),
         }
     }
-    assert!(fields > 15, "{fields}");
+}
+
+/// A name is a lower-case word in backquotes. The section on input, which has no schema, is left out.
+#[test]
+fn every_name_on_the_page_is_in_a_schema() {
+    let mut known = BTreeSet::new();
+    schemas().for_each(|(_, schema)| collect_names(&schema, &mut known));
+    let sections = include_str!("../../../docs/json.md").split("\n## ");
+    let output = sections.filter(|section| !section.starts_with("Operations: input"));
+    let prose = output.flat_map(|section| section.split("```").step_by(2));
+    let is_name = |text: &&str| {
+        text.starts_with(|c: char| c.is_ascii_lowercase())
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    let names: BTreeSet<&str> =
+        prose.flat_map(|text| text.split('`').skip(1).step_by(2)).filter(is_name).collect();
+    assert!(names.len() > 100, "{names:?}");
+    let unknown: Vec<_> = names.iter().filter(|name| !known.contains(**name)).collect();
+    assert!(unknown.is_empty(), "in docs/json.md, but in no schema: {unknown:?}");
 }

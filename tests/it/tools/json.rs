@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::{Place, operation};
-use crate::inspect::schema::assert_valid;
+use crate::inspect::schema::{assert_valid, schemas};
 
 /// Checks the output against the command's schema.
 fn valid(verb: &str, ran: &super::Ran) {
@@ -69,55 +69,43 @@ fn every_verb_prints_objects_and_a_summary() {
     run(&["completions", "bash"], "", 0, &["page", "summary"]);
 }
 
-/// A field of an object in `docs/json.md`: the command, the kind, the name.
+/// A field of an object in `docs/json`: the schema, the kind, the name.
 type Field = (String, String, String);
 
 /// Commands that need unusual stores or several servers to print everything; `inspect` and
 /// `cluster` check their output against the schemas.
 const INSPECTING: [&str; 9] =
-    ["check", "cluster", "diff", "du", "explain get", "find", "repair", "rewind", "stats --watch"];
+    ["check", "cluster", "diff", "du", "explain-get", "find", "repair", "rewind", "stats-watch"];
 
-/// The fields that the page documents for `beach`: the rows of the tables under each `### `beach VERB``.
+/// The fields in the schemas of the program `beach`.
 fn documented() -> BTreeSet<Field> {
-    let page = include_str!("../../../docs/json.md");
-    let code = |text: &str| -> Vec<String> {
-        text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
-    };
-    let mut verbs = Vec::new();
     let mut found = BTreeSet::new();
-    for line in page.lines() {
-        if line.starts_with('#') {
-            verbs = code(line)
-                .iter()
-                .filter_map(|it| it.strip_prefix("beach ").map(str::to_owned))
-                .collect();
-        }
-        let cells: Vec<&str> = line.split('|').collect();
-        if cells.len() != 6 {
+    for (verb, schema) in schemas() {
+        if !schema["title"].as_str().expect("a title").starts_with("beach ") {
             continue;
         }
-        for verb in &verbs {
-            for kind in code(cells[1]) {
-                let fields = code(cells[2]).into_iter();
-                found.extend(fields.map(|field| (verb.clone(), kind.clone(), field)));
-            }
+        for (kind, definition) in schema["$defs"].as_object().expect("kinds") {
+            let names = definition["properties"].as_object().expect("fields").keys();
+            found.extend(names.map(|name| (verb.clone(), kind.clone(), name.clone())));
         }
     }
     found
 }
 
-fn fields(verb: &str, objects: &[Value]) -> BTreeSet<Field> {
-    let of = |object: &Value| {
-        let kind = object["t"].as_str().expect("a kind").to_owned();
-        let names: Vec<String> = object.as_object().expect("an object").keys().cloned().collect();
-        names.into_iter().map(move |name| (verb.to_owned(), kind.clone(), name)).collect::<Vec<_>>()
-    };
-    let common = |field: &Field| ["t", "complete", "engine"].contains(&&*field.2);
-    objects.iter().flat_map(of).filter(|field| !common(field)).collect()
+/// The fields that were printed, all of which the command's schema must have.
+fn fields(verb: &str, ran: &super::Ran) -> BTreeSet<Field> {
+    valid(verb, ran);
+    let mut found = BTreeSet::new();
+    for object in ran.objects() {
+        let kind = object["t"].as_str().expect("a kind");
+        let names = object.as_object().expect("an object").keys();
+        found.extend(names.map(|name| (verb.to_owned(), kind.to_owned(), name.clone())));
+    }
+    found
 }
 
-/// Every command prints everything it can, including binary data; each field must have a row, and
-/// each row (except those for the dump tools' output in the tour) must occur.
+/// Every command prints everything it can, including binary data; each field must be in the command's
+/// schema, and each field of the schema must occur.
 #[test]
 fn every_field_is_documented_and_every_documented_field_is_printed() {
     let place = Place::new();
@@ -126,8 +114,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         let line: Vec<&str> = words.iter().copied().chain(["--json"]).collect();
         let ran = place.feed(&line, input);
         assert!(matches!(ran.code, 0 | 1 | 6), "{words:?}: {}", ran.err);
-        valid(words[0], &ran);
-        seen.extend(fields(words[0], &ran.objects()));
+        seen.extend(fields(words[0], &ran));
     };
     run(&["put", "\\xff", "\\xff", "--enc", "escape"], "");
     run(&["put", "a", "1", "--if-absent"], "");
@@ -139,6 +126,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply"], r#"{"op":"expect","key":"t","absent":true}"#);
     run(&["apply"], r#"{"op":"incr","key":"n"}"#);
     run(&["apply"], r#"{"op":"append","prefix":"log:","value":""}"#);
+    run(&["apply"], r#"{"op":"expect","key_b64":"/w==","absent":true}"#);
+    run(&["apply"], r#"{"op":"append","prefix_b64":"+g==","value":""}"#);
     run(&["put", "t", "1", "--in", "users"], "");
     run(&["load", "--lenient", "-"], "x\ty\nz\n");
     run(&["flush"], "");
@@ -183,20 +172,17 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         let other = Place::new();
         other.run(["put", "--enc", "hex", key, "ff"]).expect(0);
         other.run(["flush"]).expect(0);
-        seen.extend(fields("lsm", &other.run(["lsm", "--json"]).expect(0).objects()));
+        seen.extend(fields("lsm", &other.run(["lsm", "--json"]).expect(0)));
     }
     let tour = super::Ran::of(super::bare().args(["tour", "--json"])).expect(0);
-    valid("tour", &tour);
-    let tables = |field: &Field| field.0 == "tour" && field.1 == "table";
-    seen.extend(fields("tour", &tour.objects()).into_iter().filter(|field| !tables(field)));
+    seen.extend(fields("tour", &tour));
 
     let mut bench = ["bench", "fillseq", "stats", "--num", "500", "--json"].to_vec();
     let first = super::Ran::of(super::bare().args(&bench)).expect(0);
     let file = place.file("before", &first.out);
     bench.extend(["--compare", file.to_str().expect("a path in UTF-8"), "--memtable", "9k"]);
     let second = super::Ran::of(super::bare().args(&bench)).expect(0);
-    valid("bench", &second);
-    seen.extend(fields("bench", &second.objects()));
+    seen.extend(fields("bench", &second));
 
     // A server, under load until it is stopped.
     let mut served = std::process::Command::new(super::BEACH);
@@ -211,27 +197,26 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let address = said["address"].as_str().expect("an address");
     let load = ["bench", "--json", "--ops", "500", "--server", address];
     let load = super::Ran::of(super::bare().args(load)).expect(0);
-    valid("bench-server", &load);
-    seen.extend(fields("bench --server", &load.objects()));
+    seen.extend(fields("bench-server", &load));
     let pid = server.id().to_string();
     std::process::Command::new("kill").arg(&pid).status().expect("kill");
     std::io::Read::read_to_string(&mut output, &mut line).expect("the rest");
     assert!(server.wait().expect("an end").success());
     let served = super::Ran { code: 0, out: line.into_bytes(), err: String::new() };
-    valid("serve", &served);
-    seen.extend(fields("serve", &served.objects()));
+    seen.extend(fields("serve", &served));
     let checked = place.run(["serve", "--check-config", "--json"]).expect(0);
-    valid("serve", &checked);
-    seen.extend(fields("serve", &checked.objects()));
+    seen.extend(fields("serve", &checked));
 
-    let documented = documented();
-    let lost: Vec<_> = seen.difference(&documented).collect();
-    assert!(lost.is_empty(), "not in docs/json.md: {lost:?}");
-    // The operands in this fixture are text, with nothing under them.
-    let is_due = |(verb, kind, name): &&Field| {
-        let is_missing = kind == "base" || kind == "operand" && name.ends_with("_b64");
-        kind != "output" && !is_missing && !INSPECTING.contains(&verb.as_str())
+    let is_due = |(verb, kind, name): &&Field| match (verb.as_str(), kind.as_str()) {
+        // The operands in this fixture are text, with nothing under them.
+        ("get", "base") => false,
+        ("get", "operand") | ("tour", "table") => !name.ends_with("_b64"),
+        // These need a cluster's log, and the dump tools.
+        ("scan", "proposed") | ("tour", "output") => false,
+        (verb, _) => name != "engine" && !INSPECTING.contains(&verb),
     };
+    let documented = documented();
+    assert!(documented.len() > 500, "{}", documented.len());
     let unseen: Vec<_> = documented.difference(&seen).filter(is_due).collect();
     assert!(unseen.is_empty(), "never printed: {unseen:?}");
 }
