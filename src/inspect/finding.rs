@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use serde::{Serialize, Serializer};
 
@@ -291,17 +292,33 @@ codes! {
     BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is damaged or missing";
 }
 
+const FINDINGS: &str = include_str!("../../docs/findings.md");
+
 impl Code {
-    /// Its page in `docs/findings.md`: Markdown without the heading.
+    /// Its page from `docs/findings.md`: Markdown without the heading.
+    ///
+    /// Its own section is followed by the introduction to its family and, for damage, by how to repair a store.
     #[must_use]
     pub fn page(self) -> &'static str {
-        const PAGES: &str = include_str!("../../docs/findings.md");
-        let heading = format!("\n### {} ", self.id());
-        let Some(start) = PAGES.find(&heading) else { return "" };
-        let page = PAGES[start + heading.len()..].split_once('\n').map_or("", |(_, page)| page);
-        let end = ["\n### ", "\n## "].iter().filter_map(|next| page.find(next)).min();
-        page[..end.unwrap_or(page.len())].trim()
+        static PAGES: LazyLock<Vec<String>> =
+            LazyLock::new(|| Code::ALL.iter().map(|code| code.compose_page()).collect());
+        &PAGES[self as usize]
     }
+
+    fn compose_page(self) -> String {
+        let own = FINDINGS.find(&format!("\n### {self} "));
+        let family = own.and_then(|own| FINDINGS[..own].rfind("\n## "));
+        let repairing =
+            FINDINGS.find("\n## Repairing\n").filter(|_| self.severity() == Severity::Damage);
+        let sections = [own, family, repairing].into_iter().flatten().map(text_under_heading);
+        sections.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n\n")
+    }
+}
+
+/// The text between the heading after this line break of [`FINDINGS`] and the next heading.
+fn text_under_heading(line_break: usize) -> &'static str {
+    let rest = FINDINGS[line_break + 1..].split_once('\n').map_or("", |(_, rest)| rest);
+    rest.split_once("\n#").map_or(rest, |(text, _)| text).trim()
 }
 
 /// Serializes code, severity and title.
@@ -340,16 +357,36 @@ mod tests {
     /// Every code has a page with the three expected parts, and no page is left over.
     #[test]
     fn every_code_has_a_page() {
-        let pages = include_str!("../../docs/findings.md");
         for code in Code::ALL {
             let page = code.page();
             for part in ["**Seen:**", "**Means:**", "**Do:**"] {
                 assert!(page.contains(part), "{code} has no {part}");
             }
-            assert!(pages.contains(&format!("### {code} · {}\n", code.title())), "{code}");
+            let mark = if code.severity() == Severity::Notice { " (notice)" } else { "" };
+            let heading = format!("### {code} · {}{mark}\n", code.title());
+            assert!(FINDINGS.contains(&heading), "{code}");
             assert_eq!(code.id().parse(), Ok(*code));
         }
-        assert_eq!(pages.matches("\n### B").count(), Code::ALL.len());
+        assert_eq!(FINDINGS.matches("\n### B").count(), Code::ALL.len());
+    }
+
+    /// Nobody has to look up a command that the page speaks of: what is said once comes with each code.
+    #[test]
+    fn a_page_has_the_commands_that_it_advises() {
+        let commands = [
+            ("repair the store", "beach --db DIR repair"),
+            ("salvage", "beach-walDump salvage FILE"),
+            ("doctor", "beach-sstDump doctor FILE"),
+        ];
+        for code in Code::ALL {
+            let advice = code.page().lines().find(|line| line.starts_with("**Do:**"));
+            let advice = advice.expect("advice").to_lowercase();
+            for (words, command) in commands {
+                assert!(!advice.contains(words) || code.page().contains(command), "{code}");
+            }
+            assert_eq!(code.page().matches("**Do:**").count(), 1, "{code}");
+        }
+        assert!(!Code::LogTorn.page().contains("beach --db DIR repair"));
     }
 
     /// One code of each kind of advice.
