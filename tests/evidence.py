@@ -7,7 +7,7 @@ usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the
 
 `run` builds what it needs, replaces the record of each name in docs/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
-failed, and the exit status is 1. All of them take about an hour on two cores; `fuzz` and `asan` need a
+failed, and the exit status is 1. All of them take over two hours on two cores; `fuzz` and `asan` need a
 nightly compiler and cargo-fuzz, `coverage` cargo-tarpaulin, `syscalls` strace.
 
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
@@ -260,71 +260,48 @@ def count(value):
     return f"{value:,}"
 
 
-def sentence(name, found):
-    """What a run went through, in words."""
-    s = {key: count(value) if isinstance(value, int) else value for key, value in found.items()}
-    text = {
-        "power": "seed {seed}: {cycles} histories, all of up to {exhaustive_length} steps among them; {states} states "
-        "({distinct} different), {recoveries_crashed} of them of a crashed opening, {kills} of a kill; {torn_tails} "
-        "torn tails, {lost_batches} lost buffered batches, {unknown_kept} unknown outcomes, {refused} refusals, "
-        "{flushes} flushes, {compactions} compactions, {rollovers} rollovers; {states_per_minute} states a minute",
-        "faults": "seed {seed}: {cycles} histories, {runs} runs with {injected} failed calls, {told} errors returned, "
-        "{poisoned} handles poisoned, {unknown} unknown outcomes; {states} states left by kills and losses of power",
-        "damage": "seed {seed}: {cycles} histories, {damages} damaged files, {refused} refused, {on_read} noticed when "
-        "read, {as_tail} dropped as a tail",
-        "bits": "seed {seed}: {cycles} histories killed and closed, {damages} damaged files, each bit of each among them",
-        "repair": "seed {seed}: {cycles} histories, {rounds} damaged stores, {whole} repaired without a loss, {reported} "
-        "with losses reported, {rebuilt} without a manifest",
-        "variants": "seed {seed}: {cycles} histories, each under {variants} sets of options, {answers} answers compared",
-        "mixed": "seed {seed}: {cycles} histories with {steps} steps, {flushes} flushes, {compactions} compactions, {checkpoints} checkpoints",
-        "crowd": "seed {seed}: {cycles} crowds, {acknowledged} writes acknowledged, {failed} failed, {snapshots} "
-        "snapshots read twice",
-        "server": "seed {seed}: {kills} servers killed under load, {answered} requests answered",
-        "cluster": "seed {seed}: {kills} servers killed, {pauses} paused, {ends} ended, {cuts} times cut off, {replaced} lost for good and replaced, "
-        "{slow_disks} disks slow and {full_disks} full; {actions} requests, "
-        "{unknown} of them with unknown outcome; a new leader within {healed_ms} ms each time",
-        "simulation": "2,000 clusters in simulated time, each with its own losses of power and of messages",
-        "sameness": "{commands} random commands, answered as Redis 7.0 answers them, byte for byte",
-        "mutants": "{mutants} deliberate bugs, {caught} noticed, the slowest after {slowest_ms} ms",
-        "syscalls": "{kills} kills",
-        "flips": "{flips} flipped bits in {files} files, each named in its place",
-        "hostile": "{tests} tests, 20,000 mutations for each of the fuzz targets",
-        "orderings": "{tests} models, in every order that the memory model allows",
-        "fuzz": "{targets} targets, {runs} runs, {crashes} crashes",
-        "asan": "{tests} tests of the unsafe code",
-        "coverage": "{covered} of {lines} lines of the engine",
-    }
-    kills = (
-        "seed {seed}: {cycles} workers, {kills} killed ({kills_while_opening} while opening, {kills_while_closing} "
-        "while closing, {kills_in_flight} with an operation in flight), {operations} operations, {recoveries} "
-        "recoveries, {checkpoints} checkpoints, {snapshots} snapshots"
-    )
-    line = text.get(name, kills).format(**s)
-    if found.get("fired"):
-        line += f"; {count(sum(found['fired'].values()))} of the kills at {len(found['fired'])} failpoints"
-    return line
-
-
-def broken(found):
-    for name in ("violations", "survivors", "crashes", "failed"):
-        if name in found:
-            return count(found[name])
-    return "–"
+# What each run went through, from the fields of its summary.
+KILLS = "{kills} of {cycles} workers killed, {operations} operations"
+SENTENCES = {
+    "power": "{states} states of the disk ({distinct} different, {kills} after a kill) from {cycles} histories",
+    "faults": "{runs} runs with {injected} failed calls, leaving {states} states",
+    "damage": "{damages} damaged files",
+    "bits": "{damages} damaged files",
+    "repair": "{rounds} damaged stores: {whole} repaired whole, {reported} with losses reported",
+    "variants": "{answers} answers compared",
+    "mixed": "{cycles} histories with {steps} steps",
+    "crowd": "{acknowledged} writes acknowledged, {failed} made to fail",
+    "run": KILLS,
+    "failpoints": KILLS,
+    "bank": KILLS,
+    "server": "{kills} servers killed under load, {answered} requests",
+    "cluster": "{actions} requests; {kills} servers killed, {pauses} paused, {cuts} cut off, {replaced} replaced; "
+    "a new leader within {healed_ms} ms each time",
+    "simulation": "2,000 simulated clusters",
+    "sameness": "{commands} commands answered as by Redis 7.0",
+    "mutants": "{caught} of {mutants} deliberate bugs caught",
+    "syscalls": "{kills} kills",
+    "flips": "{flips} flipped bits, each located",
+    "hostile": "20,000 mutations for each fuzz target",
+    "orderings": "{tests} models",
+    "fuzz": "{runs} inputs for {targets} targets; [longer runs](../fuzz/README.md#what-was-run)",
+    "asan": "{tests} tests of the unsafe code",
+    "coverage": "{covered} of the engine's {lines} lines covered, without the campaigns",
+}
 
 
 def runs_table(records):
-    lines = ["| what | when | seconds | what it went through | broken promises |", "|---|---|---|---|---|"]
+    lines = ["| command | when | what it went through |", "|---|---|---|"]
     for name in RUNS:
         record = records.get(name)
-        if record is None or not record["summary"]:
+        if record is None:
             continue
-        verdict = broken(record["summary"])
-        if record["status"] != 0:
-            verdict = f"**failed, status {record['status']}**"
-        lines.append(
-            f"| `{record['command']}` | {record['date']}, at {record['commit']} | {record['seconds']} | "
-            f"{sentence(name, record['summary'])} | {verdict} |"
-        )
+        if record["status"] != 0 or not record["summary"]:
+            said = f"**failed**, status {record['status']}"
+        else:
+            counts = {key: count(value) for key, value in record["summary"].items() if isinstance(value, int)}
+            said = SENTENCES[name].format(**counts)
+        lines.append(f"| `{record['command']}` | {record['date']}, at {record['commit']} | {said} |")
     return lines
 
 
@@ -337,51 +314,28 @@ def answers(records, name, file, kinds):
 
 
 def losses_table(records):
-    lines = ["| what is done | how often | the answer | silent losses |", "|---|---|---|---|"]
+    lines = ["| fault | times | the answer | silent losses |", "|---|---|---|---|"]
+
+    def row(fault, times, answer, losses):
+        lines.append(f"| {fault} | {count(times)} | {answer} | {losses} |")
+
     flips = answers(records, "bits", "log", ("flip",))
-    lines.append(
-        f"| each bit of each log, killed or closed, flipped | {count(flips['damages'])} | {count(flips['refused'])} "
-        f"refused; {count(flips['as_tail'])} in bytes that nothing depends on, dropped and reported; "
-        f"{count(flips['harmless'])} without effect | **{flips['earlier']}** |"
-    )
-    power = records["power"]["summary"]
-    lines.append(
-        f"| what a power loss may legally leave, unsynced tails in all forms | {count(power['states'])} | all open, with "
-        f"all that was durable and no hole | **{power['violations']}** |"
-    )
-    gone = answers(records, "damage", "log", ("missing", "emptied", "halved", "cut"))
-    lines.append(
-        f"| a log missing, emptied, halved, cut | {count(gone['damages'])} | {count(gone['refused'])} refused | "
-        f"**{gone['damages'] - gone['refused']}** |"
-    )
-    older = answers(records, "damage", "log", ("older",))
-    lines.append(
-        f"| a log replaced by an older copy | {count(older['damages'])} | {count(older['refused'])} refused, all "
-        f"{count(older['must_refuse'])} of which the manifest promises more among them; {count(older['earlier'])} opened "
-        "as the store of an earlier moment | **0** of those promised |"
-    )
+    answer = f"{count(flips['refused'])} refused; {count(flips['as_tail'])} in bytes that nothing depends on, reported"
+    row("a bit of a log flipped", flips["damages"], answer, flips["earlier"])
     tables = answers(records, "bits", "table", ("flip",))
-    lines.append(
-        f"| each bit of each table flipped | {count(tables['damages'])} | {count(tables['on_read'])} noticed when read, "
-        f"{count(tables['harmless'])} where only tools look | **{tables['earlier']}** wrong values |"
-    )
-    rows = [row for row in records["faults"]["rows"] if row["op"] in ("sync", "syncdir")]
-    runs, silent = (sum(row[field] for row in rows) for field in ("runs", "silent"))
-    lines.append(
-        f"| a sync that fails, of a file or a directory | {count(runs)} | {count(runs - silent)} reported, {count(silent)} in "
-        "which nothing was lost (a new manifest could not be started, so the old one stayed in use) | "
-        f"**{records['faults']['summary']['violations']}** |"
-    )
-    return lines
-
-
-def coverage_table(records):
-    if not records.get("coverage", {}).get("rows"):
-        return []
-    lines = ["| module | lines | covered | |", "|---|---|---|---|"]
-    for row in [*records["coverage"]["rows"], {"module": "all", **records["coverage"]["summary"]}]:
-        share = 100 * row["covered"] / max(row["lines"], 1)
-        lines.append(f"| `{row['module']}` | {count(row['lines'])} | {count(row['covered'])} | {share:.1f} % |")
+    answer = f"{count(tables['on_read'])} noticed when read; {count(tables['harmless'])} where only tools look"
+    row("a bit of a table flipped", tables["damages"], answer, tables["earlier"])
+    gone = answers(records, "damage", "log", ("missing", "emptied", "halved", "cut"))
+    answer = f"{count(gone['refused'])} refused"
+    row("a log missing or cut", gone["damages"], answer, gone["damages"] - gone["refused"])
+    older = answers(records, "damage", "log", ("older",))
+    answer = f"{count(older['refused'])} refused; {count(older['earlier'])} opened as an earlier store"
+    losses = f"{records['damage']['summary']['violations']} of the {count(older['must_refuse'])} that the manifest can detect"
+    row("a log replaced by an older copy", older["damages"], answer, losses)
+    syncs = [place for place in records["faults"]["rows"] if place["op"] in ("sync", "syncdir")]
+    runs, silent = (sum(place[field] for place in syncs) for field in ("runs", "silent"))
+    answer = f"{count(runs - silent)} reported; {count(silent)} only kept the old manifest in use"
+    row("a sync fails", runs, answer, records["faults"]["summary"]["violations"])
     return lines
 
 
@@ -389,7 +343,7 @@ def page():
     records = read_records()
     with open(PAGE) as file:
         text = file.read()
-    for name, table in (("runs", runs_table), ("losses", losses_table), ("coverage", coverage_table)):
+    for name, table in (("runs", runs_table), ("losses", losses_table)):
         pattern = rf"(<!-- {name}: [^\n]*-->\n)(.*?)(<!-- end of {name} -->)"
         body = "\n".join(table(records))
         text = re.sub(pattern, lambda found: found[1] + body + "\n" + found[3], text, flags=re.S)

@@ -1,11 +1,11 @@
-//! The list of deliberate bugs matches the engine and the documentation.
+//! The list of deliberate bugs matches the engine.
 #![allow(clippy::disallowed_methods, reason = "these tests read the sources, not a store")]
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use beachdb::crash::mutants::{CAMPAIGNS, MUTANTS, Mutant, RULES, infect};
+use beachdb::crash::mutants::{MUTANTS, Mutant, infect};
 
 use crate::inspect::schema::assert_valid;
 
@@ -25,30 +25,6 @@ fn every_mutant_finds_its_code() {
         for Mutant { name, .. } in here {
             assert!(infected.contains(&format!("crate::mutant(\"{name}\")")), "{name} in {file}");
         }
-    }
-}
-
-/// The table in `docs/testing.md` has a row for each, and names an existing campaign.
-#[test]
-fn every_mutant_is_on_the_page_with_who_notices_it() {
-    let page = fs::read_to_string(root().join("docs/testing.md")).expect("the page");
-    let (_, rest) = page.split_once("<!-- mutants: ").expect("the table");
-    let (table, _) = rest.split_once("<!-- end of mutants -->").expect("its end");
-    let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
-    assert_eq!(rows.len(), MUTANTS.len());
-    for (row, mutant) in rows.iter().zip(&*MUTANTS) {
-        let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        assert_eq!(cells[0], mutant.rule.to_string(), "{row}");
-        assert_eq!(cells[1], format!("`{}`", mutant.name), "{row}");
-        assert!(cells[2].starts_with(mutant.what), "{row}");
-        let by: String = CAMPAIGNS.iter().fold(format!("{}, ", cells[3]), |left, campaign| {
-            // Longer names first, since a shorter one may be their prefix.
-            left.replace(&format!("{}, ", campaign.name), "")
-        });
-        assert!(by.is_empty() || by.ends_with("long, "), "{row}");
-    }
-    for (number, rule) in (1..).zip(RULES) {
-        assert!(page.contains(&format!("{number}. {rule}")), "rule {number} is not on the page");
     }
 }
 

@@ -129,8 +129,8 @@ fn every_promise_has_its_row_and_every_row_its_tests() {
 }
 
 #[test]
-fn every_bug_on_the_page_of_evidence_has_its_test() {
-    assert_none(&papers::bugs_without_a_test(&Tree::repository()));
+fn the_manual_is_short() {
+    assert_none(&papers::too_many_words(&Tree::repository()));
 }
 
 #[test]

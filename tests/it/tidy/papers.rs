@@ -1,5 +1,5 @@
-//! Checks the documentation: links lead somewhere, every page is reachable, every promise has a row
-//! in the table of tests, and no text mentions the machine where it was written.
+//! Checks the documentation: it is short, links lead somewhere, every page is reachable, every promise
+//! has its tests, and no text mentions the machine where it was written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +13,8 @@ const PRIVATE: &[&str] = &[
     concat!("far", "m-"),
 ];
 
-/// What was run, and what it found.
-const EVIDENCE: &str = "docs/evidence.md";
+/// The most words that the front page and the pages in `docs` may have together.
+const WORDS_MAX: usize = 40_000;
 
 /// Where readers start.
 const ENTRANCES: &[&str] = &["README.md", "docs/architecture.md"];
@@ -96,23 +96,12 @@ pub(super) fn unproven_promises(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Bugs on the evidence page whose test is missing.
-pub(super) fn bugs_without_a_test(tree: &Tree) -> Vec<String> {
-    let page = tree.files.get(EVIDENCE).map(String::as_str).unwrap_or_default();
-    let bugs = page.split("## Bugs that were found").nth(1).unwrap_or_default();
-    let bugs = bugs.split("\n## ").next().unwrap_or_default();
-    let tests = test_names(tree);
-    let mut found = Vec::new();
-    for row in bugs.lines().filter(|line| line.starts_with('|')).skip(2) {
-        let cell = row.trim_matches('|').rsplit('|').next().unwrap_or_default();
-        let mut named = cell.split('`').skip(1).step_by(2).peekable();
-        if named.peek().is_none() {
-            found.push(format!("{EVIDENCE}: a bug without a test: {row}"));
-        }
-        let lost = named.filter(|name| !tests.contains(name));
-        found.extend(lost.map(|name| format!("{EVIDENCE}: there is no test {name}")));
-    }
-    found
+/// A manual of more than [`WORDS_MAX`] words, counted as `wc -w` does.
+pub(super) fn too_many_words(tree: &Tree) -> Vec<String> {
+    let manual = pages(tree).filter(|(page, _)| *page == "README.md" || page.starts_with("docs/"));
+    let count: usize = manual.map(|(_, text)| text.split_whitespace().count()).sum();
+    let finding = || format!("README.md and docs have {count} words, limit is {WORDS_MAX}");
+    (count > WORDS_MAX).then(finding).into_iter().collect()
 }
 
 /// Commands that `.ci/run` takes from the front page, but that are not on it.
@@ -244,20 +233,16 @@ fn bold_number(line: &str, letter: char) -> Option<u32> {
     rest.split_once("**")?.0.parse().ok()
 }
 
-/// The rows `| S1 | … | tests |`: the names in code spans in the last column.
+/// The rows `S1 a_test another_test` in the code blocks of a page.
 fn proofs(text: &str, found: &mut Vec<String>) -> BTreeMap<String, Vec<String>> {
     let mut rows = BTreeMap::new();
-    for line in text.lines().filter(|line| line.starts_with('|')) {
-        let cells: Vec<&str> = line.trim().trim_matches('|').split('|').map(str::trim).collect();
-        let id = cells[0].trim_start_matches('[').split(']').next().unwrap_or_default();
-        let numbered = |(_, letter): &&(&str, char)| {
+    for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
+        let mut words = line.split_whitespace();
+        let Some(id) = words.next() else { continue };
+        let is_promise = PROMISES.iter().any(|(_, letter)| {
             id.strip_prefix(*letter).is_some_and(|number| number.parse::<u32>().is_ok())
-        };
-        if PROMISES.iter().find(numbered).is_none() {
-            continue;
-        }
-        let spans = cells[cells.len() - 1].split('`').skip(1).step_by(2);
-        if rows.insert(id.to_owned(), spans.map(str::to_owned).collect()).is_some() {
+        });
+        if is_promise && rows.insert(id.to_owned(), words.map(str::to_owned).collect()).is_some() {
             found.push(format!("{PROOFS}: {id} has two rows"));
         }
     }
@@ -276,15 +261,20 @@ fn test_names(tree: &Tree) -> BTreeSet<&str> {
 mod tests {
     use super::*;
 
-    /// A bug whose test was renamed, and one that never had a test.
+    /// A manual at the limit, beside files that do not count, and with one word more.
     #[test]
-    fn a_bug_without_its_test_is_found() {
-        let page = "## Bugs that were found\n\n| bug | by | test |\n|---|---|---|\n| a | b | `kept` |\n\
-                    | a | b | `gone`, `kept` |\n| a | b | c |\n\n## What\n| a | b | `other` |\n";
-        let tree = Tree::of(&[(EVIDENCE, page), ("src/lib.rs", "fn kept() {}")]);
-        let found = bugs_without_a_test(&tree);
-        assert_eq!(found.len(), 2, "{found:?}");
-        assert!(found[0].contains("gone") && found[1].contains("without a test"), "{found:?}");
+    fn a_word_too_many_is_found() {
+        let long = "word\n".repeat(WORDS_MAX - 3);
+        let with = |front| {
+            too_many_words(&Tree::of(&[
+                ("README.md", front),
+                ("docs/formats/a.md", &long),
+                ("docs/a.json", "not counted"),
+                ("CHANGELOG.md", "not counted"),
+            ]))
+        };
+        assert_eq!(with("| a  |"), [""; 0]);
+        assert_eq!(with("| a  b |"), ["README.md and docs have 40001 words, limit is 40000"]);
     }
 
     /// The word in a page, and in a program.
@@ -334,7 +324,7 @@ mod tests {
         assert_eq!(unreachable_pages(&tree), ["docs/c.md: no link leads here"]);
     }
 
-    /// One error of each kind in a page of promises and its table.
+    /// One error of each kind in a page of promises and its rows.
     #[test]
     fn a_promise_without_its_proof_is_found() {
         let tree = Tree::of(&[
@@ -344,7 +334,7 @@ mod tests {
             ),
             (
                 "docs/testing.md",
-                "| sentence | test |\n| [S1](semantics.md#s1) | `it_holds`, `lost` |\n| S2 | |\n| S2 | |\n| S4 | |",
+                "S3 is prose\n```text\nS1  it_holds lost\nS2\nS2\n\nS4\nSEED=1 cargo test\n```",
             ),
             ("src/lib.rs", "fn it_holds() {}"),
         ]);
