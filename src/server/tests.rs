@@ -140,26 +140,54 @@ fn the_table_of_commands_is_sound() {
     }
 }
 
+/// The groups of commands, in the order of the manual, and their titles there.
+const GROUPS: [(&str, &str); 7] = [
+    ("string", "Strings"),
+    ("generic", "Keys"),
+    ("bitmap", "Bits"),
+    ("transactions", "Transactions"),
+    ("scripting", "Scripts"),
+    ("connection", "Connections"),
+    ("server", "Server"),
+];
+
+/// The commands that Redis lacks, in the order of the manual.
+const NOT_IN_REDIS: &str = "range delrange logadd expect atomic delifeq keyspace keyspaces explain \
+                            backup compact ready metrics changes events raft";
+
+/// Redis's commands by name, `GET` and `SET` first; then the others, with syntax and summary.
+fn command_list() -> String {
+    let called = |name: &str| name.replace('|', " ").to_uppercase();
+    let mut commands: Vec<_> = COMMANDS.values().collect();
+    commands.retain(|command| !NOT_IN_REDIS.split(' ').any(|name| name == command.name));
+    commands.sort_by_key(|command| (!["get", "set"].contains(&command.name), command.name));
+    let mut list = String::new();
+    for (group, title) in GROUPS {
+        let names = commands.extract_if(.., |command| command.group == group).map(|command| {
+            let parts = command.subcommands.iter().filter_map(|part| part.name.split_once('|'));
+            let parts: Vec<_> = parts.map(|(_, part)| format!("`{}`", called(part))).collect();
+            let name = format!("`{}`", called(command.name));
+            if parts.is_empty() { name } else { format!("{name} ({})", parts.join(", ")) }
+        });
+        list += &format!("- **{title}:** {}\n", names.collect::<Vec<_>>().join(", "));
+    }
+    assert!(commands.is_empty(), "their group has no title: {commands:?}");
+    list += "\nRedis does not have these:\n\n";
+    for command in NOT_IN_REDIS.split(' ').map(|name| COMMANDS[name]) {
+        let alone = command.subcommands.is_empty().then_some(command);
+        for command in alone.into_iter().chain(command.subcommands) {
+            let line = format!("{} {}", called(command.name), command.syntax);
+            list += &format!("- `{}`: {}.\n", line.trim_end(), command.summary);
+        }
+    }
+    list
+}
+
 /// The list of commands in the user documentation is generated from the table. `UPDATE_GOLDEN=1` rewrites it.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "reads a page, not a store")]
 fn the_page_lists_all_commands() {
-    let mut commands: Vec<_> = COMMANDS.values().collect();
-    commands.sort_by_key(|command| (command.group, command.name));
-    let mut rows = String::new();
-    for command in commands {
-        let parts = if command.subcommands.is_empty() {
-            std::slice::from_ref(*command)
-        } else {
-            command.subcommands
-        };
-        for command in parts {
-            let name = command.name.replace('|', " ").to_uppercase();
-            let syntax = command.syntax.replace('|', "\\|");
-            let called = format!("{name} {syntax}");
-            rows += &format!("| `{}` | {} |\n", called.trim_end(), command.summary);
-        }
-    }
+    let rows = command_list();
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/server.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (begin, end) = ("<!-- commands -->\n", "<!-- end of commands -->\n");
