@@ -18,6 +18,7 @@ const VARYING: &[&str] = &[
     "####-##-##T##:##:##Z",
     "####-##-##T##-##-##Z",
     " files, ###.# KiB",
+    " of ###.# KiB, last",
     " id ################",
     " store ################",
     "checksum is ########, expected ########",
