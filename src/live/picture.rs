@@ -56,6 +56,8 @@ pub(crate) struct Picture {
     is_behind: bool,
     /// The blocks that reads had needed, and the jobs that were done, by the last tick.
     done: (u64, u64),
+    /// Whether the last tick reported writes; then one more says that they have stopped.
+    was_writing: bool,
 }
 
 /// A table, with its entries if there are only a few.
@@ -91,6 +93,26 @@ fn numbers(numbers: &[FileNumber]) -> Vec<u64> {
 
 fn key_fields(stored: &[u8]) -> KeyFields<'_> {
     KeyFields { keyspace: keyspace_of(stored), key: ByteString(Keyspace::split(stored).1) }
+}
+
+/// The memtables, newest first, each with a few of its keys.
+fn memtables(db: &Db) -> Vec<impl Serialize + use<>> {
+    let outlines = db.memtable_outlines().into_iter();
+    outlines
+        .map(|it| {
+            let keys: Vec<_> = it.keys.into_iter().map(StoredKeyFields).collect();
+            fields!(entries: it.entries, bytes: it.bytes, keys: keys)
+        })
+        .collect()
+}
+
+/// A stored key, written as its keyspace and its bytes.
+struct StoredKeyFields(Vec<u8>);
+
+impl Serialize for StoredKeyFields {
+    fn serialize<S: serde::Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
+        key_fields(&self.0).serialize(out)
+    }
 }
 
 /// The start of a value, which may not be text.
@@ -189,6 +211,7 @@ impl Picture {
             name,
             seq: self.seqno,
             memtable: memtable,
+            memtables: memtables(db),
             immutable: stats.immutable_memtables,
             logs: logs,
             levels: levels,
@@ -256,7 +279,9 @@ impl Picture {
                 let metas = metas(db, &numbers);
                 let from = format!("flush, job {job}");
                 let table = metas.first().map(|table| self.new_table(table, &from));
-                vec![object(&fields!("flush_ended", job, table, us))]
+                // A compaction may have removed the table already; its number is still known.
+                let n = numbers.first().map(|number| number.0);
+                vec![object(&fields!("flush_ended", job, table, n, us))]
             }
             Event::CompactionEnded {
                 job,
@@ -286,7 +311,7 @@ impl Picture {
         }
     }
 
-    /// The gauges, if anything was written since the last tick or the observer is new. They follow
+    /// The gauges, if they have changed since the last tick or the observer is new. They follow
     /// the full state if the store has grown so much that positions on the axis are outdated.
     ///
     /// # Errors
@@ -301,7 +326,8 @@ impl Picture {
         let blocks = stats.reads.cache_hits + stats.reads.cache_misses;
         let done = (blocks, stats.flushes + stats.compactions + stats.moves);
         let has_changed = std::mem::replace(&mut self.done, done) != done;
-        if writes == 0 && !has_changed && !is_first {
+        let was_writing = std::mem::replace(&mut self.was_writing, writes > 0 && !is_first);
+        if writes == 0 && !was_writing && !has_changed && !is_first {
             // An observer that saw the start of a burst gets the rest of it, if that is small.
             let is_over = self.is_behind && stats.memtable_entries <= LISTED_MAX;
             return is_over.then(|| self.hello(db, feed)).into_iter().collect();
@@ -310,7 +336,10 @@ impl Picture {
             || std::mem::take(&mut self.was_large);
         self.is_behind |= untold;
         let fullest = stats.levels.iter().skip(1).map(|it| it.bytes).max().unwrap_or(0);
-        let is_stale = fullest > self.axis.total.saturating_mul(2).max(LISTED_SIZE_MAX);
+        let has_no_axis =
+            self.axis.total == 0 && stats.levels.iter().any(|it| it.entries > LISTED_MAX);
+        let is_stale =
+            has_no_axis || fullest > self.axis.total.saturating_mul(2).max(LISTED_SIZE_MAX);
         let mut lines: Vec<_> =
             is_stale.then(|| self.hello(db, feed)).transpose()?.into_iter().collect();
         let sync_ms = feed.sync_ms();
@@ -320,10 +349,14 @@ impl Picture {
             untold,
             mem: stats.memtable_bytes,
             imm: stats.immutable_memtables,
+            memtables: memtables(db),
             writes: if is_first { 0.0 } else { (writes as f64 / passed_s).round() },
             p50: sync_ms.map(|it| it.0),
             p99: sync_ms.map(|it| it.1),
             wa: stats.write_amplification(),
+            user_bytes: stats.lifetime.user_bytes,
+            flushed_bytes: stats.lifetime.flushed_bytes,
+            compacted_bytes: stats.lifetime.compacted_bytes_out,
             ra: stats.read_amplification,
             sa: stats.space_amplification,
             debt: stats.debt_bytes,
