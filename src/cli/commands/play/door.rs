@@ -39,6 +39,8 @@ pub(super) struct Practice {
     home: ScratchDir,
     running: RwLock<StoreState>,
     ledger: Mutex<Ledger>,
+    /// The port of the process that was killed last. It is not in `running`, which is locked until the next one is up.
+    killed: Mutex<Option<u16>>,
 }
 
 #[derive(Debug)]
@@ -55,7 +57,7 @@ impl Practice {
         let process = StoreProcess::start(&place(&home, 0), SHOP)?;
         let running = RwLock::new(StoreState { process, stores: 0, verdict: None });
         let ledger = Mutex::new(Ledger::of(SHOP));
-        Ok(Arc::new(Practice { home, running, ledger }))
+        Ok(Arc::new(Practice { home, running, ledger, killed: Mutex::new(None) }))
     }
 
     /// Answers a request of the page.
@@ -125,6 +127,7 @@ impl Practice {
     /// Kills the process, starts another one on the same files, and checks whether every acknowledged write is there.
     async fn kill(&self) -> io::Result<()> {
         let mut running = self.running.write().await;
+        *self.killed.lock() = Some(running.process.port);
         running.process.kill();
         let dir = place(&self.home, running.stores);
         running.process = started(dir, Beginning::Empty).await?;
@@ -143,6 +146,7 @@ impl Practice {
     /// Replaces the store with a new one.
     async fn renew(&self, beginning: Beginning) -> io::Result<()> {
         let mut running = self.running.write().await;
+        *self.killed.lock() = None;
         running.process.kill();
         let old = place(&self.home, running.stores);
         running.stores += 1;
@@ -165,8 +169,8 @@ impl Practice {
         })
     }
 
-    /// Forwards the events of the current process. If the previous one was killed, an event for the kill comes first, and
-    /// one about its writes follows the first forwarded event. Fails when the browser has disconnected.
+    /// Forwards the events of the current process, and one more as soon as it is killed. If the previous one was killed, an
+    /// event about its writes follows the first forwarded event. Fails when the browser has disconnected.
     async fn follow(
         &self,
         last: &mut Option<u16>,
@@ -180,9 +184,6 @@ impl Practice {
         // The process may have been killed again; then the next one is up soon.
         let Ok(answer) = get(port, "/v1/events").await else { return Ok(()) };
         *last = Some(port);
-        if let Some(Verdict { acked, .. }) = verdict {
-            send(out, event(&fields!("killed", acked))).await?;
-        }
         let mut after = verdict.map(|Verdict { acked, there, more }| {
             event(&fields!("opened", acked, there, more, ms: opened_us as f64 / 1000.0))
         });
@@ -190,14 +191,17 @@ impl Practice {
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };
             tail.extend_from_slice(&data);
-            let is_whole = tail.ends_with(b"\n\n");
-            send(out, data).await?;
-            if is_whole {
-                tail.clear();
+            // A kill may cut an event short, and its beginning would spoil the next one.
+            if tail.ends_with(b"\n\n") {
+                send(out, std::mem::take(&mut tail).into()).await?;
                 if let Some(verdict) = after.take() {
                     send(out, verdict).await?;
                 }
             }
+        }
+        if *self.killed.lock() == Some(port) {
+            let acked = self.ledger.lock().acked();
+            send(out, event(&fields!("killed", acked))).await?;
         }
         Ok(())
     }

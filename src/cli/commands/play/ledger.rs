@@ -51,6 +51,10 @@ impl Ledger {
         self.unsure.push(written);
     }
 
+    pub(super) fn acked(&self) -> u64 {
+        self.acked
+    }
+
     pub(super) fn keys(&self) -> Vec<String> {
         self.last.keys().chain(self.unsure.iter().map(|(key, _)| key)).cloned().collect()
     }
