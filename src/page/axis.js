@@ -3,11 +3,21 @@
 /** The deepest level. */
 export const BOTTOM = 6;
 
-const fullest = (s) => s.levels.slice(1).reduce((a, b) => (b.length > a.length ? b : a), s.levels[BOTTOM]);
+/** Ranges of keys with their places: the tables of the fullest level, or the largest one of L0, or else the parts of a memtable. */
+function ruler(s) {
+  const run = s.levels.slice(1).reduce((a, b) => (b.length > a.length ? b : a), s.levels[BOTTOM]);
+  if (run.length) return run;
+  if (s.levels[0].length) return [s.levels[0].reduce((a, b) => (b.size > a.size ? b : a))];
+  const keys = keysOf(s.waiting[0] ?? s.mem), parts = Math.max(1, keys.length - 1);
+  return keys.slice(0, parts).map((first, i) => ({first, last: keys[i + 1] ?? first, lo: i / parts, hi: (i + 1) / parts}));
+}
+
+/** The keys of a memtable that are known, in their order; the first and the last are among them. */
+export const keysOf = (m) => (m.list ? [...new Set(m.list.map((v) => v.key))].sort() : m.keys);
 
 /** A key's position between the first and the last key, estimated from the tables. */
 export function placeOf(s, key) {
-  const run = fullest(s), t = run.find((it) => it.last >= key) ?? run.at(-1);
+  const run = ruler(s), t = run.find((it) => it.last >= key) ?? run.at(-1);
   if (!t) return 0;
   const same = [...t.first].findIndex((c, i) => c !== t.last[i]), digits = (text) => Array.from(text.slice(Math.max(same, 0)).slice(0, 8), (c) => c.charCodeAt(0));
   const both = [...digits(t.first), ...digits(t.last)], least = Math.min(...both), most = Math.max(...both); // as numbers whose digits are these
@@ -18,6 +28,6 @@ export function placeOf(s, key) {
 
 /** An existing key near a position. */
 export function keyAt(s, place) {
-  const run = fullest(s).length ? fullest(s) : s.levels[0], t = run.find((it) => it.hi >= place) ?? run.at(-1);
+  const run = ruler(s), t = run.find((it) => it.hi >= place) ?? run.at(-1);
   return t && (place > (t.lo + t.hi) / 2 ? t.last : t.first);
 }

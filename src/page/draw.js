@@ -1,6 +1,6 @@
 // Updates the page to match a plan, and touches only what has changed. Sizes are read beforehand, so drawing never waits for them.
 
-import {heads, layout} from './scene.js';
+import {TAG, heads, layout} from './scene.js';
 import {fill, html, name, time} from './words.js';
 
 const $ = (id) => document.getElementById(id);
@@ -45,12 +45,16 @@ export function draw(s, view, motion) {
     element.what = i.what;
     put(element, box(i), `it ${i.kind}`, i.content);
     if (element.label !== i.label) element.ariaLabel = element.title = element.label = i.label ?? '';
+    // The picture is one stop for Tab; the arrow keys go on from there.
+    if (isNew && i.what) element.tabIndex = i.id === 'memtable' ? 0 : -1;
+    if (isNew && !i.what) element.ariaHidden = true;
     if (isNew && speed) appear(element, i, p, speed);
   }
   if (s.trace) trace(p, view);
   for (const [id, element] of shown) {
     if (seen.has(id)) continue;
     shown.delete(id);
+    if (element === document.activeElement) shown.get('label memtable').focus({preventScroll: true});
     if (speed && element.kind.startsWith('it')) vanish(element);
     else element.remove();
   }
@@ -68,6 +72,7 @@ function appear(element, i, p, speed) {
 }
 
 function vanish(element) {
+  element.inert = true;
   const to = {opacity: 0, transform: `${element.style.transform} translateY(10px) scale(.7)`};
   element.animate([{}, to], {duration: 380, easing: 'ease-in'}).onfinish = () => element.remove();
 }
@@ -86,6 +91,7 @@ export function answer(p, seq, speed) {
 function ground(p) {
   const left = p.slim ? 0 : 236;
   $('scene').style.height = p.slim ? `${p.height}px` : '';
+  $('scene').style.minHeight = p.slim ? '' : `${p.end + 24}px`;
   $('memory').style.cssText = `left:${left}px;right:0;height:${p.water}px`;
   $('disk').style.cssText = `top:${p.water}px;right:0;bottom:0`;
   $('floor').style.cssText = `top:${p.rows[6] - 7}px;left:${left}px`;
@@ -99,17 +105,19 @@ function words(p, view) {
     put(element, `transform:translate(${l.x ?? (p.slim ? 8 : 250)}px,${l.y}px)`, `label ${l.isMemory ? 'memlabel' : ''}`, html`${l.heading && html`<b>${l.heading}</b>`}${l.note}`);
   }
   const isTall = p.hasCells && p.head > 30, {trace} = p.s;
-  for (const h of heads(p, view.zoom)) {
+  const keys = heads(p, view.zoom);
+  for (const h of keys) {
     const css = `transform:translate(${h.x}px,2px);width:${h.w}px${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
     const element = one(h.id, 'button');
     put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
     element.what = {ask: h.key};
-    element.title = `get ${h.words}`;
+    element.tabIndex = -1;
+    element.ariaLabel = element.title = view.canAsk ? `get ${h.words}` : h.words;
   }
   if (p.slim) return;
   const side = (id, x, y, content) => put(one(id), `transform:translate(${x}px,${y}px)`, 'side', content);
   if (!p.s.down) {
-    if (view.canAsk) side('ask', 250, 5, html`click to get`);
+    if (view.canAsk && keys.length) side('ask', 250, 5, html`click to get`);
     side('above', p.left, p.water - 19, html`<b>Memory</b> is gone when the process dies`);
     side('below', p.left, p.water + 4, html`<b>Disk</b> stays`);
   }
@@ -128,16 +136,18 @@ const BARS = (p, {zoom: [a, b]}) => html`<div id="legend"><span class="wide">Acr
 const OUTCOMES = {range: 'key range: skipped', new: 'newer than this read: skipped', filter: 'filter: not here', absent: 'not there', maybe: 'filter said maybe: not there', failed: 'could not be read'};
 
 function trace(p, view) {
-  const {trace: t, trace: {steps}} = p.s, x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width * .62, room = (isLeft ? view.width - x : x - p.left) - 20, gap = p.slim || !p.hasCells ? 12 : p.cell / 2 + 6;
+  const {trace: t, trace: {steps}} = p.s, x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width / 2, room = (isLeft ? view.width - x : x - p.left) - 10, gap = 6;
   let end = p.head;
   steps.forEach((step, i) => {
     const item = step.n && p.items.find((it) => it.id === `t${step.n}`), goal = step.outcome === 'found' && p.items.find((it) => it.id === `v${step.seq}`);
-    const shelf = {memtable: 0, immutable: 1}[step.place], y = item ? item.y + item.h / 2 : shelf !== undefined ? p.shelves[shelf] + p.u * .5 : (p.rows[step.level] ?? p.end) + p.u * .6;
+    const shelf = p.shelves[{memtable: 0, immutable: 1}[step.place]], row = item?.y ?? shelf ?? p.rows[step.level] ?? p.end;
+    // Among cells, it has a line of its own above them.
+    const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;
     end = goal ? goal.y : y;
     const found = step.outcome === 'found', words = found ? t.found ? `found ${t.found}` : t.expired ? 'found: expired' : 'tombstone: deleted' : OUTCOMES[step.outcome];
-    const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = spent + (step.opened && spent ? step.from ? ' with opening the table' : ' to open the table' : ''), isAbsent = i === steps.length - 1 && !found;
-    const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 10}px;max-width:${room}px`;
-    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
+    const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? step.from ? ' with opening the table' : ' to open the table' : ''), isAbsent = i === steps.length - 1 && !found;
+    const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
+    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.n ? `table ${step.n}` : step.place === 'level' ? `L${step.level}` : step.place}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
   });
   put(one(`read ${t.id}`), `left:${x - 1}px;top:${p.head - 4}px;height:${Math.max(0, end - p.head + 4)}px;--n:${steps.length}`, 'read', html``);
   one(`read ${t.id}`).title = `get ${name(t.key)}`;

@@ -1,6 +1,6 @@
 // The store's own metrics.
 
-import {counted} from './state.js';
+import {isListed} from './state.js';
 import {bytes, count, fill, html, raw} from './words.js';
 
 const digits = (n) => (n < 10 ? n.toFixed(1) : n < 10000 ? Math.round(n).toLocaleString('en') : `${Math.round(n / 1000)} k`);
@@ -10,17 +10,29 @@ const ms = (n) => (n < 10 ? n.toFixed(2) : n.toFixed(0));
 export const GAUGES = {
   writes: ['writes/s', 'How many writes are acknowledged per second.', (t) => t.writes, (t) => digits(t.writes)],
   sync: ['sync p50 / p99', 'How long it takes to sync the log to disk, so that it survives a power cut. Every durable write waits for a sync.', (t) => t.p99, (t) => `${ms(t.p50)} / ${ms(t.p99)} ms`],
-  write: ['write amp.', 'How many times each byte you wrote has been written to tables: once by its flush, and again by each merge.', (t) => t.wa, (t) => t.wa.toFixed(1)],
+  write: ['write amp.', 'How many bytes have been written to tables for each byte of keys and values, since the store was created: first by a flush, then again by each merge. Compression makes it smaller, even less than 1.', (t) => t.wa, (t) => t.wa.toFixed(2)],
   read: ['read amp.', 'How many sorted runs a get may have to check. Filters rule out most of them without reading them.', (t) => t.ra, (t) => t.ra],
-  space: ['space amp.', 'How much is stored for each byte that a read can still return. The rest is older versions and tombstones.', (t) => t.sa, (t) => t.sa.toFixed(2)],
+  space: ['space amp.', 'About how much is stored in tables for each byte that a read can still return. The rest is older versions and tombstones.', (t) => t.sa, (t) => t.sa.toFixed(2)],
   debt: ['debt', 'How much data compactions still have to read to catch up. If it keeps growing, writers are slowed down.', (t) => t.debt, (t) => bytes(t.debt)],
   cache: ['cache hits', 'How many of the blocks that reads needed were already in memory. The others came from disk; with more memory, there are fewer of them.', (t) => t.hits, (t) => `${t.hits.toFixed(t.hits < 100 ? 1 : 0)} %`],
 };
 
 const isKnown = (value) => value !== null && value !== undefined;
 
-/** The current figures: those of the last tick, and what the picture itself shows. */
-const latest = (s) => s.ticks.length && {...s.ticks.at(-1), ...counted(s)};
+/** The figures of the last tick. A small store is ahead of its picture, so those of the tree wait until a job has been played. */
+function latest(s) {
+  const last = s.ticks.at(-1);
+  if (!last || !isListed(s)) return last;
+  const {writes, p50, p99, hits} = last, ra = s.levels[0].length + s.levels.slice(1).filter((level) => level.length).length;
+  return {...(s.jobs.length && s.ticks.findLast((t) => !t.isAhead)) || last, writes, p50, p99, hits, ra};
+}
+
+/** The sum behind the write amplification, and why it begins below or far above 1. */
+function written({user_bytes: user, flushed_bytes: flushed, compacted_bytes: merged}) {
+  if (!user) return html`<p class="dim">Nothing has been flushed yet.</p>`;
+  const why = flushed < user ? `Compression has shrunk your data to ${Math.round(100 * flushed / user)} %.` : flushed > 2 * user && 'These tables are so small that their filters, indexes and footers outweigh the data.';
+  return html`<h3>The sum</h3><dl><dt>keys and values</dt><dd>${bytes(user)}</dd><dt>flushes wrote</dt><dd>${bytes(flushed)}</dd><dt>merges wrote</dt><dd>${bytes(merged)}</dd></dl><p class="dim watch">${why} The log is not counted.</p>`;
+}
 
 function reading(tick, id) {
   const [, , value, words] = GAUGES[id];
@@ -46,9 +58,8 @@ export function showGauges(element, s) {
 
 /** What a gauge means, and its recent values. */
 export function gaugePage(s, id) {
-  const [title, plain] = GAUGES[id], isTiny = s.ticks.at(-1)?.isTiny && ['write', 'space'].includes(id);
-  const seen = Math.round(s.ticks.length / 4);
+  const [title, plain] = GAUGES[id];
   return [title, plain, raw(`<svg class="chart" viewBox="0 -2 240 64" preserveAspectRatio="none" aria-hidden="true"><path d="${line(s, id, 240, 60)}"/></svg>`),
-    html`<dl><dt>now</dt><dd>${reading(latest(s), id)}</dd>${seen > 1 && html`<dt>shown</dt><dd>the last ${count(seen, 'second')} with writes</dd>`}</dl>`,
-    isTiny && html`<p class="dim">A store this small is measured in entries, because the filters and footers of its tables outweigh the data.</p>`];
+    html`<dl><dt>now</dt><dd>${reading(latest(s), id)}</dd>${s.ticks.length > 3 && html`<dt>shown</dt><dd>the last ${count(s.ticks.length, 'reading')}; up to four a second while the store is busy</dd>`}</dl>`,
+    id === 'write' && s.ticks.length > 0 && written(latest(s))];
 }

@@ -1,34 +1,39 @@
 // User input, and the clock that drives the animation.
 
 import {answer, draw} from './draw.js';
-import {Film} from './film.js';
+import {Film, recording} from './film.js';
 import {showGauges} from './gauges.js';
-import {explain} from './panels.js';
+import {neighbour} from './keyboard.js';
+import {explain, partsShown, summary} from './panels.js';
+import {Parts} from './parts.js';
 import {Player} from './player.js';
 import {LESSONS, Script, run} from './practice.js';
-import {isListed} from './state.js';
+import {contents, isListed} from './state.js';
 import * as store from './store.js';
 import {showTimeline} from './timeline.js';
 import {fill, html, time, typed} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 
-/** `watch` for a store in use, `write` if the page may change it, `practice` for a practice store, `film` for a manifest's history. */
+/** `watch` for a store in use, `write` if the page may change it, `practice` for a practice store, `film` without a store. */
 const {mode: MODE, entries: ENTRIES = 0} = document.documentElement.dataset;
 const isPractice = MODE === 'practice', isFilm = MODE === 'film', canWrite = isPractice || MODE === 'write';
 
-const view = {zoom: [0, 1], entries: +ENTRIES, canAsk: !isFilm};
-const player = isFilm ? new Film(JSON.parse($('film').textContent)) : new Player();
-const read = isFilm ? null : store.reader(() => refresh());
+const player = isFilm ? new Film(JSON.parse($('film').textContent)) : new Player(), {recorded} = player;
+const view = {zoom: [0, 1], entries: recorded?.entries ?? +ENTRIES, canAsk: !isFilm, hasMemory: !isFilm || !!recorded};
+const parts = new Parts(store.regions, recorded?.parts);
+if (recorded) document.documentElement.dataset.mode = 'recording';
 
-/** What is explained beside the picture: something in it, or a lesson. */
-let chosen = null, plan = null;
+/** What is explained beside the picture: something in it, or a lesson. `opener` has had the focus before. */
+let chosen = null, opener = null, plan = null;
 
 // ── Showing ──────────────────────────────────────────────────────────────────────────────────────
 
 function measure() {
   view.width = $('tree').clientWidth;
-  view.height = $('tree').clientHeight;
+  view.slim = matchMedia('(max-width: 760px)').matches;
+  view.isTight = !!chosen;
+  view.height = $('tree').clientHeight - (view.slim ? $('client').offsetHeight : 0);
   view.time = $('time').clientWidth;
 }
 
@@ -36,34 +41,51 @@ function show(motion = 0) {
   const s = player.current;
   plan = draw(s, view, motion);
   if ($('say').textContent !== s.say) $('say').textContent = s.say;
-  $('store').textContent = isPractice ? 'a practice store' : s.name;
-  if (!isFilm) showGauges($('gauges'), s);
-  const slowest = s.slowest && !isPractice && html`<li><button type="button" data-slowest>slowest in 1 min<span>${time(s.slowest.us)} ›</span></button></li>`;
+  $('store').textContent = `${recorded ? 'a recording of ' : ''}${view.entries ? 'a practice store' : s.name}`;
+  fill($('holds'), summary(s, view));
+  if (view.hasMemory) showGauges($('gauges'), s);
+  const slowest = s.slowest && !isPractice && !isFilm && html`<li><button type="button" data-slowest>slowest in 1 min<span>${time(s.slowest.us)} ›</span></button></li>`;
   fill($('calls'), html`${slowest}${s.calls.map((c) => html`<li><span>${c.text}</span><span>${c.waits ? 'syncing …' : c.answer}</span></li>`)}`);
   const {events} = player.tape;
   showTimeline($('time'), events, player.position ?? events.length - 1, view.time);
   $('time').lastElementChild.ariaValueText = s.say;
-  $('play').textContent = player.position !== null && !isFilm ? 'To now' : isMoving() ? 'Pause' : 'Play';
+  $('play').textContent = player.position !== null && !isFilm ? 'To now' : player.isFrozen ? 'Play' : 'Pause';
+  $('demo').ariaPressed = isBusy;
   refresh();
 }
 
 function refresh() {
-  if (chosen) fill($('explained'), chosen.lesson === undefined ? explain(player.current, chosen, player.position === null || isFilm ? read : null) : lessonPage(chosen.lesson));
+  if (!chosen) return;
+  const hadFocus = $('explained').contains(document.activeElement);
+  fill($('explained'), chosen.isWarning ? WARNING : chosen.lesson === undefined ? explain(player.current, chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
+  if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus();
+}
+
+/** The regions of a part of a file. Those of an earlier practice store, and those of a film, are known or lost. */
+function read(name, query) {
+  const s = player.current, known = parts.get(s, name, query);
+  if (known || isFilm || s.name !== player.state.name) return known ?? null;
+  parts.read(s, name, query).then(refresh);
+  return undefined;
 }
 
 function choose(what) {
-  const isOther = !what !== !chosen;
+  const hadFocus = $('panel').contains(document.activeElement);
+  if (what && !hadFocus) opener = document.activeElement;
   chosen = what;
   $('panel').hidden = !what;
-  if (isOther) measure();
+  document.body.classList.toggle('explaining', !!what);
+  refresh();
+  measure();
   show();
+  if (what) ($('explained').querySelector('.main') ?? $('panel')).focus();
+  else if (hadFocus) opener?.focus();
 }
 
 // ── Time ─────────────────────────────────────────────────────────────────────────────────────────
 
 /** Whether the page sends requests to the practice store by itself. */
 let isBusy = isPractice && !matchMedia('(prefers-reduced-motion: reduce)').matches;
-const isMoving = () => !player.isFrozen && (isBusy || !isPractice);
 
 function goTo(index) {
   const isNear = Math.abs(index - (player.position ?? player.tape.events.length - 1)) < 2;
@@ -74,7 +96,7 @@ function goTo(index) {
 function goOn() {
   player.goOn();
   if (!isFilm && player.state.trace) player.take({t: 'looked'});
-  if (!isFilm && source.readyState === EventSource.CLOSED) connect();
+  if (!isFilm && hasEnded()) connect();
 }
 
 /** Redraws the page after events were played, at most once a frame. */
@@ -87,7 +109,7 @@ function redraw(played) {
   }
   show(played.some((e) => e.t === 'hello') ? 0 : player.speed);
   if (played.some((e) => e.t === 'synced')) answer(plan, player.current.seq, player.speed);
-  if (!played.some((e) => e.holds)) return;
+  if (isFilm || !played.some((e) => e.holds)) return;
   player.isFrozen = true;
   show();
 }
@@ -99,18 +121,23 @@ requestAnimationFrame(function frame(now) { // hidden pages get no frames, so th
   before = now;
   requestAnimationFrame(frame);
   if (played.length) redraw(played);
-  if (!isFilm && !player.isFrozen && source.readyState === EventSource.CLOSED && now > retry) connect();
+  if (!isFilm && !player.isFrozen && hasEnded() && now > retry) connect();
 });
 
 // ── The store ────────────────────────────────────────────────────────────────────────────────────
 
 const RETRY_MS = 3000;
-let source = null;
+let hasEnded = null;
 
 /** Subscribes to the store's events. A page that was hidden for long, or refused, starts over. */
 function connect() {
   retry = performance.now() + RETRY_MS;
-  source = store.watch((event) => player.take(event), () => player.take({t: 'silent'}));
+  hasEnded = store.watch(hear, () => player.take({t: 'silent'}));
+}
+
+function hear(event) {
+  if (event.t === 'hello') greeted?.();
+  return player.take(event);
 }
 
 /** Runs a request to the store, and says so if it fails. */
@@ -120,18 +147,31 @@ async function act(what) {
     const trace = await what();
     if (trace?.steps) player.take(trace);
   } catch (error) {
-    player.take({t: 'note', say: `That did not work: ${error.message}.`});
+    player.show({t: 'note', say: `That did not work: ${error.message}.`});
   }
+}
+
+/** A get that somebody has asked for. The picture waits with it, unless nothing else is going to happen. */
+function get(key) {
+  if (!view.canAsk) return isListed(player.current) && choose({key});
+  isBusy = false;
+  return act(() => store.get(key, !isPractice));
 }
 
 function ask(what) {
   const key = $('key').value.trim();
   if (!key) return $('key').focus();
-  if (isPractice) isBusy = false;
   const bytes = typed(key), {value} = $('value');
+  if (what === 'get') return get(bytes);
+  [isBusy, hasOwnWrites] = [false, true];
+  $('client').reset();
+  if (document.activeElement === $('value')) $('key').focus();
+  player.expect((event) => event.t === 'write' && event.key === bytes);
   return act(async () => {
-    if (what === 'get') return store.get(bytes, true);
-    await (what === 'put' ? store.put(bytes, value) : store.remove(bytes));
+    await (what === 'put' ? store.put(bytes, value) : store.remove(bytes)).catch((error) => {
+      if (!$('key').value) [$('key').value, $('value').value] = [key, value];
+      throw error;
+    });
     // The picture of a large store does not show each write.
     if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${what === 'put' ? `put ${key}=${value}` : `delete ${key}`}.`});
   });
@@ -140,8 +180,13 @@ function ask(what) {
 // ── The practice store ───────────────────────────────────────────────────────────────────────────
 
 const script = new Script();
-let pause = 6000, isAsking = false, lines = [];
+let pause = 6000, isAsking = false, lines = [], hasOwnWrites = false;
+
+/** Settles when the newest store is in the picture; `greeted` is called with its first event. */
+let beginning = null, greeted = null;
 const WELCOME = {t: 'note', say: 'This is a small database at work: every write, file and byte of it is real. Watch it, try it, or begin with the lessons.'};
+const WARNING = html`<h2>Six lessons</h2><p class="plain">Each lesson begins with a fresh store, so what you have put will be gone. The timeline and <i>Keep</i> will still have it.</p>
+  <p><button class="main" data-lesson="0">Begin</button> <button data-close>Not now</button></p>`;
 let isWelcome = isPractice;
 
 /** Sends the next request as soon as the picture has room for it. */
@@ -149,18 +194,29 @@ async function practise(ms) {
   pause -= player.isFrozen ? 0 : ms * player.speed;
   const s = player.state, hasRoom = player.isIdle && !s.down && !s.waiting.length && (s.mem.list?.length ?? 0) < view.entries;
   if (pause > 0 || isAsking || !hasRoom || !(lines.length || isBusy && player.position === null)) return;
+  await send(lines.shift() ?? script.line());
+}
+
+async function send(line) {
   isAsking = true;
-  const line = lines.shift() ?? script.line();
-  await act(() => (line === 'kill' ? store.kill() : run(line)));
+  await act(() => run(line));
   pause = line.startsWith('get') ? 2300 : 700;
   isAsking = false;
 }
 
-async function begin(which) {
-  [lines, isBusy] = [[], false];
-  player.forget();
+function begin(which) {
+  [lines, isBusy, hasOwnWrites] = [[], false, false];
   script.again();
-  await act(() => store.begin(which));
+  player.finish();
+  player.show({t: 'note', say: 'A new store is being created …'});
+  const before = beginning;
+  beginning = act(async () => {
+    await before;
+    const isThere = new Promise((resolve) => { greeted = resolve; });
+    player.expect((event) => event.t === 'hello');
+    await store.begin(which);
+    await isThere;
+  });
 }
 
 function lessonPage(i) {
@@ -169,9 +225,37 @@ function lessonPage(i) {
     <p><button class="main" data-do>${l.button}</button> <button data-lesson="${next}">${next ? 'Next lesson' : 'From the start'}</button></p><p class="dim watch">${l.watch}</p>`;
 }
 
-async function lesson(i) {
+function lesson(i) {
   choose({lesson: i});
-  await begin(LESSONS[i].store ?? 'shop');
+  begin(LESSONS[i].store ?? 'shop');
+}
+
+/** Does what a lesson's button says: the first line at once, the others when it has been seen. */
+async function perform([first, ...others]) {
+  const begun = beginning;
+  await begun;
+  if (begun !== beginning) return;
+  player.expect((event) => event.t === 'write');
+  lines = others;
+  await send(first);
+}
+
+// ── Keeping ──────────────────────────────────────────────────────────────────────────────────────
+
+/** Asked for in advance, so that a recording can be kept when the server is gone. */
+let emptyFilm = isFilm ? null : store.emptyFilm().catch(() => null);
+
+/** Saves the tape as a film. A store that is drawn entry by entry takes the bytes of its files along. */
+async function keep() {
+  player.finish();
+  const s = player.state;
+  if (isListed(s) && !s.isSilent) await Promise.all(partsShown(s).map((part) => parts.read(s, ...part)));
+  emptyFilm = await emptyFilm ?? await store.emptyFilm();
+  const page = new Blob([recording(emptyFilm, player.tape, {entries: view.entries, parts: parts.all})], {type: 'text/html'});
+  const link = Object.assign(document.createElement('a'), {href: URL.createObjectURL(page), download: `beachdb-${isPractice ? 'practice' : s.name}.html`});
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+  player.show({t: 'note', say: `Your browser saves ${link.download}: it plays all this again without a server, keys and values included.`});
 }
 
 // ── Controls ─────────────────────────────────────────────────────────────────────────────────────
@@ -184,13 +268,16 @@ $('put').onclick = () => ask('put');
 $('get').onclick = () => ask('get');
 $('delete').onclick = () => ask('remove');
 $('play').onclick = () => {
-  if (player.position !== null || player.isFrozen) {
-    goOn();
-    if (isPractice) isBusy = chosen?.lesson === undefined;
-  } else if (isPractice && !isBusy) isBusy = true;
+  if (player.isFrozen) goOn();
   else player.isFrozen = true;
   show();
 };
+$('demo').onclick = () => {
+  [isBusy, pause] = [!isBusy, 0];
+  if (isBusy) goOn();
+  show();
+};
+$('keep').onclick = () => act(keep);
 $('step').onclick = () => {
   if (player.position !== null && !isFilm) return goTo(player.position + 1);
   player.isFrozen = true;
@@ -207,7 +294,8 @@ $('reset').onclick = () => {
   begin('empty');
 };
 $('kill').onclick = () => act(store.kill);
-$('learn').onclick = () => lesson(0);
+$('learn').onclick = () => (hasOwnWrites ? choose({isWarning: true}) : lesson(0));
+$('holds').onclick = ({target: {dataset}}) => dataset.ask && get(contents(player.current)[dataset.ask]);
 $('time').lastElementChild.oninput = (event) => goTo(+event.target.value);
 $('calls').onclick = (event) => {
   if (!event.target.closest('[data-slowest]')) return;
@@ -225,24 +313,23 @@ $('scene').onclick = (event) => {
   else if (job) { // what the manifest says, as it happened
     const index = player.tape.events.findIndex((e) => String(e.job) === job);
     if (index >= 0) goTo(index);
-  } else if (what?.ask !== undefined) {
-    if (view.canAsk) act(() => store.get(what.ask, true));
-  } else if (what) choose(what);
+    else choose({manifest: true});
+  } else if (what?.ask !== undefined) get(what.ask);
+  else if (what) choose(what);
 };
 $('panel').onclick = (event) => {
   const button = event.target.closest('button');
-  if (button?.id === 'close') choose(null);
+  if (button && 'close' in button.dataset) choose(null);
+  else if (button?.dataset.table) choose({table: +button.dataset.table});
   else if (button?.dataset.key !== undefined) choose({key: button.dataset.key});
   else if (button?.dataset.lesson) lesson(+button.dataset.lesson);
-  else if (button && 'do' in button.dataset) {
-    goOn();
-    lines = [...LESSONS[chosen.lesson].lines];
-  }
+  else if (button && 'do' in button.dataset) perform(LESSONS[chosen.lesson].lines);
 };
 
-function zoomBy(factor, middle = (view.zoom[0] + view.zoom[1]) / 2) {
+/** `shift` moves the view to the right, by that part of its width. */
+function zoomBy(factor, middle = (view.zoom[0] + view.zoom[1]) / 2, shift = 0) {
   if (plan.hasCells) return;
-  const [a, b] = view.zoom, wanted = (b - a) * factor, width = wanted > .95 ? 1 : Math.max(.0005, wanted), from = Math.max(0, Math.min(1 - width, middle - (middle - a) / (b - a) * width));
+  const [a, b] = view.zoom, wanted = (b - a) * factor, width = wanted > .95 ? 1 : Math.max(.0005, wanted), from = Math.max(0, Math.min(1 - width, middle - ((middle - a) / (b - a) - shift) * width));
   view.zoom = [from, from + width];
   show();
 }
@@ -253,32 +340,18 @@ $('scene').addEventListener('wheel', (event) => {
   zoomBy(event.deltaY > 0 ? 1.2 : 1 / 1.2, view.zoom[0] + place * (view.zoom[1] - view.zoom[0]));
 }, {passive: false});
 
-/** The nearest item in a direction. */
-function neighbour(here, [right, down]) {
-  const middle = (e) => {
-    const r = e.getBoundingClientRect();
-    return [r.x + r.width / 2, r.y + r.height / 2];
-  };
-  const [x, y] = middle(here);
-  const far = (e) => {
-    const [a, b] = middle(e), along = (a - x) * right + (b - y) * down, aside = Math.abs((a - x) * down) + Math.abs((b - y) * right);
-    return along > 2 ? along + aside * 3 : Infinity;
-  };
-  const all = [...$('scene').querySelectorAll('button.it')].map((e) => [far(e), e]), best = all.reduce((a, b) => (b[0] < a[0] ? b : a), [Infinity]);
-  return best[1];
-}
-
 addEventListener('keydown', (event) => {
+  if (event.key === 'Escape') choose(null);
   if (event.target.matches('input:not([type=range]), select') || event.metaKey || event.ctrlKey || event.altKey) return;
-  const way = {ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1]}[event.key], here = document.activeElement;
-  if (way && here.classList.contains('it')) {
-    neighbour(here, way)?.focus();
+  const here = document.activeElement;
+  if (event.key.startsWith('Arrow') && here.parentElement === $('scene')) {
+    neighbour($('scene'), here, event.key)?.focus();
     event.preventDefault();
   } else if (event.key === ' ' && here.tagName !== 'BUTTON') {
     $('play').click();
     event.preventDefault();
   } else if (event.key === '.') $('step').click();
-  else if (event.key === 'Escape') choose(null);
+  else if (event.key === '<' || event.key === '>') zoomBy(1, undefined, event.key === '<' ? -.5 : .5);
   else if (event.key === '+' || event.key === '-') zoomBy(event.key === '+' ? .6 : 1.6);
 });
 addEventListener('resize', () => {

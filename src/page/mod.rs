@@ -4,7 +4,7 @@
 //! events ── player ── state ── scene ── draw
 //! ```
 //!
-//! Invariant: the picture depends only on the events, whether they are live, replayed, or taken from a manifest.
+//! Invariant: the picture depends only on the events, whether they are live, recorded, or taken from a manifest.
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
@@ -21,7 +21,8 @@ macro_rules! modules {
 
 /// The script's modules; each comes after those that it uses.
 const MODULES: &[(&str, &str)] = modules!(
-    "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "practice" "main"
+    "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts" "practice" "keyboard"
+    "main"
 );
 
 /// The additional modules of the cluster page.
@@ -59,12 +60,17 @@ pub(crate) fn front(mode: PageMode) -> String {
     PAGE.replacen("data-mode=\"watch\"", &mode, 1)
 }
 
+/// The film into which the page puts what it has recorded.
+#[cfg(feature = "server")]
+static EMPTY_FILM: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| film("[]"));
+
 /// The content and type of a file that the page requests below `/page/`.
 #[cfg(feature = "server")]
 pub(crate) fn file(name: &str) -> Option<(&'static str, &'static str)> {
     match name {
         "page.css" => return Some(("text/css", STYLE)),
         "cluster.css" => return Some(("text/css", CLUSTER_STYLE)),
+        "film.html" => return Some(("text/html", &EMPTY_FILM)),
         _ => {}
     }
     let name = name.strip_suffix(".js")?;

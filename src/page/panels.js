@@ -1,9 +1,9 @@
 // Explanations: a plain sentence first, then the numbers, then the bytes.
 
-import {BOTTOM} from './axis.js';
+import {BOTTOM, keysOf} from './axis.js';
 import {gaugePage} from './gauges.js';
-import {isDeleted, newest, said, tables} from './state.js';
-import {bytes, count, file, html, name} from './words.js';
+import {contents, entriesOf, isDeleted, newest, said, tables} from './state.js';
+import {bytes, count, file, html, name, percent} from './words.js';
 
 const facts = (list) => html`<dl>${list.filter(Boolean).map(([what, it]) => html`<dt>${what}</dt><dd>${it}</dd>`)}</dl>`;
 const entry = (v) => `"${name(v.key)}" #${v.seq}${isDeleted(v) ? ', DEL' : ''}`;
@@ -11,13 +11,14 @@ const list = (entries) => html`<div class="rows">${entries.slice(0, 64).map((v) 
 
 /** Bytes of a file and what they mean, once they have arrived. */
 function hex(regions) {
+  if (regions === null) return html`<p class="dim">These bytes are not in the recording.</p>`;
   if (!regions) return html`<p class="dim">reading …</p>`;
   if (!regions.length) return html`<p class="dim">The file is gone by now.</p>`;
   const row = (r) => html`<span>${(r.hex.match(/../g) ?? []).slice(0, 8).join(' ')}${r.hex.length > 16 ? ' …' : ''}</span><i>${r.name}${r.value && `: ${r.value}`}</i>`;
   return html`<div class="hex">${regions.map(row)}</div>`;
 }
 
-/** The explanation of each part of the picture. `read` returns regions of a file, or undefined until they have arrived. */
+/** The explanation of each part of the picture. `read` returns regions of a file, undefined until they have arrived, or null if they never will. */
 const PAGES = {
   table(s, n, read) {
     const t = tables(s).find((it) => it.n === n), level = s.levels.findIndex((it) => it.includes(t));
@@ -31,9 +32,9 @@ const PAGES = {
   frame(s, seq, read) {
     const f = s.logs.flatMap((log) => log.frames ?? []).find((it) => it.seq === seq);
     if (!f) return [`Log frame #${seq}`, 'This part of the log is gone: its entries are in a table now.'];
-    const name = file(f.log, 'wal');
+    const name = file(f.log, 'wal'), batch = s.logs.find((log) => log.n === f.log).frames.filter((it) => it.at === f.at).length;
     return [`Log frame #${seq}`, f.synced ? 'One write, synced to the log before it was acknowledged as durable.' : 'One write that is in the file, but not synced yet. It has not been acknowledged as durable.',
-      facts([['operation', said(f)], ['file', name], ['offset', `0x${f.at.toString(16)}`], ['size', `${f.size} bytes`], ['state', f.synced ? 'synced' : 'written, not synced']]),
+      facts([['operation', said(f)], ['file', name], ['offset', `0x${f.at.toString(16)}`], ['size', `${f.size} bytes${batch > 1 ? `, for a batch of ${batch} writes` : ''}`], ['state', f.synced ? 'synced' : 'written, not synced']]),
       read && html`<h3>Byte by byte</h3>${hex(read(name, `at=${f.at}`))}`];
   },
   key(s, key) {
@@ -46,19 +47,26 @@ const PAGES = {
   },
   level(s, level) {
     const sum = (field) => s.levels[level].reduce((n, t) => n + t[field], 0);
-    return [`Level ${level}`, level === BOTTOM ? 'The bottom level: nearly all of the data, each key once, in key order.' : level ? 'One sorted run, waiting to be merged into a deeper one.'
+    return [`Level ${level}`, level === BOTTOM ? 'The bottom level: where all data ends up, as one run in key order.' : level ? 'One sorted run, waiting to be merged into a deeper one.'
       : 'Memtables as they were written to disk, the newest on top. Their keys overlap, so a read may have to check each of them: reads get slower with every table, until a compaction merges them.',
       facts([['tables', s.levels[level].length.toLocaleString('en')], ['size', bytes(sum('size'))], ['entries', sum('entries').toLocaleString('en')], ['tombstones', sum('tombstones').toLocaleString('en')]]),
-      !s.levels[level].every((t) => t.list) && html`<p class="dim">The height of the profile shows how much data there is around a key. Scroll or press + to see single tables.</p>`];
+      !s.levels[level].every((t) => t.list) && html`<p class="dim watch">The height of the profile shows how much data there is around a key. Scroll or press + to see single tables.</p>`,
+      html`<div class="rows">${s.levels[level].slice(0, 64).map((t) => html`<button data-table="${t.n}"><span>${file(t.n)}</span><span>${name(t.first)} … ${name(t.last)}</span></button>`)}</div>`];
   },
   log(s, n, read) {
     const log = s.logs.find((it) => it.n === n), isLast = log === s.logs.at(-1);
     if (!log) return [`Log ${file(n, 'wal')}`, 'This log is gone: its entries are in a table now.'];
     return [`Log ${file(n, 'wal')}`, 'Every write is appended here first, so that a crash cannot lose it. Once its memtable is a table on disk, the log is no longer needed.',
-      facts([log.frames && ['frames', log.frames.length], ['belongs to', isLast ? 'the memtable' : 'an immutable memtable']]), read && html`<h3>It begins with its header</h3>${hex(read(file(n, 'wal'), 'at=0'))}`];
+      facts([log.frames && ['writes', log.frames.length], ['belongs to', isLast || !s.waiting.length ? 'the memtable' : 'an immutable memtable']]), read && html`<h3>It begins with its header</h3>${hex(read(file(n, 'wal'), 'at=0'))}`];
   },
-  memory: (s, which) => (which === 'memtable' ? ['Memtable', 'The newest writes, sorted by key, in memory. Reads look here first.',
-    facts([s.mem.list && ['entries', s.mem.list.length], ['safe because', 'all of it is in the log too']])] : ['Immutable memtable', 'A full memtable. It takes no more writes and waits to be written as a table.']),
+  memory(s, which) {
+    if (which !== 'memtable') return ['Immutable memtable', 'A full memtable. It takes no more writes and waits to be written as a table.', s.waiting.every((m) => m.list) && list(s.waiting.flatMap((m) => m.list))];
+    const {mem} = s, keys = keysOf(mem);
+    return ['Memtable', 'The newest writes, sorted by key, in memory. Reads look here first. Once it is full, it is written to disk as a table.',
+      s.logs.length > 0 && facts([['entries', entriesOf(mem).toLocaleString('en')], !mem.list && ['size', `${bytes(mem.size)} of ${bytes(mem.full)}`],
+        keys.length && ['keys', `${name(keys[0])} … ${name(keys.at(-1))}`], ['safe because', 'all of it is in the log too']]),
+      mem.list && list([...mem.list].sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : b.seq - a.seq)))];
+  },
   job(s, job) {
     const j = s.jobs.find((it) => it.job === job), isFlush = j?.kind === 'flush';
     return [`Job ${job}${j ? `: ${j.kind}` : ''}`, isFlush ? 'A memtable is written as a table: its entries are sorted already.' : 'Tables are merged in key order. Only the newest version of each key is written again.',
@@ -68,6 +76,25 @@ const PAGES = {
   manifest: () => ['Manifest', 'The file that lists the tables and logs of the store. A flush or a compaction takes effect once its edit is in this file; a crash before that leaves the store as it was.'],
   gauge: gaugePage,
 };
+
+/** What the store holds, in one line. A practice store's memtable is full at a number of entries, any other at a size. */
+export function summary(s, {entries: full, hasMemory, canAsk}) {
+  if (s.down || !s.name) return html`${s.down && 'Recovering …'}`;
+  const it = contents(s), entries = count(it.entries, 'entry', 'entries');
+  // Its place stands for the key, since an attribute cannot hold every byte.
+  const key = (end) => (canAsk ? html`<button data-ask="${end}" aria-label="get ${name(it[end])}">${name(it[end])}</button>` : html`<b>${name(it[end])}</b>`);
+  if (!it.entries) return html`<b>${hasMemory ? 'No keys yet' : 'No tables'}</b>`;
+  const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'table')} (${bytes(it.size)})`;
+  const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
+  const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the log`;
+  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b>${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
+}
+
+/** The parts of files that the explanations of a store show. */
+export const partsShown = (s) => [
+  ...tables(s).flatMap((t) => ['part=0', 'part=footer'].map((query) => [file(t.n), query])),
+  ...s.logs.flatMap((log) => [0, ...new Set(log.frames?.map((f) => f.at))].map((at) => [file(log.n, 'wal'), `at=${at}`])),
+];
 
 /** Title, sentence and the rest for what was chosen: `{table: 17}`, `{key: 'fig'}`. */
 export function explain(s, what, read) {

@@ -1,19 +1,20 @@
 // Plays events at a human pace. A store does in microseconds what people need seconds to follow, so each event has its beat, and
-// the picture may be some seconds behind. Played events are kept, and can be viewed again.
+// the picture may be some seconds behind. What a person asks for is never behind: everything before it is played at once. Played
+// events are kept, and can be viewed again.
 
 import {apply, blank, isListed, read, unfold} from './state.js';
 
 /** Milliseconds that people need to see what an event changed. */
 const BEATS = {write: 900, synced: 900, rotated: 1300, flush_begun: 1500, flush_ended: 1500, compaction_begun: 2400, merged: 450, compaction_ended: 2000, killed: 1800, replayed: 450, opened: 900, changed: 500};
 
+/** How long an event is shown. Where entries are too many to be drawn, there is nothing to follow. */
+export const beatOf = (event, state) => (isListed(state) || event.t === 'changed' || event.t === 'killed' ? BEATS[event.t] ?? 0 : 0);
+
 /** Background jobs, which run beside the writes. */
 const JOBS = new Set(['flush_begun', 'flush_ended', 'compaction_begun', 'merged', 'compaction_ended']);
 
 /** Events about the whole store, which are played only after everything that happened before them. */
 const WHOLE = new Set(['hello', 'opened', 'get', 'killed', 'replayed', 'silent']);
-
-/** Events that somebody is waiting for: everything before them is played at once. */
-const URGENT = new Set(['get', 'killed']);
 
 const BEHIND_MAX_MS = 9000, WAITING_MAX = 5000;
 
@@ -57,6 +58,9 @@ export class Player {
   #front = {queue: [], wait: 0};
   #jobs = {queue: [], wait: 0};
   #seen = null;
+  /** Events up to this number do not wait for a beat. */
+  #hurried = -1;
+  #isAwaited = null;
 
   constructor(tape = new Tape()) { this.tape = tape; }
 
@@ -68,15 +72,26 @@ export class Player {
   /** Queues an event from the server; returns false if too many are queued, and drops them all. */
   take(event) {
     const lane = JOBS.has(event.t) ? this.#jobs : this.#front;
-    lane.queue.push({event: read(event), number: this.#arrived++});
+    const next = {event: read(event), number: this.#arrived++};
+    // A compaction may be reported before the end of the flush that caused it.
+    const caused = event.t === 'flush_ended' ? lane.queue.findIndex((it) => it.event.inputs?.includes(event.n)) : -1;
+    if (caused < 0) lane.queue.push(next);
+    else lane.queue.splice(caused, 0, {...next, number: lane.queue[caused].number});
+    const isAwaited = this.#isAwaited?.(next.event);
+    if (isAwaited) this.#isAwaited = null;
+    if (isAwaited || event.t === 'killed' || event.asked) this.#hurried = next.number;
     if (this.waiting <= WAITING_MAX) return true;
-    this.forget();
+    [this.#front, this.#jobs] = [{queue: [], wait: 0}, {queue: [], wait: 0}];
     return false;
   }
 
-  /** Drops the events that have not been played yet. */
-  forget() {
-    [this.#front, this.#jobs] = [{queue: [], wait: 0}, {queue: [], wait: 0}];
+  /** Has the next event that passes this test played as soon as it arrives. */
+  expect(isAwaited) { this.#isAwaited = isAwaited; }
+
+  /** Has an event of the page's own played at once. */
+  show(event) {
+    this.take(event);
+    this.#hurried = this.#arrived - 1;
   }
 
   /** Advances the time, and returns the events that were played. */
@@ -94,13 +109,18 @@ export class Player {
     return lane ? [this.#play(lane)] : [];
   }
 
-  /** The lane whose first event may be played now. */
+  /** Plays everything that is waiting. */
+  finish() {
+    while (this.waiting) this.step();
+  }
+
+  /** The lane whose first event may be played now. Jobs keep their pace unless they hold up an event that is hurried. */
   #next(isDue) {
     const [front, job] = [this.#front.queue[0], this.#jobs.queue[0]];
     const isHeldUp = front && job && WHOLE.has(front.event.t) && job.number < front.number;
-    const isUrgent = isHeldUp && URGENT.has(front.event.t);
-    if (job && !(front?.number < job.number) && (isUrgent || isDue(this.#jobs))) return this.#jobs;
-    return front && !isHeldUp && isDue(this.#front) ? this.#front : null;
+    const isHurried = front?.number <= this.#hurried;
+    if (job && !(front?.number < job.number) && (isHeldUp && isHurried || isDue(this.#jobs))) return this.#jobs;
+    return front && !isHeldUp && (isHurried || isDue(this.#front)) ? this.#front : null;
   }
 
   #play(lane) {
@@ -109,8 +129,9 @@ export class Player {
     this.state = apply(this.state, now);
     const dropped = this.tape.add(now, this.state);
     if (this.position !== null) this.position = Math.max(0, this.position - dropped);
-    const isSlow = isListed(this.state) || now.t === 'changed' || now.t === 'killed';
-    const beat = isSlow ? Math.min(BEATS[now.t] ?? 0, BEHIND_MAX_MS / (lane.queue.length + 1)) : 0;
+    const beat = Math.min(beatOf(now, this.state), BEHIND_MAX_MS / (lane.queue.length + 1));
+    // What was skipped is not waited for, and what somebody has asked for has to be seen before a job speaks again.
+    if (number === this.#hurried && lane === this.#front) for (const it of [this.#front, this.#jobs]) it.wait = now.asked || now.t === 'write' ? BEATS.write : 0;
     // The steps of a merge can be followed beside the writes; for the rest, people have to read a sentence.
     for (const it of now.t === 'merged' ? [lane] : [this.#front, this.#jobs]) it.wait = Math.max(it.wait, beat);
     return now;

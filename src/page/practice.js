@@ -11,10 +11,10 @@ const chance = (part) => Math.random() < part;
 const invent = () => (chance(.2) ? `get ${any(FRUITS)}` : chance(.15) ? `del ${any(FRUITS)}` : `put ${any(FRUITS)}=${1 + Math.floor(Math.random() * 99)}`);
 
 /** Runs a line of the script, and returns the trace of a get. */
-export async function run(line, holds = false) {
-  const [verb, what] = line.split(' '), [key, value] = what.split('=');
-  if (verb === 'get') return store.get(typed(key), holds);
-  await (verb === 'put' ? store.put(typed(key), value) : store.remove(typed(key)));
+export async function run(line) {
+  const [verb, what = ''] = line.split(' '), [key, value] = what.split('=');
+  if (verb === 'get') return store.get(typed(key), false);
+  await (verb === 'kill' ? store.kill() : verb === 'put' ? store.put(typed(key), value) : store.remove(typed(key)));
   return null;
 }
 

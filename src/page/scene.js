@@ -1,8 +1,8 @@
 // The layout: across is the key, down is the age. A plan depends only on the state and the window.
 
-import {BOTTOM, keyAt} from './axis.js';
-import {isDeleted, isListed, newest, said, tables, title, versions} from './state.js';
-import {bytes, count, cut, file, html, name} from './words.js';
+import {BOTTOM, keyAt, keysOf} from './axis.js';
+import {entriesOf, isDeleted, isListed, newest, said, tables, title, versions} from './state.js';
+import {bytes, count, cut, file, html, name, percent} from './words.js';
 
 /** Tables of L0 that are merged together. */
 const RUNS = 4;
@@ -10,21 +10,24 @@ const RUNS = 4;
 /** Narrower columns and tables are not readable. */
 const CELL_MIN = 13, BAR_MIN = 8;
 
+/** The height of the line in which a get says what it found in a row. */
+export const TAG = 17;
+
 /** The plan of a picture: things with their places, labels, and paths of the drawing behind them. */
 export function layout(s, view) {
-  const slim = view.width < 700, left = slim ? 8 : 344, width = view.width - left - (slim ? 8 : 14);
-  const keys = isListed(s) ? keysOf(s) : [], hasCells = isListed(s) && keys.length * CELL_MIN <= width;
+  const {slim} = view, left = slim ? 8 : 344, width = view.width - left - (slim ? 8 : 14);
+  const keys = isListed(s) ? columns(s) : [], hasCells = isListed(s) && keys.length * CELL_MIN <= width;
   const cell = Math.min(76, width / Math.max(keys.length, 1)), column = new Map(keys.map((key, i) => [key, left + i * cell]));
   const [from, to] = view.zoom;
   const p = {
-    s, slim, left, width, right: left + width, keys, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, isFilm: !view.canAsk,
+    s, slim, left, width, right: left + width, keys, hasCells, cell, items: [], labels: [], paths: [], shelves: [], rows: {}, full: view.entries, hasMemory: view.hasMemory,
     /** Where a key's column begins, or a place between 0 and 1 lies. */
     at: (it) => (hasCells ? column.get(it) ?? left : left + (it - from) / (to - from) * width),
     span: (t) => (hasCells ? [column.get(t.first), column.get(t.last) + cell] : [p.at(t.lo), p.at(t.hi)]),
     flush: s.jobs.find((j) => j.kind === 'flush'), merge: s.jobs.find((j) => j.kind === 'compaction'),
     newest: newest(s), steps: new Map((s.trace?.steps ?? []).map((step) => [step.n ?? step.place, step])), hit: s.trace?.steps.at(-1),
   };
-  rows(p, view.height);
+  rows(p, view);
   memory(p);
   disk(p);
   compaction(p);
@@ -32,17 +35,20 @@ export function layout(s, view) {
   return p;
 }
 
-const keysOf = (s) => [...new Set([...versions(s), ...s.lost, ...(s.trace ? [s.trace] : [])].map((v) => v.key))].sort();
+const columns = (s) => [...new Set([...versions(s), ...s.lost, ...(s.trace ? [s.trace] : [])].map((v) => v.key))].sort();
 
 // ── Rows: a unit is as high as the window allows ─────────────────────────────────────────────────
 
-function rows(p, height) {
+function rows(p, {height, isTight}) {
   const {s, slim, hasCells} = p, used = [1, 2, 3, 4, 5].filter((level) => s.levels[level].length), flying = p.flush && hasCells ? 1 : 0;
-  const tops = Math.max(RUNS, s.levels[0].length + flying), share = hasCells ? 1 : .55, titles = slim ? 17 : 0;
+  // Beside an explanation on a phone, the steps of a get take the room of L0's free places.
+  p.runs = slim && isTight && s.trace ? 0 : RUNS;
+  const tops = Math.max(p.runs, s.levels[0].length + flying), share = hasCells ? 1 : .55, titles = slim ? 17 : 0;
   const longest = Math.min(8, Math.max(0, ...p.keys.map((key) => name(key).length)));
   p.head = hasCells && p.cell < longest * 6.6 && longest ? 52 : 26;
   p.used = [...used, BOTTOM];
-  p.u = slim ? 31 : Math.max(hasCells ? 22 : 16, Math.min(58, (height - p.head - 122 - used.length * 5) / (4.5 + tops * share + used.length * 1.25)));
+  const fitting = (height - p.head - (slim ? 162 : 122) - used.length * (5 + titles)) / (4.5 + tops * share + used.length * 1.25);
+  p.u = Math.max(!hasCells ? 16 : s.trace ? 2 * TAG + 4 : 20, slim ? Math.min(31, isTight ? fitting : 31) : Math.min(58, fitting));
   p.step = p.u * share;
   let y = p.head;
   const row = (id, heading, note, size, what) => {
@@ -51,8 +57,8 @@ function rows(p, height) {
     y = top + size;
     return top;
   };
-  const entries = s.mem.list?.length ?? 0, unknown = p.isFilm && 'not in a manifest';
-  p.shelves[0] = row('memtable', 'memtable', unknown || (s.mem.full && !hasCells ? `${Math.round(100 * s.mem.size / s.mem.full)} % of ${bytes(s.mem.full)}` : p.full ? `${entries} of ${p.full} entries` : count(entries, 'entry', 'entries')), p.u * 1.2, {memory: 'memtable'});
+  const entries = entriesOf(s.mem), unknown = !p.hasMemory && 'not in a manifest';
+  p.shelves[0] = row('memtable', 'memtable', unknown || (p.full ? `${entries} of ${p.full} entries` : s.mem.full ? `${percent(s.mem.size, s.mem.full)} of ${bytes(s.mem.full)}` : ''), p.u * 1.2, {memory: 'memtable'});
   y += 5;
   p.shelves[1] = row('immutable', 'immutable', unknown || (s.waiting.length ? `${s.waiting.length > 1 ? `${s.waiting.length} wait` : 'waits'} for ${s.waiting.length > 1 ? 'their' : 'its'} flush` : 'none waits'), p.u * 1.2, {memory: 'immutable'});
   p.water = y + (slim ? 9 : 22);
@@ -63,40 +69,51 @@ function rows(p, height) {
   p.rows[0] = row('L0', 'L0', note(0), tops * p.step + 6, {level: 0});
   let next = 1;
   for (const level of p.used) {
-    if (level > next) {
+    if (level > next && !(slim && isTight)) {
       row(`empty${next}`, null, `L${next}${level - 1 > next ? `–L${level - 1}` : ''} empty`, slim ? 6 : 22);
     }
-    p.rows[level] = row(`L${level}`, `L${level}`, note(level), p.u * (level === BOTTOM ? 2.1 : 1.2), {level});
+    p.rows[level] = row(`L${level}`, `L${level}`, note(level), p.u * (level === BOTTOM && !(slim && hasCells && !p.merge && s.trace) ? 2.1 : 1.2), {level});
     y += 5;
     next = level + 1;
   }
   p.end = y;
-  p.height = slim ? y + 30 : height;
+  p.height = slim ? y + (isTight ? 0 : 30) : height;
 }
 
 // ── Things ───────────────────────────────────────────────────────────────────────────────────────
 
-function cell(p, v, y, height, place, isOut = false) {
-  const isOld = p.newest.get(v.key) > v.seq, dead = isDeleted(v), words = cut(v.value ?? 'del', Math.floor(p.cell / (p.slim ? 6 : 8)));
+/** The top and the height of the cells in a row: a memtable, a table of L0, or a deeper level. In one that a get has visited, they leave room for what it says. */
+const inside = (p, row, y, height, edge) => (p.s.trace?.steps.some((step) => row === (step.level ? `L${step.level}` : step.n ?? step.place)) ? [y + TAG, height - TAG - 2] : [y + edge, height - 2 * edge]);
+
+function cell(p, v, [y, height], place, where, isOut = false) {
+  const isOld = p.newest.get(v.key) > v.seq, dead = isDeleted(v), words = cut(v.value ?? 'del', 24), gap = p.cell < 30 ? 1 : 2;
   p.items.push({
-    id: `v${v.seq}`, what: {key: v.key}, x: p.at(v.key) + 2, y, w: p.cell - 4, h: height, isAgain: v.again, isVersion: true,
+    id: `v${v.seq}`, what: {key: v.key}, x: p.at(v.key) + gap, y, w: p.cell - 2 * gap, h: height, isAgain: v.again, isVersion: true,
     kind: ['v', place, dead && 'del', v.wait ? 'wait' : isOld && 'old', isOut && 'out', p.hit?.seq === v.seq && 'hit'].filter(Boolean).join(' '),
-    content: html`${p.cell < 20 ? '' : words}<small>#${v.seq}</small>`, label: `${words}#${v.seq}: ${said(v)}`,
+    content: html`<span>${p.cell < 20 ? '' : words}</span>${height > 30 && html`<small>#${v.seq}</small>`}`,
+    label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not synced yet' : isOld ? ', hidden by a newer version' : ''}`,
   });
+}
+
+/** What memtables hold, in a few words. */
+function outline(memtables) {
+  const entries = memtables.reduce((n, m) => n + entriesOf(m), 0), keys = memtables.flatMap(keysOf).sort();
+  return !entries ? '' : `${count(entries, 'entry', 'entries')}${keys.length > 1 ? `, ${name(keys[0])} … ${name(keys.at(-1))}` : ''}`;
 }
 
 function memory(p) {
   const {s, u} = p, h = u * 1.2 - 4, shelves = [s.mem, {list: (p.flush ? s.waiting.slice(1) : s.waiting).flatMap((m) => m.list ?? []), size: s.waiting.length ? 1 : 0, full: 1}];
   shelves.forEach(({list, size, full}, i) => {
-    const id = ['memtable', 'immutable'][i], y = p.shelves[i], seen = new Set();
-    if (!s.down) p.items.push({id, what: {memory: id}, x: p.left, y, w: p.width, h, kind: `bar mem ${i && !list?.length && !size ? 'out' : ''}`, label: `${id === 'memtable' ? id : 'immutable memtable'}`});
+    const id = ['memtable', 'immutable'][i], y = p.shelves[i], seen = new Set(), words = outline(i ? s.waiting : [s.mem]), [top, height] = inside(p, id, y, h, 3);
+    if (!s.down) p.items.push({id, what: {memory: id}, x: p.left, y, w: p.width, h, kind: `bar mem ${i && !list?.length && !size ? 'out' : ''}`, label: `${i ? 'immutable memtable' : id}${words && `: ${words}`}`});
     if (!p.hasCells) {
-      const part = Math.min(1, full ? size / full : 0);
-      p.items.push({id: `${id} filled`, x: p.left, y: y + h * (1 - part), w: p.width, h: h * part, kind: 'filled'});
+      const part = size && full ? Math.min(h, Math.max(2, h * size / full)) : 0;
+      p.items.push({id: `${id} filled`, x: p.left, y: y + h - part, w: p.width, h: part, kind: 'filled'});
+      if (words && !s.trace) p.items.push({id: `${id} words`, x: p.left, y, w: p.width, h, kind: 'words', content: html`${words}`});
       return;
     }
     for (const v of [...list].sort((a, b) => b.seq - a.seq)) {
-      cell(p, v, y + (seen.has(v.key) ? 6 : 3), h - 6, seen.has(v.key) ? 'mem under' : 'mem');
+      cell(p, v, [top + (seen.has(v.key) ? 3 : 0), height], seen.has(v.key) ? 'mem under' : 'mem', i ? 'an immutable memtable' : 'the memtable');
       seen.add(v.key);
     }
   });
@@ -105,18 +122,20 @@ function memory(p) {
   for (const v of s.lost) if (!back.has(v.seq)) p.items.push({id: `lost${v.seq}`, x: p.at(v.key) + 2, y: p.shelves[v.shelf] + 3, w: p.cell - 4, h: h - 6, kind: 'v lost'});
 }
 
+const edge = (p) => (p.u < 31 ? 2 : 4);
+
 function bar(p, t, level, y, height) {
   const [a, b] = p.span(t), isOut = p.s.trace && p.steps.get(t.n)?.block == null, isInput = p.merge?.inputs.includes(t.n) && p.hasCells;
   if (b < p.left || a > p.right) return;
   const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasCells || !level ? height : Math.max(3, height * t.thick);
   p.items.push({
-    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `table ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}`, isFlushed: !level,
-    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? caption(p, t) : w > 44 && tall > 13 ? html`${t.n}` : undefined,
+    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `table ${title(t)}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
+    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${t.n}` : undefined,
   });
   if (!p.hasCells) return;
   const seen = new Set();
   for (const v of t.list) {
-    if (!(isInput && p.merge.upto >= v.key) && !seen.has(v.key)) cell(p, v, y + 4, height - 8, `l${level}`, isOut);
+    if (!(isInput && p.merge.upto >= v.key) && !seen.has(v.key)) cell(p, v, inside(p, level ? `L${level}` : t.n, y, height, edge(p)), `l${level}`, `table ${t.n} of L${level}`, isOut);
     seen.add(v.key);
   }
 }
@@ -133,14 +152,14 @@ function caption(p, t) {
 
 function disk(p) {
   const {s, u, step} = p, top = p.rows[0], flying = p.flush && p.hasCells && s.waiting[0]?.list.length ? 1 : 0, left = RUNS - s.levels[0].length - flying;
-  for (let i = RUNS - left; i < RUNS; i++) {
-    const words = i === RUNS - left && p.hasCells ? html`<span>${count(left, 'more table')} until L0 is merged</span>` : undefined;
+  for (let i = RUNS - left; i < p.runs; i++) {
+    const words = i === RUNS - left && p.hasCells ? html`<span>${count(left, left === RUNS ? 'table' : 'more table')} until L0 is merged</span>` : undefined;
     p.items.push({id: `free${i}`, x: p.left + 1, y: top + i * step, w: p.width - 2, h: step - 5, kind: 'bar free', content: words});
   }
   if (flying) {
     const list = s.waiting[0].list, places = list.map((v) => p.at(v.key)), x = Math.min(...places);
     p.items.push({id: `job${p.flush.job}`, what: {job: p.flush.job}, label: 'a table that is being written', x: x + 1, y: top, w: Math.max(...places) + p.cell - x - 2, h: step - 5, kind: 'bar ghost'});
-    for (const v of list) if (!list.some((other) => other.key === v.key && other.seq > v.seq)) cell(p, v, top + 4, step - 13, 'l0');
+    for (const v of list) if (!list.some((other) => other.key === v.key && other.seq > v.seq)) cell(p, v, inside(p, null, top, step - 5, edge(p)), 'l0', 'a table that is being written');
   }
   s.levels[0].forEach((t, i) => bar(p, t, 0, top + (i + flying) * step, step - 5));
   for (const level of p.used) {
@@ -177,7 +196,7 @@ function compaction(p) {
   }
   const front = merge.upto === undefined ? a : p.at(merge.upto) + p.cell;
   p.items.push({id: 'output', what: {job: merge.job}, x: a + 1, y: p.rows[BOTTOM] + u + 2, w: Math.max(4, front - a - 2), h: u - 3, kind: 'bar ghost', label: 'what the compaction has written'});
-  for (const v of merge.kept) cell(p, v, p.rows[BOTTOM] + u + 6, u - 11, 'l6');
+  for (const v of merge.kept) cell(p, v, inside(p, null, p.rows[BOTTOM] + u + 2, u - 3, edge(p)), 'l6', 'a table that is being written');
   if (merge.upto !== undefined) p.items.push({id: 'front', x: front - 1, y: y - 6, w: 1.5, h: end - y + 6, kind: 'front'});
 }
 
@@ -186,10 +205,10 @@ function logs(p) {
   const {s, slim} = p;
   [...s.logs].reverse().slice(0, slim ? 2 : 3).forEach((log, i) => {
     const x = slim ? p.left + i * (p.width / 2 + 3) : 16, w = slim ? p.width / 2 - 3 : 212, y = slim ? p.logs : p.logs + i * 50, frames = log.frames ?? [], each = (w - 4) / Math.max(4, frames.length);
-    p.items.push({id: `log${log.n}`, what: {log: log.n}, x, y, w, h: 28, kind: 'bar logbar', label: `log ${log.n}`});
-    const safe = frames.filter((f) => f.synced).at(-1), state = !log.frames ? bytes(i ? log.end : Math.max(log.end, s.mem.size)) : !frames.length ? 'empty' : safe?.size ? `synced to 0x${(safe.at + safe.size).toString(16)}` : 'not synced';
-    if (!slim) p.labels.push({id: `name of log ${log.n}`, note: `${file(log.n, 'wal')}, ${state}`, x: 16, y: y + 29});
-    if (!log.frames || each < 3) p.items.push({id: `fill${log.n}`, x: x + 2, y: y + 2, w: (w - 4) * (i || !s.mem.full ? 1 : Math.min(1, s.mem.size / s.mem.full)), h: 24, kind: 'frame fill'});
+    p.items.push({id: `log${log.n}`, what: {log: log.n}, x, y, w, h: 28, kind: 'bar logbar', label: `log ${file(log.n, 'wal')}`});
+    const safe = frames.filter((f) => f.synced).at(-1), state = !log.frames ? s.logs.length === 1 && count(entriesOf(s.mem), 'write') : !frames.length ? 'empty' : safe?.size ? `synced to 0x${(safe.at + safe.size).toString(16)}` : 'not synced';
+    if (!slim) p.labels.push({id: `name of log ${log.n}`, note: `${file(log.n, 'wal')}${state ? `, ${state}` : ''}`, x: 16, y: y + 29});
+    if (!log.frames || each < 3) p.items.push({id: `fill${log.n}`, x: x + 2, y: y + 2, w: Math.max(s.mem.size ? 3 : 0, (w - 4) * (i || !s.mem.full ? 1 : Math.min(1, s.mem.size / s.mem.full))), h: 24, kind: 'frame fill'});
     else frames.forEach((f, j) => p.items.push({
       id: `f${f.seq}`, what: {frame: f.seq}, x: x + 2 + j * each, y: y + 2, w: each - 1, h: 24, isFrame: true, label: `#${f.seq}: log frame of ${said(f)}`,
       kind: ['frame', !f.synced && 'unsynced', s.replaying === f.seq && 'read'].filter(Boolean).join(' '), content: each > 24 ? html`#${f.seq}` : undefined,

@@ -1,6 +1,6 @@
 // What the page knows about the store: a function of the events so far.
 
-import {BOTTOM, placeOf} from './axis.js';
+import {BOTTOM, keysOf, placeOf} from './axis.js';
 import {bytes, count, cut, endIn, file, keyIn, name, time} from './words.js';
 
 const TICKS_KEPT = 240, EDITS_KEPT = 40, CALLS_KEPT = 3;
@@ -8,16 +8,15 @@ const TICKS_KEPT = 240, EDITS_KEPT = 40, CALLS_KEPT = 3;
 const GROUND = 'Memory is above the line, disk is below it.';
 const RUSH = 'Writes come too fast to be shown one by one, so they are only counted.';
 
-/** Below this many bytes of tables, filters and footers outweigh the data, so entries are counted instead. */
-const TINY = 1 << 20;
-
 export const blank = () => ({
   seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [],
-  trace: null, slowest: null, lost: [], down: false, replaying: null, written: 0, name: '', say: 'An empty store: put something into it.',
+  trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', say: 'An empty store: put something into it.',
 });
 
-/** `list` is null if there are too many entries to list them. */
-const memtable = (list, size = 0, full = 0) => ({list, size, full});
+/** `list` is null if there are too many entries to list them; `entries` and a few `keys` stand for it then. */
+const memtable = (list, full = 0) => ({list, full, size: 0, entries: 0, keys: []});
+
+export const entriesOf = (m) => m.list?.length ?? m.entries;
 
 export const tables = (s) => s.levels.flat();
 const short = (value) => cut(value, 30);
@@ -32,10 +31,16 @@ export const isListed = (s) => [s.mem, ...s.waiting, ...tables(s)].every((it) =>
 const entry = (v) => ({key: keyIn(v), to: endIn(v), value: v.value ?? null, seq: v.seq, at: v.at, size: v.size});
 const table = (t) => ({...t, first: keyIn({...t, keyspace: t.first_in}, 'first'), last: keyIn({...t, keyspace: t.last_in}, 'last'), list: t.list?.map(entry) ?? null});
 
+const outline = (m) => ({entries: m.entries, size: m.entries && m.bytes, keys: m.keys.map((it) => keyIn(it))});
+
+/** The server lists a log's entries by key. */
+const inOrder = (it) => ({...it, list: it.list?.map(entry).sort((a, b) => a.seq - b.seq) ?? null});
+
 /** An event with its keys in the form that they have here. */
 export function read(e) {
   switch (e.t) {
-  case 'hello': return {...e, state: {...e.state, levels: e.state.levels.map((level) => level.map(table)), logs: e.state.logs.map((log) => ({...log, list: log.list?.map(entry) ?? null}))}};
+  case 'hello': return {...e, state: {...e.state, levels: e.state.levels.map((level) => level.map(table)), logs: e.state.logs.map(inOrder), memtables: e.state.memtables.map(outline)}};
+  case 'tick': return {...e, memtables: e.memtables.map(outline)};
   case 'write': return {...e, ...entry(e)};
   case 'flush_ended': return {...e, table: e.table && table(e.table)};
   case 'compaction_ended': return {...e, tables: e.tables.map(table)};
@@ -50,7 +55,7 @@ export function unfold(s, e) {
   if (e.whole) return [e];
   if (e.t === 'compaction_ended') return [...merge(s, e), {...e, whole: true}];
   if (e.t === 'hello' && s.down) {
-    const entries = e.state.logs.flatMap((log) => log.list ?? []).sort((a, b) => a.seq - b.seq);
+    const entries = e.state.logs.flatMap((it) => it.list ?? []);
     return [...(entries.length > 32 ? [] : entries).map((entry) => ({t: 'replayed', entry})), {...e, whole: true}];
   }
   return [e];
@@ -79,28 +84,28 @@ const BEGUN = {kept: [], older: 0, tombstones: 0};
 
 const call = (s, ...some) => [...some, ...s.calls].slice(0, CALLS_KEPT);
 const edit = (s, one) => [one, ...s.edits].slice(0, EDITS_KEPT);
-const entriesIn = (some) => some.reduce((n, t) => n + t.entries, 0);
 
 const changes = {
   hello(s, {state: h, missed}) {
-    const logs = h.logs.map(({n, size, list}) => ({n, end: size, frames: list?.map((v) => ({...v, log: n, synced: true})) ?? null}));
+    const logs = h.logs.map(({n, list}) => ({n, frames: list?.map((v) => ({...v, log: n, synced: true})) ?? null}));
     const isSame = s.name === h.name;
     const listOf = (some) => (some.every((log) => log.frames) ? some.flatMap((log) => log.frames) : null);
-    // The last log is the memtable's; those before it belong to memtables that wait, if some do.
-    const own = h.immutable ? logs.slice(-1) : logs, others = h.immutable ? logs.slice(0, -1) : [];
+    // The newest logs are those of the newest memtables; the oldest memtable has all that are left.
+    const [mem, ...waiting] = h.memtables.map((m, i, all) => {
+      const end = Math.max(0, logs.length - i), list = listOf(logs.slice(i === all.length - 1 ? 0 : Math.max(0, end - 1), end));
+      return {...memtable(list?.length === m.entries ? list : null, h.memtable.full), ...m};
+    });
     const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? `flush + ${made.join(' ')}` : `compaction − ${count(gone.length, 'table')} + ${made.length}`}));
-    const {entries, bytes: size, full} = h.memtable, mine = listOf(own);
     return {
       ...blank(), name: h.name, seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
-      slowest: isSame ? s.slowest : null, mem: memtable(mine?.length === entries ? mine : null, size, full), written: entriesIn(h.levels.flat()),
-      waiting: others.map((log) => memtable(log.frames, full, full)),
-      say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : entries + h.levels.flat().length === 0 ? blank().say : isSame && !s.isSilent ? s.say : GROUND,
+      slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
+      say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? blank().say : isSame && !s.isSilent ? s.say : GROUND,
     };
   },
 
   write(s, e) {
     const v = {key: e.key, to: e.to, value: e.value, seq: e.seq, wait: true}, last = s.logs.at(-1);
-    const log = last && {...last, end: e.at + e.size, frames: last.frames && [...last.frames, {...v, at: e.at, size: e.size, log: e.log, synced: false}]};
+    const log = last && {...last, frames: last.frames && [...last.frames, {...v, at: e.at, size: e.size, log: e.log, synced: false}]};
     return {
       seq: e.seq, trace: null, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs, calls: call(s, {seq: e.seq, text: said(v), waits: true}),
       say: isDeleted(v) ? `A delete is a write too: a tombstone for ${name(v.key)} goes to the end of the log and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the log, and into the memtable.`,
@@ -118,7 +123,7 @@ const changes = {
   },
 
   rotated: (s, e) => ({
-    waiting: [...s.waiting, s.mem], mem: memtable([], 0, s.mem.full), logs: [...s.logs, {n: e.log, end: 0, frames: []}], trace: null,
+    waiting: [...s.waiting, s.mem], mem: memtable([], s.mem.full), logs: [...s.logs, {n: e.log, frames: []}], trace: null,
     say: `The memtable is full: ${s.mem.list ? `its ${count(s.mem.list.length, 'entry', 'entries')} wait for their` : 'it waits for its'} flush, and a new one takes the writes.`,
   }),
 
@@ -127,19 +132,25 @@ const changes = {
   }),
 
   flush_ended(s, e) {
-    const [done, ...waiting] = s.waiting, logs = s.logs.slice(-1 - waiting.length), gone = s.logs.filter((log) => !logs.includes(log)).map((log) => log.n);
+    const waiting = s.waiting.slice(1), logs = s.logs.slice(-1 - waiting.length), gone = s.logs.filter((log) => !logs.includes(log)).map((log) => log.n);
     return {
-      waiting, logs, trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), levels: e.table ? exchanged(s.levels, {gone: [], tables: [e.table], output: 0}) : s.levels, written: s.written + (e.table?.entries ?? done?.list?.length ?? 0),
-      edits: edit(s, {job: e.job, text: e.table ? `flush + ${e.table.n}` : 'flush'}),
-      say: e.table ? `Table ${e.table.n} is safe on disk${gone.length ? `, so log ${gone.join(' and ')} is no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
+      waiting, logs, trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), levels: e.table ? exchanged(s.levels, {gone: [], tables: [e.table], output: 0}) : s.levels,
+      edits: edit(s, {job: e.job, text: e.n ? `flush + ${e.n}` : 'flush'}),
+      say: e.n ? `Table ${e.n} is safe on disk${gone.length ? `, so log ${gone.join(' and ')} is no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
     };
   },
 
-  compaction_begun: (s, e) => ({
-    trace: null, jobs: [...s.jobs, {...e, ...BEGUN, kind: 'compaction'}],
-    say: s.levels[0].some((t) => e.inputs.includes(t.n)) ? `L0 has ${count(s.levels[0].length, 'table')}, and a read may have to check them all: a compaction merges ${e.inputs.length} into L${e.output}, key by key.`
-      : `${count(e.inputs.length, 'table')} of deeper levels are merged into L${e.output}: a lot has piled up there.`,
-  }),
+  compaction_begun(s, e) {
+    // An input that is not known yet is the table of a flush whose end is still to be reported.
+    const deeper = s.levels.slice(1).flat().filter((t) => e.inputs.includes(t.n)).length, top = e.inputs.length - deeper;
+    const all = new Set([...s.levels[0].map((t) => t.n), ...e.inputs]).size - deeper;
+    const merged = `${top === all ? 'them' : `${top} of them`}${deeper ? ` and ${deeper} from below` : ''}`;
+    return {
+      trace: null, jobs: [...s.jobs, {...e, ...BEGUN, kind: 'compaction'}],
+      say: top && all > 1 ? `L0 has ${count(all, 'table')}, and a read may have to check them all: a compaction merges ${merged} into L${e.output}, key by key.`
+        : `A compaction takes ${count(e.inputs.length, 'table')} into L${e.output}.`,
+    };
+  },
 
   merged(s, e) {
     const job = s.jobs.find((j) => j.job === e.job);
@@ -156,7 +167,7 @@ const changes = {
   compaction_ended(s, e) {
     const dropped = `${count(e.older, 'older version')} and ${count(e.tombstones, 'tombstone')}`, isMove = e.tables.length && e.tables.every((t) => e.gone.includes(t.n));
     return {
-      levels: exchanged(s.levels, e), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), written: s.written + (isMove ? 0 : entriesIn(e.tables)),
+      levels: exchanged(s.levels, e), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job),
       edits: edit(s, {job: e.job, text: `compaction − ${count(e.gone.length, 'table')} + ${e.tables.length}`}),
       say: isMove ? `${count(e.tables.length, 'table')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `${count(e.gone.length, 'table')} became ${e.tables.length}; ${dropped} are gone.`,
     };
@@ -173,6 +184,7 @@ const changes = {
   },
 
   note: (s, {say}) => ({say}),
+  recorded: (s, e) => e.state,
   looked: (s) => ({trace: null, say: isListed(s) ? s.say : GROUND}),
   named: (s, e) => ({name: e.name, say: 'The tree before its first edit.'}),
 
@@ -189,7 +201,7 @@ const changes = {
   },
 
   killed: (s, e) => ({
-    mem: memtable([]), waiting: [], jobs: [], trace: null, down: true, lost: [s.mem, ...s.waiting].flatMap((m, i) => (m.list ?? []).map((v) => ({...v, shelf: Math.min(i, 1)}))),
+    mem: memtable([], s.mem.full), waiting: [], jobs: [], trace: null, down: true, lost: [s.mem, ...s.waiting].flatMap((m, i) => (m.list ?? []).map((v) => ({...v, shelf: Math.min(i, 1)}))),
     calls: s.calls.map((c) => (c.waits ? {...c, waits: false, answer: 'no answer'} : c)),
     say: 'Kill −9: the process is gone, and everything in its memory. The log is still there.',
   }),
@@ -210,7 +222,9 @@ const changes = {
 
   tick(s, e) {
     const rush = e.untold && s.calls.some((c) => c.waits) ? {calls: s.calls.filter((c) => !c.waits), say: RUSH} : s.say === RUSH && !e.writes && {say: GROUND};
-    return {...rush, ticks: [...s.ticks, {...e, ...counted(s)}].slice(-TICKS_KEPT), seq: Math.max(s.seq, e.seq), mem: {...s.mem, size: e.mem, list: e.untold ? null : s.mem.list},
+    // While a flush is played, the store has other memtables than the picture.
+    const {memtables: [newest, ...older], ...figures} = e, waiting = older.length === s.waiting.length ? s.waiting.map((m, i) => ({...m, ...older.at(-1 - i)})) : s.waiting;
+    return {...rush, ticks: [...s.ticks, {...figures, isAhead: s.jobs.length > 0}].slice(-TICKS_KEPT), seq: Math.max(s.seq, e.seq), mem: {...s.mem, ...newest, list: e.untold ? null : s.mem.list}, waiting,
       logs: e.untold ? s.logs.map((log, i) => (i === s.logs.length - 1 ? {...log, frames: null} : log)) : s.logs};
   },
 
@@ -228,15 +242,12 @@ function exchanged(levels, {gone, tables: made, output}) {
   return left;
 }
 
-/** Figures of a tiny store, as the picture shows it: those of the server may be ahead of it. */
-export function counted(s) {
-  const all = tables(s), size = all.reduce((n, t) => n + t.size, 0);
-  if (!size || size > TINY || !isListed(s)) return {};
-  const entries = all.flatMap((t) => t.list), unwritten = [s.mem, ...s.waiting].reduce((n, m) => n + m.list.length, 0);
-  return {
-    isTiny: true, ra: s.levels[0].length + s.levels.slice(1).filter((level) => level.length).length,
-    wa: s.written / Math.max(1, s.seq - unwritten), sa: entries.length / (new Set(entries.map((v) => v.key)).size || 1),
-  };
+/** What the store holds. Keys can be counted only where every entry is known; elsewhere, entries are. */
+export function contents(s) {
+  const memtables = [s.mem, ...s.waiting], inMemory = memtables.reduce((n, m) => n + entriesOf(m), 0), all = tables(s), top = isListed(s) && newest(s);
+  const keys = top ? [...new Set(versions(s).filter((v) => !isDeleted(v) && top.get(v.key) === v.seq).map((v) => v.key))] : [...memtables.flatMap(keysOf), ...all.flatMap((t) => [t.first, t.last])];
+  const [first, last] = keys.reduce(([a = keys[0], b = keys[0]], key) => [key < a ? key : a, key > b ? key : b], []);
+  return {keys: top ? keys.length : null, first, last, inMemory, entries: all.reduce((n, t) => n + t.entries, inMemory), tables: all.length, size: all.reduce((n, t) => n + t.size, 0)};
 }
 
 /** Where a slow read spent most of its time. */

@@ -11,8 +11,6 @@ async function ask(address, options) {
 
 let asked = 0;
 
-/** Decoded regions of files, by URL. */
-const regions = new Map();
 let reading = new AbortController();
 
 export const put = (key, value) => ask(addressOf('/v1/keys', key), {method: 'PUT', body: value});
@@ -27,35 +25,24 @@ export async function begin(store) {
   reading.abort();
   reading = new AbortController();
   await ask(`/practice/begin?store=${store}`, {method: 'POST'});
-  // The new store reuses the names of files.
-  regions.clear();
 }
 export const kill = () => ask('/practice/kill', {method: 'POST'});
 
-/** Calls `take` with each event until it returns false, and `lost` when the connection breaks. Returns the event source. */
+/** Calls `take` with each event until it returns false, and `lost` when the connection breaks. Returns a function that says whether it has ended. */
 export function watch(take, lost) {
   const source = new EventSource('/v1/events');
   source.onmessage = ({data}) => {
     if (!take(JSON.parse(data))) source.close();
   };
   source.onerror = lost;
-  return source;
+  return () => source.readyState === EventSource.CLOSED;
 }
 
-/** Reads decoded regions of files; `changed` is called when they have arrived. */
-export const reader = (changed) => (name, query) => {
-  const address = `/v1/files/${name}?${query}`;
-  if (!regions.has(address)) {
-    if (regions.size > 50) regions.clear();
-    regions.set(address, undefined);
-    const lines = (text) => text.trim().split('\n').map((line) => JSON.parse(line)).filter((it) => it.t === 'region');
-    ask(address, {signal: reading.signal}).then((answer) => answer.text()).then(lines).catch(() => {
-      setTimeout(() => regions.delete(address), 3000);
-      return [];
-    }).then((found) => {
-      regions.set(address, found);
-      changed();
-    });
-  }
-  return regions.get(address);
-};
+/** The page of a film without events. */
+export const emptyFilm = async () => (await ask('/page/film.html')).text();
+
+/** The decoded regions of a part of a file; none if the file is gone. */
+export async function regions(name, query) {
+  const lines = await (await ask(`/v1/files/${name}?${query}`, {signal: reading.signal})).text();
+  return lines.trim().split('\n').map((line) => JSON.parse(line)).filter((it) => it.t === 'region');
+}

@@ -25,6 +25,9 @@ export function bytes(n) {
   return `${unit && n < 100 ? n.toFixed(1) : Math.round(n)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][unit]}`;
 }
 
+/** How full something is. */
+export const percent = (part, whole) => (part > 0 && part < whole / 200 ? '<1 %' : `${Math.round(100 * part / whole)} %`);
+
 export const time = (us) =>
   us < 1000 ? `${us.toFixed(us < 100 ? 1 : 0)} µs` : us < 1e6 ? `${(us / 1000).toFixed(1)} ms` : `${(us / 1e6).toFixed(1)} s`;
 
