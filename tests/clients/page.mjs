@@ -1,95 +1,58 @@
-// A visit to the page in a headless browser: `node page.mjs practice|watch|write|film|cluster ADDRESS DIRECTORY`. Fails with what did
+// A visit to the page in a headless browser: `node page.mjs VISIT ADDRESS DIRECTORY`, with one of `visits`. Fails with what did
 // not happen, or with anything the browser complains of; leaves screenshots in the directory.
 
 import fs from 'node:fs';
-import {createRequire} from 'node:module';
 import path from 'node:path';
-import puppeteer from 'puppeteer-core';
-
-const [, , what, address, home] = process.argv;
-const browser = await puppeteer.launch({executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage']});
-const page = await browser.newPage(), complaints = [], report = {};
-page.on('console', (m) => ['error', 'warn'].includes(m.type()) && complaints.push(m.text()));
-page.on('response', async (answer) => answer.status() >= 500 && complaints.push(`${answer.request().method()} ${answer.url()}: ${await answer.text()}`));
-page.on('pageerror', (error) => complaints.push(String(error.stack ?? error)));
-page.on('dialog', (dialog) => complaints.push(`a dialog: ${dialog.message()}`));
-
-const wait = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
-const text = (selector) => page.$eval(selector, (e) => e.textContent);
-const click = (selector) => page.$eval(selector, (e) => e.click());
-
-/** Waits until a function in the page returns something. */
-async function until(wanted, look, ...args) {
-  try {
-    return await (await page.waitForFunction(look, {timeout: 30_000, polling: 50}, ...args)).jsonValue();
-  } catch {
-    await page.screenshot({path: path.join(home, 'failed.png')});
-    throw new Error(`${wanted} did not happen; the page says: ${await text('#say')} ${complaints.join('\n')}`);
-  }
-}
-/** Waits until the page has said something since the last time that it was waited for. */
-async function says(words) {
-  heard = 1 + await until(words, (it, from) => {
-    const index = window.heard.findIndex((said, i) => i >= from && new RegExp(it).test(said));
-    return index >= 0 && [index];
-  }, words, heard).then(([index]) => index);
-}
-let heard = 0;
-
-/** Everything that a rule for accessible pages has to say against it. */
-async function check(name) {
-  const source = fs.readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-  await page.evaluate(source);
-  const {violations} = await page.evaluate(() => window.axe.run());
-  for (const v of violations) complaints.push(`${name}: ${v.id}: ${v.help}: ${v.nodes.slice(0, 3).map((n) => `${n.html.slice(0, 160)} ${n.any[0]?.message ?? ''}`).join(' | ')}`);
-}
-
-async function show(name, width = 1280, height = 800, scheme = 'light') {
-  await page.setViewport({width, height});
-  await page.emulateMediaFeatures([{name: 'prefers-color-scheme', value: scheme}]);
-  await wait(700);
-  await page.screenshot({path: path.join(home, `${name}.png`)});
-  await check(name);
-}
-async function showAll(name) {
-  await show(`${name}-dark`, 1280, 800, 'dark');
-  await show(`${name}-phone`, 390, 844);
-  await show(name);
-}
-
-async function type(key, value) {
-  for (const [id, words] of [['key', key], ['value', value]]) await page.$eval(`#${id}`, (e, it) => { e.value = it; }, words);
-}
+import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
+import {facts, memory} from './page-facts.mjs';
 
 /** The picture is a function of the events: here are some that seldom come. */
 async function checkPicture() {
   const wrong = await page.evaluate(async () => {
-    const [{apply, blank, newest, read, tables}, {layout}] = await Promise.all([import('/page/state.js'), import('/page/scene.js')]);
+    const [{apply, blank, newest, read, tables}, {layout}, {Player}] = await Promise.all(['state', 'scene', 'player'].map((it) => import(`/page/${it}.js`)));
     const play = (...events) => events.map(read).reduce(apply, blank());
     const table = (n, ...list) => ({n, size: 10, entries: 1, tombstones: 0, first: 'b', last: 'b', lo: 0, hi: 1, thick: 1, list});
     const one = table(5, {key: 'b', value: '1', seq: 1}), none = [[], [], [], [], [], [], []], jobs = [{t: 'compaction_begun', job: 3, inputs: [5], output: 6}];
-    const hello = {t: 'hello', state: {name: 'it', seq: 1, memtable: {entries: 0, bytes: 0, full: 1}, immutable: 0, logs: [], levels: none.with(0, [one]), jobs, edits: []}};
+    const hello = {t: 'hello', state: {name: 'it', seq: 1, memtable: {entries: 0, bytes: 0, full: 1}, memtables: [{entries: 0, bytes: 0, keys: []}], immutable: 0, logs: [], levels: none.with(0, [one]), jobs, edits: []}};
     const moved = play({t: 'changed', gone: [], levels: none.with(4, [one])}, {t: 'changed', gone: [5], levels: none.with(5, [one])});
     const ranged = play(hello, {t: 'write', key: 'a', to: 'c', value: null, seq: 2, log: 1, at: 0, size: 1}, {t: 'synced', seq: 2, us: 1});
     const many = Array.from({length: 1000}, (_, i) => ({...table(i + 10), list: undefined, lo: i / 1000, hi: (i + 1) / 1000}));
     const view = {width: 1200, height: 700, zoom: [0, 1], canAsk: true};
-    const facts = {
+    // The end of a flush is reported after the compaction that it has caused.
+    const begun = {t: 'compaction_begun', job: 8, inputs: [5, 7], output: 6}, player = new Player();
+    [hello, begun, {t: 'flush_ended', job: 7, n: 7, table: table(7)}].forEach((event) => player.take(event));
+    player.finish();
+    const truths = {
+      'a compaction begins with all its tables': player.state.levels[0].length === 2 && player.state.say.startsWith('L0 has 2 tables'),
+      'its caption counts those that are still to be reported': play(hello, begun).say.startsWith('L0 has 2 tables'),
       'a beginning during a merge is drawn': layout(play(hello), view).items.length > 3,
       'a thousand tables are one shape': layout(play({t: 'changed', gone: [], levels: none.with(6, many)}), view).paths.some((path) => path.raw.includes('depth')),
       'a table that moves stays': moved.levels[5].length === 1 && tables(moved).length === 1,
       'a table that the beginning told of is there once': tables(play(hello, {t: 'flush_ended', job: 2, table: one, us: 1})).length === 1,
       'a range delete hides what it deletes': newest(ranged).get('b') === 2,
     };
-    return Object.keys(facts).filter((fact) => !facts[fact]);
+    return Object.keys(truths).filter((it) => !truths[it]);
   });
   if (wrong.length) throw new Error(`not so: ${wrong.join('; ')}`);
 }
 
+/** What a lesson is about must be in the window, and uncovered: its text, the caption, the answer, and the whole tree. */
+async function checkLesson() {
+  const hidden = await page.evaluate(() => [...document.querySelectorAll('#explained > *, #say, #calls li:first-child, #scene > :is(.bar, .label)')].filter((e) => {
+    const r = e.getBoundingClientRect(), part = e.closest('#tree, #panel, footer');
+    return !e.inert && r.height && [r.top + 1, r.bottom - 1].some((y) => !part.contains(document.elementFromPoint(r.left + 2, y)));
+  }).map((e) => e.ariaLabel || e.textContent));
+  if (hidden.length) throw new Error(`out of sight in "${await text('#panel h2')}": ${hidden.join('; ')}`);
+}
+
 const visits = {
+  facts,
+  memory,
+
   async practice() {
     await until('a store', () => document.querySelectorAll('#scene .v').length > 15);
     await checkPicture();
-    await click('#play'); // nothing but what is asked here
+    await click('#demo'); // nothing but what is asked here
     await page.select('#speed', '4');
     await type('fig', '10');
     await click('#put');
@@ -134,21 +97,25 @@ const visits = {
     await click('#play');
     await until('the present', () => document.getElementById('play').textContent !== 'To now');
 
-    // The lessons, each with what its button does.
+    // The lessons on a phone, each with what its button does. They ask before they replace what was put.
+    await page.setViewport({width: 390, height: 664});
     await click('#learn');
+    await until('a warning', () => document.getElementById('explained').textContent.includes('what you have put will be gone'));
+    await click('#panel [data-lesson]');
     for (const [i, end] of ['put kiwi=29 would survive', 'is safe on disk', 'fig is 9', 'pear is absent', null, 'and all are there'].entries()) {
       await until(`lesson ${i + 1}`, (n) => document.querySelectorAll('.steps .on').length === n, i + 1);
       await says('Memory is above the line');
-      await wait(200);
       await click('#panel [data-do]');
       if (end) await says(end);
       else await until('an empty L0', () => [...document.querySelectorAll('.label')].some((e) => e.textContent.startsWith('L00 tables')));
+      await until('a still picture', () => !document.getAnimations().some((it) => it.playState === 'running'));
+      await checkLesson();
       if (i < 5) await click('#panel [data-lesson]');
     }
     await showAll('lesson');
     await click('#reset');
     await says('An empty store');
-    await click('#play');
+    await click('#demo');
     await until('a store that is played with', () => document.querySelectorAll('#scene .v').length > 2);
   },
 
@@ -184,6 +151,7 @@ const visits = {
       last = now;
       await wait(3000);
     }
+    report.holds = await text('#holds');
     report.gauges = await page.$$eval('[data-gauge]', (all) => Object.fromEntries(all.map((e) => [e.dataset.gauge, e.querySelector('b').textContent])));
     report.levels = await page.$$eval('#scene .label', (all) => all.map((e) => e.textContent));
   },
@@ -231,17 +199,12 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  await page.goto(address);
-  await page.evaluate(() => {
-    const say = document.getElementById('say');
-    window.heard = [say.textContent];
-    new MutationObserver(() => window.heard.push(say.textContent)).observe(say, {childList: true});
-  });
+  if (what !== 'facts') await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));
 } catch (error) {
-  console.error(error.message);
+  console.error(error.stack);
   process.exitCode = 1;
 } finally {
   await browser.close();

@@ -14,7 +14,8 @@ use super::{ServerProcess, request, served};
 /// The report of `tests/clients/page.mjs`; none if there is no browser, or nothing to control it.
 pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
-    let node = |args: &[&str]| Command::new("node").args(args).current_dir(dir).output();
+    let env = [("BEACH", Path::new(env!("CARGO_BIN_EXE_beach"))), ("BEACH_STORES", home)];
+    let node = |args: &[&str]| Command::new("node").args(args).envs(env).current_dir(dir).output();
     let probe = "import 'puppeteer-core'; import fs from 'fs'; fs.statSync(process.env.CHROMIUM ?? '/usr/bin/chromium')";
     if !node(&["--input-type=module", "-e", probe]).is_ok_and(|it| it.status.success()) {
         eprintln!("skipped: there is no chromium, no node, or no puppeteer-core in {dir}");
@@ -77,6 +78,32 @@ fn a_practice_store_does_all_that_the_page_shows() {
         let recovered = report["recovered"].as_str().expect("a sentence");
         assert!(recovered.ends_with("writes were acknowledged, and all are there."), "{recovered}");
     }
+}
+
+/// What is pressed is shown in the frame after the store has done it; what the page shows is what `beach lsm`,
+/// `beach-walDump` and `beach explain get` say; the recording of it all plays without the server.
+#[test]
+fn the_page_is_prompt_and_true_and_can_be_kept() {
+    let home = tempfile::tempdir().expect("a directory");
+    let play = PageProcess::start(&["play"], home.path());
+    visit("facts", &play.address, home.path());
+    play.end(home.path());
+}
+
+/// Too many keys to draw each, and no table yet: the page still says what is there, and follows a write and a flush.
+#[test]
+fn a_store_that_is_all_in_memory_shows_itself() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("words");
+    let db = Db::open(&dir).expect("open");
+    let mut batch = WriteBatch::new();
+    for number in 0..5500 {
+        batch.put(format!("word{number:04}"), "sand ".repeat(10));
+    }
+    db.write(batch, beachdb::Durability::Buffered).expect("written");
+    db.close().expect("closed");
+    let server = ServerProcess::start(&dir, &["--http", "127.0.0.1:0", "--page", "write"]);
+    visit("memory", &format!("http://127.0.0.1:{}/", server.http.expect("HTTP")), home.path());
 }
 
 /// `--page write`: a store in use can be changed there.
@@ -160,10 +187,12 @@ fn a_store_under_load_is_shown_as_it_is() {
     let figure = |name: &str| stats[name].as_f64().unwrap_or_else(|| panic!("{name}: {stats}"));
     let memtable = report["levels"][0].as_str().expect("a label");
     assert!(memtable.ends_with("% of 8.0 MiB"), "a quarter of the memory: {memtable}");
+    let holds = report["holds"].as_str().expect("a line");
+    assert!(holds.contains(" entries from user/0000000 to user/0199999: "), "{holds}");
     let gauges = &report["gauges"];
     // The page rounds the exact figure, and `stats` has rounded it to hundredths.
     for (gauge, name, half_a_digit) in [
-        ("write", "write_amplification", 0.05),
+        ("write", "write_amplification", 0.005),
         ("read", "read_amplification", 0.0),
         ("space", "space_amplification_max", 0.005),
     ] {
