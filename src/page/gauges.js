@@ -1,6 +1,6 @@
 // The store's own metrics.
 
-import {isListed} from './state.js';
+import {isListed, isWorking} from './state.js';
 import {bytes, count, fill, html, raw} from './words.js';
 
 const digits = (n) => (n < 10 ? n.toFixed(1) : n < 10000 ? Math.round(n).toLocaleString('en') : `${Math.round(n / 1000)} k`);
@@ -24,7 +24,7 @@ function latest(s) {
   const last = s.ticks.at(-1);
   if (!last || !isListed(s)) return last;
   const {writes, p50, p99, hits} = last, ra = s.levels[0].length + s.levels.slice(1).filter((level) => level.length).length;
-  return {...(s.jobs.length && s.ticks.findLast((t) => !t.isAhead)) || last, writes, p50, p99, hits, ra};
+  return {...(isWorking(s) && s.ticks.findLast((t) => !t.isAhead)) || last, writes, p50, p99, hits, ra};
 }
 
 /** The sum behind the write amplification, and why it begins below or far above 1. */

@@ -85,7 +85,7 @@ export function summary(s, {entries: full, hasMemory, canAsk}) {
   const key = (end) => (canAsk ? html`<button data-ask="${end}" aria-label="get ${name(it[end])}">${name(it[end])}</button>` : html`<b>${name(it[end])}</b>`);
   if (!it.entries) return html`<b>${hasMemory ? 'No keys yet' : 'No tables'}</b>`;
   const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'table')} (${bytes(it.size)})`;
-  const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
+  const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (memtable ${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
   const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the log`;
   return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b>${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
 }

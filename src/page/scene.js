@@ -129,7 +129,7 @@ function bar(p, t, level, y, height) {
   if (b < p.left || a > p.right) return;
   const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasCells || !level ? height : Math.max(3, height * t.thick);
   p.items.push({
-    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `table ${title(t)}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
+    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `table ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
     kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${t.n}` : undefined,
   });
   if (!p.hasCells) return;

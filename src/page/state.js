@@ -23,6 +23,9 @@ const short = (value) => cut(value, 30);
 export const said = (v) => (v.value === null ? `delete ${name(v.key)}` : `put ${name(v.key)}=${short(v.value)}`);
 export const isDeleted = (v) => v.value === null;
 
+/** Whether a flush or a compaction is running or due. */
+export const isWorking = (s) => s.jobs.length + s.waiting.length > 0;
+
 /** Whether every entry of the store is known, so that it can be drawn. */
 export const isListed = (s) => [s.mem, ...s.waiting, ...tables(s)].every((it) => it.list);
 
@@ -224,7 +227,7 @@ const changes = {
     const rush = e.untold && s.calls.some((c) => c.waits) ? {calls: s.calls.filter((c) => !c.waits), say: RUSH} : s.say === RUSH && !e.writes && {say: GROUND};
     // While a flush is played, the store has other memtables than the picture.
     const {memtables: [newest, ...older], ...figures} = e, waiting = older.length === s.waiting.length ? s.waiting.map((m, i) => ({...m, ...older.at(-1 - i)})) : s.waiting;
-    return {...rush, ticks: [...s.ticks, {...figures, isAhead: s.jobs.length > 0}].slice(-TICKS_KEPT), seq: Math.max(s.seq, e.seq), mem: {...s.mem, ...newest, list: e.untold ? null : s.mem.list}, waiting,
+    return {...rush, ticks: [...s.ticks, {...figures, isAhead: isWorking(s)}].slice(-TICKS_KEPT), seq: Math.max(s.seq, e.seq), mem: {...s.mem, ...newest, list: e.untold ? null : s.mem.list}, waiting,
       logs: e.untold ? s.logs.map((log, i) => (i === s.logs.length - 1 ? {...log, frames: null} : log)) : s.logs};
   },
 

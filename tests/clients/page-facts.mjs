@@ -171,7 +171,7 @@ export async function facts() {
 
 export async function memory() {
   const holds = (words) => until(words, (it) => new RegExp(it).test(document.getElementById('holds').textContent), words);
-  await holds('^5,500 entries from word0000 to word5499: all in memory \\(<?1 % full\\)');
+  await holds('^5,500 entries from word0000 to word5499: all in memory \\(memtable <?1 % full\\)');
   assert.deepEqual(await labels('.key'), ['0000', '1375', '2750', '4125', '5499'].map((it) => `get word${it}`));
   await type('zebra', 'last');
   await click('#put');
