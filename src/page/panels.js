@@ -87,7 +87,7 @@ export function summary(s, {entries: full, hasMemory, canAsk}) {
   const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'table')} (${bytes(it.size)})`;
   const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (memtable ${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
   const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the log`;
-  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b>${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
+  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b title="An expired key counts until a merge drops it">${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
 }
 
 /** The parts of files that the explanations of a store show. */

@@ -1,7 +1,7 @@
 // What the page knows about the store: a function of the events so far.
 
 import {BOTTOM, keysOf, placeOf} from './axis.js';
-import {bytes, count, cut, endIn, file, keyIn, name, time} from './words.js';
+import {bytes, count, cut, endIn, file, isInternal, keyIn, name, time} from './words.js';
 
 const TICKS_KEPT = 240, EDITS_KEPT = 40, CALLS_KEPT = 3;
 
@@ -248,7 +248,7 @@ function exchanged(levels, {gone, tables: made, output}) {
 /** What the store holds. Keys can be counted only where every entry is known; elsewhere, entries are. */
 export function contents(s) {
   const memtables = [s.mem, ...s.waiting], inMemory = memtables.reduce((n, m) => n + entriesOf(m), 0), all = tables(s), top = isListed(s) && newest(s);
-  const keys = top ? [...new Set(versions(s).filter((v) => !isDeleted(v) && top.get(v.key) === v.seq).map((v) => v.key))] : [...memtables.flatMap(keysOf), ...all.flatMap((t) => [t.first, t.last])];
+  const keys = top ? [...new Set(versions(s).filter((v) => !isDeleted(v) && !isInternal(v.key) && top.get(v.key) === v.seq).map((v) => v.key))] : [...memtables.flatMap(keysOf), ...all.flatMap((t) => [t.first, t.last])];
   const [first, last] = keys.reduce(([a = keys[0], b = keys[0]], key) => [key < a ? key : a, key > b ? key : b], []);
   return {keys: top ? keys.length : null, first, last, inMemory, entries: all.reduce((n, t) => n + t.entries, inMemory), tables: all.length, size: all.reduce((n, t) => n + t.size, 0)};
 }

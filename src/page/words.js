@@ -60,6 +60,9 @@ export function partsOf(key) {
   return keyspace === null ? {keyspace, bytes: key} : {keyspace, bytes: rest};
 }
 
+/** Whether a key is one of the store's own, like those that name keyspaces. */
+export const isInternal = (key) => partsOf(key).keyspace === '#1';
+
 const shown = new Map();
 
 /** A key for display: bytes that are not text are written as \xff. */

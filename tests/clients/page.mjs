@@ -9,7 +9,7 @@ import {facts, memory} from './page-facts.mjs';
 /** The picture is a function of the events: here are some that seldom come. */
 async function checkPicture() {
   const wrong = await page.evaluate(async () => {
-    const [{apply, blank, newest, read, tables}, {layout}, {Player}] = await Promise.all(['state', 'scene', 'player'].map((it) => import(`/page/${it}.js`)));
+    const [{apply, blank, contents, newest, read, tables}, {layout}, {Player}] = await Promise.all(['state', 'scene', 'player'].map((it) => import(`/page/${it}.js`)));
     const play = (...events) => events.map(read).reduce(apply, blank());
     const table = (n, ...list) => ({n, size: 10, entries: 1, tombstones: 0, first: 'b', last: 'b', lo: 0, hi: 1, thick: 1, list});
     const one = table(5, {key: 'b', value: '1', seq: 1}), none = [[], [], [], [], [], [], []], jobs = [{t: 'compaction_begun', job: 3, inputs: [5], output: 6}];
@@ -29,6 +29,7 @@ async function checkPicture() {
       'a thousand tables are one shape': layout(play({t: 'changed', gone: [], levels: none.with(6, many)}), view).paths.some((path) => path.raw.includes('depth')),
       'a table that moves stays': moved.levels[5].length === 1 && tables(moved).length === 1,
       'a table that the beginning told of is there once': tables(play(hello, {t: 'flush_ended', job: 2, table: one, us: 1})).length === 1,
+      'keys that are deleted or the store\'s own are not counted': contents(ranged).keys === 0 && contents(play(hello, {t: 'write', keyspace: '#1', key: 'k', value: '2', seq: 2}, {t: 'synced', seq: 2, us: 1})).keys === 1,
       'a range delete hides what it deletes': newest(ranged).get('b') === 2,
     };
     return Object.keys(truths).filter((it) => !truths[it]);
