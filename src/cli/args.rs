@@ -2,7 +2,7 @@
 //!
 //! Global options work before and after the verb. Arguments are bytes: keys and values need not be
 //! UTF-8, and are taken literally unless `--enc` is given. Each help begins with examples, and a
-//! test parses every one of them.
+//! test runs every one of them.
 
 #[cfg(feature = "server")]
 pub(crate) mod config;
@@ -25,6 +25,9 @@ use crate::{FORMAT_VERSION, Keyspace};
 pub(crate) use verbs::*;
 
 /// The examples at the top of each command's help, for all binaries, by the command's name.
+///
+/// Each block works from top to bottom in an empty directory. A line's comment says `exit N` if its status is not 0,
+/// and `Ctrl-C` or `Ctrl-D` if it does not return soon.
 const EXAMPLES: &str = include_str!("examples.txt");
 
 type ClapResult<A> = Result<A, clap::Error>;
@@ -174,10 +177,11 @@ fn with_examples(command: clap::Command, path: &str) -> clap::Command {
         true => command,
         false => command.after_long_help(format!("Exit status:\n{}", Status::table())),
     };
-    match examples {
-        Some(examples) => command.before_help(format!("Examples:\n{}", examples.trim_end())),
-        None => command,
-    }
+    let Some(examples) = examples else { return command };
+    let examples = format!("Examples:\n{}", examples.trim_end());
+    // Clap wraps `{before-help}`, which would cut commands in two, but not the template itself.
+    let rest = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}";
+    command.help_template(format!("{examples}\n\n{rest}")).before_help(examples)
 }
 
 /// Parses the words of a binary's command line, the program's name first.
@@ -274,10 +278,14 @@ mod tests {
         parse_beach(words(line)).unwrap_err().exit_code()
     }
 
-    /// Clap's own check of the definition: no clashes, no impossible defaults.
+    /// Clap's own check of each binary's definition: no clashes, no impossible defaults.
     #[test]
-    fn the_definition_is_sound() {
+    fn the_definitions_are_sound() {
         definition::<Args>().debug_assert();
+        definition::<crate::cli::dump::WalArgs>().debug_assert();
+        definition::<crate::cli::dump::TableArgs>().debug_assert();
+        definition::<crate::cli::dump::ManifestArgs>().debug_assert();
+        definition::<crate::lab::cli::CrashArgs>().debug_assert();
     }
 
     /// Each global option on either side of the verb, and on both sides of its arguments.
@@ -415,48 +423,5 @@ mod tests {
             assert_eq!(failure.code(), 2);
             assert!(failure.to_string().contains("--db DIR"));
         }
-    }
-
-    /// Every help of a binary begins with examples, and every example is a command line that parses.
-    fn examples_parse<A>(
-        command: clap::Command,
-        parse: &impl Fn(Vec<OsString>) -> Result<A, clap::Error>,
-    ) {
-        let name = command.get_name();
-        let help = command.clone().render_long_help().to_string();
-        assert!(help.starts_with("Examples:\n"), "{name} has no examples");
-        let lines = help.lines().skip(1).take_while(|line| !line.is_empty());
-        for example in lines.flat_map(|line| line.split(" | ")) {
-            let bare = example.split(" > ").next().unwrap().split("  #").next().unwrap();
-            // This file is read at once.
-            let bare = bare.replace("/etc/beachdb/", concat!(env!("CARGO_MANIFEST_DIR"), "/docs/"));
-            let words = bare.split_whitespace().map(|word| OsString::from(word.trim_matches('\'')));
-            let words: Vec<_> = words.collect();
-            if words[0].as_bytes().starts_with(b"beach")
-                && let Err(error) = parse(words)
-            {
-                panic!("{bare}: {error}");
-            }
-        }
-        let own = |inner: &&clap::Command| !inner.is_hide_set() && inner.get_name() != "help";
-        for inner in command.get_subcommands().filter(own) {
-            examples_parse(inner.clone(), parse);
-        }
-    }
-
-    /// Of all binaries, whose definitions are sound besides.
-    #[test]
-    fn every_example_in_the_help_parses() {
-        fn of<A: Parser>() {
-            definition::<A>().debug_assert();
-            let mut whole = definition::<A>();
-            whole.build();
-            examples_parse(whole, &|words| parse::<A>(words));
-        }
-        examples_parse(definition::<Args>(), &|words| parse_beach(words));
-        of::<crate::cli::dump::WalArgs>();
-        of::<crate::cli::dump::TableArgs>();
-        of::<crate::cli::dump::ManifestArgs>();
-        of::<crate::lab::cli::CrashArgs>();
     }
 }

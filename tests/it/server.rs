@@ -42,6 +42,7 @@ impl ServerProcess {
     pub(crate) fn start(dir: &Path, options: &[&str]) -> ServerProcess {
         let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
         command.arg("--db").arg(dir).args(["serve", "--listen", "127.0.0.1:0", "-q"]).args(options);
+        command.stderr(Stdio::piped());
         ServerProcess::run(command, options.contains(&"--http"))
     }
 
@@ -51,6 +52,7 @@ impl ServerProcess {
         has_http: bool,
     ) -> ServerProcess {
         let mut process = command.borrow_mut().stdout(Stdio::piped()).spawn().expect("it starts");
+        keep_errors(&mut process);
         let mut output = BufReader::new(process.stdout.as_mut().expect("its output"));
         let mut port = || {
             let mut line = String::new();
@@ -65,6 +67,14 @@ impl ServerProcess {
 
     pub(crate) fn connect(&self) -> Connection {
         Connection::to(self.port)
+    }
+}
+
+/// Makes a process's standard error, if it is a pipe, part of the test's output, which is shown only if the test fails.
+pub(crate) fn keep_errors(process: &mut Child) {
+    if let Some(errors) = process.stderr.take() {
+        let lines = BufReader::new(errors).lines().map_while(Result::ok);
+        std::thread::spawn(move || lines.for_each(|line| eprintln!("{line}")));
     }
 }
 

@@ -203,7 +203,7 @@ pub(crate) struct BenchArgs {
 /// `put`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PutArgs {
-    /// The key, at most 65,535 bytes
+    /// The key, at most 65,535 bytes; a few less with --in, and 65,519 through a server
     pub key: OsString,
     /// The value; `-` reads its exact bytes from standard input
     #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]

@@ -24,6 +24,7 @@ pub(crate) struct SheetArgs {
     /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
     ///
     /// Each value is the rest of the row as a JSON object. A later row replaces an earlier one with the same key.
+    /// `scan` escapes the backslashes in it; for JSON that programs can read, use `scan --decode json`.
     #[arg(long, value_name = "COLUMN")]
     pub key: Option<String>,
     /// Take the values from this column only

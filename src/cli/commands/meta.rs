@@ -104,7 +104,8 @@ fn manual(page: Command) -> Outcome<(String, Vec<u8>)> {
     let mut text = Vec::new();
     page.render(&mut text).map_err(CommandError::output)?;
     let statuses = Status::table().replace("\n  ", "\n.br\n  ");
-    let headings = format!(".SH \"EXIT STATUS\"\n{statuses}\n.SH EXAMPLES");
+    // `.nf`: a command stays on one line.
+    let headings = format!(".SH \"EXIT STATUS\"\n{statuses}\n.SH EXAMPLES\n.nf");
     let text = String::from_utf8_lossy(&text).replace(".SH EXTRA", &headings);
     Ok((page.get_filename(), text.into_bytes()))
 }

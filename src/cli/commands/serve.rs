@@ -167,7 +167,7 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
     };
     let db = session::open_writer_with(args, true, out, set)?;
     options.store = Some(set(args.store.options()));
-    let server = Server::bind(db, dir, &options)?;
+    let server = Server::bind(db, dir, &options).map_err(|error| not_bound(wanted, error))?;
     let _orderly = Orderly::begin();
     obey_signals(server.control()).map_err(CommandError::trying("wait for signals"))?;
     if wanted.attended {
@@ -194,6 +194,8 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
         if let Some(http) = &http {
             out.line(format_args!("listening on {http}"))?;
         }
+        // Before the hint, for those who read both streams as one.
+        out.finish()?;
         let host = match address.ip() {
             ip if ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST => String::new(),
             ip => format!("-h {ip} "),
@@ -208,6 +210,35 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
     server.run().inspect_err(|error| tracing::error!(%error, "ended"))?;
     tracing::info!("ended");
     out.end(Status::Done, fields!(address: address.to_string()))
+}
+
+/// The error of a server that could not start; for an address in use, with the option that chooses another.
+fn not_bound(wanted: &ServeArgs, error: Error) -> CommandError {
+    let peers = wanted.peer_listen.as_ref().map(|(address, _)| *address);
+    if let Error::Io { path, source, .. } = &error
+        && source.kind() == io::ErrorKind::AddrInUse
+        && let Some(address) = path.to_str().and_then(|it| it.parse().ok())
+    {
+        let option = match Some(address) {
+            it if it == peers => "--peer-listen",
+            it if it == wanted.http => "--http",
+            _ => "--listen",
+        };
+        return in_use(option, address);
+    }
+    error.into()
+}
+
+/// The error for an option whose address another program listens on.
+pub(super) fn in_use(option: &str, address: SocketAddr) -> CommandError {
+    let other = SocketAddr::new(address.ip(), address.port().checked_add(100).unwrap_or(7400));
+    let why = format!(
+        "address already in use, perhaps by another beach; stop that program, or give another port, like {option} {other}"
+    );
+    CommandError::trying(format!("listen on {address}"))(io::Error::new(
+        io::ErrorKind::AddrInUse,
+        why,
+    ))
 }
 
 /// The server's options, with the password read from its file.

@@ -18,7 +18,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::runtime::{Builder, Runtime};
 
-use super::serve::parse_address;
+use super::serve::{in_use, parse_address};
 use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, waiting};
 use crate::page::{self, PageMode};
 use crate::server::check_origin;
@@ -26,8 +26,8 @@ use crate::text::json;
 
 pub(super) type Body = BoxBody<Bytes, io::Error>;
 
-/// The default address, which is also that of `serve --http`.
-const USUAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7380);
+/// The default address. It is none of `serve`'s, since a page tends to stay open.
+const USUAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7390);
 
 /// How often to check for signals.
 const LOOK: Duration = Duration::from_millis(50);
@@ -38,7 +38,7 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Options for the page.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct StageArgs {
-    /// Serve the page at this address [default: 127.0.0.1:7380, or a free port if that is taken]
+    /// Serve the page at this address [default: 127.0.0.1:7390, or a free port if that is taken]
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
     /// Only print the page's address, without opening a browser
@@ -58,7 +58,10 @@ pub(super) fn show<T>(
         Some(address) => TcpListener::bind(address),
         None => TcpListener::bind(USUAL).or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))),
     };
-    let listener = listener.map_err(&failed)?;
+    let listener = listener.map_err(|error| match (wanted.http, error.kind()) {
+        (Some(address), io::ErrorKind::AddrInUse) => in_use("--http", address),
+        _ => failed(error),
+    })?;
     let address = listener.local_addr().map_err(&failed)?;
     if !address.ip().is_loopback() {
         let what = "anyone who can reach the page can change and kill what it shows; use a loopback address";

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::artifacts;
 use super::run::Profile;
-use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
+use crate::cli::{CommandError, Outcome, Output, Status, fields, plural, waiting};
 use crate::lab::artifact::{Artifact, Trial};
 use crate::lab::history::Setup;
 use crate::lab::oracle::guarded;
@@ -22,7 +22,7 @@ use crate::runtime::threads::ThreadRuntime;
 /// With this many histories, a campaign must have met everything it is about.
 const MANY: u64 = 100;
 
-/// How often the watching thread checks the time, signals and progress.
+/// How often the watching thread checks the time and the progress.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// How much a campaign on the simulated disk does.
@@ -106,7 +106,9 @@ pub(super) fn play<T: Default + AddAssign + Send>(
     })
 }
 
-/// Runs `count` tasks with a progress bar, until one fails, the time is up or a signal arrives.
+/// Runs `count` tasks with a progress bar, until one fails or the time is up.
+///
+/// A signal ends the process at once: a task can take minutes, and leaves nothing outside the simulated disk.
 pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     wanted: &ExtentArgs,
     out: &Output,
@@ -114,7 +116,7 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     threads: usize,
     task: impl Fn(u64) -> Result<T, F> + Sync,
 ) -> Outcome<Ended<T, F>> {
-    let (orderly, began) = (Orderly::begin(), waiting::now());
+    let began = waiting::now();
     let mut progress = out.count_bar(label, Some(count));
     let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
     let (sum, failures) = (Mutex::new(T::default()), Mutex::new(Vec::new()));
@@ -142,11 +144,10 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
             waiting::pause(LOOK);
             progress.set(done.load(Ordering::SeqCst));
             let is_late = wanted.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
-            stop.fetch_or(is_late || orderly.check().is_err(), Ordering::SeqCst);
+            stop.fetch_or(is_late, Ordering::SeqCst);
         }
     });
     drop(progress);
-    orderly.check()?;
     let (done, failures) = (done.into_inner(), failures.into_inner());
     let played = done + failures.len() as u64;
     let failure = failures.into_iter().min_by_key(|(number, _)| *number);

@@ -236,6 +236,7 @@ fn a_command_that_cannot_reach_the_server_says_where_it_is() {
     if Command::new("strace").arg("-V").output().is_err() {
         return eprintln!("skipped: there is no strace here");
     }
+    command.stderr(Stdio::piped());
     let mut server = ServerProcess::run(command, false);
     for words in [&["put", "a", "1"][..], &["compact"]] {
         let (code, _, error) = beach(&dir, words);

@@ -1,43 +1,9 @@
-//! Help, version, completions and manual pages; wrong usage.
+//! Version, completions and manual pages; wrong usage.
 
 use super::{Ran, bare, has};
 
 fn run(words: &[&str]) -> Ran {
     Ran::of(bare().args(words))
-}
-
-/// For the program and every command, short and long.
-#[test]
-fn every_help_begins_with_examples() {
-    let verbs = [
-        "put",
-        "get",
-        "del",
-        "scan",
-        "apply",
-        "load",
-        "dump",
-        "flush",
-        "checkpoint",
-        "backup",
-        "restore",
-        "compact",
-        "lsm",
-        "stats",
-        "bench",
-        "tour",
-        "completions",
-        "man",
-    ];
-    let help = run(&["--help"]).expect(0).quietly();
-    for verb in verbs {
-        assert!(help.text().contains(&format!("\n  {verb} ")), "{verb} is not in the help");
-        for flag in ["--help", "-h"] {
-            let ran = run(&[verb, flag]).expect(0).quietly();
-            assert!(ran.text().starts_with("Examples:\n  beach "), "{verb} {flag}");
-        }
-    }
-    assert!(help.text().starts_with("Examples:\n  beach "));
 }
 
 /// The versions of the program and of the formats.
@@ -73,7 +39,7 @@ fn completions_and_manual_pages_are_there() {
     for page in [&["man"][..], &["man", "scan"]] {
         let ran = run(page).expect(0).quietly();
         assert!(ran.text().contains(".TH") && ran.text().contains("beach"));
-        assert!(ran.text().contains("\n.SH EXAMPLES\n") && ran.text().contains("EXIT STATUS"));
+        assert!(ran.text().contains("\n.SH EXAMPLES\n.nf\n") && ran.text().contains("EXIT STATUS"));
     }
     run(&["man", "nope"]).expect(2).says("nope");
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,6 +1,6 @@
 //! Files as people, spreadsheets and other programs save them: the right rows are loaded, or an error says what decides.
 
-use super::Place;
+use super::{Place, Ran, bare};
 
 /// Loads the input with these options and returns what the store then holds.
 fn loaded(options: &[&str], input: impl AsRef<[u8]>) -> String {
@@ -75,6 +75,16 @@ fn json_is_loaded_by_a_field() {
     refused(&["--key", "id"], "[1,\n2]").says("jq -c '.[]'");
     refused(&["--key", "at"], "{\"id\":1}\n").says("no field \"at\"");
     refused(&["--key", "id"], "{\"id\":null}\n").says("no key");
+}
+
+/// `scan` escapes backslashes, so the help of `--key` names the option that prints rows as JSON.
+#[test]
+fn the_help_says_how_to_scan_rows_as_json() {
+    let help = Ran::of(bare().env("COLUMNS", "500").args(["load", "--help"])).expect(0);
+    assert!(help.text().contains("use `scan --decode json`"));
+    let rows = loaded(&["--key", "sku"], "sku,name\nA1,\"6\"\" net\nlarge\"\n");
+    let row: serde_json::Value = serde_json::from_str(&rows["A1\t".len()..]).expect("JSON");
+    assert_eq!(row["name"], "6\" net\nlarge");
 }
 
 /// Whoever reads a TSV file can mean the backslashes in it, or not.

@@ -10,14 +10,20 @@ use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::{BEACH, MINUTE, Place};
 
-/// What `beach` shows on a terminal of 200 columns with these variables.
-fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
+/// A terminal of 200 columns: the end of its user, and that of programs.
+pub(super) fn open() -> (File, File) {
     let main = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     grantpt(&main).and_then(|()| unlockpt(&main)).expect("a terminal");
     let name = ptsname(&main, Vec::new()).expect("its name").into_string().expect("plain");
     let terminal = File::options().read(true).write(true).open(name).expect("the terminal");
     let size = Winsize { ws_row: 50, ws_col: 200, ws_xpixel: 0, ws_ypixel: 0 };
     tcsetwinsize(&terminal, size).expect("a size");
+    (File::from(main), terminal)
+}
+
+/// What `beach` shows on a terminal with these variables.
+fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
+    let (mut main, terminal) = open();
     let stream = || Stdio::from(terminal.try_clone().expect("a descriptor"));
     let mut command = Command::new(BEACH);
     command.args(words).env_clear().env("TERM", "xterm").env("LANG", "C.UTF-8");
@@ -25,7 +31,6 @@ fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
     command.stdin(stream()).stdout(stream()).stderr(stream());
     let mut child = command.spawn().expect("the program");
     drop((command, terminal));
-    let mut main = File::from(main);
     let mut bytes = Vec::new();
     // The terminal ends with an error.
     let _ = main.read_to_end(&mut bytes);
@@ -85,7 +90,9 @@ fn text_is_as_wide_as_one_prefers() {
         assert!(widest.contains(&width.unwrap_or_default()), "{columns}: {text}");
     }
     let help = shown(&["get", "--help"], &[("COLUMNS", "60"), ("TERM", "dumb")]);
-    assert!(help.lines().all(|line| line.trim_end().chars().count() <= 60), "{help}");
+    // Examples are not wrapped, so that they can be copied.
+    let mut lines = help.lines().skip_while(|line| !line.trim_end().is_empty());
+    assert!(lines.all(|line| line.trim_end().chars().count() <= 60), "{help}");
 }
 
 /// Keys are printed as they are, in any locale.

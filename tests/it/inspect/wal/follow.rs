@@ -30,8 +30,10 @@ impl Following {
             .current_dir(beach.home())
             .args(words)
             .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .spawn()
             .expect("it starts");
+        crate::server::keep_errors(&mut child);
         let lines = reader(child.stdout.take().expect("a pipe"));
         Following { child, lines }
     }

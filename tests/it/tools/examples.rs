@@ -1,0 +1,244 @@
+//! The examples of every `--help`, typed into bash on a terminal, in an empty directory.
+//!
+//! A line's comment tells the reader and this test what to expect. `exit N`: that status, instead of 0. `Ctrl-C`,
+//! `Ctrl-D`: it does not return, and is ended so once it has shown that it works. Addresses get free ports.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Instant;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use super::{BEACH, MINUTE, Place, Ran, has, terminal};
+use crate::server::free_port;
+
+/// Whether a line is left out.
+fn is_exception(line: &str) -> bool {
+    // It compiles the project once more.
+    line.starts_with("beach-crash mutants --only ")
+        // Small systems have no `man`.
+        || line.starts_with("man ") && !has("man", &["-w"])
+}
+
+/// What a line that does not return shows once it is at work, by a part of the line; the first that fits.
+const SIGNS_OF_LIFE: &[(&str, &str)] = &[
+    (" serve ", "listening on"),
+    (" play", "Ctrl-C to stop"),
+    (" demo", "Ctrl-C to stop"),
+    (" tour", "Enter"),
+    (" --follow", "apple"),
+    (" --watch", "writes/s"),
+    ("Ctrl-D", "shop> "),
+    // A progress bar.
+    ("beach-crash ", "\x1b[2K"),
+];
+
+/// Stands before and after a line's status; no program prints it.
+const MARK: char = '\x1e';
+
+/// Many blocks mostly wait.
+const SHELLS: usize = 4;
+
+/// The directory of the programs.
+fn programs() -> &'static Path {
+    Path::new(BEACH).parent().expect("a directory")
+}
+
+/// The examples of a command and of all below it, as a narrow terminal shows them, where clap wraps what it can.
+fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
+    let [long, short] = ["--help", "-h"].map(|flag| {
+        let mut command = assert_cmd::Command::new(programs().join(words[0]));
+        command.args(&words[1..]).arg(flag).env("COLUMNS", "60");
+        Ran::of(&mut command).expect(0).quietly().text().to_owned()
+    });
+    let section = |help: &str, heading: &str| -> Vec<String> {
+        let lines = help.lines().skip_while(|line| *line != heading).skip(1);
+        lines.take_while(|line| !line.is_empty()).map(str::to_owned).collect()
+    };
+    let examples = section(&long, "Examples:");
+    assert!(long.starts_with("Examples:\n  "), "{words:?} has no examples");
+    assert_eq!(examples, section(&short, "Examples:"));
+    let mut found = vec![(words.join(" "), examples)];
+    for line in section(&long, "Commands:") {
+        // Lines that go on with a description are indented further.
+        let name = line[2..].split(' ').next().filter(|name| !name.is_empty());
+        found.extend(name.into_iter().flat_map(|name| blocks(&[words, &[name]].concat())));
+    }
+    found
+}
+
+/// Bash, whose commands have a terminal. Dropping it kills all that it has started.
+struct Shell {
+    bash: Child,
+    keyboard: File,
+    screen: Receiver<Vec<u8>>,
+    /// What the terminal has shown since the current line began.
+    shown: String,
+    /// The free port for each port in the examples.
+    ports: BTreeMap<String, u16>,
+    _place: Place,
+}
+
+impl Shell {
+    fn start() -> Shell {
+        let place = Place::new();
+        for dir in ["empty", "home", "tmp", "bin"] {
+            fs::create_dir(place.path(dir)).expect("a directory");
+        }
+        // What opens a browser on macOS.
+        std::os::unix::fs::symlink("/usr/bin/true", place.path("bin/open")).expect("a link");
+        let path = std::env::var("PATH").expect("a path");
+        let path = format!("{}:{}:{path}", programs().display(), place.path("bin").display());
+        let (keyboard, terminal) = terminal::open();
+        let mut command = Command::new("bash");
+        command.current_dir(place.path("empty")).process_group(0).env_clear().env("PATH", path);
+        command.env("HOME", place.path("home")).env("TMPDIR", place.path("tmp"));
+        command.envs([("TERM", "xterm"), ("CLICOLOR", "0"), ("MANPAGER", "cat")]);
+        command.env("BEACH_LISTEN", "127.0.0.1:0").stdin(Stdio::piped());
+        command.stdout(terminal.try_clone().expect("a descriptor")).stderr(terminal);
+        let bash = command.spawn().expect("bash");
+        let (sender, screen) = channel();
+        let mut output = keyboard.try_clone().expect("a descriptor");
+        std::thread::spawn(move || {
+            let mut bytes = [0; 4096];
+            while let Ok(size @ 1..) = output.read(&mut bytes)
+                && sender.send(bytes[..size].to_vec()).is_ok()
+            {}
+        });
+        let (shown, ports) = (String::new(), BTreeMap::new());
+        let mut shell = Shell { bash, keyboard, screen, shown, ports, _place: place };
+        // The failure of any command of a line counts, not only that of the last.
+        shell.send("set -o pipefail; trap 'status=$?' ERR; trap : INT");
+        shell
+    }
+
+    fn send(&mut self, text: &str) {
+        writeln!(self.bash.stdin.as_mut().expect("a pipe"), "{text}").expect("bash reads");
+    }
+
+    fn signal(&self, signal: Signal) -> rustix::io::Result<()> {
+        kill_process_group(Pid::from_child(&self.bash), signal)
+    }
+
+    /// Reads the terminal until what it shows is enough.
+    fn watch(&mut self, is_enough: impl Fn(&str) -> bool) -> Result<(), String> {
+        let end = Instant::now() + 2 * MINUTE;
+        while !is_enough(&self.shown) {
+            let bytes = self.screen.recv_timeout(end.saturating_duration_since(Instant::now()));
+            self.shown += &String::from_utf8_lossy(&bytes.map_err(|error| error.to_string())?);
+        }
+        Ok(())
+    }
+
+    /// The line with ports that nobody else has. A server without `--listen` has one from the environment.
+    fn with_free_ports(&mut self, line: &str) -> String {
+        let words = line.split(' ').map(|word| match word.strip_prefix("127.0.0.1:") {
+            Some(port) if port != "0" => {
+                format!("127.0.0.1:{}", self.ports.entry(port.to_owned()).or_insert_with(free_port))
+            }
+            _ if word == "play" || word == "demo" => format!("{word} --http 127.0.0.1:0"),
+            _ => word.to_owned(),
+        });
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    /// Runs a line as its reader would.
+    fn run(&mut self, line: &str) -> Result<(), String> {
+        let comment = line.split_once("  # ").map_or("", |(_, comment)| comment);
+        let wanted = comment.split_once("exit ").map_or("0", |(_, rest)| &rest[..1]);
+        let typed = self.with_free_ports(line);
+        self.shown.clear();
+        self.send(&format!("status=0; {{ {typed}\n}} <&2; printf '{MARK}%d{MARK}' $status"));
+        let has_ended = |shown: &str| shown.matches(MARK).count() == 2;
+        let is_in_background = line.contains(" & ");
+        if is_in_background || comment.contains("Ctrl-") {
+            let sign = SIGNS_OF_LIFE.iter().find(|(part, _)| line.contains(part));
+            let (_, sign) = sign.ok_or("no sign of life is known for it")?;
+            self.watch(|shown| match is_in_background {
+                true => shown.contains(sign) || shown.contains("error:"),
+                false => shown.contains(sign) || has_ended(shown),
+            })?;
+            if self.shown.contains("error:") {
+                return Err("it did not start".to_owned());
+            }
+        }
+        if comment.contains("Ctrl-D") {
+            self.keyboard.write_all(b"\x04").expect("a key");
+        } else if comment.contains("Ctrl-C") {
+            self.signal(Signal::INT).expect("bash is alive");
+        }
+        self.watch(has_ended)?;
+        match self.shown.split(MARK).nth(1).unwrap_or_default() {
+            status if status == wanted || status == "130" && comment.contains("Ctrl-C") => Ok(()),
+            status => Err(format!("status {status}, expected {wanted}")),
+        }
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        let _ = self.signal(Signal::KILL);
+        let _ = self.bash.wait();
+    }
+}
+
+/// Runs a block; afterwards no server of it may be running, and nothing but a prompt's history be in `~`.
+fn run_block(lines: &[String]) -> Result<(), String> {
+    let mut shell = Shell::start();
+    let lines = lines.iter().map(|line| line.trim_start()).filter(|line| !is_exception(line));
+    for line in lines.chain(["wait", r#"! find ~ -type f | grep -v history || false"#]) {
+        if let Err(why) = shell.run(line) {
+            let start = shell.shown.floor_char_boundary(shell.shown.len().saturating_sub(1000));
+            return Err(format!("$ {line}\n{}\n{why}", &shell.shown[start..]));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn every_example_in_the_help_works_in_an_empty_directory() {
+    if !has("bash", &["--version"]) {
+        return;
+    }
+    let all = ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"];
+    let blocks: Vec<_> = all.iter().flat_map(|program| blocks(&[program])).collect();
+    let written = include_str!("../../../src/cli/examples.txt");
+    assert_eq!(blocks.len(), written.lines().filter(|line| line.starts_with("# ")).count());
+    // From the end, where the slow ones are.
+    let (blocks, failures) = (Mutex::new(blocks), Mutex::new(Vec::new()));
+    let next = || blocks.lock().expect("no panic").pop();
+    let work = || {
+        while let Some((name, lines)) = next() {
+            if let Err(why) = run_block(&lines) {
+                failures.lock().expect("no panic").push(format!("{name} --help:\n{why}"));
+            }
+        }
+    };
+    std::thread::scope(|scope| (0..SHELLS).for_each(|_| drop(scope.spawn(work))));
+    let failures = failures.into_inner().expect("no panic");
+    assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
+}
+
+/// Also a command in the middle of a line or of a pipe, and a server that does not start.
+#[test]
+fn an_example_that_does_something_else_is_found() {
+    if !has("bash", &["--version"]) {
+        return;
+    }
+    for (line, why) in [
+        ("beach --db shop get apple", "status 5, expected 0"),
+        ("beach --db shop scan | cat; true", "status 5, expected 0"),
+        ("beach --db shop put apple 120  # exit 1", "status 0, expected 1"),
+        ("beach --db shop serve --users nobody.txt  # until Ctrl-C", "it did not start"),
+        ("touch ~/.bashrc", "status 1, expected 0"),
+    ] {
+        let found = run_block(&[line.to_owned()]).expect_err(line);
+        assert!(found.ends_with(why), "{found}");
+    }
+}

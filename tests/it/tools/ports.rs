@@ -1,0 +1,63 @@
+//! Programs that listen: they keep out of each other's way, and say what to do if an address is taken.
+
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+use rustix::process::Signal;
+
+use super::{BEACH, Place, Ran, Running, bare};
+
+/// Three pages at once, none of which is given an address.
+#[test]
+fn pages_leave_the_ports_of_a_server_and_of_each_other_alone() {
+    let place = Place::new();
+    let mut ports = vec!["7379".to_owned(), "7380".to_owned()];
+    let pages = [&["play"][..], &["cluster", "demo"], &["play"]].map(|words| {
+        let mut command = Command::new(BEACH);
+        command.args(words).arg("--no-browser").env("TMPDIR", place.0.path());
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut page = Running(Some(command.spawn().expect("the program")));
+        let line = page.read_line();
+        let port = line.strip_prefix("http://127.0.0.1:").and_then(|it| it.split_once('/'));
+        let port = port.expect("an address").0.to_owned();
+        assert!(!ports.contains(&port), "{line}");
+        ports.push(port);
+        page
+    });
+    for mut page in pages {
+        page.signal(Signal::TERM);
+        page.wait().expect(0);
+    }
+}
+
+#[test]
+fn an_address_in_use_is_told_with_the_option_that_changes_it() {
+    let other = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let taken = other.local_addr().expect("its address").to_string();
+    let serve = ["serve", "--listen", "127.0.0.1:0"];
+    for (words, option) in [
+        (&["serve"][..], "--listen"),
+        (&serve, "--http"),
+        (&[&serve[..], &["--node", "1", "--bootstrap"]].concat(), "--peer-listen"),
+        (&["play", "--no-browser"], "--http"),
+        (&["cluster", "demo", "--no-browser"], "--http"),
+    ] {
+        let place = Place::new();
+        Ran::of(bare().env("BEACH_DB", place.db()).args(words).args([option, &taken]))
+            .expect(5)
+            .says(&format!("could not listen on {taken}: address already in use"))
+            .says(&format!("give another port, like {option} 127.0.0.1:"));
+    }
+}
+
+/// With port 0, a script finds the port in the first line, also after `2>&1`.
+#[test]
+fn a_server_says_its_address_before_its_hint() {
+    let place = Place::with(&[("tide", "low")]);
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"exec "$0" --db "$1" serve --listen 127.0.0.1:0 2>&1"#, BEACH]);
+    let server = command.arg(place.db()).stdout(Stdio::piped()).spawn();
+    let mut server = Running(Some(server.expect("the program")));
+    let lines = [server.read_line(), server.read_line()];
+    assert!(lines[0].starts_with("listening on ") && lines[1].starts_with("try: "), "{lines:?}");
+}
