@@ -230,8 +230,10 @@ pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome
     let mut kills = 0;
     let wrong = loop {
         let is_late = wanted.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
-        let failed = CommandError::trying("run the server");
-        let (victim, address) = start(&wanted.dir).map_err(failed)?;
+        let started = start(&wanted.dir);
+        // Ctrl-C reaches the server too, which is no fault of the server's.
+        orderly.check()?;
+        let (victim, address) = started.map_err(CommandError::trying("run the server"))?;
         let wrong = check(address, &mut books).err();
         if wrong.is_some() || kills == wanted.cycles || is_late {
             break wrong;
@@ -252,9 +254,9 @@ pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome
         if broken.is_some() {
             break broken;
         }
-        orderly.check()?;
     };
     drop(progress);
+    orderly.check()?;
     let answered: u64 = books.iter().map(|books| books.answered).sum();
     let (killed, violated) = (plural(kills, "kill"), campaign::violations(&wrong));
     out.line(format_args!("{killed}, {answered} answers, {violated}, seed {seed}"))?;
