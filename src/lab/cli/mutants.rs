@@ -57,7 +57,7 @@ pub(crate) struct MutantsArgs {
     /// Run every short campaign for each mutant, not only until one notices it
     #[arg(long)]
     pub all: bool,
-    /// Print the table for docs/testing.md
+    /// Print the results as a Markdown table
     #[arg(long, conflicts_with = "json")]
     pub markdown: bool,
     /// List the mutants, and run nothing

@@ -150,7 +150,8 @@ impl TreeReport {
         out.line(format_args!("read amplification: at most {tables} per get"))?;
         let write = ratio(self.stats.write_amplification());
         let space = ratio(self.stats.space_amplification);
-        out.line(format_args!("write amplification: {write} (bytes written per byte flushed)"))?;
+        let meaning = "bytes of tables, compressed, per byte of keys and values flushed";
+        out.line(format_args!("write amplification: {write} ({meaning})"))?;
         out.line(format_args!("space amplification: about {space} (bytes stored per byte needed)"))
     }
 
