@@ -27,6 +27,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS = os.path.join(ROOT, "docs", "evidence.json")
 PAGE = os.path.join(ROOT, "docs", "evidence.md")
 FEATURES = "failpoints,mutants"
+FUZZ_DIR = ["--fuzz-dir", "fuzz/.package"]
 FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "60"))
 
 
@@ -102,12 +103,12 @@ PASSED = r"test result: ok\. (\d+) passed; (\d+) failed"
 
 
 def fuzz(_):
-    listed = output_of(["cargo", "+nightly", "fuzz", "list"])[1].split()
+    listed = output_of(["cargo", "+nightly", "fuzz", "list", *FUZZ_DIR])[1].split()
     rows, failed = [], 0
     flags = [f"-max_total_time={FUZZ_SECONDS}", "-max_len=4096", "-timeout=20", "-malloc_limit_mb=64"]
     for name in listed:
         with tempfile.TemporaryDirectory() as found:
-            words = ["cargo", "+nightly", "fuzz", "run", name, found, f"fuzz/corpus/{name}", "--"]
+            words = ["cargo", "+nightly", "fuzz", "run", *FUZZ_DIR, name, found, f"fuzz/corpus/{name}", "--"]
             done = subprocess.run(
                 words + flags, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
             )

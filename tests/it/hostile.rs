@@ -122,7 +122,7 @@ fn a_target_that_breaks_is_reported() {
 fn every_target_is_fuzzed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
     let manifest =
-        fs::read_to_string(root.join("Cargo.toml")).expect("the manifest of the targets");
+        fs::read_to_string(root.join(".package/Cargo.toml")).expect("the manifest of the targets");
     let files = fs::read_dir(root.join("fuzz_targets")).expect("the targets").flatten();
     let mut files: Vec<String> =
         files.map(|file| file.file_name().to_string_lossy().replace(".rs", "")).collect();
