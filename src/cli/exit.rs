@@ -4,7 +4,7 @@
 //! has seen enough, and the command ends quietly with 0. Every failure is reported in one line that
 //! says what, where, why and what to run next.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use crate::inspect::check;
@@ -196,6 +196,10 @@ impl CommandError {
             Error::NoStore { path, .. } if is_vacant(path) => {
                 Some(format!("beach --db {} put KEY VALUE to make one", path.display()))
             }
+            Error::NoStore { path, .. } => {
+                let store = store_within(path)?;
+                Some(format!("the same with --db {}", quoted(store.to_str()?)))
+            }
             _ => None,
         }
     }
@@ -272,6 +276,26 @@ fn refusal_code(damage: &Corruption) -> Option<Code> {
     let is_in_table =
         damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
     if is_in_table { None } else { check::code_of(&OsVfs, damage) }
+}
+
+/// A store one or two directories further down, as in a browser's profile; of several, such as backups, the last.
+fn store_within(dir: &Path) -> Option<PathBuf> {
+    let below = |dir: &Path| {
+        let mut names = OsVfs.list(dir).unwrap_or_default();
+        names.sort_unstable();
+        names.iter().rev().take(100).map(|name| dir.join(name)).collect::<Vec<_>>()
+    };
+    let is_store = |dir: &PathBuf| OsVfs.exists(&dir.join("CURRENT")).unwrap_or(false);
+    let near = if is_store(&dir.to_owned()) { Vec::new() } else { below(dir) };
+    near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).find(is_store)
+}
+
+/// A word as a shell reads it.
+pub(crate) fn quoted(word: &str) -> String {
+    match shlex::try_quote(word).is_ok_and(|it| it == word) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
 }
 
 /// Whether a store could be created here.

@@ -35,7 +35,7 @@ pub(crate) use crate::text::{
 };
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
-pub(crate) use exit::{CommandError, Outcome, Status};
+pub(crate) use exit::{CommandError, Outcome, Status, quoted};
 pub(crate) use output::{Output, plural, size};
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::Orderly;

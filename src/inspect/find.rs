@@ -124,26 +124,25 @@ pub fn find<E: From<Error>>(
     now_ms: u64,
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
-    find_in(vfs, (view, &Past::of(vfs, view)?), sought, (now_ms, false), visit)
+    let versions = past_versions(vfs, (view, &Past::of(vfs, view)?), sought.query(now_ms, false))?;
+    find_among(versions, sought, |_| true, visit)
 }
 
-/// The same for a store whose past was read already; with `values`, versions in logs come with theirs.
-pub fn find_in<E: From<Error>>(
+/// The versions in a store and in its old logs.
+pub fn past_versions(
     vfs: &dyn Vfs,
     (view, past): (&View, &Past),
-    sought: Sought<'_>,
-    (now_ms, values): (u64, bool),
-    visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
-) -> Result<FindTotals, E> {
-    let wanted = sought.query(now_ms, values);
+    wanted: VersionQuery,
+) -> Result<Versions> {
     let logs = past.logs.iter().map(|it| it.log.clone()).collect();
-    find_among(Versions::of_store(vfs, view, wanted)?.with_old_logs(logs), sought, visit)
+    Ok(Versions::of_store(vfs, view, wanted)?.with_old_logs(logs))
 }
 
-/// The same among the versions that [`Sought::query`] asks for.
+/// Like [`find`], among the versions that [`Sought::query`] asks for, and of the stored keys that fit.
 pub fn find_among<E: From<Error>>(
     mut versions: Versions,
     sought: Sought<'_>,
+    fits: impl Fn(&[u8]) -> bool,
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
     let mut search = Search::default();
@@ -153,7 +152,7 @@ pub fn find_among<E: From<Error>>(
     loop {
         let mut found = std::mem::take(&mut search.early);
         let more = match versions.next()? {
-            Some(version) if search.is_repeated(&version) => true,
+            Some(version) if !fits(version.key) || search.is_repeated(&version) => true,
             Some(version) => {
                 let (fate, maker) = search.judge(&version, &mut found);
                 visit(FindItem::Version(&version, fate, maker.as_ref()))?;

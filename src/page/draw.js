@@ -107,7 +107,7 @@ function words(p, view) {
   const isTall = p.hasCells && p.head > 30, {trace} = p.s;
   const keys = heads(p, view.zoom);
   for (const h of keys) {
-    const css = `transform:translate(${h.x}px,2px);width:${h.w}px${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
+    const css = `transform:translate(${h.x}px,2px);width:${h.w}px;text-align:${h.align ?? 'center'}${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
     const element = one(h.id, 'button');
     put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
     element.what = {ask: h.key};

@@ -45,13 +45,19 @@ function show(motion = 0) {
   fill($('holds'), summary(s, view));
   if (view.hasMemory) showGauges($('gauges'), s);
   const slowest = s.slowest && !isPractice && !isFilm && html`<li><button type="button" data-slowest>slowest in 1 min<span>${time(s.slowest.us)} ›</span></button></li>`;
-  fill($('calls'), html`${slowest}${s.calls.map((c) => html`<li><span>${c.text}</span><span>${c.waits ? 'syncing …' : c.answer}</span></li>`)}`);
+  fill($('calls'), html`${slowest}${s.calls.map(callLine)}`);
   const {events} = player.tape;
   showTimeline($('time'), events, player.position ?? events.length - 1, view.time);
   $('time').lastElementChild.ariaValueText = s.say;
   $('play').textContent = player.position !== null && !isFilm ? 'To now' : player.isFrozen ? 'Play' : 'Pause';
   $('demo').ariaPressed = isBusy;
   refresh();
+}
+
+/** A get that has found something leads to the whole value. */
+function callLine(call, index) {
+  const words = html`<span>${call.text}</span><span>${call.waits ? 'syncing …' : call.answer}</span>`;
+  return html`<li>${call.found !== undefined && view.canAsk ? html`<button type="button" data-call="${index}">${words}</button>` : words}</li>`;
 }
 
 function refresh() {
@@ -222,7 +228,7 @@ function begin(which) {
 function lessonPage(i) {
   const l = LESSONS[i], next = (i + 1) % LESSONS.length;
   return html`<h2>${l.title}</h2><p class="plain">${l.text}</p><div class="steps">${LESSONS.map((_, j) => html`<i class="${j <= i ? 'on' : ''}"></i>`)}</div>
-    <p><button class="main" data-do>${l.button}</button> <button data-lesson="${next}">${next ? 'Next lesson' : 'From the start'}</button></p><p class="dim watch">${l.watch}</p>`;
+    <p><button class="main" data-do>${l.button}</button> <button data-lesson="${next}">${next ? 'Next, on a fresh store' : 'From the start'}</button></p><p class="dim watch">${l.watch}</p>`;
 }
 
 function lesson(i) {
@@ -298,6 +304,8 @@ $('learn').onclick = () => (hasOwnWrites ? choose({isWarning: true}) : lesson(0)
 $('holds').onclick = ({target: {dataset}}) => dataset.ask && get(contents(player.current)[dataset.ask]);
 $('time').lastElementChild.oninput = (event) => goTo(+event.target.value);
 $('calls').onclick = (event) => {
+  const key = player.current.calls[event.target.closest('[data-call]')?.dataset.call]?.found;
+  if (key !== undefined) act(async () => choose({value: [key, await store.value(key)]}));
   if (!event.target.closest('[data-slowest]')) return;
   goOn();
   player.take(store.again(player.current.slowest));

@@ -130,7 +130,7 @@ function bar(p, t, level, y, height) {
   const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasCells || !level ? height : Math.max(3, height * t.thick);
   p.items.push({
     id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `table ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
-    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${t.n}` : undefined,
+    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${w > 90 && 'table '}${t.n}` : undefined,
   });
   if (!p.hasCells) return;
   const seen = new Set();
@@ -231,6 +231,6 @@ export function heads(p, zoom) {
   const marks = p.slim ? 3 : 5, width = Math.min(150, p.width / marks - 8);
   const keys = Array.from({length: marks}, (_, i) => keyAt(p.s, zoom[0] + (zoom[1] - zoom[0]) * i / (marks - 1))), same = alike(keys[0] ?? '', keys.at(-1) ?? '');
   return keys.map((key, i) => {
-    return key === undefined || key === keys[i - 1] ? null : {id: `axis ${i}`, key, words: same ? `…${name(key.slice(same))}` : name(key), x: p.left + (p.width - width) * i / (marks - 1), w: width};
+    return key === undefined || key === keys[i - 1] ? null : {id: `axis ${i}`, key, words: same ? `…${name(key.slice(same))}` : name(key), x: p.left + (p.width - width) * i / (marks - 1), w: width, align: !i ? 'left' : i === marks - 1 ? 'right' : 'center'};
   }).filter(Boolean);
 }

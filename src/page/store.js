@@ -16,6 +16,17 @@ let reading = new AbortController();
 export const put = (key, value) => ask(addressOf('/v1/keys', key), {method: 'PUT', body: value});
 export const remove = (key) => ask(addressOf('/v1/keys', key), {method: 'DELETE'});
 
+const VALUE_SIZE_MAX = 65536;
+
+/** A key's value as text, or its beginning. */
+export async function value(key) {
+  const reader = (await ask(addressOf('/v1/keys', key))).body.getReader();
+  let bytes = new Blob();
+  for (let next; bytes.size <= VALUE_SIZE_MAX && !(next = await reader.read()).done;) bytes = new Blob([bytes, next.value]);
+  reader.cancel();
+  return await bytes.slice(0, VALUE_SIZE_MAX).text() + (bytes.size > VALUE_SIZE_MAX ? ' …' : '');
+}
+
 /** A get with all its steps. `holds`: the picture pauses on it. */
 export const get = async (key, holds) => ({...await (await ask(addressOf('/v1/explain', key))).json(), asked: true, holds, id: ++asked});
 export const again = (trace) => ({...trace, asked: true, holds: true, id: ++asked});

@@ -187,5 +187,7 @@ export async function memory() {
   assert.match(await text('#explained'), new RegExp(`Compression has shrunk your data to ${Math.round(figure * 100)} %`));
   await click('#holds button');
   await says('word0000 is sand');
+  await click('#calls [data-call]');
+  await soon(async () => assert.match(await text('#explained .value'), /^sand/));
   await check('memory');
 }

@@ -346,6 +346,9 @@ pub(crate) struct FindArgs {
     /// Find all keys that start with KEY
     #[arg(long)]
     pub prefix: bool,
+    /// Find all keys that match KEY: `*` is any bytes, `?` one byte, `[a-z]` one byte of a set
+    #[arg(long = "match", conflicts_with = "prefix")]
+    pub is_pattern: bool,
     /// Print the values in place of their sizes; `beach rewind` brings them back
     #[arg(long)]
     pub values: bool,

@@ -20,13 +20,13 @@ use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::du::{
     Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign,
 };
-use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_among, find_in as search};
+use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_among, past_versions};
 use crate::inspect::past::Past;
 use crate::inspect::versions::{
     self, Dead, KeyRange, KeyVersion, VersionDetail, VersionPlace, VersionQuery, Versions,
 };
 use crate::inspect::{Finding, Period, Timeline, utc};
-use crate::text::deadlines;
+use crate::text::{deadlines, glob};
 use crate::vfs::os::OsVfs;
 
 /// How many of the largest prefixes `du` shows by default.
@@ -191,12 +191,15 @@ impl Inspection {
 }
 
 pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome {
-    let key = args.common.decode("KEY", &wanted.key)?;
+    let given = args.common.decode("KEY", &wanted.key)?;
     let dir = args.store.dir()?;
     let (foreign, chosen) = foreign::open(args, out)?.unzip();
     let (keyspace, now_ms) = chosen.map_or_else(|| session::catalog(args, dir, out), Ok)?;
-    let key = keyspace.key(key).into_stored();
-    let sought = if wanted.prefix { Sought::Prefix(&key) } else { Sought::Key(&key) };
+    let head = if wanted.is_pattern { glob::literal_head(&given) } else { given.clone() };
+    let key = keyspace.key(head).into_stored();
+    let is_one = !wanted.prefix && !wanted.is_pattern;
+    let sought = if is_one { Sought::Key(&key) } else { Sought::Prefix(&key) };
+    let fits = |key: &[u8]| !wanted.is_pattern || glob::matches(&given, Keyspace::split(key).1);
     let mut inspection = Inspection::begin("find", true, out);
     let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
@@ -210,17 +213,19 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     };
     let totals = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, sought.query(now_ms, wanted.values))?;
-        find_among(versions, sought, &mut |item| show(item, &Timeline::default()))?
+        find_among(versions, sought, fits, &mut |item| show(item, &Timeline::default()))?
     } else {
         let view = session::view(dir)?;
-        let (past, how) = (Past::of(&OsVfs, &view)?, (now_ms, wanted.values));
-        search(&OsVfs, (&view, &past), sought, how, &mut |item| show(item, &past.timeline))?
+        let past = Past::of(&OsVfs, &view)?;
+        let versions = past_versions(&OsVfs, (&view, &past), sought.query(now_ms, wanted.values))?;
+        find_among(versions, sought, fits, &mut |item| show(item, &past.timeline))?
     };
     out.summary(totals)?;
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NOWHERE {
+        let shown = out.key(&keyspace.key(given).into_stored()).to_string();
+        let part = if is_one { "--match '*PART*' finds keys by a part, " } else { "" };
         out.hint(format_args!(
-            "no version of {} in any file; merges drop deleted keys, and other keyspaces need --in",
-            out.key(&key)
+            "no version of {shown} in any file; {part}other keyspaces need --in, and merges drop deleted keys"
         ));
     }
     let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };

@@ -17,7 +17,8 @@ use super::campaign;
 use super::run::KillArgs;
 use crate::cli::bulk::{DumpReader, Problem, SheetArgs};
 use crate::cli::{
-    CommandError, Orderly, Outcome, Output, deadlines, fields, parse_duration, plural, waiting,
+    CommandError, Orderly, Outcome, Output, deadlines, fields, parse_duration, plural, quoted,
+    waiting,
 };
 use crate::lab::SeededDice;
 use crate::runtime::Runtime;
@@ -391,12 +392,4 @@ fn read_store(dir: &Path) -> crate::Result<Holdings> {
 
 fn now_ms() -> u64 {
     ThreadRuntime::default().now_ms()
-}
-
-/// A word as a shell reads it.
-fn quoted(word: &str) -> String {
-    match shlex::try_quote(word).is_ok_and(|it| it == word) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }

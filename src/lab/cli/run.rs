@@ -257,13 +257,16 @@ fn print_report(
         report.reopen_p50_us,
         report.reopen_max_us,
     ))?;
-    if report.fired.is_empty() {
-        return Ok(());
+    if !report.fired.is_empty() {
+        let kills: u64 = report.fired.values().sum();
+        let mut line = format!("{kills} kills at {} failpoints", FAILPOINTS.len() - never.len());
+        if !never.is_empty() {
+            line += &format!("; never at {}", never.join(", "));
+        }
+        out.line(line)?;
     }
-    let kills: u64 = report.fired.values().sum();
-    let mut line = format!("{kills} kills at {} failpoints", FAILPOINTS.len() - never.len());
-    if !never.is_empty() {
-        line += &format!("; never at {}", never.join(", "));
+    if violations == 0 && report.kills > 0 {
+        out.line("nothing was lost: after each kill, every acknowledged write was there")?;
     }
-    out.line(line)
+    Ok(())
 }

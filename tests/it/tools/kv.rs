@@ -87,6 +87,20 @@ fn a_script_asks_whether_keys_are_there() {
     place.run(["find", "d"]).expect(1).prints("").says("no version of d in any file");
 }
 
+/// Deleted keys too, and the summary counts only what is shown.
+#[test]
+fn find_takes_a_pattern() {
+    let place = Place::with(&[("site:note", "1"), ("site:token", "2"), ("token", "3")]);
+    place.run(["del", "site:token"]).expect(0);
+    place.run(["find", "toke"]).expect(1).says("--match '*PART*'");
+    for (pattern, keys, versions) in [("*token", 2, 3), ("site:t*", 1, 2), ("token", 1, 1)] {
+        let found = place.run(["find", "--match", pattern, "--json"]).expect(0).objects();
+        let summary = &found[versions];
+        assert_eq!((&summary["keys"], &summary["versions"]), (&keys.into(), &versions.into()));
+    }
+    place.run(["find", "--match", "*x*"]).expect(1).says("no version of *x* in any file");
+}
+
 /// A lock that one process gets, a price changed only by its reader, a counter: the value, and the status.
 #[test]
 fn a_condition_that_does_not_hold_changes_nothing() {
@@ -276,4 +290,15 @@ fn keys_and_values_are_decoded_where_they_are_shown() {
     let mut dump = Command::new(env!("CARGO_BIN_EXE_beach-sstDump"));
     let ran = Ran::of(dump.args(wanted).arg("--entries").arg(table)).expect(0);
     assert!(ran.text().contains("\"1\"#1,PUT = \"{\"a\":1,\"b\":2}\""), "{}", ran.text());
+}
+
+/// As in a browser's profile.
+#[test]
+fn a_store_further_down_is_suggested() {
+    let place = Place::new();
+    let (profile, store) = (place.path("profile"), place.path("profile/Local Storage/db"));
+    std::fs::create_dir_all(place.path("profile/Local Storage")).expect("a directory");
+    let [profile, store] = [&profile, &store].map(|path| path.to_str().expect("text"));
+    place.run(["put", "a", "1", "--db", store]).expect(0);
+    place.run(["scan", "--db", profile]).expect(5).says(&format!("the same with --db '{store}'"));
 }
