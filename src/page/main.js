@@ -169,7 +169,8 @@ function ask(what) {
   if (!key) return $('key').focus();
   const bytes = typed(key), {value} = $('value');
   if (what === 'get') return get(bytes);
-  [isBusy, hasOwnWrites] = [false, true];
+  isBusy = false;
+  noteOwnWrites(true);
   $('client').reset();
   if (document.activeElement === $('value')) $('key').focus();
   player.expect((event) => event.t === 'write' && event.key === bytes);
@@ -186,7 +187,10 @@ function ask(what) {
 // ── The practice store ───────────────────────────────────────────────────────────────────────────
 
 const script = new Script();
-let pause = 6000, isAsking = false, lines = [], hasOwnWrites = false;
+let pause = 6000, isAsking = false, lines = [];
+
+/** Whether somebody has written to this practice store, also before a reload. */
+const noteOwnWrites = (has) => { sessionStorage.wrote = has || ''; };
 
 /** Settles when the newest store is in the picture; `greeted` is called with its first event. */
 let beginning = null, greeted = null;
@@ -211,7 +215,8 @@ async function send(line) {
 }
 
 function begin(which) {
-  [lines, isBusy, hasOwnWrites] = [[], false, false];
+  [lines, isBusy] = [[], false];
+  noteOwnWrites(false);
   script.again();
   player.finish();
   player.show({t: 'note', say: 'A new store is being created …'});
@@ -300,7 +305,7 @@ $('reset').onclick = () => {
   begin('empty');
 };
 $('kill').onclick = () => act(store.kill);
-$('learn').onclick = () => (hasOwnWrites ? choose({isWarning: true}) : lesson(0));
+$('learn').onclick = () => (sessionStorage.wrote ? choose({isWarning: true}) : lesson(0));
 $('holds').onclick = ({target: {dataset}}) => dataset.ask && get(contents(player.current)[dataset.ask]);
 $('time').lastElementChild.oninput = (event) => goTo(+event.target.value);
 $('calls').onclick = (event) => {

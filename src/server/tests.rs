@@ -134,6 +134,11 @@ fn answers_survive_a_loss_of_power() {
 fn the_table_of_commands_is_sound() {
     for command in COMMANDS.values().flat_map(|it| std::iter::once(*it).chain(it.subcommands)) {
         let arity = command.arity;
+        assert_eq!(
+            arity,
+            super::commands::syntax::arity(command.name, command.syntax),
+            "{command:?}"
+        );
         let least = usize::try_from(arity.abs()).unwrap();
         assert!(command.key_positions(least).all(|position| position < least), "{command:?}");
         assert!(!command.summary.ends_with('.') && !command.summary.is_empty(), "{command:?}");

@@ -26,6 +26,7 @@ mod rows;
 mod sheet;
 mod tsv;
 
+use std::collections::HashSet;
 use std::fmt;
 use std::io::{self, BufRead, Write};
 
@@ -162,7 +163,13 @@ pub(crate) struct DumpReader {
     has_empty_key: bool,
     /// Whether the format was given, and not detected.
     is_told: bool,
+    /// With `--key`: hashes of the first keys; how many rows had a key again, and the first such key.
+    seen: HashSet<u64>,
+    repeated: Option<(u64, Vec<u8>)>,
 }
+
+/// So many keys are remembered, to notice rows that replace earlier ones.
+const SEEN_MAX: usize = 1 << 20;
 
 /// How records are found in the input.
 enum InputForm {
@@ -202,11 +209,20 @@ impl DumpReader {
             is_strange,
             has_empty_key: false,
             is_told,
+            seen: HashSet::new(),
+            repeated: None,
         })
     }
 
     /// How the file was read, if another program wrote it and may have meant something else.
     pub(crate) fn doubt(&self) -> Option<String> {
+        if let Some((count, first)) = &self.repeated {
+            let (rows, first) = (plural(*count, "row"), Encoding::Escape.encode(first));
+            let least = if self.seen.len() == SEEN_MAX { "at least " } else { "" };
+            return Some(format!(
+                "{least}{rows} replaced an earlier one with the same key; the first was {first}"
+            ));
+        }
         let [first, _] = self.ends.as_ref().filter(|_| self.is_strange)?;
         Some(format!(
             "each line was read as key, tab and value with backslash escapes, the first one ({}) too, and quotes as text; see --key and --escapes",
@@ -220,6 +236,14 @@ impl DumpReader {
                 check_sizes(&record.key, &record.value).map_err(|why| self.lines.problem(why))?;
                 if matches!(self.form, InputForm::Tsv) && !self.promised {
                     self.note_order(&record)?;
+                }
+                if self.wanted.key.is_some() {
+                    let hash = xxhash_rust::xxh3::xxh3_64(&record.key);
+                    if self.seen.contains(&hash) {
+                        self.repeated.get_or_insert_with(|| (0, record.key.clone())).0 += 1;
+                    } else if self.seen.len() < SEEN_MAX {
+                        self.seen.insert(hash);
+                    }
                 }
                 self.tally.add(&record);
                 Ok(Some(record))

@@ -30,7 +30,7 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
     }
 }
 
-const TABS: &str = "more than one tab (a tab within a value is written \\t)";
+const TABS: &str = "more than one tab (a tab within a value is written \\t; of a table with a header, name the column with the keys: --key COLUMN)";
 
 /// Parses `expires_ms=0 tag=7 keyspace=users`; each part is optional.
 fn parse_more(record: &mut Record, cell: &[u8]) -> Option<()> {

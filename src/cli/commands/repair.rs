@@ -3,7 +3,7 @@
 use super::keyspaces;
 use crate::Db;
 use crate::cli::args::RepairArgs;
-use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural};
+use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural, quoted};
 use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired};
 use crate::inspect::store;
 use crate::inspect::versions::KeyVersion;
@@ -32,11 +32,13 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
     let made =
         target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut tell));
     let made = made.transpose()?.map(|made| (made, older));
+    let mut missing = 0;
     target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
     plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
         LostKey::Older(_) if made.is_some() => Ok(()),
         LostKey::Older(version) => report_older(version, leaves_out, out),
         LostKey::Missing { key, seqno, path } => {
+            missing += 1;
             out.report(
                 fields!("missing", ..key: out.key_fields(key), seqno, path: ByteString::of(path)),
             )?;
@@ -46,7 +48,7 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
             ))
         }
     })?;
-    conclude(args, wanted, &plan, made.as_ref(), out)?;
+    conclude(args, wanted, &plan, made.as_ref(), missing, out)?;
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
 }
 
@@ -73,6 +75,7 @@ fn conclude(
     wanted: &RepairArgs,
     plan: &RepairPlan,
     made: Option<&(Repaired, u64)>,
+    missing: u64,
     out: &mut Output,
 ) -> Outcome<()> {
     if out.is_json() {
@@ -83,26 +86,38 @@ fn conclude(
         return out.line(format_args!("{dir} is not damaged; there is nothing to do"));
     }
     let certain = plan.losses.iter().filter(|loss| loss.is_certain).count();
-    let lost = match (certain, plan.losses.len()) {
+    let mut lost = match (certain, plan.losses.len()) {
         (0, 0) => "nothing is lost".to_owned(),
         (0, _) => "something may be lost".to_owned(),
         (1, _) => "1 loss".to_owned(),
         (count, _) => format!("{count} losses"),
     };
+    if missing > 0 {
+        lost += &format!(", with {} known to be missing", plural(missing, "key"));
+    }
     match (made, &wanted.out) {
         (Some((made, older)), Some(target)) => {
             let Repaired { store, tables, entries, last_seqno, .. } = made;
+            let tables = plural(*tables, "table");
             let outdated = match older {
                 0 => String::new(),
                 count if wanted.leave_out_older => format!("; {} left out", plural(*count, "key")),
                 count => format!("; {} may be outdated", plural(*count, "key")),
             };
             out.line(format_args!(
-                "made {}, store {store}: {tables} tables, {entries} entries, last seqno {last_seqno}; {lost}{outdated}",
+                "made {}, store {store}: {tables}, {entries} entries, last seqno {last_seqno}; {lost}{outdated}",
                 target.display()
             ))?;
             let found = Db::open_read_only(target).and_then(|db| db.keyspaces());
             keyspaces::tell_nameless(&found.unwrap_or_default(), out);
+            if plan.losses.iter().any(|loss| loss.is_certain && loss.keys.is_some()) {
+                let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
+                out.finish()?;
+                out.hint(format_args!(
+                    "old logs may still have what is lost, or backups (add --with DIR); run for each keyspace:\n  \
+                     beach --db {old} rewind --in default --to 0s | beach --db {new} apply --batch 1000"
+                ));
+            }
             Ok(())
         }
         _ => {

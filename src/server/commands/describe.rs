@@ -11,6 +11,7 @@ const DESCRIBING: Family = Family { group: "server", flags: LOADING | STALE, key
 pub(crate) const COMMANDS: &[Command] = &[Command {
     run: all,
     syntax: "[subcommand [argument ...]]",
+    arity: -1,
     ..Command::group_of("server", "command", "Information about the commands", &[
         DESCRIBING.command(0, ("command|count", ""), |call| call.reply.count(COMMANDS_BY_NAME.len()).finish(), "Returns how many there are"),
         DESCRIBING.command(0, ("command|info", "[command-name ...]"), some, "Returns the properties of commands"),

@@ -12,7 +12,7 @@ mod operations;
 mod ranges;
 mod scripts;
 mod strings;
-mod syntax;
+pub(super) mod syntax;
 mod transactions;
 
 use std::borrow::Cow;

@@ -55,15 +55,38 @@ fn keys_that_may_be_outdated_are_listed() {
     assert_eq!((&older[0]["seqno"], &ran.of_kind("summary")[0]["older"]), (&1.into(), &3.into()));
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "again"]);
     assert!(text.out.contains("\nolder     ada#1: "), "{}", text.out);
-    assert!(text.out.trim_end().ends_with("1 loss; 3 keys may be outdated"), "{}", text.out);
+    assert!(
+        text.out
+            .trim_end()
+            .ends_with("1 loss, with 1 key known to be missing; 3 keys may be outdated"),
+        "{}",
+        text.out
+    );
     let scan = beach.run(BEACH, &["--db", "new", "scan"]);
     assert_eq!(scan.out, "ada\told\nbob\told\ndan\told\neve\told\nkate\tnewest\nzoe\told\n");
     let text = beach.run(BEACH, &["--db", "sand", "repair", "-o", "lean", "--leave-out-older"]);
-    assert!(text.out.trim_end().ends_with("1 loss; 3 keys left out"), "{}", text.out);
+    assert!(
+        text.out.trim_end().ends_with("1 loss, with 1 key known to be missing; 3 keys left out"),
+        "{}",
+        text.out
+    );
     assert_eq!(
         beach.run(BEACH, &["--db", "lean", "scan"]).out,
         "eve\told\nkate\tnewest\nzoe\told\n"
     );
+}
+
+/// What the hint names: the old log has all that the table has lost, deletes too.
+#[test]
+fn what_is_lost_comes_back_from_old_logs() {
+    let beach = damaged();
+    let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
+    let hint = ran.err.lines().last().expect("a hint");
+    // Times are known to the second.
+    std::thread::sleep(std::time::Duration::from_millis(2100));
+    beach.run("/bin/sh", &["-c", &hint.replace("beach ", &format!("'{BEACH}' "))]);
+    let differences = beach.run(BEACH, &["diff", "sound", "new"]);
+    assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
 }
 
 /// The plan names keys too: one with an older value, one that only a tombstone knows, and one that only an old log knows.

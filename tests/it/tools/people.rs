@@ -49,6 +49,14 @@ fn the_same_rows_are_loaded_whatever_saved_them() {
     assert_eq!(loaded(&["--key", "sku", "--charset", "utf-16be"], bare), rows);
 }
 
+#[test]
+fn rows_with_the_same_key_and_a_forgotten_key_are_pointed_out() {
+    let (place, rows) = (Place::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
+    place.feed(&["load", "-"], rows).expect(2).says("--key COLUMN");
+    let said = "2 rows replaced an earlier one with the same key; the first was 2";
+    place.feed(&["load", "--key", "id", "-"], rows).expect(0).says(said);
+}
+
 /// One object a line, indented, in an array, in an array on one line. Numbers keep every digit.
 #[test]
 fn json_is_loaded_by_a_field() {
