@@ -114,7 +114,7 @@ fn conclude(
                 let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
                 out.finish()?;
                 out.hint(format_args!(
-                    "old logs may still have what is lost, or backups (add --with DIR); run for each keyspace:\n  \
+                    "old logs may still have what is lost, or backups (add --with DIR); before the new store is used, run for each keyspace:\n  \
                      beach --db {old} rewind --in default --to 0s | beach --db {new} apply --batch 1000"
                 ));
             }

@@ -84,7 +84,8 @@ fn what_is_lost_comes_back_from_old_logs() {
     let hint = ran.err.lines().last().expect("a hint");
     // Times are known to the second.
     std::thread::sleep(std::time::Duration::from_millis(2100));
-    beach.run("/bin/sh", &["-c", &hint.replace("beach ", &format!("'{BEACH}' "))]);
+    let line = hint.replace("beach ", concat!("'", env!("CARGO_BIN_EXE_beach"), "' "));
+    assert_cmd::Command::new("sh").args(["-c", &line]).current_dir(beach.home()).assert().success();
     let differences = beach.run(BEACH, &["diff", "sound", "new"]);
     assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
 }
