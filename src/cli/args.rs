@@ -62,7 +62,7 @@ pub(crate) struct Common {
     pub enc: Option<Encoding>,
     /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's local storage
     ///
-    /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack or chromium, which also decodes keys, and
+    /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack, text (within other bytes) or chromium, which also decodes keys, and
     /// is meant if no KIND follows. A value that cannot be decoded is shown as usual. With --json, `get`, `scan` and `find`
     /// keep the bytes, and add the fields `decoded` and `decoded_key`.
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]

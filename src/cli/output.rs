@@ -231,6 +231,16 @@ impl Output {
         self.key_decoder()?.decode(key)
     }
 
+    /// Has `--decode` show text instead of local storage; returns whether that was asked for.
+    pub(crate) fn decode_text_instead(&mut self) -> bool {
+        let was_asked = self.options.decode == Some(ValueDecoder::Chromium);
+        if was_asked {
+            self.options.decode = Some(ValueDecoder::Text);
+            self.options.decode_keys.get_or_insert(ValueDecoder::Text);
+        }
+        was_asked
+    }
+
     fn key_decoder(&self) -> Option<ValueDecoder> {
         self.options.decode_keys.or(self.options.decode.filter(|it| *it == ValueDecoder::Chromium))
     }

@@ -263,7 +263,7 @@ codes! {
     TableUnchecked = "BT015", Notice, Nothing, "a table has no checksums";
 
     LogHeader = "BW001", Damage, Salvage, "a log's header is damaged";
-    LogFlip = "BW002", Damage, Salvage, "one flipped bit in a log";
+    LogFlip = "BW002", Damage, Repair, "one flipped bit in a log";
     LogZeros = "BW003", Damage, Salvage, "zeros in a log where a frame was";
     LogHole = "BW004", Damage, Salvage, "invalid bytes in a log";
     LogForeign = "BW005", Damage, Salvage, "a log holds a frame of another file";

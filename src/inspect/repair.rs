@@ -343,6 +343,9 @@ impl RepairPlan {
         has_state: bool,
         progress: &mut dyn FnMut(&Path),
     ) -> Result<()> {
+        for part in &mut parts {
+            self.findings.extend(logs::mend(&mut part.log)?);
+        }
         logs::share_out(&mut parts)?;
         // Without a manifest, the last operation in tables is unknown: a compaction may have
         // dropped it.
@@ -361,7 +364,11 @@ impl RepairPlan {
             self.losses.extend(survey.losses);
             let (action, level, why) = match survey.ops {
                 0 => (RepairAction::LeaveOut, None, "everything in it is in tables".to_owned()),
-                ops => (RepairAction::Replay, Some(Level(0)), format!("{ops} operations")),
+                ops => (
+                    RepairAction::Replay,
+                    Some(Level(0)),
+                    format!("{ops} operation{}", if ops == 1 { "" } else { "s" }),
+                ),
             };
             self.step(action, part.log.file.path(), level, why);
             self.recipe.logs.push(part);

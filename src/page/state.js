@@ -87,7 +87,7 @@ const BEGUN = {kept: [], older: 0, tombstones: 0};
 
 const call = (s, ...some) => [...some, ...s.calls].slice(0, CALLS_KEPT);
 const moves = (gone, made) => made.length > 0 && made.every((n) => gone.includes(n));
-const merge = (gone, made) => (moves(gone, made) ? `move of ${count(made.length, 'table')}` : `compaction − ${count(gone.length, 'table')} + ${made.length}`);
+const mergeText = (gone, made) => (moves(gone, made) ? `move of ${count(made.length, 'table')}` : `compaction − ${count(gone.length, 'table')} + ${made.length}`);
 const edit = (s, one) => [one, ...s.edits].slice(0, EDITS_KEPT);
 
 const changes = {
@@ -100,7 +100,7 @@ const changes = {
       const end = Math.max(0, logs.length - i), list = listOf(logs.slice(i === all.length - 1 ? 0 : Math.max(0, end - 1), end));
       return {...memtable(list?.length === m.entries ? list : null, h.memtable.full), ...m};
     });
-    const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? `flush + ${made.join(' ')}` : merge(gone, made)}));
+    const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? `flush + ${made.join(' ')}` : mergeText(gone, made)}));
     return {
       ...blank(), name: h.name, seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
@@ -173,7 +173,7 @@ const changes = {
     const dropped = `${count(e.older, 'older version')} and ${count(e.tombstones, 'tombstone')}`, isMove = moves(e.gone, e.tables.map((t) => t.n));
     return {
       levels: exchanged(s.levels, e), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job),
-      edits: edit(s, {job: e.job, text: merge(e.gone, e.tables.map((t) => t.n))}),
+      edits: edit(s, {job: e.job, text: mergeText(e.gone, e.tables.map((t) => t.n))}),
       say: isMove ? `${count(e.tables.length, 'table')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `${count(e.gone.length, 'table')} became ${e.tables.length}; ${dropped} are gone.`,
     };
   },

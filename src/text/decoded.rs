@@ -31,6 +31,8 @@ pub enum ValueDecoder {
     Msgpack,
     /// Chromium's local storage: the text of a value, or the origin and the name in a key.
     Chromium,
+    /// The pieces of text among other bytes, as `strings` finds them: UTF-8, and Latin letters in Latin-1 or UTF-16.
+    Text,
 }
 
 impl ValueDecoder {
@@ -71,6 +73,7 @@ impl ValueDecoder {
                 rest.is_empty().then(|| unpacked(&value))
             }
             ValueDecoder::Chromium => local_storage(bytes).map(Value::from),
+            ValueDecoder::Text => pieces_of_text(bytes).map(Value::from),
         }
     }
 
@@ -121,6 +124,23 @@ fn local_storage(bytes: &[u8]) -> Option<String> {
     let Some(key) = bytes.strip_prefix(b"_") else { return text(bytes) };
     let (origin, name) = key.split_at(key.iter().position(|byte| !byte.is_ascii_graphic())?);
     Some(format!("{} {}", str::from_utf8(origin).ok()?, text(name.strip_prefix(b"\0")?)?))
+}
+
+/// Runs of three characters or more, joined by spaces.
+fn pieces_of_text(bytes: &[u8]) -> Option<String> {
+    // Zeros that alternate with letters are the upper halves of UTF-16.
+    let is_half = |at: usize| {
+        let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();
+        let is_between = [-1, 1].into_iter().all(|by| near(by) >= Some(b' '));
+        bytes[at] == 0 && is_between && (near(-2) == Some(0) || near(2) == Some(0))
+    };
+    let narrow: Vec<u8> = (0..bytes.len()).filter(|at| !is_half(*at)).map(|at| bytes[at]).collect();
+    let latin = |byte: &u8| if (0xc0..0xff).contains(byte) { char::from(*byte) } else { '\0' };
+    let chunks = narrow.utf8_chunks();
+    let all: String =
+        chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().map(latin))).collect();
+    let pieces: Vec<_> = all.split(char::is_control).filter(|it| it.chars().count() > 2).collect();
+    (!pieces.is_empty()).then(|| pieces.join(" "))
 }
 
 fn unpacked(value: &Packed) -> Value {
@@ -185,6 +205,13 @@ mod tests {
             (ValueDecoder::Msgpack, b"\xa2hi", Some("hi")),
             (ValueDecoder::Msgpack, b"\xa2hi and more", None),
             (ValueDecoder::Msgpack, b"\xa2h", None),
+            (
+                ValueDecoder::Text,
+                b"\x01\x03\0K\0\xfc\0h\x02ab\xffsea\0f\xc3\xb6g",
+                Some("Küh sea fög"),
+            ),
+            (ValueDecoder::Text, b"s\0e\0a\0", Some("sea")),
+            (ValueDecoder::Text, b"\x01a\x02", None),
             (ValueDecoder::Chromium, b"\x01K\xfcste\n", Some(r"Küste\n")),
             (ValueDecoder::Chromium, b"_file://\0\0\x3e\xd8\x80\xdd", Some("file:// 🦀")),
             (ValueDecoder::Chromium, b"\0\x3e\xd8", None),

@@ -62,6 +62,9 @@ pub(super) fn open(
         out.hint(format_args!(
             "keys are listed by their bytes; the program orders them by \"{name}\""
         ));
+        if name == "idb_cmp1" && out.decode_text_instead() {
+            out.hint("this is a browser's IndexedDB: --decode shows only the text in it, to search with grep");
+        }
     }
     Ok(Some((store, chosen)))
 }

@@ -1,10 +1,14 @@
 //! The records in logs that are not in tables.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::Loss;
+use super::lenient::LenientFile;
 use crate::error::{Error, Result};
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::flipped_back;
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{self, LogEnding, LogStanding};
@@ -38,6 +42,27 @@ impl LogPart {
     pub(super) fn counts(&self, seqno: SeqNo, in_tables: SeqNo) -> bool {
         seqno > in_tables && self.upto.is_none_or(|upto| seqno < upto)
     }
+}
+
+/// Has the log read with the flipped bits restored that its checksums name, and returns their findings.
+pub(super) fn mend(log: &mut StoreLog) -> Result<Vec<Finding>> {
+    let (mut cures, mut findings) = (BTreeMap::new(), Vec::new());
+    let read = read_log(&*log.file, &log.expect, &mut |item| {
+        if let LogItem::Hole(hole) = &item
+            && let Some(flipped) = hole.flipped
+        {
+            cures.insert(flipped.0, flipped_back(&*log.file, flipped)?);
+            findings.extend(item.finding().cloned());
+        }
+        Ok::<(), Error>(())
+    });
+    match read {
+        // The survey reports what is wrong with it.
+        Ok(_) | Err(Error::NotOurs { .. }) => {}
+        Err(error) => return Err(error),
+    }
+    log.file = Arc::new(LenientFile { file: Arc::clone(&log.file), cures });
+    Ok(findings)
 }
 
 /// Gives operations that are in two logs to the younger one, and applies its promises to older logs.

@@ -267,7 +267,7 @@ fn what_cannot_be_known_is_said_to_be_unknown() {
     }
 }
 
-/// A flipped bit in the log: that one record is lost and named, and later ones are there.
+/// One flipped bit in the log costs nothing. With two, that one record is lost and named, and later ones are there.
 #[test]
 fn a_damaged_log_costs_what_is_damaged() {
     let beach = Beach::log_of(300);
@@ -277,6 +277,10 @@ fn a_damaged_log_costs_what_is_damaged() {
     let frame = dump.of_kind("frame").into_iter().find(|frame| frame["seqno"] == 151);
     let offset = frame.expect("a frame")["offset"].as_u64().expect("an offset") as usize;
     beach.damage(&name, |bytes| bytes[offset + 40] ^= 1);
+    let mended = beach.run(BEACH, &["--db", "sand", "repair", "-o", "mended"]);
+    assert!(mended.code == 0 && mended.out.starts_with("BW002"), "{}", mended.out);
+    assert_eq!(beach.run(BEACH, &["--db", "mended", "scan", "--count"]).out, "300\n");
+    beach.damage(&name, |bytes| bytes[offset + 41] ^= 1);
     let (ran, after) = repaired(&beach);
     assert_eq!(ran.code, 6);
     let losses = ran.of_kind("loss");
