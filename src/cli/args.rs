@@ -68,7 +68,7 @@ pub(crate) struct Common {
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     #[arg(num_args = 0..=1, default_missing_value = "chromium")]
     pub decode: Option<ValueDecoder>,
-    /// Decode keys in the same way
+    /// Decode keys in the same way; --match then also takes what is shown
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     pub decode_keys: Option<ValueDecoder>,
     /// Print NDJSON: one object per line, ending with a summary

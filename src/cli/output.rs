@@ -241,7 +241,7 @@ impl Output {
         was_asked
     }
 
-    fn key_decoder(&self) -> Option<ValueDecoder> {
+    pub(crate) fn key_decoder(&self) -> Option<ValueDecoder> {
         self.options.decode_keys.or(self.options.decode.filter(|it| *it == ValueDecoder::Chromium))
     }
 

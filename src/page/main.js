@@ -114,6 +114,7 @@ function redraw(played) {
     player.take(WELCOME);
   }
   show(played.some((e) => e.t === 'hello') ? 0 : player.speed);
+  if (view.slim && !chosen && !isBusy && played.some((e) => e.asked)) [...$('scene').querySelectorAll('.tag')].at(-1)?.scrollIntoView({block: 'nearest'});
   if (played.some((e) => e.t === 'synced')) answer(plan, player.current.seq, player.speed);
   if (isFilm || !played.some((e) => e.holds)) return;
   player.isFrozen = true;
@@ -195,7 +196,7 @@ const noteOwnWrites = (has) => { sessionStorage.wrote = has || ''; };
 /** Settles when the newest store is in the picture; `greeted` is called with its first event. */
 let beginning = null, greeted = null;
 const WELCOME = {t: 'note', say: 'This is a small database at work: every write, file and byte of it is real. Watch it, try it, or begin with the lessons.'};
-const WARNING = html`<h2>Six lessons</h2><p class="plain">Each lesson begins with a fresh store, so what you have put will be gone. The timeline and <i>Keep</i> will still have it.</p>
+const WARNING = html`<h2>Six lessons</h2><p class="plain">Each lesson begins with a fresh store, so what you have put will be gone. The timeline and <i>Save</i> will still have it.</p>
   <p><button class="main" data-lesson="0">Begin</button> <button data-close>Not now</button></p>`;
 let isWelcome = isPractice;
 

@@ -41,8 +41,8 @@ const columns = (s) => [...new Set([...versions(s), ...s.lost, ...(s.trace ? [s.
 
 function rows(p, {height, isTight}) {
   const {s, slim, hasCells} = p, used = [1, 2, 3, 4, 5].filter((level) => s.levels[level].length), flying = p.flush && hasCells ? 1 : 0;
-  // Beside an explanation on a phone, the steps of a get take the room of L0's free places.
-  p.runs = slim && isTight && s.trace ? 0 : RUNS;
+  // A phone has no room for L0's free places above a large store, or with an explanation and the steps of a get.
+  p.runs = slim && (!hasCells || isTight && s.trace) ? 0 : RUNS;
   const tops = Math.max(p.runs, s.levels[0].length + flying), share = hasCells ? 1 : .55, titles = slim ? 17 : 0;
   const longest = Math.min(8, Math.max(0, ...p.keys.map((key) => name(key).length)));
   p.head = hasCells && p.cell < longest * 6.6 && longest ? 52 : 26;

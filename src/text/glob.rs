@@ -1,5 +1,7 @@
 //! Glob patterns for keys: `*`, `?`, `[a-z]`, `[^a]`, `\*`.
 
+use super::decoded::ValueDecoder;
+
 /// Whether all of `text` matches `pattern`.
 ///
 /// Backtracking only to the last star is enough, so the time is at most proportional to the product of the lengths.
@@ -32,6 +34,12 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
             _ => return false,
         }
     }
+}
+
+/// Whether a key matches, as it is or as a decoder shows it.
+pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<ValueDecoder>) -> bool {
+    let shown = || decoder.and_then(|decoder| decoder.show(key));
+    matches(pattern, key) || shown().is_some_and(|shown| matches(pattern, shown.as_bytes()))
 }
 
 /// A literal prefix that all matches share; not necessarily the longest.

@@ -110,7 +110,7 @@ async function useKeyboard() {
   assert(await page.$('button.v.l6:focus'), 'the focus is back');
 }
 
-/** The file that Keep saves says the same sentences and ends with the same picture, and asks for nothing. */
+/** The saved file says the same sentences and ends with the same picture, and asks for nothing. */
 async function replay() {
   const picture = async () => [await text('#holds'), await text('[data-gauge=write] b'), ...(await labels('button.it')).sort()];
   const before = await picture(), said = await page.evaluate(() => window.heard), kept = path.join(BEACH_STORES, 'beachdb-practice.html');

@@ -178,10 +178,7 @@ impl Sheet {
         let value = self.value.map_or_else(|| self.object(&row), |at| Ok(row[at].clone()))?;
         let key = std::mem::take(&mut row[self.key]);
         if is_blank(&key) {
-            return Err(format!(
-                "no key: {:?} is empty in this row (--lenient skips such rows)",
-                self.columns[self.key].name
-            ));
+            return Err(format!("no key: {:?} is empty in this row", self.columns[self.key].name));
         }
         Ok(Record { key, value, ..Record::default() })
     }

@@ -188,6 +188,10 @@ impl Loader<'_> {
         let number = match &problem {
             Problem::Line { number, .. } if self.wanted.lenient => Some(*number),
             Problem::Damaged(_) if self.wanted.lenient => None,
+            Problem::Line { .. } if self.wanted.table.key.is_some() => {
+                let text = refuse(&self.wanted.file, problem);
+                return Err(CommandError::Usage(format!("{text} (--lenient skips such rows)")));
+            }
             _ => return Err(refuse(&self.wanted.file, problem)),
         };
         self.skipped += u64::from(number.is_some());

@@ -319,9 +319,12 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
     let pattern =
         wanted.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
     let head = pattern.as_deref().map(glob::literal_head).filter(|head| !head.is_empty());
+    let head = head.filter(|_| out.key_decoder().is_none());
     let range = range::both(range, head.as_deref().map(KeyRange::prefix).unwrap_or_default());
     let limit = wanted.limit.unwrap_or(u64::MAX);
-    let is_wanted = |key: &[u8]| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
+    let is_wanted = |key: &[u8], out: &Output| {
+        pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, out.key_decoder()))
+    };
     let end = |count: u64, status, left_out: LeftOut, out: &mut Output| {
         if wanted.count {
             out.line(count)?;
@@ -335,7 +338,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         }
         let read = if wanted.reverse { PairReader::backwards } else { PairReader::forwards };
         read(&mut reader, range, out, &mut |key, value, out| {
-            if count < limit && is_wanted(key) {
+            if count < limit && is_wanted(key, out) {
                 count += 1;
                 if !wanted.count {
                     print_pair(args, wanted, key, (value, Attributes::default()), out)?;
@@ -361,7 +364,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         && let Some(pair) = if wanted.reverse { pairs.next_back() } else { pairs.next() }
     {
         let (key, value) = pair?;
-        if !is_wanted(&key) {
+        if !is_wanted(&key, out) {
             continue;
         }
         count += 1;

@@ -195,11 +195,18 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     let dir = args.store.dir()?;
     let (foreign, chosen) = foreign::open(args, out)?.unzip();
     let (keyspace, now_ms) = chosen.map_or_else(|| session::catalog(args, dir, out), Ok)?;
-    let head = if wanted.is_pattern { glob::literal_head(&given) } else { given.clone() };
+    let decoder = out.key_decoder();
+    let head = match (wanted.is_pattern, decoder) {
+        (false, _) => given.clone(),
+        (true, None) => glob::literal_head(&given),
+        (true, Some(_)) => Vec::new(),
+    };
     let key = keyspace.key(head).into_stored();
     let is_one = !wanted.prefix && !wanted.is_pattern;
     let sought = if is_one { Sought::Key(&key) } else { Sought::Prefix(&key) };
-    let fits = |key: &[u8]| !wanted.is_pattern || glob::matches(&given, Keyspace::split(key).1);
+    let fits = |key: &[u8]| {
+        !wanted.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
+    };
     let mut inspection = Inspection::begin("find", true, out);
     let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
         FindItem::Progress(progress) => inspection.progress(progress),

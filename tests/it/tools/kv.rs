@@ -99,6 +99,11 @@ fn find_takes_a_pattern() {
         assert_eq!((&summary["keys"], &summary["versions"]), (&keys.into(), &versions.into()));
     }
     place.run(["find", "--match", "*x*"]).expect(1).says("no version of *x* in any file");
+    place.run(["put", "--enc", "hex", "01007300650061", "34"]).expect(0);
+    for verb in ["find", "scan"] {
+        let shown = place.run([verb, "--match", "se*", "--decode-keys", "text"]).expect(0);
+        assert!(shown.text().starts_with("sea\t"), "{}", shown.text());
+    }
 }
 
 /// A lock that one process gets, a price changed only by its reader, a counter: the value, and the status.
