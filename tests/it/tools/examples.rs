@@ -20,10 +20,8 @@ use crate::server::free_port;
 
 /// Whether a line is left out.
 fn is_exception(line: &str) -> bool {
-    // It compiles the project once more.
-    line.starts_with("beach-crash mutants --only ")
-        // Small systems have no `man`.
-        || line.starts_with("man ") && !has("man", &["-w"])
+    // Small systems have no `man`.
+    line.starts_with("man ") && !has("man", &["-w"])
 }
 
 /// What a line that does not return shows once it is at work, by a part of the line; the first that fits.
