@@ -171,6 +171,19 @@ fn a_log_that_no_edit_names_counts_without_its_header() {
     assert_eq!(artifact.replay(), Ok(()));
 }
 
+/// Without footer and manifest, a table's id comes from its blocks' checksums. Taken from one alone, it would pass a flipped bit there.
+#[test]
+fn a_block_does_not_vouch_for_itself() {
+    let artifact = r##"{"t":"artifact","version":1,"kind":"repair","setup":{"seed":207,"strategy":2,"memtable_size":1500,
+        "table_size":600,"manifest_size":1048576,"log_size":4096,"compressed":false,"steps":[
+        {"do":"ingest","changes":[{"put":"Āk1","size":3},{"del":"k7"},{"del":"k5"},{"put":"k3","size":3},{"put":"k2","size":300}],
+        "meanwhile":[{"put":"k6","size":300},{"put":"k7","size":300}]},{"do":"write","changes":[{"del":"k5","to":"k8"}],"sync":true},
+        {"do":"flush"}]},"expected":"","found":"","case":54}"##;
+    let json = serde_json::from_str(artifact).expect("JSON");
+    let artifact = beachdb::crash::artifact::Artifact::from_json(&json).expect("an artifact");
+    assert_eq!(artifact.replay(), Ok(()));
+}
+
 /// What an earlier run has written is no violation, and somebody's store no playground.
 #[cfg(feature = "server")]
 #[test]

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use super::block::{explain, read_part};
-use super::search::{BlockTrailer, first_block, trailer};
+use super::search::{BlockTrailer, folded_id, trailer};
 use crate::error::{Error, Result};
 use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind, TRAILER_SIZE};
@@ -36,6 +36,8 @@ pub struct FooterReport {
     pub footer: Option<Footer>,
     /// The id mixed into the checksums: the footer's or, without one, another that works as well.
     pub id: Option<FileId>,
+    /// Whether that id is only what the first block's checksum makes of it, so that the block may be damaged unnoticed.
+    pub is_id_guessed: bool,
     /// The one flipped bit that explains a damaged footer: (offset in the file, bit).
     pub flipped: Option<(u64, u8)>,
     /// What is wrong with it.
@@ -50,7 +52,17 @@ pub(super) fn read(file: &dyn File) -> Result<FooterReport> {
     let read = file.read_at(&mut bytes, offset)?;
     let bytes = &bytes[..read];
     let (footer, id, flipped, damage) = (None, None, None, None);
-    let mut report = FooterReport { path, size, offset, end: size, footer, id, flipped, damage };
+    let mut report = FooterReport {
+        path,
+        size,
+        offset,
+        end: size,
+        footer,
+        id,
+        is_id_guessed: false,
+        flipped,
+        damage,
+    };
     let reason = match Footer::decode(bytes, offset) {
         Ok(footer) if footer.version > TABLE_VERSION => {
             let what = format!("format version {}", footer.version);
@@ -117,16 +129,21 @@ fn recover(
     }
     let is_footer = Footer::has_magic(bytes) || Footer::is_intact_but_for_magic(bytes, offset);
     let first = match identify(file)? {
-        FileType::Table | FileType::Unknown => first_block(file)?,
+        FileType::Table | FileType::Unknown => folded_id(file)?,
         FileType::Log | FileType::Manifest | FileType::Current => None,
     };
+    report.is_id_guessed = report.id.is_none() && first.is_some_and(|(_, is_sure)| !is_sure);
+    let first = first.map(|(id, _)| id);
     if is_footer {
         report.id = report.id.or(first);
         report.damage = damage(Code::FooterDamaged, offset, reason, String::new());
     } else if first.is_some() {
         (report.id, report.offset) = (first, size);
         let what = format!("there is no footer: the file ends at {size:#x} ({size} bytes)");
-        let why = "it begins with a data block, so it is a table that lost its end".to_owned();
+        let mut why = "it begins with a data block, so it is a table that lost its end".to_owned();
+        if report.is_id_guessed {
+            why += "; nothing else confirms that block's checksum";
+        }
         report.damage = damage(Code::TableCut, size, what, why);
     } else {
         return Err(wrong_kind(file, "table")?);

@@ -33,22 +33,43 @@ pub(super) enum Stretch {
     Gap(Handle),
 }
 
-/// The folded id mixed into the first data block's checksum, if there is such a block.
-pub(super) fn first_block(file: &dyn File) -> Result<Option<FileId>> {
-    let size = file.size()?.min(REACH_MAX);
-    let mut window = PieceReader::new(file, size);
-    let bytes = window.get(0, size)?;
+/// The folded id mixed into the checksums, if the file begins with a data block; and whether two blocks agree on it. One alone
+/// proves nothing: whatever its bytes are, some id makes its checksum match.
+pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
+    let Some((first, end)) = data_block_at(file, 0)? else { return Ok(None) };
+    let has_block = |id, start| -> Result<bool> {
+        let mut search = BlockSearch::new(file, id, start, file.size()?);
+        while let Some(found) = search.next()? {
+            if matches!(found, Stretch::Block(..)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    if has_block(first, end)? {
+        return Ok(Some((first, true)));
+    }
+    Ok(Some(match data_block_at(file, end)? {
+        Some((second, end)) if has_block(second, end)? => (second, true),
+        _ => (first, false),
+    }))
+}
+
+/// The folded id with which a data block begins here, and its end.
+fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
+    let size = (file.size()? - start).min(REACH_MAX);
+    let mut window = PieceReader::new(file, start + size);
+    let bytes = window.get(start, size)?;
     let mut ends = (1..bytes.len().saturating_sub(TRAILER_SIZE - 1)).filter(|&end| {
         trailer(&bytes[end..])
             .is_some_and(|found| found.0 == BlockKind::Data && found.fits(end as u64))
     });
     Ok(ends.find_map(|end| {
         let sealed = &bytes[..end + TRAILER_SIZE];
-        // At offset 0, the mix is just the folded id.
-        let id = FileId(u64::from(mix_of(sealed)?));
-        let block = Block::new(unseal(BlockKind::Data, sealed.to_vec(), id, 0).ok()?).ok()?;
+        let id = FileId(u64::from(mix_of(sealed)? ^ mix(FileId(0), start)));
+        let block = Block::new(unseal(BlockKind::Data, sealed.to_vec(), id, start).ok()?).ok()?;
         let kinds = (0..block.count()).all(|entry| block.trailer(entry).kind().is_some());
-        (kinds && block.verify_order().is_ok()).then_some(id)
+        (kinds && block.verify_order().is_ok()).then_some((id, start + sealed.len() as u64))
     }))
 }
 

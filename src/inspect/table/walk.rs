@@ -69,6 +69,7 @@ impl StoreTable {
             (None, Some(meta)) => (Some(meta.id), self.file.size()?),
             (None, None) => match footer::read(&*self.file) {
                 Err(Error::NotOurs { .. }) => (None, 0),
+                Ok(report) if report.is_id_guessed => (None, 0),
                 report => (report?.id, self.file.size()?),
             },
         };

@@ -90,6 +90,25 @@ fn what_is_lost_comes_back_from_old_logs() {
     assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
 }
 
+/// Footer and manifest are gone, and a bit of the first block is flipped: the later blocks tell the table's id, and so the bit.
+#[test]
+fn a_cut_table_is_not_read_by_its_damaged_first_block() {
+    let beach = Beach::new();
+    let db = Options::new().compression(beachdb::Compression::None).open(beach.store());
+    let db = db.expect("open");
+    (0..40).for_each(|key| _ = db.put(format!("{key:02}"), [b'v'; 1000]).expect("put"));
+    db.flush().and(db.close()).expect("flush");
+    beach.damage(&beach.names(".sst")[0], |bytes| {
+        bytes[500] ^= 1;
+        bytes.truncate(30_000);
+    });
+    let manifests = beach.names("").into_iter().filter(|name| name.starts_with("MANIFEST"));
+    manifests.for_each(|name| fs::remove_file(beach.path(&name)).expect("it is there"));
+    beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
+    let scan = beach.run(BEACH, &["--db", "new", "scan"]).out;
+    assert!(scan.starts_with("00\t") && scan.lines().count() > 20 && !scan.contains('w'), "{scan}");
+}
+
 /// The plan names keys too: one with an older value, one that only a tombstone knows, and one that only an old log knows.
 /// Without the table's filter, it names all of the range.
 #[test]

@@ -141,6 +141,10 @@ pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
     }
     causes::search_elsewhere(file, others, &mut diagnoses)?;
     rebuild::rebuild(&parts, &mut diagnoses)?;
+    if parts.report.is_id_guessed {
+        // Under a wrong id, sound blocks seem to have the first one's flipped bit.
+        diagnoses.iter_mut().for_each(|it| it.cure = None);
+    }
     Ok(diagnoses)
 }
 
