@@ -141,8 +141,9 @@ fn apply(harm: &Harm, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
         }
         Harm::Moved { from, to, size } => {
             let piece = bytes[within(from, size, bytes.len())].to_vec();
-            let end = (to + piece.len()).min(bytes.len());
-            bytes[to..end].copy_from_slice(&piece[..end - to]);
+            // The file may have been cut under another of its names.
+            let range = within(to, piece.len(), bytes.len());
+            bytes[range.clone()].copy_from_slice(&piece[..range.len()]);
         }
         Harm::Missing | Harm::Older(_) => {}
     }
