@@ -14,6 +14,7 @@
 use std::fmt;
 use std::fs;
 use std::io;
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -219,12 +220,13 @@ pub fn newest(path: &Path) -> Result<PathBuf> {
 
 /// The backups that a path refers to, oldest first: this one, or those in this directory. Fails if there is none.
 pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
-    if path.join(names::CURRENT).exists() {
+    if has_current(path) {
         return Ok(vec![path.to_owned()]);
     }
-    let found = if path.is_dir() { complete(path)? } else { Vec::new() };
+    let is_dir = path.is_dir() || OsVfs.list(path).is_ok();
+    let found = if is_dir { complete(path)? } else { Vec::new() };
     Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
-        let detail = if path.is_dir() { "there is none in it" } else { "no such directory" };
+        let detail = if is_dir { "there is none in it" } else { "no such directory" };
         Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
     })
 }
@@ -325,7 +327,11 @@ fn named(dir: &Path) -> Result<Vec<(BackupName, PathBuf)>> {
 /// The complete backups in a directory, oldest first.
 fn complete(dir: &Path) -> Result<Vec<PathBuf>> {
     let paths = named(dir)?.into_iter().map(|(_, path)| path);
-    Ok(paths.filter(|path| path.join(names::CURRENT).is_file()).collect())
+    Ok(paths.filter(|path| has_current(path)).collect())
+}
+
+fn has_current(dir: &Path) -> bool {
+    OsVfs.exists(&dir.join(names::CURRENT)).unwrap_or(false)
 }
 
 /// The numbers of the tables that two backups share, ascending.
@@ -346,7 +352,11 @@ fn shared(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
 
 /// The device and inode of a file, which all its links share; `None` if there is no such file.
 fn identity(file: &Path) -> Option<(u64, u64)> {
-    fs::metadata(file).ok().map(|it| (it.dev(), it.ino()))
+    match fs::metadata(file) {
+        #[cfg(unix)]
+        Ok(found) => Some((found.dev(), found.ino())),
+        _ => None,
+    }
 }
 
 /// Checks that a path may be removed: it does not exist, or is a directory with only store files.

@@ -36,13 +36,18 @@
 //!
 //! The guarantees are listed in `docs/semantics.md`; the on-disk format is documented in [`mod@format`].
 
+// In a browser, what only serves the commands that write is compiled, and then left out.
+#![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]
+
 #[cfg(doctest)]
 #[doc = include_str!("../docs/your-program.md")]
 struct YourProgram;
 
 pub mod backup;
-#[cfg(feature = "cli")]
+#[cfg(all(feature = "cli", unix))]
 mod bench;
+#[cfg(all(feature = "browser", target_family = "wasm"))]
+mod browser;
 #[cfg(feature = "cli")]
 pub mod cli;
 #[cfg(feature = "server")]
@@ -51,12 +56,13 @@ pub mod engine;
 pub mod error;
 pub mod format;
 pub mod inspect;
-#[cfg(feature = "lab")]
+#[cfg(all(feature = "lab", unix))]
 pub mod lab;
 #[cfg(feature = "cli")]
 pub mod live;
-#[cfg(feature = "cli")]
-mod page;
+#[cfg(any(feature = "cli", feature = "site"))]
+#[doc(hidden)]
+pub mod page;
 pub mod record;
 pub mod runtime;
 #[cfg(feature = "server")]
@@ -79,7 +85,7 @@ pub use format::attributes::Attributes;
 pub use format::batch::{Op, WriteBatch};
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
-#[cfg(feature = "lab")]
+#[cfg(all(feature = "lab", unix))]
 pub use lab as crash;
 pub use table::Compression;
 pub use types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};

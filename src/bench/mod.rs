@@ -31,7 +31,6 @@ pub(crate) use figures::{Percentiles, StatsChange, stalls};
 #[cfg(feature = "server")]
 pub(crate) use load::{LoadSettings, load};
 pub(crate) use settings::Settings;
-pub(crate) use settings::parse_size;
 pub(crate) use verify::Verification;
 pub(crate) use workload::{Workload, WorkloadKind};
 

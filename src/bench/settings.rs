@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::stream::KEY_SIZE_MIN;
 use super::workload::Workload;
-use crate::text::parse_duration;
+use crate::text::{parse_duration, parse_size};
 use crate::{Compression, Durability, Error, Options, Result, Strategy};
 
 /// The distance between the seeds of two workloads, which leaves room for the threads of each.
@@ -166,47 +166,5 @@ impl Settings {
                 CompressionName::Lz4 => Compression::Lz4,
                 CompressionName::None => Compression::None,
             })
-    }
-}
-
-/// Parses a size with an optional unit: `4096`, `64k`, `64KiB`, `1g`.
-pub(crate) fn parse_size(text: &str) -> std::result::Result<u64, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    if unit.starts_with('.') {
-        return Err("it must be a whole number, like 1536M".to_owned());
-    }
-    let shift = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kib" => 10,
-        "m" | "mib" => 20,
-        "g" | "gib" => 30,
-        _ => return Err("the unit is none of KiB, MiB, GiB".to_owned()),
-    };
-    let number: u64 = number.parse().map_err(|_| "not a number of bytes".to_owned())?;
-    number.checked_mul(1 << shift).ok_or_else(|| "too many bytes".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each unit in its long and short form, and invalid sizes.
-    #[test]
-    fn sizes_have_units() {
-        for (text, bytes) in [
-            ("0", 0),
-            ("4096", 4096),
-            ("4096B", 4096),
-            ("64k", 64 << 10),
-            ("64KiB", 64 << 10),
-            ("256M", 256 << 20),
-            ("1gib", 1 << 30),
-        ] {
-            assert_eq!(parse_size(text), Ok(bytes));
-        }
-        for text in ["", "k", "-1", "1.5M", "64 MB", "1T", "99999999999G"] {
-            assert!(parse_size(text).is_err(), "{text}");
-        }
     }
 }

@@ -9,7 +9,6 @@ pub(crate) mod config;
 mod verbs;
 
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use clap::{Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as 
 
 use crate::cli::output::{Color, preferred_width};
 use crate::cli::{CommandError, Encoding, Outcome, Status, ValueDecoder};
-use crate::text::parse_duration;
+use crate::text::{parse_duration, parse_size};
 use crate::{FORMAT_VERSION, Keyspace};
 
 pub(crate) use verbs::*;
@@ -87,9 +86,9 @@ impl Common {
     /// if the argument is not encoded as `--enc` says.
     pub(crate) fn decode(&self, name: &str, argument: &OsStr) -> Outcome<Vec<u8>> {
         match self.enc {
-            None => Ok(argument.as_bytes().to_vec()),
+            None => Ok(argument.as_encoded_bytes().to_vec()),
             Some(encoding) => encoding
-                .decode(argument.as_bytes())
+                .decode(argument.as_encoded_bytes())
                 .map_err(|why| CommandError::Usage(format!("{name}: {why}"))),
         }
     }
@@ -132,7 +131,7 @@ pub(crate) struct StoreArgs {
     )]
     pub wait: Duration,
     /// Keep this much of the logs that were flushed, to see and rewind what was written; 0 keeps none [default: 64M]
-    #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = crate::bench::parse_size)]
+    #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = parse_size)]
     pub old_logs: Option<u64>,
 }
 
@@ -237,7 +236,7 @@ fn parse_quickly(words: &[OsString]) -> Option<Args> {
 /// `-h`. So when a command line does not parse, each word with a hyphen is tried as the value: it is
 /// replaced by a placeholder that no argument can equal.
 fn parse_value_like_option(words: &[OsString]) -> Option<Args> {
-    let hyphened = |word: &OsString| word.as_bytes().starts_with(b"-");
+    let hyphened = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
     (1..words.len()).filter(|index| hyphened(&words[*index])).find_map(|index| {
         let mut tried = words.to_vec();
         tried[index] = OsString::from("\0");

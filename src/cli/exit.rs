@@ -123,6 +123,12 @@ pub(crate) enum CommandError {
 pub(crate) type Outcome<T = Status> = Result<T, CommandError>;
 
 impl CommandError {
+    /// What a browser answers to a command that writes or waits.
+    pub(crate) fn needs_the_program() -> CommandError {
+        let what = "a browser only reads the files as they are; this needs the installed program";
+        CommandError::Usage(what.to_owned())
+    }
+
     /// Maps an I/O error on a file outside the store; `verb` is what was tried.
     pub(crate) fn file(verb: &str, path: &Path) -> impl Fn(io::Error) -> CommandError {
         CommandError::trying(format!("{verb} {}", path.display()))

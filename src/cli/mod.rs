@@ -12,7 +12,10 @@ pub(crate) mod crew;
 pub mod dump;
 pub(crate) mod exit;
 pub(crate) mod finding;
+#[cfg(not(unix))]
+mod no_progress;
 pub(crate) mod output;
+#[cfg(unix)]
 pub(crate) mod progress;
 #[cfg(feature = "server")]
 pub(crate) mod raft_log;
@@ -22,9 +25,9 @@ mod text_table;
 pub(crate) mod waiting;
 
 use std::ffi::OsString;
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+#[cfg(unix)]
 pub use crate::lab::cli as crash;
 use crate::runtime::limits;
 
@@ -36,7 +39,10 @@ pub(crate) use crate::text::{
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
 pub(crate) use exit::{CommandError, Outcome, Status, quoted};
+#[cfg(not(unix))]
+pub(crate) use no_progress::NoBar as ProgressBar;
 pub(crate) use output::{Output, plural, size};
+#[cfg(unix)]
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::Orderly;
 pub(crate) use text_table::TextTable;
@@ -55,7 +61,7 @@ pub(crate) fn run_parsed<A>(
     let args = match parsed {
         Ok(args) => args,
         Err(error) => {
-            let printed = error.print().and_then(|()| io::stdout().flush());
+            let printed = output::print_help(&error);
             return match printed.map_err(CommandError::output) {
                 Err(failure) if !error.use_stderr() => {
                     conclude(Err(failure), &mut Output::standard(&args::Common::default())).into()

@@ -21,7 +21,7 @@ use crate::cli::{
     ValueDecoder, fields, waiting,
 };
 use crate::inspect::Op;
-use crate::runtime::streams::is_deserted;
+use crate::runtime::streams::{self, is_deserted};
 use crate::text::json;
 use crate::{Attributes, Keyspace, Level, LevelStats};
 
@@ -78,13 +78,13 @@ pub(crate) struct Output {
 impl Output {
     /// The process's own streams.
     pub(crate) fn standard(common: &Common) -> Output {
-        let (stdout, stderr) = (io::stdout(), io::stderr());
+        let (stdout, stderr) = (streams::stdout(), streams::stderr());
         common.color.apply();
         Output {
             options: common.clone(),
-            data_color: AutoStream::choice(&stdout) != ColorChoice::Never,
-            notes_color: AutoStream::choice(&stderr) != ColorChoice::Never,
-            is_terminal: stdout.is_terminal(),
+            data_color: AutoStream::choice(&io::stdout()) != ColorChoice::Never,
+            notes_color: AutoStream::choice(&io::stderr()) != ColorChoice::Never,
+            is_terminal: io::stdout().is_terminal(),
             spare: Vec::new(),
             keyspaces: BTreeMap::new(),
             engine: None,
@@ -384,6 +384,15 @@ impl Write for Output {
 
     fn flush(&mut self) -> io::Result<()> {
         self.data.flush()
+    }
+}
+
+/// Prints the help, the version, or what is wrong with a command line.
+pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
+    match help.use_stderr() {
+        _ if cfg!(unix) => help.print().and_then(|()| io::stdout().flush()),
+        true => write!(streams::stderr(), "{help}"),
+        false => write!(streams::stdout(), "{help}"),
     }
 }
 

@@ -13,19 +13,20 @@ use std::process::ExitCode;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
-use signal_hook::flag;
-use signal_hook::low_level::emulate_default_handler;
-
 use crate::cli::{CommandError, Outcome};
-use crate::runtime::signals::is_ignored;
 
 static AT_ONCE: AtomicBool = AtomicBool::new(true);
 static CAUGHT: AtomicUsize = AtomicUsize::new(0);
 static TOO_LARGE: AtomicBool = AtomicBool::new(false);
 
 /// Installs the signal handlers; called once, when a binary starts.
+#[cfg(unix)]
 pub(crate) fn install() -> io::Result<()> {
+    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
+    use signal_hook::flag;
+
+    use crate::runtime::signals::is_ignored;
+
     // What was ignored when this process started stays ignored.
     for signal in [SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)) {
         // In this order: the first signal under an `Orderly` finds `AT_ONCE` false, is remembered,
@@ -41,11 +42,17 @@ pub(crate) fn install() -> io::Result<()> {
     flag::register(SIGXFSZ, &TOO_LARGE).map(drop)
 }
 
+#[cfg(not(unix))]
+pub(crate) fn install() -> io::Result<()> {
+    Ok(())
+}
+
 /// Ends the process with this status; one above 128 stands for a signal, after which the command has cleaned up.
 pub(crate) fn end(code: u8) -> ExitCode {
+    #[cfg(unix)]
     if let Some(signal) = code.checked_sub(128) {
         // Without such a signal, the status has to do.
-        let _ = emulate_default_handler(signal.into());
+        let _ = signal_hook::low_level::emulate_default_handler(signal.into());
     }
     code.into()
 }

@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use comfy_table::{
-    Attribute, Cell, CellAlignment, ColumnConstraint, ContentArrangement, Width, presets,
-};
+use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Width, presets};
 
 /// Text is not wrapped into less than so many columns.
 const WRAPPED_MIN: usize = 16;
@@ -43,11 +41,17 @@ impl TextTable {
             hidden.push(self.header[shown.remove(at)].trim_end_matches('?'));
         }
         let mut table = comfy_table::Table::new();
-        table.load_style(presets::NOTHING).force_no_tty();
+        table.load_style(presets::NOTHING);
+        #[cfg(unix)]
+        table.force_no_tty();
         table.set_content_arrangement(ContentArrangement::Disabled);
         let header = |index: &usize| {
             let cell = Cell::new(self.header[*index].trim_end_matches('?'));
-            if color { cell.add_attribute(Attribute::Bold) } else { cell }
+            match color {
+                #[cfg(unix)]
+                true => cell.add_attribute(comfy_table::Attribute::Bold),
+                _ => cell,
+            }
         };
         table.set_header(shown.iter().map(header).collect::<Vec<_>>());
         for row in &self.rows {
@@ -73,6 +77,7 @@ impl TextTable {
                 });
             }
         }
+        #[cfg(unix)]
         if color {
             table.enforce_styling();
         }

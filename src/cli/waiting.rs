@@ -6,6 +6,8 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
 use crate::{Error, Result};
 
 /// How many times a read is tried before it fails with [`Error::Moved`].
@@ -49,7 +51,7 @@ pub(crate) fn now() -> Instant {
 }
 
 pub(crate) fn pause(length: Duration) {
-    std::thread::sleep(length);
+    ThreadRuntime::default().sleep_us(length.as_micros().try_into().unwrap_or(u64::MAX));
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
@@ -21,36 +22,60 @@ const REGIONS_MAX: usize = 1000;
 /// How many bytes of a region are shown.
 const SHOWN_MAX: usize = 64;
 
-/// The part of a table, or the log record, that contains a byte: a line of JSON for each field.
-/// Empty if the file no longer exists.
-///
-/// # Errors
-/// [`Error::InvalidArgument`] if the file is neither; when it cannot be read.
-pub(crate) fn explained(
-    dir: &Path,
-    name: &str,
-    part: Option<&str>,
-    at: Option<&str>,
-) -> Result<Vec<u8>> {
-    let open = || OsVfs.open(&dir.join(name), Access::Read);
-    let lines = match (names::parse(name), part, at) {
-        (FileName::Table(_), Some(part), None) => {
-            let part = part.parse().map_err(Error::InvalidArgument)?;
-            open().and_then(|file| table_part(&*file, part))
+/// Where a store's files are.
+#[derive(Clone, Debug)]
+pub(crate) struct ShownFiles {
+    pub(crate) vfs: Arc<dyn Vfs>,
+    pub(crate) dir: PathBuf,
+}
+
+impl Default for ShownFiles {
+    fn default() -> ShownFiles {
+        ShownFiles::in_dir(PathBuf::new())
+    }
+}
+
+impl ShownFiles {
+    /// In the operating system's file system.
+    pub(crate) fn in_dir(dir: PathBuf) -> ShownFiles {
+        ShownFiles { vfs: Arc::new(OsVfs), dir }
+    }
+
+    pub(super) fn open(&self, name: &str) -> Result<Arc<dyn File>> {
+        self.vfs.open(&self.dir.join(name), Access::Read)
+    }
+
+    /// The part of a table, or the log record, that contains a byte: a line of JSON for each field.
+    /// Empty if the file no longer exists.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the file is neither; when it cannot be read.
+    pub(crate) fn explained(
+        &self,
+        name: &str,
+        part: Option<&str>,
+        at: Option<&str>,
+    ) -> Result<Vec<u8>> {
+        let lines = match (names::parse(name), part, at) {
+            (FileName::Table(_), Some(part), None) => {
+                let part = part.parse().map_err(Error::InvalidArgument)?;
+                self.open(name).and_then(|file| table_part(&*file, part))
+            }
+            (FileName::Log(_), None, Some(at)) => {
+                let wrong = |_| Error::InvalidArgument("at= is no number".to_owned());
+                let at = at.parse().map_err(wrong)?;
+                self.open(name).and_then(|file| log_record(&*file, at))
+            }
+            _ => {
+                let what =
+                    "there are tables, 000001.sst?part=0 or footer, and logs, 000001.wal?at=0";
+                Err(Error::InvalidArgument(what.to_owned()))
+            }
+        };
+        match lines {
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(end(0)),
+            lines => lines,
         }
-        (FileName::Log(_), None, Some(at)) => {
-            let wrong = |_| Error::InvalidArgument("at= is no number".to_owned());
-            let at = at.parse().map_err(wrong)?;
-            open().and_then(|file| log_record(&*file, at))
-        }
-        _ => {
-            let what = "there are tables, 000001.sst?part=0 or footer, and logs, 000001.wal?at=0";
-            Err(Error::InvalidArgument(what.to_owned()))
-        }
-    };
-    match lines {
-        Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(end(0)),
-        lines => lines,
     }
 }
 

@@ -9,19 +9,21 @@
 //! - Without observers, a write costs a single check.
 
 mod axis;
-#[cfg(feature = "server")]
+#[cfg(any(feature = "server", feature = "browser"))]
 mod bytes;
-#[cfg(feature = "server")]
+#[cfg(any(feature = "server", feature = "browser"))]
 mod feed;
-#[cfg(feature = "server")]
+#[cfg(any(feature = "server", feature = "browser"))]
 mod picture;
+#[cfg(any(feature = "server", feature = "browser"))]
+pub(crate) mod practice;
 
 pub(crate) use axis::KeyAxis;
-#[cfg(feature = "server")]
-pub(crate) use bytes::explained;
-#[cfg(feature = "server")]
+#[cfg(any(feature = "server", feature = "browser"))]
+pub(crate) use bytes::ShownFiles;
+#[cfg(any(feature = "server", feature = "browser"))]
 pub use feed::EventFeed;
-#[cfg(feature = "server")]
+#[cfg(any(feature = "server", feature = "browser"))]
 pub(crate) use feed::FeedItem;
-#[cfg(feature = "server")]
+#[cfg(any(feature = "server", feature = "browser"))]
 pub(crate) use picture::{Picture, traced};

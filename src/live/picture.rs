@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::axis::{DrawnTable, KeyAxis, keyspace_of};
+use super::bytes::ShownFiles;
 use super::feed::{EventFeed, FeedItem, WRITES_SHOWN};
 use crate::format::batch::Op;
 use crate::format::names;
@@ -14,8 +15,6 @@ use crate::format::table::TableMeta;
 use crate::inspect::versions::{KeyRange, VersionPlace, VersionQuery, Versions};
 use crate::inspect::view::View;
 use crate::text::json::{ByteString, KeyFields, Nullable, fields, object};
-use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, Vfs};
 use crate::{
     Attributes, Db, Event, FileNumber, Keyspace, Level, Result, Trace, TraceOutcome, TracePlace,
     ValueKind,
@@ -36,7 +35,7 @@ const VALUE_SHOWN: usize = 100;
 /// What an observer already knows, and how the rest is turned into lines of JSON.
 #[derive(Debug, Default)]
 pub(crate) struct Picture {
-    dir: PathBuf,
+    files: ShownFiles,
     axis: KeyAxis,
     /// Jobs that were running at the start, and some that had already finished.
     running: BTreeSet<u64>,
@@ -151,9 +150,9 @@ fn entries(mut versions: Versions) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>
 }
 
 impl Picture {
-    /// For the store in `dir`, and an observer that knows nothing yet.
-    pub(crate) fn new(dir: &Path) -> Picture {
-        Picture { dir: dir.to_owned(), ..Picture::default() }
+    /// For an observer that knows nothing yet.
+    pub(crate) fn new(files: ShownFiles) -> Picture {
+        Picture { files, ..Picture::default() }
     }
 
     /// The full current state; after that, changes are enough.
@@ -165,7 +164,7 @@ impl Picture {
         // The order matters: the tables of finished jobs exist by then, and so do all writes up to `last_seqno`.
         let (running, ended) = feed.jobs();
         let stats = db.stats();
-        let view = View::take(&OsVfs, &self.dir)?;
+        let view = View::take(&*self.files.vfs, &self.files.dir)?;
         let tables: Vec<(Level, &TableMeta)> =
             view.tables.iter().filter_map(|table| table.level.zip(table.meta.as_ref())).collect();
         self.axis = KeyAxis::of(&tables);
@@ -178,7 +177,7 @@ impl Picture {
         let mut lists = match is_small {
             true => {
                 let wanted = VersionQuery { values: true, ..VersionQuery::default() };
-                Some(entries(Versions::of_store(&OsVfs, &view, wanted)?)?)
+                Some(entries(Versions::of_store(&*self.files.vfs, &view, wanted)?)?)
             }
             false => None,
         };
@@ -194,7 +193,7 @@ impl Picture {
         let logs = logs.collect::<Result<Vec<_>>>()?;
         let mut levels = vec![Vec::new(); Level::COUNT];
         for (level, table) in &tables {
-            let list = list(&self.dir.join(names::table(table.number)));
+            let list = list(&self.files.dir.join(names::table(table.number)));
             levels[usize::from(level.0)].push(TableFields { list, ..self.table(table, None) });
         }
         let jobs: Vec<_> = running.iter().filter_map(|it| self.job_begun(it)).collect();
@@ -206,7 +205,7 @@ impl Picture {
             bytes: stats.memtable_bytes,
             full: stats.memory.memtable_size,
         );
-        let name = self.dir.file_name().map(|name| name.to_string_lossy().into_owned());
+        let name = self.files.dir.file_name().map(|name| name.to_string_lossy().into_owned());
         let state = fields!(
             name,
             seq: self.seqno,
@@ -388,9 +387,9 @@ impl Picture {
     fn new_table<'t>(&self, table: &'t TableMeta, from: &str) -> TableFields<'t> {
         let is_small = table.entries <= LISTED_MAX && table.size <= LISTED_SIZE_MAX;
         let list = is_small.then(|| {
-            let path = self.dir.join(names::table(table.number));
             // The file may already be gone.
-            let file = OsVfs.open(&path, Access::Read).ok()?;
+            let file = self.files.open(&names::table(table.number)).ok()?;
+            let path = file.path().to_owned();
             entries(Versions::of_table(file, KeyRange::default()).ok()?).ok()?.remove(&path)
         });
         TableFields { list: list.flatten(), ..self.table(table, Some(from.to_owned())) }

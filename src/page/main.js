@@ -7,16 +7,17 @@ import {neighbour} from './keyboard.js';
 import {explain, partsShown, summary} from './panels.js';
 import {Parts} from './parts.js';
 import {Player} from './player.js';
+import {PLUG, plugPage} from './plug.js';
 import {LESSONS, Script, run} from './practice.js';
 import {contents, isListed} from './state.js';
 import * as store from './store.js';
 import {showTimeline} from './timeline.js';
-import {fill, html, time, typed} from './words.js';
+import {download, fill, html, time, typed} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 
 /** `watch` for a store in use, `write` if the page may change it, `practice` for a practice store, `film` without a store. */
-const {mode: MODE, entries: ENTRIES = 0} = document.documentElement.dataset;
+const {mode: MODE, entries: ENTRIES = 0, disk: DISK} = document.documentElement.dataset;
 const isPractice = MODE === 'practice', isFilm = MODE === 'film', canWrite = isPractice || MODE === 'write';
 
 const player = isFilm ? new Film(JSON.parse($('film').textContent)) : new Player(), {recorded} = player;
@@ -63,7 +64,7 @@ function callLine(call, index) {
 function refresh() {
   if (!chosen) return;
   const hadFocus = $('explained').contains(document.activeElement);
-  fill($('explained'), chosen.isWarning ? WARNING : chosen.lesson === undefined ? explain(player.current, chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
+  fill($('explained'), chosen.isWarning ? WARNING : chosen.plug ? plugPage(chosen.plug) : chosen.lesson === undefined ? explain(player.current, chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
   if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus();
 }
 
@@ -139,7 +140,7 @@ let hasEnded = null;
 /** Subscribes to the store's events. A page that was hidden for long, or refused, starts over. */
 function connect() {
   retry = performance.now() + RETRY_MS;
-  hasEnded = store.watch(hear, () => player.take({t: 'silent'}));
+  hasEnded = store.watch(hear, ({error}) => player.take({t: 'silent', why: error?.message}));
 }
 
 function hear(event) {
@@ -192,10 +193,11 @@ let pause = 6000, isAsking = false, lines = [];
 
 /** Whether somebody has written to this practice store, also before a reload. */
 const noteOwnWrites = (has) => { sessionStorage.wrote = has || ''; };
+if (DISK) noteOwnWrites(false); // a store in the browser does not outlast its page
 
 /** Settles when the newest store is in the picture; `greeted` is called with its first event. */
 let beginning = null, greeted = null;
-const WELCOME = {t: 'note', say: 'This is a small database at work: every write, file and byte of it is real. Watch it, try it, or begin with the lessons.'};
+const WELCOME = {t: 'note', say: `This is a small database at work${DISK ? ' in your browser, on a simulated disk' : ': every write, file and byte of it is real'}. Watch it, try it, or begin with the lessons.`};
 const WARNING = html`<h2>Six lessons</h2><p class="plain">Each lesson begins with a fresh store, so what you have put will be gone. The timeline and <i>Save</i> will still have it.</p>
   <p><button class="main" data-lesson="0">Begin</button> <button data-close>Not now</button></p>`;
 let isWelcome = isPractice;
@@ -252,6 +254,18 @@ async function perform([first, ...others]) {
   await send(first);
 }
 
+/** The value that the last cut put had; no other write has it. */
+let doomed = 999;
+
+async function pullThePlug() {
+  const plug = Object.fromEntries([...$('cut').querySelectorAll('select')].map((it) => [it.name, it.value])), value = String(++doomed);
+  [lines, isBusy] = [[], false];
+  player.finish();
+  player.expect((event) => event.t === 'write');
+  const report = await store.pullThePlug(plug, typed('kiwi'), value);
+  if (chosen?.plug) choose({plug: {...plug, report, put: `kiwi=${value}`}});
+}
+
 // ── Keeping ──────────────────────────────────────────────────────────────────────────────────────
 
 /** Asked for in advance, so that a recording can be kept when the server is gone. */
@@ -264,10 +278,9 @@ async function keep() {
   if (isListed(s) && !s.isSilent) await Promise.all(partsShown(s).map((part) => parts.read(s, ...part)));
   emptyFilm = await emptyFilm ?? await store.emptyFilm();
   const page = new Blob([recording(emptyFilm, player.tape, {entries: view.entries, parts: parts.all})], {type: 'text/html'});
-  const link = Object.assign(document.createElement('a'), {href: URL.createObjectURL(page), download: `beachdb-${isPractice ? 'practice' : s.name}.html`});
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
-  player.show({t: 'note', say: `Your browser saves ${link.download}: it plays all this again without a server, keys and values included.`});
+  const name = `beachdb-${isPractice ? 'practice' : s.name}.html`;
+  download(page, name);
+  player.show({t: 'note', say: `Your browser saves ${name}: it plays all this again without a server, keys and values included.`});
 }
 
 // ── Controls ─────────────────────────────────────────────────────────────────────────────────────
@@ -306,6 +319,7 @@ $('reset').onclick = () => {
   begin('empty');
 };
 $('kill').onclick = () => act(store.kill);
+$('plug').onclick = () => choose({plug: PLUG});
 $('learn').onclick = () => (sessionStorage.wrote ? choose({isWarning: true}) : lesson(0));
 $('holds').onclick = ({target: {dataset}}) => dataset.ask && get(contents(player.current)[dataset.ask]);
 $('time').lastElementChild.oninput = (event) => goTo(+event.target.value);
@@ -337,6 +351,7 @@ $('panel').onclick = (event) => {
   else if (button?.dataset.table) choose({table: +button.dataset.table});
   else if (button?.dataset.key !== undefined) choose({key: button.dataset.key});
   else if (button?.dataset.lesson) lesson(+button.dataset.lesson);
+  else if (button && 'pull' in button.dataset) act(pullThePlug);
   else if (button && 'do' in button.dataset) perform(LESSONS[chosen.lesson].lines);
 };
 
@@ -368,6 +383,14 @@ addEventListener('keydown', (event) => {
   else if (event.key === '<' || event.key === '>') zoomBy(1, undefined, event.key === '<' ? -.5 : .5);
   else if (event.key === '+' || event.key === '-') zoomBy(event.key === '+' ? .6 : 1.6);
 });
+// The browser would leave the page, and its store, for a file that is dropped.
+for (const kind of DISK ? ['dragover', 'drop'] : []) {
+  addEventListener(kind, (event) => {
+    if (!event.dataTransfer.types.includes('Files')) return;
+    event.preventDefault();
+    if (kind === 'drop') act(() => player.show({t: 'note', say: 'To look into your own files, go to Examine, at the top, and drop them there.'}));
+  });
+}
 addEventListener('resize', () => {
   measure();
   show();

@@ -6,6 +6,9 @@
 //!
 //! Invariant: the picture depends only on the events, whether they are live, recorded, or taken from a manifest.
 
+/// The number of entries at which the memtable of a practice store is full.
+pub(crate) const PRACTICE_ENTRIES: u64 = 4;
+
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 
@@ -19,10 +22,13 @@ macro_rules! modules {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!($name, ".js")))),*] };
 }
 
+#[cfg(feature = "site")]
+pub mod site;
+
 /// The script's modules; each comes after those that it uses.
 const MODULES: &[(&str, &str)] = modules!(
-    "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts" "practice" "keyboard"
-    "main"
+    "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts" "practice" "plug"
+    "keyboard" "main"
 );
 
 /// The additional modules of the cluster page.
@@ -90,7 +96,7 @@ pub(crate) fn film(events: &str) -> String {
             "<script type=\"module\" src=\"/page/main.js\"></script>",
             format!(
                 "<script id=\"film\" type=\"application/json\">{events}</script>\n<script type=\"module\">{}</script>",
-                bundled()
+                bundled(MODULES)
             ),
         ),
     ];
@@ -109,16 +115,19 @@ const FILM_POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=
     style-src 'unsafe-inline'; script-src 'unsafe-inline'; img-src data:\">";
 
 /// All modules in one script: each becomes a function that returns its exports.
-fn bundled() -> String {
+fn bundled(modules: &[(&str, &str)]) -> String {
     let mut script = String::new();
-    for (name, source) in MODULES {
+    for (name, source) in modules {
         let mut exports = Vec::new();
         script += &format!("const {name}_js = (() => {{\n");
         for line in source.lines() {
-            let imported = line.strip_prefix("import ").and_then(|it| it.split_once(" from './"));
+            let imported = line.strip_prefix("import ").and_then(|it| it.split_once(" from '"));
             if let Some((names, from)) = imported {
                 let names = names.trim_start_matches("* as ");
-                script += &format!("const {names} = {}_js;\n", from.trim_end_matches(".js';"));
+                script += &format!(
+                    "const {names} = {}_js;\n",
+                    from.trim_start_matches(['.', '/']).trim_end_matches(".js';")
+                );
                 continue;
             }
             let line = line

@@ -37,6 +37,6 @@ export const LESSONS = [
     button: 'Delete pear', lines: ['del pear', 'get pear'], watch: 'Watch both older versions of pear stay on disk, crossed out.'},
   {title: 'A compaction drops what is hidden', text: 'Each full memtable adds a table to L0, and a read may have to check them all, so reads get slower. A compaction merges L0 into the bottom level, and keeps only the newest version of each key.',
     button: 'Fill L0', store: 'full', lines: ['put grape=58', 'put lemon=22'], watch: 'The line moving right is the merge. Tombstones vanish along with what they hid.'},
-  {title: 'Pull the plug', text: 'Memory is lost when the process dies. The log is not: it is replayed, write by write.',
+  {title: 'A crash loses no write', text: 'Memory is lost when the process dies. The log is not: it is replayed, write by write.',
     button: 'Put kiwi=29, then kill', lines: ['put kiwi=29', 'kill'], watch: 'Watch memory go dark, and kiwi come back from the log.'},
 ];

@@ -208,7 +208,7 @@ const changes = {
   killed: (s, e) => ({
     mem: memtable([], s.mem.full), waiting: [], jobs: [], trace: null, down: true, lost: [s.mem, ...s.waiting].flatMap((m, i) => (m.list ?? []).map((v) => ({...v, shelf: Math.min(i, 1)}))),
     calls: s.calls.map((c) => (c.waits ? {...c, waits: false, answer: 'no answer'} : c)),
-    say: 'Kill −9: the process is gone, and everything in its memory. The log is still there.',
+    say: e.power ? 'The power is gone: all that was in memory, and perhaps what was not synced.' : 'Kill −9: the process is gone, and everything in its memory. The log is still there.',
   }),
 
   replayed: (s, {entry: v}) => ({
@@ -234,7 +234,7 @@ const changes = {
   },
 
   failed: (s, e) => ({say: `A background job failed: ${e.error}`, jobs: []}),
-  silent: () => ({isSilent: true, say: 'The server does not answer. The page keeps trying.', trace: null}),
+  silent: (s, e) => ({isSilent: true, say: e.why ? `The store did not start: ${e.why}.` : 'The server does not answer. The page keeps trying.', trace: null}),
 };
 
 /** The levels after some tables have gone and others have come. */

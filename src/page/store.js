@@ -2,6 +2,9 @@
 
 import {addressOf} from './words.js';
 
+/** A page without a server has its store nearby, in a worker. */
+const {fetch, EventSource} = globalThis.nearby ?? globalThis;
+
 async function ask(address, options) {
   const answer = await fetch(address, options);
   if (answer.ok) return answer;
@@ -38,6 +41,10 @@ export async function begin(store) {
   await ask(`/practice/begin?store=${store}`, {method: 'POST'});
 }
 export const kill = () => ask('/practice/kill', {method: 'POST'});
+
+/** Cuts the power of a simulated disk, and returns what became of its bytes. */
+export const pullThePlug = async ({during, disk}, key, value) =>
+  (await ask(`/practice/plug?during=${during}&disk=${disk}&key=${addressOf('', key).slice(1)}`, {method: 'POST', body: value})).json();
 
 /** Calls `take` with each event until it returns false, and `lost` when the connection breaks. Returns a function that says whether it has ended. */
 export function watch(take, lost) {

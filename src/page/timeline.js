@@ -26,7 +26,7 @@ export function showTimeline(element, events, at, width) {
       begun.delete(e.job);
     } else if (e.t === 'killed') {
       begun.clear();
-      marks.push(html`<path class="crash" d="M${place} 0V44"/><text class="crashed" x="${Math.min(place + 4, width - 36)}" y="9">kill −9</text>`);
+      marks.push(html`<path class="crash" d="M${place} 0V44"/><text class="crashed" x="${Math.min(place + 4, width - 36)}" y="9">${e.power ? 'no power' : 'kill −9'}</text>`);
     }
     if (isNew) last = Math.floor(place);
   });

@@ -14,6 +14,16 @@ export function fill(element, content) {
   if (element.content !== content.raw) element.innerHTML = element.content = content.raw;
 }
 
+/** Has the browser save a file. */
+export function download(blob, name) {
+  const link = Object.assign(document.createElement('a'), {href: URL.createObjectURL(blob), download: name});
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+/** A byte beside its digits. */
+export const letter = (byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : '·');
+
 /** Shortens a text to at most `max` characters. */
 export const cut = (words, max) => (words.length > max ? `${words.slice(0, max - 1)}…` : words);
 
@@ -29,7 +39,8 @@ export function bytes(n) {
 export const percent = (part, whole) => (part > 0 && part < whole / 200 ? '<1 %' : `${Math.round(100 * part / whole)} %`);
 
 export const time = (us) =>
-  us < 1000 ? `${us.toFixed(us < 100 ? 1 : 0)} µs` : us < 1e6 ? `${(us / 1000).toFixed(1)} ms` : `${(us / 1e6).toFixed(1)} s`;
+  // A browser's clock is no finer.
+  us === 0 ? '<0.1 ms' : us < 1000 ? `${us.toFixed(us < 100 ? 1 : 0)} µs` : us < 1e6 ? `${(us / 1000).toFixed(1)} ms` : `${(us / 1e6).toFixed(1)} s`;
 
 export const file = (n, kind = 'sst') => `${String(n).padStart(6, '0')}.${kind}`;
 

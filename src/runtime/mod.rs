@@ -6,23 +6,39 @@
 
 #[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 pub(crate) mod heap;
+#[cfg(target_family = "wasm")]
+pub mod host;
 pub mod inline;
+#[cfg(unix)]
 pub mod limits;
 pub mod ordered;
+#[cfg(unix)]
 pub mod processes;
+#[cfg(unix)]
 pub mod signals;
 #[cfg(feature = "server")]
 pub mod sockets;
+#[cfg(unix)]
 pub mod streams;
+#[cfg(unix)]
 pub mod threads;
 #[cfg(target_os = "linux")]
 mod trace;
 #[cfg(target_os = "linux")]
 mod turns;
+#[cfg(unix)]
 pub mod usage;
 
 use std::fmt;
 use std::sync::Arc;
+
+#[cfg(target_family = "wasm")]
+pub use host::{self as limits, self as streams, self as threads};
+
+/// The id of this process, for lock files. A browser has none to tell.
+pub(crate) fn process_id() -> u32 {
+    if cfg!(unix) { std::process::id() } else { 1 }
+}
 
 /// What a step function reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Whether the process's standard streams can be read or written, without doing it.
 
 use std::io::{self, PipeReader, PipeWriter};
+pub use std::io::{stderr, stdout};
 use std::os::fd::AsFd;
 use std::time::Duration;
 

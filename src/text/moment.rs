@@ -2,14 +2,23 @@
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
 
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
+
 /// The forms, for errors and help.
 pub(crate) const FORMS: &str = "5m or 2h (ago), 14:30 (the latest, local time), '2026-03-01 14:30:05' (local time), \
     2026-03-01T13:30:05Z, or @1772371805";
 
+/// Those that need no local time zone, which a module in a browser does not know.
+const ZONED_FORMS: &str = "5m or 2h (ago), 2026-03-01T14:30:05+01:00, or @1772371805";
+
 /// Parses a moment; the result is in milliseconds since 1970.
 pub(crate) fn parse(text: &str) -> Result<u64, String> {
-    let time_ms = parse_at(text.trim(), Local::now()).and_then(|ms| u64::try_from(ms).ok());
-    time_ms.ok_or_else(|| format!("a time since 1970 is written as {FORMS}"))
+    let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
+    let time_ms = parse_at(text.trim(), now.unwrap_or_default().with_timezone(&Local));
+    let time_ms = time_ms.and_then(|ms| u64::try_from(ms).ok());
+    let forms = if cfg!(unix) { FORMS } else { ZONED_FORMS };
+    time_ms.ok_or_else(|| format!("a time since 1970 is written as {forms}"))
 }
 
 fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
@@ -23,6 +32,9 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
     }
     if let Ok(time) = text.parse::<DateTime<chrono::FixedOffset>>() {
         return Some(time.timestamp_millis());
+    }
+    if cfg!(not(unix)) {
+        return None;
     }
     let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
     let local = match text.parse::<NaiveTime>() {

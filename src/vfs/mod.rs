@@ -3,7 +3,11 @@
 //! [`os`] is the real file system and the only user of `std::fs`; [`sim`] is a simulated disk in
 //! memory that tracks what is durable; [`fault`] wraps another file system and injects errors.
 
+#[cfg(unix)]
 pub mod fault;
+#[cfg(target_family = "wasm")]
+pub mod host;
+#[cfg(unix)]
 pub mod os;
 pub mod sim;
 
@@ -13,6 +17,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
+#[cfg(target_family = "wasm")]
+pub use host as os;
+#[cfg(target_family = "wasm")]
+use host::Errno;
+#[cfg(unix)]
+use rustix::io::Errno;
 
 /// How [`Vfs::open`] opens an existing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

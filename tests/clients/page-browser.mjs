@@ -6,7 +6,7 @@ import path from 'node:path';
 import puppeteer from 'puppeteer-core';
 
 export const [, , what, address, home] = process.argv;
-export const browser = await puppeteer.launch({executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage']});
+export const browser = await puppeteer.launch({executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'], protocolTimeout: 3_600_000});
 export const page = await browser.newPage(), complaints = [], report = {};
 page.on('console', (m) => ['error', 'warn'].includes(m.type()) && complaints.push(m.text()));
 page.on('response', async (answer) => answer.status() >= 500 && complaints.push(`${answer.request().method()} ${answer.url()}: ${await answer.text()}`));
@@ -20,10 +20,10 @@ export const click = (selector) => page.$eval(selector, (e) => e.click());
 /** Waits until a function in the page returns something. */
 export async function until(wanted, look, ...args) {
   try {
-    return await (await page.waitForFunction(look, {timeout: 30_000, polling: 50}, ...args)).jsonValue();
+    return await (await page.waitForFunction(look, {timeout: page.patience ?? 30_000, polling: 50}, ...args)).jsonValue();
   } catch {
     await page.screenshot({path: path.join(home, 'failed.png')});
-    throw new Error(`${wanted} did not happen; the page says: ${await text('#say')} ${complaints.join('\n')}`);
+    throw new Error(`${wanted} did not happen; the page says: ${await text('#say, #work')} ${complaints.join('\n')}`);
   }
 }
 /** Waits until the page has said something since the last time that it was waited for. */
@@ -50,7 +50,7 @@ export async function open(url) {
 export async function check(name) {
   const source = fs.readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
   await page.evaluate(source);
-  const {violations} = await page.evaluate(() => window.axe.run());
+  const {violations} = await page.evaluate(() => window.axe.run({preload: false}));
   for (const v of violations) complaints.push(`${name}: ${v.id}: ${v.help}: ${v.nodes.slice(0, 3).map((n) => `${n.html.slice(0, 160)} ${n.any[0]?.message ?? ''}`).join(' | ')}`);
 }
 

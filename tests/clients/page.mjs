@@ -5,6 +5,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
 import {facts, memory} from './page-facts.mjs';
+import {siteVisits} from './site.mjs';
 
 /** The picture is a function of the events: here are some that seldom come. */
 async function checkPicture() {
@@ -49,10 +50,11 @@ async function checkLesson() {
 const visits = {
   facts,
   memory,
+  ...siteVisits,
 
   async practice() {
     await until('a store', () => document.querySelectorAll('#scene .v').length > 15);
-    await checkPicture();
+    if (address.startsWith('http')) await checkPicture();
     await click('#demo'); // nothing but what is asked here
     await page.select('#speed', '4');
     await type('fig', '10');
@@ -200,7 +202,7 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  if (what !== 'facts') await open(address);
+  if (what !== 'facts' && !(what in siteVisits)) await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));

@@ -1,6 +1,8 @@
 //! The integration tests: one binary.
 
 mod api;
+#[cfg(feature = "server")]
+mod browser;
 mod busy;
 mod changes;
 mod checkpoint;

@@ -5,17 +5,18 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::bench::Settings;
 use crate::cli::bulk::{Format, SheetArgs};
 use crate::text::{moment, parse_duration};
 
-/// What `beach` can do.
+/// What `beach` can do. A browser has only the verbs that read, and that do not prepare for writing.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Verb {
     /// Store a value under a key
-    #[command(visible_alias = "set")]
+    #[cfg_attr(unix, command(visible_alias = "set"))]
+    #[cfg_attr(not(unix), command(skip))]
     Put(PutArgs),
     /// Add to the integer under a key and print the sum
+    #[cfg_attr(not(unix), command(skip))]
     Incr {
         /// The key; if it is absent, it counts as 0
         key: OsString,
@@ -37,14 +38,17 @@ pub(crate) enum Verb {
         key: OsString,
     },
     /// Delete keys; absent keys are not an error
-    #[command(visible_aliases = ["rm", "delete", "remove"])]
+    #[cfg_attr(unix, command(visible_aliases = ["rm", "delete", "remove"]))]
+    #[cfg_attr(not(unix), command(skip))]
     Del(DelArgs),
     /// List keys and values in key order
     #[command(visible_aliases = ["ls", "list", "keys"])]
     Scan(ScanArgs),
     /// Run operations from a file, in atomic batches, perhaps with conditions; append to logs
+    #[cfg_attr(not(unix), command(skip))]
     Apply(ApplyArgs),
     /// Load a dump, a spreadsheet's CSV or TSV, or JSON, into the store
+    #[cfg_attr(not(unix), command(skip))]
     Load(LoadArgs),
     /// Write the whole store as text, or one keyspace with --in, with a checksum at the end
     Dump {
@@ -63,6 +67,7 @@ pub(crate) enum Verb {
     ///
     /// Changes come from the logs, which the writer's --old-logs keeps. If they are gone, or the position is from another store
     /// or from before a restore, the exit status is 4: drop what you have built, and begin again without --since.
+    #[cfg_attr(not(unix), command(skip))]
     Changes {
         /// Begin after this position; `now` for only what comes next
         #[arg(long, value_name = "POSITION")]
@@ -78,8 +83,10 @@ pub(crate) enum Verb {
         drop: Option<String>,
     },
     /// Flush the data that is only in the log to a table
+    #[cfg_attr(not(unix), command(skip))]
     Flush,
     /// Write a snapshot of the store to a new directory, hard-linking tables where possible
+    #[cfg_attr(not(unix), command(skip))]
     Checkpoint {
         /// The new store's directory; it must be absent or empty
         out: PathBuf,
@@ -91,10 +98,12 @@ pub(crate) enum Verb {
     ///
     /// On the store's own disk a backup shares files with the store, so it helps after a mistake, not if the disk breaks: make
     /// backups on another disk as well. To read a whole backup, as you should now and then: beach --db BACKUP check
+    #[cfg_attr(not(unix), command(skip))]
     Backup(BackupArgs),
     /// Create a store from a backup
     ///
     /// The backup is verified first. The store must not exist yet; it shares no files with the backup.
+    #[cfg_attr(not(unix), command(skip))]
     Restore {
         /// A backup, or a directory of backups, whose newest is used
         backup: PathBuf,
@@ -106,6 +115,7 @@ pub(crate) enum Verb {
     /// whole store or a range. It temporarily needs as much free space as the tables it merges. Interrupting
     /// it loses nothing, and finished merges are kept. If a server has the store open, it does the work, and
     /// goes on with it even if this command is interrupted.
+    #[cfg_attr(not(unix), command(skip))]
     Compact(RangeArgs),
     /// Show the LSM tree, level by level
     ///
@@ -133,7 +143,8 @@ pub(crate) enum Verb {
     /// It prints only what logs, tables and the copies of --with prove. Keys of which a merge may have dropped the value,
     /// and ranges in which keys may have vanished, are named as unknown, and the exit status is 6. Be quick, and do not
     /// run `compact` first: merges remove old values, and only the latest logs are kept.
-    #[command(visible_alias = "undo")]
+    #[cfg_attr(unix, command(visible_alias = "undo"))]
+    #[cfg_attr(not(unix), command(skip))]
     Rewind(RewindArgs),
     /// Explain how a get runs, or what a finding's code means
     Explain(ExplainArgs),
@@ -148,8 +159,10 @@ pub(crate) enum Verb {
     /// A `lost` line has the range of keys that a damaged place held. The keys in it that other tables or logs know are
     /// named: `older` if an older value is left, `missing` if none is. Only a backup knows the rest: compare it with the
     /// repaired copy by `beach diff`.
+    #[cfg_attr(not(unix), command(skip))]
     Repair(RepairArgs),
     /// Benchmark a store or a server: throughput, latency and resource use
+    #[cfg(unix)]
     Bench(Box<BenchArgs>),
     /// Serve the store to Redis clients until interrupted
     #[cfg(feature = "server")]
@@ -167,6 +180,7 @@ pub(crate) enum Verb {
     #[cfg(feature = "server")]
     Cert(crate::cli::commands::cert::CertArgs),
     /// Build a store from real data, break it, and explain what happens
+    #[cfg_attr(not(unix), command(skip))]
     Tour {
         /// Build the store here and keep it [default: a temporary directory]
         #[arg(long)]
@@ -176,11 +190,13 @@ pub(crate) enum Verb {
         pause: bool,
     },
     /// Print a completion script for a shell
+    #[cfg(unix)]
     Completions {
         /// The shell
         shell: clap_complete::Shell,
     },
     /// Print the manual page
+    #[cfg_attr(not(unix), command(skip))]
     Man {
         /// Print the page of this command
         command: Option<String>,
@@ -191,10 +207,11 @@ pub(crate) enum Verb {
 }
 
 /// `bench`.
+#[cfg(unix)]
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BenchArgs {
     #[command(flatten)]
-    pub settings: Settings,
+    pub settings: crate::bench::Settings,
     #[cfg(feature = "server")]
     #[command(flatten)]
     pub load: crate::bench::LoadSettings,

@@ -11,7 +11,9 @@ use serde_json::json;
 
 use super::{foreign, session};
 use crate::cli::args::StatsArgs;
-use crate::cli::{Args, Nullable, Outcome, Output, Status, TextTable, fields, plural, size};
+use crate::cli::{
+    Args, CommandError, Nullable, Outcome, Output, Status, TextTable, fields, plural, size,
+};
 use crate::inspect::foreign::ForeignStore;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Level, LevelStats, Stats};
@@ -52,8 +54,10 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcom
 /// Counters of a single process (syncs, stalls, cache hits) are left out: they are zero in a process that
 /// has just opened the store.
 pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcome {
-    if let Some(every) = wanted.watch {
-        return watch::watch(args, every, wanted.count, out);
+    match wanted.watch {
+        Some(every) if cfg!(unix) => return watch::watch(args, every, wanted.count, out),
+        Some(_) => return Err(CommandError::needs_the_program()),
+        None => {}
     }
     if let Some((store, _)) = foreign::open(args, out)? {
         return foreign_stats(&store, out);

@@ -3,8 +3,6 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use indicatif::HumanCount;
-
 use super::foreign;
 use crate::cli::output::{GREEN, RED};
 use crate::cli::{
@@ -118,7 +116,11 @@ fn line(report: &CheckReport) -> String {
 
 /// `40,000 entries`: a count with thousands separators.
 fn counted(count: u64, word: &str) -> String {
-    plural(count, word).replacen(&count.to_string(), &HumanCount(count).to_string(), 1)
+    let mut text = plural(count, word);
+    for at in (1..count.to_string().len()).rev().skip(2).step_by(3) {
+        text.insert(at, ',');
+    }
+    text
 }
 
 #[cfg(test)]

@@ -21,9 +21,9 @@ const PAIR_SIZE: usize = 100;
 /// The engine whose store this command is about to read, unless that is BeachDB. Refuses all other commands on such a store.
 pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> {
     let reads = match verb {
-        Verb::Diff(_) | Verb::Tour { .. } | Verb::Completions { .. } | Verb::Man { .. } => {
-            return Ok(None);
-        }
+        Verb::Diff(_) | Verb::Tour { .. } | Verb::Man { .. } => return Ok(None),
+        #[cfg(unix)]
+        Verb::Completions { .. } => return Ok(None),
         #[cfg(feature = "server")]
         Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
         Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),

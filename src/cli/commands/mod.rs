@@ -4,6 +4,7 @@ mod admin;
 mod apply;
 mod backup;
 mod batches;
+#[cfg(unix)]
 mod bench;
 mod bulk;
 #[cfg(feature = "server")]
@@ -16,9 +17,11 @@ mod explain;
 mod foreign;
 mod keyspaces;
 mod kv;
+#[cfg(unix)]
 mod meta;
 #[cfg(feature = "server")]
 pub(crate) mod play;
+#[cfg(unix)]
 mod prompt;
 mod range;
 mod repair;
@@ -31,6 +34,7 @@ mod session;
 #[cfg(feature = "server")]
 mod stage;
 mod tables;
+#[cfg(unix)]
 mod tour;
 #[cfg(feature = "server")]
 pub(crate) mod user;
@@ -43,7 +47,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
     if let Some(hint) = &args.hint {
         out.hint(hint);
     }
-    let Some(verb) = &args.verb else { return prompt::prompt(args, out) };
+    let Some(verb) = &args.verb else {
+        #[cfg(unix)]
+        return prompt::prompt(args, out);
+        #[cfg(not(unix))]
+        return Err(CommandError::Usage("name a command; beach --help lists them".to_owned()));
+    };
     if args.store.keyspace.is_some() && !takes_keyspace(verb) {
         let what = "--in does not apply to this command";
         return Err(CommandError::Usage(what.to_owned()));
@@ -80,17 +89,25 @@ fn goes_through_server(verb: &Verb) -> bool {
 
 fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
     match verb {
-        Verb::Put(wanted) => kv::put(args, wanted, out),
-        Verb::Incr { key, by } => kv::incr(args, key, *by, out),
         Verb::Get(wanted) => kv::get(args, wanted, out),
         Verb::Exists { keys } => kv::exists(args, keys, out),
         Verb::Ttl { key } => kv::ttl(args, key, out),
-        Verb::Del(wanted) => kv::del(args, wanted, out),
         Verb::Scan(wanted) => kv::scan(args, wanted, out),
-        Verb::Apply(wanted) => apply::apply(args, wanted, out),
-        Verb::Load(wanted) => bulk::load(args, wanted, out),
         Verb::Dump { format, bom } => bulk::dump(args, *format, *bom, out),
         Verb::Keyspaces { drop: None } => keyspaces::list(args, out),
+        Verb::Lsm(wanted) => admin::lsm(args, wanted, out),
+        Verb::Stats(wanted) => admin::stats(args, wanted, out),
+        Verb::Check { coverage } => check::check(args, *coverage, out),
+        Verb::Find(wanted) => tables::find(args, wanted, out),
+        Verb::Explain(wanted) => explain::explain(args, wanted, out),
+        Verb::Du(wanted) => tables::du(args, wanted, out),
+        Verb::Diff(wanted) => tables::diff(args, wanted, out),
+        _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
+        Verb::Put(wanted) => kv::put(args, wanted, out),
+        Verb::Incr { key, by } => kv::incr(args, key, *by, out),
+        Verb::Del(wanted) => kv::del(args, wanted, out),
+        Verb::Apply(wanted) => apply::apply(args, wanted, out),
+        Verb::Load(wanted) => bulk::load(args, wanted, out),
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),
         Verb::Changes { since, follow } => changes::changes(args, since.as_deref(), *follow, out),
         Verb::Flush => admin::flush(args, out),
@@ -98,15 +115,9 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::Backup(wanted) => backup::back_up(args, wanted, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
         Verb::Compact(wanted) => admin::compact(args, wanted, out),
-        Verb::Lsm(wanted) => admin::lsm(args, wanted, out),
-        Verb::Stats(wanted) => admin::stats(args, wanted, out),
-        Verb::Check { coverage } => check::check(args, *coverage, out),
-        Verb::Find(wanted) => tables::find(args, wanted, out),
         Verb::Rewind(wanted) => rewind::rewind(args, wanted, out),
-        Verb::Explain(wanted) => explain::explain(args, wanted, out),
-        Verb::Du(wanted) => tables::du(args, wanted, out),
-        Verb::Diff(wanted) => tables::diff(args, wanted, out),
         Verb::Repair(wanted) => repair::repair(args, wanted, out),
+        #[cfg(unix)]
         Verb::Bench(wanted) => bench::bench(args, wanted, out),
         #[cfg(feature = "server")]
         Verb::Serve(wanted) => serve::serve(args, wanted, out),
@@ -118,10 +129,16 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::User(wanted) => user::user(args, wanted, out),
         #[cfg(feature = "server")]
         Verb::Cert(wanted) => cert::cert(wanted, out),
+        #[cfg(unix)]
         Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, out),
+        #[cfg(unix)]
         Verb::Completions { shell } => meta::completions(*shell, out),
+        #[cfg(unix)]
         Verb::Man { dir: Some(dir), .. } => meta::install_manuals(dir, out),
+        #[cfg(unix)]
         Verb::Man { command, .. } => meta::man(command.as_deref(), out),
+        #[cfg(not(unix))]
+        Verb::Tour { .. } | Verb::Man { .. } => Err(CommandError::needs_the_program()),
     }
 }
 

@@ -2,8 +2,6 @@
 //! page can kill it.
 
 mod door;
-mod ledger;
-mod shop;
 mod store;
 
 use std::path::PathBuf;
@@ -32,7 +30,7 @@ pub(super) fn play(wanted: &PlayArgs, out: &mut Output) -> Outcome {
     }
     stage::show(&wanted.stage, "a practice store", out, |listener| {
         let practice = Practice::begin(ScratchDir::create("play")?)?;
-        let mode = PageMode::Practice(store::ENTRIES);
+        let mode = PageMode::Practice(crate::live::practice::ENTRIES);
         stage::open(listener, mode, move |request| Arc::clone(&practice).answer(request))
     })
 }

@@ -11,12 +11,12 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::session;
-use crate::bench::parse_size;
 use crate::cli::args::config;
 use crate::cli::exit::is_vacant;
 use crate::cli::{Args, CommandError, Common, Orderly, Outcome, Output, Status, fields};
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
+use crate::text::parse_size;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Clock, Error, Listener, Options};

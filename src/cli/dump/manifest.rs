@@ -87,6 +87,7 @@ pub(crate) enum ManifestVerb {
         target: HistoryArgs,
     },
     /// Write the tree's history as one self-contained page, to play in a browser
+    #[cfg_attr(not(unix), command(skip))]
     Html {
         /// The file to write [default: standard output]
         #[arg(short, long, value_name = "FILE")]
@@ -149,6 +150,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> Outcome {
         ManifestVerb::Diff { from, to, target } => tree::diff(dump, target, *from, *to),
         ManifestVerb::Summarize { target } => summarize::summarize(dump, target),
         ManifestVerb::Check { target } => check::check(dump, target),
+        _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
         ManifestVerb::Html { out, target } => html::html(dump, target, out.as_deref()),
     }
 }

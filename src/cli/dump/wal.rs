@@ -111,6 +111,9 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
         args.paths.iter().try_for_each(|path| journal::refuse(path, "selecting by time"))?;
     }
     if args.follow || args.tail {
+        if cfg!(not(unix)) {
+            return Err(CommandError::needs_the_program());
+        }
         args.paths.iter().try_for_each(|path| journal::refuse(path, "following"))?;
         return follow::follow(args, &mut filter, out);
     }

@@ -5,6 +5,8 @@ pub(super) mod checkpoint;
 mod counting;
 mod figures;
 mod keyspaces;
+#[cfg(any(feature = "server", feature = "browser"))]
+mod outline;
 #[cfg(feature = "server")]
 mod serving;
 mod writes;

@@ -84,6 +84,7 @@ pub(super) struct InnerNode {
 pub(super) const LEAF_SIZE: usize = size_of::<NodeKeys>();
 /// An inner node takes eight.
 pub(super) const INNER_SIZE: usize = size_of::<InnerNode>();
+#[cfg(target_pointer_width = "64")]
 const _: () = assert!(LEAF_SIZE == 4 * LINE_SIZE && INNER_SIZE == 8 * LINE_SIZE);
 
 /// Where a search ended in a node.

@@ -66,7 +66,7 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
 fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     prepare_dir(&*options.vfs, dir, options.create)?;
     let vfs = options.vfs.hold_dir(dir)?;
-    let pid = format!("{}\n", std::process::id());
+    let pid = format!("{}\n", crate::runtime::process_id());
     let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
     // Only under the lock can CURRENT be relied on.
     let writer = match record::read_current(&*vfs, dir)? {

@@ -12,7 +12,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::io::Errno;
+use crate::vfs::Errno;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::content::{FileContent, mix};

@@ -23,10 +23,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, ReentrantMutex};
-use rustix::io::Errno;
 
 use crate::error::{Error, Result};
-use crate::vfs::{Access, File, Fill, Lock, Vfs};
+use crate::vfs::{Access, Errno, File, Fill, Lock, Vfs};
 
 pub use crash::{CrashPlan, DataPlan, DirPlan};
 use disk::{Disk, Inode};

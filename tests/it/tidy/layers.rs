@@ -31,9 +31,9 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench", &["types", "error", "vfs", "runtime", "inspect", "text", FACE]),
-    ("text", &["types", "inspect", FACE]),
+    ("text", &["types", "runtime", "inspect", FACE]),
     ("page", &[]),
-    ("live", &["format", "vfs", "inspect", "text", FACE]),
+    ("live", &["format", "vfs", "inspect", "text", "page", FACE]),
     ("cluster", &["format", "runtime", "backup", FACE]),
     (
         "server",
@@ -46,7 +46,8 @@ const LAYERS: &[(&str, &[&str])] = &[
             "live", "page", "cluster", "server", FACE,
         ],
     ),
-    ("bin", &["types", "error", "vfs", "runtime", "inspect", "lab", "bench", "cli", FACE]),
+    ("browser", &["vfs", "runtime", "text", "live", "cli", FACE]),
+    ("bin", &["types", "error", "vfs", "runtime", "inspect", "lab", "bench", "page", "cli", FACE]),
 ];
 
 const FILE_USERS: &[&str] = &[
@@ -56,6 +57,7 @@ const FILE_USERS: &[&str] = &[
     "src/lab/cli/",
     "src/server/",
     "src/backup.rs",
+    "src/bin/site.rs",
     "src/runtime/trace.rs",
     "src/runtime/usage.rs",
 ];
@@ -78,14 +80,17 @@ const IMPURE: &[&str] =
 
 /// Where `unsafe` is allowed.
 const UNSAFE: &[&str] = &[
+    "src/browser/mod.rs",
     "src/engine/memtable.rs",
     "src/engine/memtable/",
     "src/runtime/heap.rs",
+    "src/runtime/host.rs",
     "src/runtime/signals.rs",
     "src/runtime/trace.rs",
     "src/runtime/turns.rs",
     "src/server/lua/native.rs",
     "src/server/scripts/host.rs",
+    "src/vfs/host.rs",
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",

@@ -18,20 +18,14 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::RwLock;
 
-use super::ledger::{Ledger, Verdict};
-use super::store::{Beginning, StoreProcess};
+use super::store::StoreProcess;
 use crate::cli::commands::stage::{Body, Gone, event, full, no_use, send, stream, to_its_end};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{Outcome, fields};
-
-/// The largest value that the page may put.
-const VALUE_SIZE_MAX: usize = 1 << 20;
+use crate::live::practice::{Beginning, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
 
 /// How long to wait before a process that does not answer is asked again.
 const RETRY: Duration = Duration::from_millis(20);
-
-/// Two more tables in L0 trigger a compaction.
-const SHOP: Beginning = Beginning::Shop(2);
 
 /// The practice store.
 #[derive(Debug)]
@@ -73,11 +67,7 @@ impl Practice {
                 Ok(Response::new(full("")))
             }
             (&Method::POST, "/practice/begin") => {
-                let beginning = match request.uri().query() {
-                    Some("store=shop") => SHOP,
-                    Some("store=full") => Beginning::Shop(3),
-                    _ => Beginning::Empty,
-                };
+                let beginning = Beginning::asked(request.uri().query().unwrap_or_default());
                 to_its_end(async move { self.renew(beginning).await }).await?;
                 Ok(Response::new(full("")))
             }
@@ -114,7 +104,7 @@ impl Practice {
         let body = Limited::new(body, VALUE_SIZE_MAX).collect().await;
         let body = body.map_err(io::Error::other)?.to_bytes();
         let key = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
-        let written = (key, (head.method == Method::PUT).then(|| body.clone()));
+        let written = (key, (head.method == Method::PUT).then(|| body.to_vec()));
         let answer = self.pass_on(Request::from_parts(head, Full::new(body))).await;
         match &answer {
             Ok(answer) if answer.status().is_success() => self.ledger.lock().acknowledge(written),
@@ -137,7 +127,7 @@ impl Practice {
             let answer = get(running.process.port, &key).await?;
             let is_there = answer.status() == StatusCode::OK;
             let value = answer.into_body().collect().await.map_err(io::Error::other)?.to_bytes();
-            found.insert(key, is_there.then_some(value));
+            found.insert(key, is_there.then(|| value.to_vec()));
         }
         running.verdict = Some(self.ledger.lock().compare(&found));
         Ok(())
@@ -184,9 +174,8 @@ impl Practice {
         // The process may have been killed again; then the next one is up soon.
         let Ok(answer) = get(port, "/v1/events").await else { return Ok(()) };
         *last = Some(port);
-        let mut after = verdict.map(|Verdict { acked, there, more }| {
-            event(&fields!("opened", acked, there, more, ms: opened_us as f64 / 1000.0))
-        });
+        let mut after = verdict
+            .map(|verdict| event(&fields!("opened", ..verdict, ms: opened_us as f64 / 1000.0)));
         let (mut body, mut tail) = (answer.into_body(), Vec::new());
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };
@@ -208,7 +197,7 @@ impl Practice {
 }
 
 fn place(home: &ScratchDir, store: u64) -> PathBuf {
-    home.0.join(if store == 0 { "practice".to_owned() } else { format!("practice-{store}") })
+    home.0.join(crate::live::practice::name(store))
 }
 
 async fn started(dir: PathBuf, beginning: Beginning) -> io::Result<StoreProcess> {

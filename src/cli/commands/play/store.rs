@@ -6,27 +6,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::shop;
+use crate::Options;
 use crate::cli::commands::serve::end_with_input;
 use crate::cli::scratch::is_taken;
 use crate::cli::{CommandError, Outcome, Output, Status, fields};
+use crate::live::practice::{Beginning, ENTRIES, shaped};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{Server, ServerOptions};
-use crate::{Compression, Options, Strategy};
-
-/// The number of entries at which a memtable is flushed.
-pub(super) const ENTRIES: u64 = 4;
-
-/// The size in bytes at which a compaction starts the next table: about eight entries.
-const TABLE_SIZE: u64 = 150;
-
-/// The initial content of a new store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Beginning {
-    Empty,
-    /// The fruit shop, with this many tables in L0.
-    Shop(usize),
-}
 
 /// Serves the store until it is killed or the process that started it exits.
 #[allow(clippy::disallowed_methods, reason = "tells how long opening took")]
@@ -48,11 +34,6 @@ pub(super) fn serve(dir: &Path, out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(port))
 }
 
-fn shaped(options: Options) -> Options {
-    // One run below L0, so that a compaction goes to the bottom in one step.
-    options.strategy(Strategy::Leveled).table_size(TABLE_SIZE).compression(Compression::None)
-}
-
 /// A handle on such a process.
 #[derive(Debug)]
 pub(super) struct StoreProcess {
@@ -67,11 +48,7 @@ impl StoreProcess {
     /// Starts a process, and first creates the store if there is none.
     pub(super) fn start(dir: &Path, beginning: Beginning) -> Outcome<StoreProcess> {
         if !is_taken(dir) {
-            let db = shaped(Options::new()).open(dir)?;
-            if let Beginning::Shop(tables) = beginning {
-                shop::stock(&db, tables)?;
-            }
-            db.close()?;
+            beginning.create(Options::new(), dir)?;
         }
         let failed = CommandError::trying("start a second process");
         let program = std::env::current_exe().map_err(&failed)?;

@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::answers::{HttpPage, HttpRefusal, streamed};
 use super::{HttpClient, Introduced, accepted, query_of};
 use crate::Result;
-use crate::live::{FeedItem, Picture};
+use crate::live::{FeedItem, Picture, ShownFiles};
 use crate::runtime::Runtime;
 use crate::server::reopening::StatePlace;
 use crate::server::state::ServerState;
@@ -54,7 +54,8 @@ async fn watch(
     mut out: Sender<Bytes, io::Error>,
 ) -> io::Result<()> {
     let mut watcher: Receiver<Arc<FeedItem>> = with(server, |server| Ok(server.feed.watch()))?;
-    let mut picture = Picture::new(&with(server, |server| Ok(server.dir.clone()))?);
+    let dir = with(server, |server| Ok(server.dir.clone()))?;
+    let mut picture = Picture::new(ShownFiles::in_dir(dir));
     // How often the store had been opened again when its full state was last sent.
     let mut reopened = None;
     let mut ticks = interval(TICK);

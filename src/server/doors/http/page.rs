@@ -8,7 +8,7 @@ use tokio::task::block_in_place;
 use super::answers::{HttpPage, HttpRefusal, text};
 use super::{Answer, HttpClient, find, keyspace_in, query_of};
 use crate::Error;
-use crate::live::explained;
+use crate::live::ShownFiles;
 use crate::page::{self, PageMode};
 
 /// The reply at `/` for clients that do not ask for HTML.
@@ -70,7 +70,7 @@ impl HttpClient<'_> {
         self.may_watch(request).await?;
         let said = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
         let dir = self.state.server.with(|server| server.dir.clone()).unwrap_or_default();
-        match block_in_place(|| explained(&dir, name, said("part"), said("at"))) {
+        match block_in_place(|| ShownFiles::in_dir(dir).explained(name, said("part"), said("at"))) {
             Ok(lines) => Ok(text(StatusCode::OK, "application/x-ndjson", lines)),
             Err(Error::InvalidArgument(what)) => Err(HttpRefusal::wrong(what)),
             Err(error) => {

@@ -1,6 +1,6 @@
 //! The practice store's initial content: a bottom level, tables above it, and a half-full memtable.
 
-use super::store::ENTRIES;
+use super::ENTRIES;
 use crate::{Db, Result};
 
 const BOTTOM: &str = "apple=120 banana=48 cherry=95 date=30 fig=12 grape=64 kiwi=27 mango=18 melon=9 orange=80 \

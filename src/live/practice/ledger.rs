@@ -1,66 +1,65 @@
-//! The writes that the store has acknowledged, recorded in a process that survives a kill of the store.
+//! The writes that the store has acknowledged, recorded where they survive it.
 
 use std::collections::BTreeMap;
 
-use hyper::body::Bytes;
+use serde::Serialize;
 
-use super::shop;
-use super::store::Beginning;
+use super::{Beginning, shop};
 
 /// A key's URL path, and its value; `None` if it was deleted.
-pub(super) type AnsweredWrite = (String, Option<Bytes>);
+pub(crate) type AnsweredWrite = (String, Option<Vec<u8>>);
 
 /// Acknowledged writes, and writes with an unknown outcome.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     acked: u64,
-    last: BTreeMap<String, Option<Bytes>>,
+    last: BTreeMap<String, Option<Vec<u8>>>,
     unsure: Vec<AnsweredWrite>,
 }
 
 /// What was found of the writes after a kill.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Verdict {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Verdict {
     /// Acknowledged writes.
-    pub(super) acked: u64,
+    pub(crate) acked: u64,
     /// Acknowledged writes that were there afterwards.
-    pub(super) there: u64,
+    pub(crate) there: u64,
     /// Other writes that were there although they had not been acknowledged.
-    pub(super) more: u64,
+    pub(crate) more: u64,
 }
 
 impl Ledger {
     /// The ledger of a new store with this content.
-    pub(super) fn of(beginning: Beginning) -> Ledger {
+    pub(crate) fn of(beginning: Beginning) -> Ledger {
         let mut ledger = Ledger::default();
         let Beginning::Shop(tables) = beginning else { return ledger };
         for (key, value) in shop::writes(tables) {
-            ledger.acknowledge((format!("/v1/keys/{key}"), value.map(Bytes::from)));
+            ledger.acknowledge((format!("/v1/keys/{key}"), value.map(Vec::from)));
         }
         ledger
     }
 
     /// Records an acknowledged write.
-    pub(super) fn acknowledge(&mut self, (key, value): AnsweredWrite) {
+    pub(crate) fn acknowledge(&mut self, (key, value): AnsweredWrite) {
         self.acked += 1;
         self.last.insert(key, value);
     }
 
     /// Records a write whose outcome is unknown, because the store was gone before it answered.
-    pub(super) fn doubt(&mut self, written: AnsweredWrite) {
+    pub(crate) fn doubt(&mut self, written: AnsweredWrite) {
         self.unsure.push(written);
     }
 
-    pub(super) fn acked(&self) -> u64 {
+    pub(crate) fn acked(&self) -> u64 {
         self.acked
     }
 
-    pub(super) fn keys(&self) -> Vec<String> {
+    pub(crate) fn keys(&self) -> Vec<String> {
         self.last.keys().chain(self.unsure.iter().map(|(key, _)| key)).cloned().collect()
     }
 
     /// Compares the ledger with the store's current values for the same keys. This settles the unknown outcomes.
-    pub(super) fn compare(&mut self, found: &BTreeMap<String, Option<Bytes>>) -> Verdict {
+    pub(crate) fn compare(&mut self, found: &BTreeMap<String, Option<Vec<u8>>>) -> Verdict {
         let mut verdict = Verdict { acked: self.acked, there: self.acked, more: 0 };
         for (key, value) in std::mem::take(&mut self.unsure) {
             if found.get(&key) == Some(&value) && self.last.get(&key) != Some(&value) {
@@ -81,7 +80,7 @@ mod tests {
 
     #[test]
     fn what_is_missing_is_counted() {
-        let written = |key: &str, value: &'static str| (key.to_owned(), Some(Bytes::from(value)));
+        let written = |key: &str, value: &'static str| (key.to_owned(), Some(Vec::from(value)));
         let mut ledger = Ledger::default();
         for one in [written("a", "1"), written("a", "2"), written("b", "3")] {
             ledger.acknowledge(one);
@@ -92,7 +91,7 @@ mod tests {
         let mut found =
             BTreeMap::from([written("a", "2"), written("b", "4"), ("c".to_owned(), None)]);
         assert_eq!(ledger.compare(&found), Verdict { acked: 4, there: 4, more: 1 });
-        found.insert("a".to_owned(), Some(Bytes::from("1")));
+        found.insert("a".to_owned(), Some(Vec::from("1")));
         assert_eq!(ledger.compare(&found), Verdict { acked: 5, there: 4, more: 0 });
     }
 }

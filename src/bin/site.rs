@@ -1,0 +1,98 @@
+//! `cargo site [DIR]`: compiles the module for browsers, and writes it with its pages into a folder.
+#![allow(clippy::disallowed_methods, reason = "the files of a build, in no store")]
+
+use std::ffi::OsString;
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::{env, fs};
+
+const TARGET: &str = "wasm32-unknown-unknown";
+
+const USAGE: &str = "Usage: cargo site [DIR]
+
+Builds the pages that run in any browser, the practice store and a look into one's own files, into DIR [default: target/site].
+Open its index.html, or copy the folder to any web host.";
+
+fn main() -> ExitCode {
+    let words: Vec<OsString> = env::args_os().skip(1).collect();
+    if words.len() > 1 || words.iter().any(|word| word.as_encoded_bytes().starts_with(b"-")) {
+        println!("{USAGE}");
+        return if words == ["-h"] || words == ["--help"] { 0 } else { 2 }.into();
+    }
+    match build(words.first().map(PathBuf::from)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            eprintln!("error: {why}");
+            5.into()
+        }
+    }
+}
+
+fn build(dir: Option<PathBuf>) -> Result<(), String> {
+    // This program is `debug/beach-site` in the directory that cargo builds in.
+    let program =
+        env::current_exe().map_err(|error| format!("could not find this program: {error}"))?;
+    let built = program.ancestors().nth(2).unwrap_or(Path::new("target"));
+    let dir = dir.unwrap_or_else(|| built.join("site"));
+    let is_taken = fs::read_dir(&dir).is_ok_and(|mut names| names.next().is_some());
+    if is_taken && !dir.join("module.js").exists() {
+        return Err(format!(
+            "{} has other files; name a new folder, or one that this has written",
+            dir.display()
+        ));
+    }
+    let mut module = Vec::new();
+    let once = zopfli::Options { iteration_count: NonZeroU64::MIN, ..zopfli::Options::default() };
+    zopfli::compress(once, zopfli::Format::Zlib, &compile(built)?[..], &mut module)
+        .map_err(|error| format!("could not compress the module: {error}"))?;
+    let could_not = |error| format!("could not write into {}: {error}", dir.display());
+    fs::create_dir_all(&dir).map_err(could_not)?;
+    for (name, content) in beachdb::page::site::files(&module) {
+        fs::write(dir.join(name), content).map_err(could_not)?;
+    }
+    println!(
+        "{}: open it in a browser, or copy its folder to any web host",
+        dir.join("index.html").display()
+    );
+    Ok(())
+}
+
+fn compile(built: &Path) -> Result<Vec<u8>, String> {
+    let tool =
+        |name: &str| Command::new(env::var_os(name.to_uppercase()).unwrap_or_else(|| name.into()));
+    let library = tool("rustc").args(["--print", "target-libdir", "--target", TARGET]).output();
+    if library.is_ok_and(|it| !Path::new(String::from_utf8_lossy(&it.stdout).trim()).is_dir()) {
+        return Err(format!(
+            "Rust's library for browsers is not installed; run: rustup target add {TARGET}"
+        ));
+    }
+    let mut cargo = tool("cargo");
+    cargo.current_dir(env!("CARGO_MANIFEST_DIR")).args([
+        "rustc",
+        "--locked",
+        "--lib",
+        "--crate-type",
+        "cdylib",
+    ]);
+    cargo.args([
+        "--no-default-features",
+        "--features",
+        "browser",
+        "--profile",
+        "browser",
+        "--target",
+        TARGET,
+    ]);
+    // Without this, the linker pads every address to five bytes.
+    let status = cargo
+        .arg("--target-dir")
+        .arg(built)
+        .args(["--", "-Clink-arg=--compress-relocations"])
+        .status();
+    if !status.map_err(|error| format!("could not run cargo: {error}"))?.success() {
+        return Err("the module could not be compiled".to_owned());
+    }
+    let module = built.join(TARGET).join("browser/beachdb.wasm");
+    fs::read(&module).map_err(|error| format!("could not read {}: {error}", module.display()))
+}

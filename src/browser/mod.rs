@@ -1,0 +1,78 @@
+//! The module for browsers. `page/site/worker.js` calls one of two functions: [`command`] is the command line itself, on the files
+//! that the page was given; [`request`] answers for a practice store what the server of `beach play` would.
+#![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
+#![expect(unsafe_code, reason = "calls of and by the script around the module")]
+
+mod plug;
+mod practice;
+
+use std::cell::RefCell;
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::ExitCode;
+
+use crate::cli::{self, Status};
+use crate::runtime::streams::{stderr, stdout};
+use crate::text::json::{fields, line};
+use practice::Rehearsal;
+
+#[link(wasm_import_module = "host")]
+unsafe extern "C" {
+    /// Writes the argument of the call, whose size the caller has told.
+    fn argument(into: *mut u8);
+}
+
+/// Begins a call: returns its argument.
+fn begin(size: usize) -> String {
+    std::panic::set_hook(Box::new(|panic| drop(writeln!(stderr(), "error: {panic}"))));
+    let mut bytes = vec![0; size];
+    // SAFETY: the script writes `size` bytes.
+    unsafe { argument(bytes.as_mut_ptr()) };
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Runs a command line, split into words as by a shell, and returns its exit status.
+#[unsafe(no_mangle)]
+extern "C" fn command(size: usize) -> u8 {
+    let words = shlex::split(&begin(size)).unwrap_or_default();
+    let program = words.first().cloned().unwrap_or_default();
+    let words = words.into_iter().map(OsString::from);
+    let ended = match program.as_str() {
+        "beach" => cli::run(words),
+        "beach-walDump" => cli::dump::wal(words),
+        "beach-sstDump" => cli::dump::table(words),
+        "beach-manifest" => cli::dump::manifest(words),
+        _ => {
+            let wanted =
+                "beach, beach-walDump, beach-sstDump or beach-manifest, and closes its quotes";
+            let _ = writeln!(stderr(), "error: a line begins with {wanted}");
+            Status::Usage.code().into()
+        }
+    };
+    // An `ExitCode` does not tell its number.
+    (0..u8::MAX).find(|code| ExitCode::from(*code) == ended).unwrap_or(u8::MAX)
+}
+
+thread_local! {
+    static STORE: RefCell<Option<Rehearsal>> = const { RefCell::new(None) };
+}
+
+/// Answers `METHOD ADDRESS BODY`: the answer's body goes to standard output, and its HTTP status is returned.
+#[unsafe(no_mangle)]
+extern "C" fn request(size: usize) -> u16 {
+    let request = begin(size);
+    let mut parts = request.splitn(3, ' ');
+    let [method, address, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
+    let answer = STORE.with_borrow_mut(|store| match store {
+        Some(store) => store.answer(method, address, body.as_bytes()),
+        None => store.insert(Rehearsal::first()?).answer(method, address, body.as_bytes()),
+    });
+    let (status, body) = match answer {
+        Ok(Some(body)) => (200, body),
+        Ok(None) => (404, line(&fields!(error: "there is no such key"))),
+        Err(error) => (500, line(&fields!(error: error.to_string()))),
+    };
+    // The page takes all of it.
+    let _ = stdout().write_all(&body);
+    status
+}

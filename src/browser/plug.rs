@@ -1,0 +1,133 @@
+//! A power cut for people to look at: when it comes, what the disk keeps, and what recovery makes of that.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::live::EventFeed;
+use crate::text::json::{Nullable, fields, object};
+use crate::vfs::sim::{CrashPlan, DataPlan, DirPlan, SimVfs};
+use crate::{Error, Recovery, Result};
+
+/// How many of a file's unsynced bytes are shown.
+const SHOWN_MAX: usize = 1024;
+
+/// What the disk does with all that is not synced.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cut(CrashPlan);
+
+impl Cut {
+    /// By its name on the page.
+    pub(super) fn asked(name: &str, seed: u64) -> Result<Cut> {
+        let (data, dir) = match name {
+            "keeps" => (DataPlan::KeepAll, DirPlan::KeepAll),
+            "loses" => (DataPlan::LoseAll, DirPlan::LoseAll),
+            "tears" => (DataPlan::TearLast, DirPlan::KeepAll),
+            "garbles" => (DataPlan::GarbageTail, DirPlan::KeepAll),
+            _ => {
+                return Err(Error::InvalidArgument(
+                    "a disk keeps, loses, tears or garbles".to_owned(),
+                ));
+            }
+        };
+        Ok(Cut(CrashPlan { data, dir, seed }))
+    }
+
+    /// What is left of a disk.
+    pub(super) fn of(self, disk: &SimVfs) -> SimVfs {
+        disk.crash(&self.0)
+    }
+}
+
+/// The disk just before a sync, and the number of events until then.
+#[derive(Debug)]
+pub(super) struct SyncMoment {
+    pub(super) disk: SimVfs,
+    pub(super) events: usize,
+}
+
+/// The moments of a piece of work.
+#[derive(Debug)]
+pub(super) struct SyncMoments(Vec<SyncMoment>);
+
+impl SyncMoments {
+    /// Runs the work, and watches the disk.
+    pub(super) fn during<T>(
+        disk: &SimVfs,
+        feed: &EventFeed,
+        work: impl FnOnce() -> T,
+    ) -> (SyncMoments, T) {
+        let (moments, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
+        let (seen, mut done) = (Arc::clone(&moments), disk.op_count());
+        disk.set_observer(Box::new(move |count, disk| {
+            // Only before a sync is it called without another operation done.
+            if std::mem::replace(&mut done, count) == count {
+                seen.lock().push(SyncMoment { disk: disk.kill(), events: events.len() });
+            }
+        }));
+        let worked = work();
+        disk.clear_observer();
+        let moments = std::mem::take(&mut *moments.lock());
+        (SyncMoments(moments), worked)
+    }
+
+    /// One of them, by chance; none if nothing was synced.
+    pub(super) fn choose(mut self, cut: Cut) -> Option<SyncMoment> {
+        let index = cut.0.seed.checked_rem(self.0.len() as u64)?;
+        Some(self.0.swap_remove(index as usize))
+    }
+}
+
+fn name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// All files of a disk, in hexadecimal by their names.
+pub(super) fn files(disk: &SimVfs) -> Vec<u8> {
+    let files = disk.dump().into_iter().map(|(path, bytes)| (name(&path), hex::encode(bytes)));
+    object(&files.collect::<BTreeMap<_, _>>())
+}
+
+/// A file's bytes in a range. Those behind its end are missing.
+fn within(bytes: &[u8], from: usize, to: usize) -> String {
+    hex::encode(&bytes[from.min(bytes.len())..to.min(from + SHOWN_MAX).min(bytes.len())])
+}
+
+/// What was at stake in each file, what the disk has kept of it, and what recovery has done. `put`: whether that is there.
+pub(super) fn report(
+    cut: &SimVfs,
+    kept: &SimVfs,
+    (recovered, recovery): (&SimVfs, &Recovery),
+    put: Option<bool>,
+) -> Vec<u8> {
+    let (written, kept, recovered) = (cut.dump(), kept.dump(), recovered.dump());
+    let safe = cut.crash(&CrashPlan { dir: DirPlan::KeepAll, ..CrashPlan::LOSE_ALL }).dump();
+    let named = cut.crash(&CrashPlan::LOSE_ALL).dump();
+    let at_stake = |(path, written): (&PathBuf, &Vec<u8>)| {
+        let safe = safe.get(path)?;
+        let differs = |at: &usize| written[*at] != safe.get(*at).copied().unwrap_or(0);
+        let from = (0..written.len()).find(differs).unwrap_or(0);
+        let to = (0..written.len()).rfind(differs).map_or(0, |last| last + 1);
+        let is_new = !named.contains_key(path);
+        (to > 0 || is_new).then(|| {
+            let kept = kept.get(path).map(|bytes| within(bytes, from, to));
+            fields!(name: name(path), is_new, offset: from, size: to - from, written: within(written, from, to), kept: Nullable(kept))
+        })
+    };
+    let files: Vec<_> = written
+        .iter()
+        .filter(|(path, _)| {
+            !path.ends_with("LOCK") && path.extension().is_none_or(|it| it != "old")
+        })
+        .filter_map(at_stake)
+        .collect();
+    let removed: Vec<_> =
+        kept.keys().filter(|path| !recovered.contains_key(*path)).map(|path| name(path)).collect();
+    let dropped = recovery.dropped.iter();
+    let dropped: Vec<_> = dropped.map(|it| fields!(name: name(&it.path), offset: it.offset, size: it.bytes, reason: it.reason.clone())).collect();
+    object(
+        &fields!(files: files, removed, dropped: dropped, logs: recovery.logs, replayed: recovery.replayed_bytes, put),
+    )
+}

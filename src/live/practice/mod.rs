@@ -1,0 +1,61 @@
+//! The practice store, wherever it lives: its shape, its first content, and the ledger of what it has promised.
+
+mod ledger;
+mod shop;
+
+use std::path::Path;
+
+pub(crate) use ledger::{Ledger, Verdict};
+
+use crate::{Compression, Options, Result, Strategy};
+
+/// The number of entries at which a memtable is flushed.
+pub(crate) const ENTRIES: u64 = crate::page::PRACTICE_ENTRIES;
+
+/// The largest value that the page may put.
+pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;
+
+/// The size in bytes at which a compaction starts the next table: about eight entries.
+const TABLE_SIZE: u64 = 150;
+
+/// Two more tables in L0 trigger a compaction.
+pub(crate) const SHOP: Beginning = Beginning::Shop(2);
+
+/// The initial content of a new store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Beginning {
+    Empty,
+    /// The fruit shop, with this many tables in L0.
+    Shop(usize),
+}
+
+impl Beginning {
+    /// What the query of `/practice/begin` asks for.
+    pub(crate) fn asked(query: &str) -> Beginning {
+        match query {
+            "store=shop" => SHOP,
+            "store=full" => Beginning::Shop(3),
+            _ => Beginning::Empty,
+        }
+    }
+
+    /// Creates such a store, and closes it.
+    pub(crate) fn create(self, options: Options, dir: &Path) -> Result<()> {
+        let db = shaped(options).open(dir)?;
+        if let Beginning::Shop(tables) = self {
+            shop::stock(&db, tables)?;
+        }
+        db.close()
+    }
+}
+
+/// The options of a practice store.
+pub(crate) fn shaped(options: Options) -> Options {
+    // One run below L0, so that a compaction goes to the bottom in one step.
+    options.strategy(Strategy::Leveled).table_size(TABLE_SIZE).compression(Compression::None)
+}
+
+/// The name of the store that has had so many before it. The page tells stores apart by their names.
+pub(crate) fn name(earlier: u64) -> String {
+    if earlier == 0 { "practice".to_owned() } else { format!("practice-{earlier}") }
+}

@@ -1,0 +1,62 @@
+//! The pages that need no server: the practice store, and one that examines somebody's files. The engine and the command line
+//! run in a worker, as a module.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use super::{MODULES, PAGE, PRACTICE_ENTRIES, STYLE, bundled, film};
+
+/// What comes before the modules of a store's page.
+const NEARBY: &[(&str, &str)] = modules!("engine" "nearby");
+
+/// What follows `words` in the page that examines.
+const EXAMINE: &[(&str, &str)] = modules!("engine" "given" "views" "bytes" "saving" "examine");
+
+/// With this, the browser itself sees to it that nothing leaves the computer: no script may open a connection.
+const POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
+    script-src 'self' file: 'wasm-unsafe-eval'; worker-src 'self' blob:; style-src 'self' file:; img-src data:; \
+    base-uri 'none'; form-action 'none'\">";
+
+/// The names and contents of all files, around this module, which is compressed in zlib's format.
+#[must_use]
+pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
+    let charset = "<meta charset=\"utf-8\">";
+    let guarded = |page: &str| page.replacen(charset, &format!("{charset}\n{POLICY}"), 1);
+    let mode = format!(
+        "data-mode=\"practice\" data-entries=\"{PRACTICE_ENTRIES}\" data-disk=\"simulated\""
+    );
+    let practice = PAGE
+        .replacen("data-mode=\"watch\"", &mode, 1)
+        .replacen("/page/page.css", "page.css", 1)
+        .replacen(
+            "<script type=\"module\" src=\"/page/main.js\"></script>",
+            "<script src=\"module.js\"></script>\n<script src=\"practice.js\"></script>",
+            1,
+        );
+    // As classic scripts: a page that is opened as a local file may load no others, and fetch nothing.
+    let script = |first: &str, parts: [&[(&str, &str)]; 2]| {
+        format!("'use strict';\n{first}{}", bundled(&parts.concat()))
+    };
+    // Rust's escapes are JavaScript's too.
+    let empty_film = format!("const EMPTY_FILM = {:?};\n", film("[]"));
+    let packed = BASE64_STANDARD.encode(module);
+    let worker = include_str!("worker.js");
+    let mut files = vec![
+        ("index.html", guarded(&practice)),
+        ("examine.html", guarded(include_str!("examine.html"))),
+        ("page.css", STYLE.to_owned()),
+        ("examine.css", include_str!("examine.css").to_owned()),
+        ("practice.js", script(&empty_film, [NEARBY, MODULES])),
+        ("examine.js", script("", [&MODULES[..1], EXAMINE])),
+        (
+            "module.js",
+            format!("globalThis.beach = {{worker: () => {{\n{worker}}}, module: '{packed}'}};\n"),
+        ),
+    ];
+    let names: Vec<_> = files.iter().map(|(name, _)| *name).collect();
+    files.push((
+        "offline.js",
+        format!("const FILES = {names:?};\n\n{}", include_str!("offline.js")),
+    ));
+    files
+}

@@ -1,0 +1,104 @@
+//! What a module in a browser has in place of `threads`, `streams` and `limits`: one thread, and what `page/site/worker.js` gives it.
+#![expect(unsafe_code, reason = "calls of the script around the module")]
+
+use std::io::{self, ErrorKind, Write};
+use std::sync::Arc;
+
+pub use HostRuntime as ThreadRuntime;
+
+use crate::runtime::inline::InlineRuntime;
+use crate::runtime::{Priority, Runtime, StepFn, Worker};
+
+#[link(wasm_import_module = "host")]
+unsafe extern "C" {
+    safe fn wall_ms() -> f64;
+    safe fn passed_ms() -> f64;
+    safe fn random() -> u64;
+    /// Returns whether the stream has taken the bytes.
+    fn write(stream: u32, bytes: *const u8, size: usize) -> bool;
+}
+
+/// The browser's clocks and randomness. Workers run when a caller waits for them, or steps them.
+#[derive(Clone, Debug)]
+pub struct HostRuntime {
+    /// Those that were spawned.
+    pub workers: InlineRuntime,
+}
+
+impl Default for HostRuntime {
+    fn default() -> HostRuntime {
+        HostRuntime { workers: InlineRuntime::new(0) }
+    }
+}
+
+impl Runtime for HostRuntime {
+    fn now_ms(&self) -> u64 {
+        wall_ms() as u64
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        (passed_ms() * 1000.0) as u64
+    }
+
+    fn random_u64(&self) -> u64 {
+        random()
+    }
+
+    fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
+        self.workers.spawn(name, priority, step)
+    }
+
+    /// Only tells the workers that the time has passed: nothing else runs that could be waited for.
+    fn sleep_us(&self, us: u64) {
+        self.workers.sleep_us(us);
+    }
+}
+
+/// A stream to the page, by its number.
+#[derive(Clone, Copy, Debug)]
+pub struct HostStream(pub u32);
+
+impl Write for HostStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // SAFETY: the script reads these bytes, and keeps no reference to them.
+        let is_taken = unsafe { write(self.0, bytes.as_ptr(), bytes.len()) };
+        if is_taken { Ok(bytes.len()) } else { Err(ErrorKind::BrokenPipe.into()) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Standard output.
+#[must_use]
+pub fn stdout() -> HostStream {
+    HostStream(1)
+}
+
+/// Standard error.
+#[must_use]
+pub fn stderr() -> HostStream {
+    HostStream(2)
+}
+
+/// Nobody waits for more output: the files never grow.
+#[must_use]
+pub fn is_deserted(_: &impl Write) -> bool {
+    true
+}
+
+/// Number of threads that can run at the same time.
+#[must_use]
+pub fn processors() -> usize {
+    1
+}
+
+/// An open file costs nothing.
+#[must_use]
+pub fn open_files_max() -> u64 {
+    u64::MAX
+}
+
+/// There is no limit to raise.
+pub fn raise_open_files() {}

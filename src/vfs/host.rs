@@ -1,0 +1,174 @@
+//! What a module in a browser has in place of `os`: the files that somebody has handed to the page. They are read in
+//! slices, by `page/site/worker.js`, and cannot be changed.
+#![expect(unsafe_code, reason = "calls of the script around the module")]
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+pub use HostVfs as OsVfs;
+
+use crate::error::{Error, Result};
+use crate::vfs::{Access, File, Fill, Lock, Vfs};
+
+#[link(wasm_import_module = "host")]
+unsafe extern "C" {
+    /// The number of the file or directory at this path; negative if there is none.
+    fn find(path: *const u8, size: usize) -> i32;
+    safe fn is_dir(number: i32) -> bool;
+    /// A directory's content is its names, each followed by a slash.
+    safe fn size(number: i32) -> f64;
+    /// Fills the buffer, which does not reach past the end; returns whether it could.
+    fn read(number: i32, into: *mut u8, size: usize, offset: f64) -> bool;
+}
+
+/// Browsers do not say more about a failed read; this is the usual reason.
+const CHANGED: &str = "it has changed or gone since it was chosen; close the program that uses it, or copy its folder, \
+    and choose it again";
+
+/// The files that the page has.
+#[derive(Clone, Debug, Default)]
+pub struct HostVfs;
+
+#[derive(Debug)]
+struct HostFile {
+    path: PathBuf,
+    number: i32,
+}
+
+impl HostFile {
+    fn at(path: &Path) -> Option<HostFile> {
+        let bytes = path.as_os_str().as_encoded_bytes();
+        // SAFETY: the script reads these bytes, and keeps no reference to them.
+        let number = unsafe { find(bytes.as_ptr(), bytes.len()) };
+        (number >= 0).then(|| HostFile { path: path.to_owned(), number })
+    }
+
+    /// The file, or the directory, for an `action` that needs one.
+    fn of_kind(action: &'static str, path: &Path, wants_dir: bool) -> Result<HostFile> {
+        let kind = match HostFile::at(path) {
+            Some(found) if is_dir(found.number) == wants_dir => return Ok(found),
+            Some(_) if wants_dir => ErrorKind::NotADirectory,
+            Some(_) => ErrorKind::IsADirectory,
+            None => {
+                let error = io::Error::new(ErrorKind::NotFound, "no such file or directory");
+                return Err(Error::io(action, path, error));
+            }
+        };
+        Err(Error::io(action, path, kind.into()))
+    }
+}
+
+fn refused<T>(path: &Path) -> Result<T> {
+    let error = io::Error::new(ErrorKind::ReadOnlyFilesystem, "a browser only reads the files");
+    Err(Error::io("write", path, error))
+}
+
+impl HostVfs {
+    /// # Errors
+    /// Always: nothing can be written.
+    pub fn check_writable(dir: &Path) -> Result<()> {
+        refused(dir)
+    }
+
+    pub(crate) fn hand_over_store(_: &Path, _: &Path) {}
+}
+
+impl File for HostFile {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
+        let wanted = self.size()?.saturating_sub(offset).min(buffer.len() as u64) as usize;
+        // SAFETY: the script writes `wanted` bytes, and the buffer has as many.
+        match wanted == 0
+            || unsafe { read(self.number, buffer.as_mut_ptr(), wanted, offset as f64) }
+        {
+            true => Ok(wanted),
+            false => Err(Error::io("read", &self.path, io::Error::other(CHANGED))),
+        }
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> Result<()> {
+        refused(&self.path)
+    }
+
+    fn allocate(&self, _: u64, _: Fill) -> Result<()> {
+        refused(&self.path)
+    }
+
+    fn sync(&self) -> Result<()> {
+        refused(&self.path)
+    }
+
+    fn size(&self) -> Result<u64> {
+        Ok(size(self.number) as u64)
+    }
+}
+
+impl Vfs for HostVfs {
+    fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
+        HostFile::of_kind("open", dir, true).map(|_| Arc::new(HostVfs) as _)
+    }
+
+    fn open(&self, path: &Path, access: Access) -> Result<Arc<dyn File>> {
+        match access {
+            Access::Read => Ok(Arc::new(HostFile::of_kind("open", path, false)?)),
+            Access::ReadWrite => refused(path),
+        }
+    }
+
+    fn exists(&self, path: &Path) -> Result<bool> {
+        Ok(HostFile::at(path).is_some())
+    }
+
+    fn list(&self, dir: &Path) -> Result<Vec<String>> {
+        let all = super::read_all(&HostFile::of_kind("list", dir, true)?, u64::MAX)?;
+        let mut names: Vec<_> =
+            String::from_utf8_lossy(&all).split_terminator('/').map(str::to_owned).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
+        refused(path)
+    }
+
+    fn rename(&self, from: &Path, _: &Path) -> Result<()> {
+        refused(from)
+    }
+
+    fn link(&self, _: &Path, to: &Path) -> Result<()> {
+        refused(to)
+    }
+
+    fn remove(&self, path: &Path) -> Result<()> {
+        refused(path)
+    }
+
+    fn create_dir_all(&self, path: &Path) -> Result<bool> {
+        refused(path)
+    }
+
+    fn sync_dir(&self, path: &Path) -> Result<()> {
+        refused(path)
+    }
+
+    fn lock(&self, path: &Path, _: &[u8]) -> Result<Box<dyn Lock>> {
+        refused(path)
+    }
+}
+
+/// The errors of the simulated disk, where no system has numbers for them.
+pub(super) struct Errno;
+
+impl Errno {
+    pub(super) const BADF: ErrorKind = ErrorKind::PermissionDenied;
+    pub(super) const EXIST: ErrorKind = ErrorKind::AlreadyExists;
+    pub(super) const FBIG: ErrorKind = ErrorKind::FileTooLarge;
+    pub(super) const ISDIR: ErrorKind = ErrorKind::IsADirectory;
+    pub(super) const NOENT: ErrorKind = ErrorKind::NotFound;
+    pub(super) const NOTDIR: ErrorKind = ErrorKind::NotADirectory;
+    pub(super) const WOULDBLOCK: ErrorKind = ErrorKind::WouldBlock;
+}

@@ -1,0 +1,129 @@
+//! The pages that need no server, in a browser. `BEACH_SITE` may name a folder that `cargo site` has built.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use beachdb::Db;
+use serde_json::{Value, json};
+
+use crate::server::page;
+
+/// The folder; none if the module cannot be compiled here.
+static SITE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    if let Some(built) = std::env::var_os("BEACH_SITE") {
+        return Some(std::path::absolute(built).expect("a path"));
+    }
+    let mut rustc = Command::new("rustc");
+    let library = rustc
+        .args(["--print", "target-libdir", "--target", "wasm32-unknown-unknown"])
+        .output()
+        .ok()?;
+    PathBuf::from(String::from_utf8_lossy(&library.stdout).trim()).is_dir().then(|| {
+        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("site");
+        let mut cargo = Command::new(env!("CARGO"));
+        let built = cargo
+            .arg("site")
+            .arg(&dir)
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .output()
+            .expect("cargo");
+        assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+        dir
+    })
+});
+
+fn site() -> Option<&'static PathBuf> {
+    if SITE.is_none() {
+        eprintln!(
+            "skipped: Rust has no target wasm32-unknown-unknown here, and BEACH_SITE is not set"
+        );
+    }
+    SITE.as_ref()
+}
+
+/// The report of a visit to the folder as local files; `prepare` fills a folder for it first.
+fn visit_with(what: &str, prepare: impl FnOnce(&std::path::Path)) -> Option<Value> {
+    let address = format!("file://{}/index.html", site()?.display());
+    let home = tempfile::tempdir().expect("a directory");
+    prepare(home.path());
+    let report = page::visit(what, &address, home.path());
+    eprintln!("{what}: {}", report.as_ref()?);
+    report
+}
+
+fn visit(what: &str) -> Option<Value> {
+    visit_with(what, |_| {})
+}
+
+/// What is fetched, as a host that does not compress sends it, is a third more: it is in base64.
+#[test]
+fn the_module_has_at_most_a_megabyte() {
+    let Some(site) = site() else { return };
+    let script = std::fs::read_to_string(site.join("module.js")).expect("the module");
+    let size = script.rsplit_once("module: ").expect("its bytes").1.len() / 4 * 3;
+    assert!((100_000..=1_000_000).contains(&size), "{size} bytes");
+}
+
+/// The same visit as that of `beach play`, with all lessons.
+#[test]
+fn the_practice_store_does_all_that_it_does_with_a_server() {
+    let Some(report) = visit("practice") else { return };
+    let recovered = report["recovered"].as_str().expect("a sentence");
+    assert!(recovered.ends_with("writes were acknowledged, and all are there."), "{recovered}");
+}
+
+#[test]
+fn a_pulled_plug_shows_the_bytes_that_were_kept_and_loses_no_acknowledged_write() {
+    visit("plug");
+}
+
+/// Keys, versions, tables, findings, listings and dumps, with their notes and exit statuses.
+#[test]
+fn every_fixture_gets_the_answers_of_the_command_line() {
+    let Some(report) = visit("fixtures") else { return };
+    for (what, least) in [("stores", 35), ("files", 120), ("keys", 5000), ("findings", 5)] {
+        assert!(report[what].as_u64() >= Some(least), "{report}");
+    }
+}
+
+/// From a host that then goes away: folders and single files, dropped and chosen, with markup in them.
+#[test]
+fn somebody_finds_what_was_deleted_and_nothing_leaves_the_computer() {
+    visit("examine");
+}
+
+/// `BEACH_SITE_MB` is the size of the store.
+#[test]
+fn a_large_store_passes_through_little_memory() {
+    let megabytes: u64 =
+        std::env::var("BEACH_SITE_MB").map_or(300, |it| it.parse().expect("a number"));
+    let report = visit_with("large", |home| {
+        let db = Db::open(home.join("large")).expect("a store");
+        let (mut writer, mut state) = (db.ingest_writer().expect("a writer"), 1_u64);
+        for number in 0..megabytes * 1000 {
+            // Digits that do not compress.
+            let mut next = || {
+                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                hex::encode(state.to_be_bytes())
+            };
+            let value: String = (0..62).map(|_| next()).collect();
+            writer.put(format!("{number:010}"), value).expect("it is written");
+        }
+        writer.put("last", "The Needle").expect("it is written");
+        writer.commit().expect("they are in");
+        db.close().expect("it closes");
+    });
+    let Some(report) = report else { return };
+    let verdict = report["verdict"].as_str().expect("a verdict").replace(',', "");
+    assert!(
+        verdict.starts_with("Sound")
+            && verdict.contains(&format!(" {} entries", megabytes * 1000 + 1))
+    );
+    assert_eq!(report["found"], json!([["last", "The Needle"]]));
+    let end = report["written"]["end"].as_str().expect("its end");
+    assert!(end.contains(&format!("\"records\":{}", megabytes * 1000 + 1)), "{end}");
+    for step in ["open", "check", "search", "dump"] {
+        assert!(report[step]["more_mib"].as_u64() < Some(190), "{report}");
+    }
+}
