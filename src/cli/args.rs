@@ -204,7 +204,7 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(feature = "server")]
     let words = config::with_file(words)?;
-    let parsed = match parse_quickly(&words) {
+    let parsed = match cfg!(unix).then(|| parse_quickly(&words)).flatten() {
         Some(args) => Ok(args),
         None => parse(&words).or_else(|error| parse_value_like_option(&words).ok_or(error)),
     };

@@ -391,6 +391,12 @@ impl Write for Output {
 pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
     match help.use_stderr() {
         _ if cfg!(unix) => help.print().and_then(|()| io::stdout().flush()),
+        true if help.kind() == clap::error::ErrorKind::InvalidSubcommand => {
+            writeln!(
+                streams::stderr(),
+                "{help}Commands that write or repair need the installed program."
+            )
+        }
         true => write!(streams::stderr(), "{help}"),
         false => write!(streams::stdout(), "{help}"),
     }

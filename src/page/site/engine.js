@@ -7,7 +7,20 @@ const compiled = (async () => {
   return WebAssembly.compile(await new Response(new Blob([packed]).stream().pipeThrough(new DecompressionStream('deflate'))).arrayBuffer());
 })().catch((error) => { throw new Error(`this browser cannot run the module: ${error.message}`); });
 
-const code = URL.createObjectURL(new Blob([`'use strict'; (${globalThis.beach?.worker})()`], {type: 'text/javascript'}));
+/**
+ * Returns a function that is told of bytes which have passed through. Chromium would keep half a gigabyte of them before it collects
+ * any; a large buffer, which takes no memory since it is never touched, has it do so at once.
+ */
+export function sweeper() {
+  let passed = 0;
+  return (size) => {
+    if ((passed += size) < 4 << 20) return;
+    passed = 0;
+    try { void new ArrayBuffer(128 << 20); } catch { /* memory is short, so it collects anyway */ }
+  };
+}
+
+const code = URL.createObjectURL(new Blob([`'use strict'; const sweep = (${sweeper})(); (${globalThis.beach?.worker})()`], {type: 'text/javascript'}));
 
 /** Starts a worker. Returns a function that sends it a message, and one that ends it. */
 function start(hear, fail) {

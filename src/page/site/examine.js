@@ -86,12 +86,12 @@ async function show() {
     for (const it of data.lines ?? []) lines.push(it);
     if (data.lines && !view.isWhole) showLines(view, store, lines, false);
   });
-  const {status, notes, memory} = await mine.ended;
+  const {status, notes} = await mine.ended;
   if (mine !== job) return;
   showLines(view, store, lines, status !== null && status !== 2);
   fill($('notes'), noted(notes));
   fill($('state'), html`${status > 0 && `Exit status ${status}.`}`);
-  Object.assign($('work').dataset, {status, memory});
+  $('work').dataset.status = status;
   $('work').ariaBusy = 'false';
 }
 

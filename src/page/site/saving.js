@@ -1,6 +1,6 @@
 // Saves the output of a command as a file.
 
-import {run} from './engine.js';
+import {run, sweeper} from './engine.js';
 import {download} from '../words.js';
 
 /** Beyond this many bytes of input, the output goes straight to the disk if the browser can do that. Otherwise it keeps all until the end. */
@@ -12,11 +12,12 @@ const PIECE = 4 << 20;
 /** Like `run`; it ends with the `size` of the file as well. No file is made if the command has no output, or is stopped. */
 export async function save(job, name, inputSize, hear) {
   const stream = inputSize > KEPT_MAX && await (await globalThis.showSaveFilePicker?.({suggestedName: name}))?.createWritable();
-  const pieces = [], waiting = [];
+  const pieces = [], waiting = [], sweep = sweeper();
   let size = 0, passed = 0, written = null, failure = null;
   const pass = () => {
     const piece = new Blob(waiting.splice(0));
     passed = size;
+    sweep(piece.size);
     if (!stream) return void pieces.push(piece);
     written = Promise.resolve(written).then(() => failure ?? stream.write(piece)).catch((error) => {
       failure = error;

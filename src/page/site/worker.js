@@ -1,4 +1,5 @@
 // The worker around the module: it gives it files, clocks and streams. It runs one command, or keeps a practice store.
+// `engine.js` puts `sweep` before it.
 
 const utf8 = new TextEncoder();
 const decoder = () => new TextDecoder('utf-8', {ignoreBOM: true});
@@ -21,7 +22,7 @@ const plain = (path) => path.split('/').reduce((names, name) => (name === '..' ?
 const listing = (dir) => (dir.bytes ??= utf8.encode(dir.names.join('')));
 
 /** A read costs as much as thousands of bytes, so a file that is read in order is read in ever larger windows. */
-const WINDOW_MIN = 16 << 10, WINDOW_MAX = 1 << 20, WINDOWS_PER_FILE = 4, KEPT_MAX = 24 << 20;
+const WINDOW_MIN = 16 << 10, WINDOW_MAX = 1 << 20, WINDOWS_PER_FILE = 4, KEPT_MAX = 16 << 20;
 
 /** The windows of all files, the one that was used last at the end. */
 const kept = new Set();
@@ -45,6 +46,7 @@ function slice(entry, offset, size) {
     entry.windows.push(found);
     keptSize += found.bytes.length;
     readSize += found.bytes.length;
+    sweep(found.bytes.length);
     if (performance.now() > toldAt + 200) {
       toldAt = performance.now();
       tell({read: readSize});
@@ -151,7 +153,7 @@ function command({files, line, only, saves}) {
   else streams[1] = (bytes) => !bytes || !pass(bytes.slice());
   const ended = call('command', line);
   streams[1](null);
-  tell({...ended, memory: instance.exports.memory.buffer.byteLength});
+  tell(ended);
 }
 
 // ── A practice store ─────────────────────────────────────────────────────────────────────────────
