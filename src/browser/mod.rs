@@ -11,6 +11,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use crate::Error;
 use crate::cli::{self, Status};
 use crate::runtime::streams::{stderr, stdout};
 use crate::text::json::{fields, line};
@@ -70,6 +71,7 @@ extern "C" fn request(size: usize) -> u16 {
     let (status, body) = match answer {
         Ok(Some(body)) => (200, body),
         Ok(None) => (404, line(&fields!(error: "there is no such key"))),
+        Err(Error::InvalidArgument(error)) => (400, line(&fields!(error))),
         Err(error) => (500, line(&fields!(error: error.to_string()))),
     };
     // The page takes all of it.

@@ -212,6 +212,7 @@ impl Rehearsal {
             self.life.tell_events(usize::MAX);
         }
         let Life { db, disk, feed, .. } = &self.life;
+        let before = db.stats().last_seqno;
         let (moments, worked) = SyncMoments::during(disk, feed, || match during {
             "put" => db.put(&key, value).map(drop),
             "flush" => db.flush(),
@@ -233,8 +234,7 @@ impl Rehearsal {
         let kept = cut.of(&disk);
         // Recovery changes the disk that it gets.
         self.recover(kept.kill(), Some(true))?;
-        let is_there = self.life.db.get(&key)?.as_deref() == Some(value);
-        let put = (during == "put").then_some(is_there);
+        let put = (during == "put").then(|| self.life.db.stats().last_seqno > before);
         Ok(super::plug::report(&disk, &kept, (&self.life.disk, self.life.db.recovery()), put))
     }
 }

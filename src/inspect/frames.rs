@@ -439,10 +439,10 @@ pub(super) fn foreign_mix(file: &dyn File, offset: u64, end: u64) -> Result<Opti
 
 /// The checksum of a part of a file; none if the file ends before that.
 fn crc_of(file: &dyn File, mut from: u64, to: u64) -> Result<Option<u32>> {
-    let mut buffer = vec![0; CHUNK_SIZE.min((to - from) as usize)];
+    let mut buffer = vec![0; (to - from).min(CHUNK_SIZE as u64) as usize];
     let mut hasher = crc32fast::Hasher::new();
     while from < to {
-        let size = buffer.len().min((to - from) as usize);
+        let size = (to - from).min(buffer.len() as u64) as usize;
         let read = file.read_at(&mut buffer[..size], from)?;
         if read < size {
             return Ok(None);

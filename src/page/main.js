@@ -254,11 +254,8 @@ async function perform([first, ...others]) {
   await send(first);
 }
 
-/** The value that the last cut put had; no other write has it. */
-let doomed = 999;
-
 async function pullThePlug() {
-  const plug = Object.fromEntries([...$('cut').querySelectorAll('select')].map((it) => [it.name, it.value])), value = String(++doomed);
+  const plug = Object.fromEntries([...$('cut').querySelectorAll('select')].map((it) => [it.name, it.value])), value = String(10 + player.state.seq % 90);
   [lines, isBusy] = [[], false];
   player.finish();
   player.expect((event) => event.t === 'write');

@@ -30,10 +30,10 @@ function recovery({files, removed, dropped, logs, replayed, put}, what) {
   const steps = [
     `It reads the manifest, and replays ${bytes(replayed)} of ${count(logs, 'log')}.`,
     ...dropped.map((it) => `It drops what is at ${at(it.offset)} in ${it.name}, which nobody was promised: ${it.reason}.`),
-    removed.length > 0 && `It removes ${removed.join(', ')}, which the manifest does not name.`,
-    put !== undefined && (put ? `${what} is there, whole, although its client never got an answer.` : `${what} is not there, not even in part. Its client never got an answer.`),
+    removed.length > 0 && `It removes ${removed.join(', ')}, which it has no use for.`,
   ];
-  return html`${files.map(file)}<h3>What recovery makes of it</h3><ol id="recovery">${steps.map((it) => it && html`<li>${it}</li>`)}</ol>`;
+  return html`${put !== undefined && html`<p class="plain">${put ? `${what} is there, whole, although its client never got an answer.` : `${what} is not there, not even in part. Its client never got an answer.`}</p>`}
+    <h3>What recovery does</h3><ol id="recovery">${steps.map((it) => it && html`<li>${it}</li>`)}</ol>${files.map(file)}`;
 }
 
 /** `report` is the store's answer to the last cut, and `put` the write that it came into. */

@@ -203,7 +203,8 @@ function compaction(p) {
 /** The log keeps the order of arrival: a strip for each file, newest on top. */
 function logs(p) {
   const {s, slim} = p;
-  [...s.logs].reverse().slice(0, slim ? 2 : 3).forEach((log, i) => {
+  // Each recovery begins a log; those that stayed empty make room for those that hold the memtable.
+  s.logs.filter((log) => log === s.logs.at(-1) || log.frames?.length !== 0).reverse().slice(0, slim ? 2 : 3).forEach((log, i) => {
     const x = slim ? p.left + i * (p.width / 2 + 3) : 16, w = slim ? p.width / 2 - 3 : 212, y = slim ? p.logs : p.logs + i * 50, frames = log.frames ?? [], each = (w - 4) / Math.max(4, frames.length);
     p.items.push({id: `log${log.n}`, what: {log: log.n}, x, y, w, h: 28, kind: 'bar logbar', label: `log ${file(log.n, 'wal')}`});
     const safe = frames.filter((f) => f.synced).at(-1), state = !log.frames ? s.logs.length === 1 && count(entriesOf(s.mem), 'write') : !frames.length ? 'empty' : safe?.size ? `synced to 0x${(safe.at + safe.size).toString(16)}` : 'not synced';

@@ -8,7 +8,7 @@ const WIDEST = 9;
 export function showTimeline(element, events, at, width) {
   const step = Math.min(WIDEST, width / Math.max(events.length - 1, 1)), x = (i) => +(i * step).toFixed(1), begun = new Map(), marks = [];
   const most = Math.max(1, ...events.slice(-2000).map((e) => (e.t === 'tick' ? e.writes : 0)));
-  let writes = '', reads = '', free = 0, last = -1;
+  let writes = '', reads = '', free = 0, named = 0, last = -1;
   const job = ([i, kind], end) => {
     const from = x(i), at = Math.max(from, free), hasRoom = at <= Math.max(end, from + 3) && step > 2;
     if (hasRoom) free = at + kind.length * 6 + 4;
@@ -26,7 +26,8 @@ export function showTimeline(element, events, at, width) {
       begun.delete(e.job);
     } else if (e.t === 'killed') {
       begun.clear();
-      marks.push(html`<path class="crash" d="M${place} 0V44"/><text class="crashed" x="${Math.min(place + 4, width - 36)}" y="9">${e.power ? 'no power' : 'kill −9'}</text>`);
+      marks.push(html`<path class="crash" d="M${place} 0V44"/>${place >= named && html`<text class="crashed" x="${Math.min(place + 4, width - 52)}" y="9">${e.power ? 'no power' : 'kill −9'}</text>`}`);
+      if (place >= named) named = place + 62;
     }
     if (isNew) last = Math.floor(place);
   });

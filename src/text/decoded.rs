@@ -31,7 +31,8 @@ pub enum ValueDecoder {
     Msgpack,
     /// Chromium's local storage: the text of a value, or the origin and the name in a key.
     Chromium,
-    /// The pieces of text among other bytes, as `strings` finds them: UTF-8, and Latin letters in Latin-1 or UTF-16.
+    /// The pieces of text among other bytes, as `strings` finds them: UTF-8, and Latin letters in Latin-1 or UTF-16. A value
+    /// of IndexedDB is read whole, as JSON.
     Text,
 }
 
@@ -73,7 +74,8 @@ impl ValueDecoder {
                 rest.is_empty().then(|| unpacked(&value))
             }
             ValueDecoder::Chromium => local_storage(bytes).map(Value::from),
-            ValueDecoder::Text => pieces_of_text(bytes).map(Value::from),
+            ValueDecoder::Text => super::javascript::value_in(bytes)
+                .or_else(|| pieces_of_text(bytes).map(Value::from)),
         }
     }
 

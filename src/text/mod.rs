@@ -6,6 +6,7 @@ pub(crate) mod deadlines;
 pub mod decoded;
 pub mod encode;
 pub(crate) mod glob;
+mod javascript;
 pub(crate) mod json;
 pub(crate) mod moment;
 pub(crate) mod operation;

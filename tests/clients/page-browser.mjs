@@ -6,7 +6,8 @@ import path from 'node:path';
 import puppeteer from 'puppeteer-core';
 
 export const [, , what, address, home] = process.argv;
-export const browser = await puppeteer.launch({executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'], protocolTimeout: 3_600_000});
+export const launch = (options) => puppeteer.launch({...options, executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'], protocolTimeout: 3_600_000});
+export const browser = await launch();
 export const page = await browser.newPage(), complaints = [], report = {};
 page.on('console', (m) => ['error', 'warn'].includes(m.type()) && complaints.push(m.text()));
 page.on('response', async (answer) => answer.status() >= 500 && complaints.push(`${answer.request().method()} ${answer.url()}: ${await answer.text()}`));

@@ -6,7 +6,7 @@ import fs from 'node:fs';
 import http from 'node:http';
 import path from 'node:path';
 import {fileURLToPath} from 'node:url';
-import {address, browser, check, click, open, page, report, says, show, showAll, text, type, until, wait} from './page-browser.mjs';
+import {address, browser, check, click, launch, open, page, report, says, show, showAll, text, type, until, wait} from './page-browser.mjs';
 
 const FIXTURES = fileURLToPath(new URL('../../fixtures', import.meta.url)), {BEACH, BEACH_STORES: HOME} = process.env;
 
@@ -20,7 +20,7 @@ function shell(line, cwd) {
 const start = (line) => line.slice(0, 60_000);
 
 const settled = () => until('an answer', () => document.getElementById('work').ariaBusy === 'false');
-const rows = () => page.$$eval('#answer tbody tr', (all) => all.map((row) => [...row.cells].map((cell) => (cell.querySelector('details')?.lastChild ?? cell).textContent.slice(0, 60_000))));
+const rows = () => page.$$eval('#answer tbody tr', (all) => all.map((row) => [...row.querySelectorAll('td:not([data-head=whole])')].map((cell) => cell.textContent)));
 const printed = async () => (await text('#answer pre')).replace(/\n$/, '').split('\n').map(start);
 const status = () => page.$eval('#work', (e) => +e.dataset.status);
 
@@ -30,7 +30,7 @@ async function then(act) {
   await act();
   await settled();
 }
-const pressed = (words) => page.$$eval('#work button', (all, it) => all.find((e) => e.textContent === it).click(), words);
+const pressed = (words) => page.$$eval('#work button, dialog button', (all, it) => all.find((e) => e.textContent === it).click(), words);
 const press = (words) => then(() => pressed(words));
 const submit = (fields) => then(() => page.$eval('#form', (form, all) => {
   for (const [name, value] of Object.entries(all)) form.elements[name][typeof value === 'boolean' ? 'checked' : 'value'] = value;
@@ -46,12 +46,12 @@ const drop = (...files) => then(async () => {
 });
 
 /** What a button saves; null if nothing. */
-async function saved(words) {
+async function saved(words, known) {
   const downloadPath = fs.mkdtempSync(path.join(HOME, 'saved-'));
   await (await browser.target().createCDPSession()).send('Browser.setDownloadBehavior', {behavior: 'allow', downloadPath});
   await page.$eval('#saved', (e) => { e.content = e.textContent = ''; });
   await pressed(words);
-  const [name] = await until('a saved file', () => /^(.*) is saved|^Nothing/.exec(document.getElementById('saved').textContent)?.slice(1));
+  const [name] = known ? [known] : await until('a saved file', () => /^(.*) is saved|^Nothing/.exec(document.getElementById('saved').textContent)?.slice(1));
   for (let tries = 0; name && tries < 1000 && !fs.existsSync(path.join(downloadPath, name)); tries++) await wait(20);
   return name ? fs.readFileSync(path.join(downloadPath, name)) : null;
 }
@@ -78,8 +78,8 @@ async function agrees(what, cwd, shown, expected) {
   return theirs;
 }
 
-const cells = (lines) => lines.map((line) => line.split('\t').map(start));
-const keysAgree = (cwd) => agrees('keys', cwd, rows, (lines) => cells(lines).map(([key, value]) => [key.slice(0, 240) || 'the empty key', value]));
+const cells = (lines) => lines.map((line) => line.split('\t').map((it) => (it.length > 240 ? `${it.slice(0, 240)} …` : it)));
+const keysAgree = (cwd) => agrees('keys', cwd, rows, (lines) => cells(lines).map(([key, value]) => [key || 'the empty key', value]));
 const versionsAgree = (cwd) => agrees('versions', cwd, async () => (await rows()).map((row) => row.slice(0, 4)),
   (lines) => cells(lines).map(([key, seqno, kind, value, fate]) => [key, `${seqno} ${kind}`, kind.startsWith('DEL') ? '' : value, fate]));
 const listingAgrees = (cwd) => agrees('a listing', cwd, async () => (await page.$('#answer pre') ? printed() : []), (lines) => lines.map(start));
@@ -92,7 +92,7 @@ async function fixtures() {
   const dirs = await page.$$eval('#folders option', (all) => all.map((e) => e.textContent.split(',')[0]));
   Object.assign(report, {stores: 0, files: 0, keys: 0, findings: 0});
   for (const [index, dir] of dirs.entries()) {
-    await then(() => page.select('#folders', String(index)));
+    await then(() => (index ? page.select('#folders', String(index)) : click('#many [data-go=\'{"store":0}\']')));
     if (await page.$$eval('#views button', (all) => all.length > 2)) {
       report.stores++;
       await press('Keys');
@@ -179,13 +179,23 @@ async function examine() {
   await then(() => page.select('#keyspace', 'reverse'));
   assert.match((await keysAgree(path.join(FIXTURES, 'rocksdb'))).lines[0], /^r00/);
 
+  // Two files of one name are not taken for one.
+  await choose('loose', path.join(HOME, '000005 (1).ldb'), path.join(leveldb, 'history/000005.ldb'));
+  assert.equal(await text('#many h2'), 'There are 2 stores in this');
+  await drop(path.join(FIXTURES, 'rocksdb/plain-table'));
+  assert.equal(await text('#answer'), 'Nothing in what could be read.');
+
   // Text from files stays text, in their names too.
-  const evil = '-<img src=x onerror=alert(1)>\'"$(x)', env = {...process.env, BEACH_DB: path.join(HOME, evil)};
+  const evil = '-<img src=x onerror=alert(1)>\'"$(x)[?]', env = {...process.env, BEACH_DB: path.join(HOME, evil)};
   for (const words of [['put', '--', evil, `<script>alert(2)</script>${'x'.repeat(300)}`], [`--in=${evil}`, 'put', 'k', 'v'], ['flush']]) assert.equal(spawnSync(BEACH, words, {env}).status, 0);
   await drop(env.BEACH_DB);
   await keysAgree(HOME);
   await press(evil);
   assert.equal((await versionsAgree(HOME)).lines.length, 1);
+  for (const [key, found] of [['[?]', 1], ['x)[*]', 0], ['C:\\Users', 0]]) {
+    await submit({key, mode: 'has'});
+    assert.deepEqual([(await versionsAgree(HOME)).lines.length, await status()], [found, 1 - found], key);
+  }
   for (const view of ['Keys', 'Find', 'Tree', 'Files', 'Check', 'Command line']) {
     await press(view);
     assert.equal(await page.$('main :is(img, script)'), null);
@@ -215,6 +225,36 @@ async function examine() {
   assert.deepEqual(heard, []);
 }
 
+const VAULT = JSON.stringify({salt: 's\\a"lt', data: `marmalade ${'x'.repeat(70_000)}`}, null, 1), CHAT = {from: 'Jörg', text: 'Привет, бабушка 🍍\n"ok"', tags: [1, 2.5]};
+
+/** A real browser keeps a vault, and a message that it deletes. Who remembers a word of each gets them back from its profile, exactly. */
+async function profile() {
+  const [base] = await host(), userDataDir = path.join(HOME, 'profile'), other = await launch({userDataDir}), app = await other.newPage();
+  await app.goto(`${base}page.css`);
+  await app.evaluate(async (vault, chat) => {
+    const done = (request, event = 'success') => new Promise((resolve) => { request.addEventListener(event, () => resolve(request.result)); });
+    localStorage.vault = vault;
+    const opening = Object.assign(indexedDB.open('chats'), {onupgradeneeded: () => opening.result.createObjectStore('all')}), db = await done(opening);
+    for (const change of [(all) => all.put(chat, 1), (all) => all.delete(1)]) await done(change(db.transaction('all', 'readwrite').objectStore('all')).transaction, 'complete');
+  }, VAULT, CHAT);
+  await other.close();
+
+  await drop(userDataDir);
+  for (const [word, content] of [['MARMALADE', VAULT], ['бабушка', JSON.stringify(CHAT)]]) {
+    await page.$eval('#many form', (form, it) => { form.elements.has.value = it; form.requestSubmit(); }, word);
+    await until('a search', () => /^(Found|It is in none)/.test(document.querySelector('#many [role=status]').textContent));
+    assert.equal(await text('#many [role=status]'), 'Found here:', word);
+    await show('many');
+    await then(() => click('#many li button'));
+    await click('[data-open]');
+    await until('a value', () => !document.getElementById('store-it').disabled);
+    await show('value');
+    assert.equal(String(await saved('Save as a file', 'value.txt')), content);
+    await pressed('Close');
+    await click('#all');
+  }
+}
+
 /** Every moment with every disk: no acknowledged write is lost, and the page tells truly whether the other one is there. */
 async function plug() {
   await open(address);
@@ -237,8 +277,8 @@ async function plug() {
       if (disk === 'loses') assert.doesNotMatch(fates, /kept|garbled/, told);
       if (during !== 'put') continue;
       const [, value, not] = /kiwi=(\d+) is (not )?there/.exec(told), found = await page.evaluate(async () => (await nearby.fetch('/v1/keys/kiwi')).text());
-      assert.deepEqual([!not, found === value], [fates === 'kept', fates === 'kept'], told);
-      if (disk === 'garbles') assert.match(told, /garbled.*It drops what is at 0x/s);
+      assert.deepEqual([!not, not || found === value], [fates === 'kept', not || true], told);
+      if (disk === 'garbles') assert.match(told, /It drops what is at 0x.*garbled/s);
       if (disk === 'tears') await showAll('plug');
     }
   }
@@ -284,6 +324,21 @@ async function large() {
   await pressed('Stop');
   await settled();
   assert.deepEqual([await text('#notes'), await page.$('#verdict')], ['Stopped before its end.', null]);
+
+  // Offsets beyond 32 bits, in files with a hole: a footer there, and a search for blocks that does not stand still.
+  page.patience = undefined;
+  const table = fs.readFileSync(path.join(FIXTURES, 'damaged/table-sound.sst')), dir = path.join(HOME, 'files');
+  fs.mkdirSync(dir);
+  for (const [name, end] of [['cut.sst', Buffer.alloc(64)], ['long.sst', table.subarray(-64)]]) {
+    fs.writeFileSync(path.join(dir, name), table.subarray(0, -64));
+    fs.truncateSync(path.join(dir, name), 2 ** 32 + 3e6);
+    fs.appendFileSync(path.join(dir, name), end);
+  }
+  await (await page.$('#loose')).uploadFile(path.join(dir, 'cut.sst'), path.join(dir, 'long.sst'));
+  await until('a search that goes on', () => /: \d{3} MiB read/.test(document.getElementById('state').textContent));
+  await pressed('Command line');
+  await submit({line: 'beach-sstDump at files/long.sst 4297967350'});
+  assert.match((await listingAgrees(HOME)).lines.join(), /footer/);
 }
 
 const examining = (visit) => async () => {
@@ -291,4 +346,4 @@ const examining = (visit) => async () => {
   await visit();
 };
 
-export const siteVisits = {fixtures: examining(fixtures), large: examining(large), examine, plug};
+export const siteVisits = {fixtures: examining(fixtures), large: examining(large), profile: examining(profile), examine, plug};

@@ -93,6 +93,12 @@ fn somebody_finds_what_was_deleted_and_nothing_leaves_the_computer() {
     visit("examine");
 }
 
+/// The folder is dropped on a page that is a local file, which Chromium treats differently.
+#[test]
+fn a_word_brings_a_value_back_from_a_browsers_profile() {
+    visit("profile");
+}
+
 /// `BEACH_SITE_MB` is the size of the store.
 #[test]
 fn a_large_store_passes_through_little_memory() {

@@ -63,7 +63,7 @@ pub(super) fn open(
             "keys are listed by their bytes; the program orders them by \"{name}\""
         ));
         if name == "idb_cmp1" && out.decode_text_instead() {
-            out.hint("this is a browser's IndexedDB: --decode shows only the text in it, to search with grep");
+            out.hint("this is a browser's IndexedDB: --decode shows its values as JSON, and the text in all else, to search with grep");
         }
     }
     Ok(Some((store, chosen)))

@@ -158,8 +158,7 @@ impl<'f> BlockSearch<'f> {
         let mut hashed = 0;
         let mut at = start;
         while at + TRAILER_SIZE as u64 <= limit {
-            let bytes =
-                self.window.get(at, (STRIDE + TRAILER_SIZE).min((limit - at) as usize) as u64)?;
+            let bytes = self.window.get(at, (limit - at).min((STRIDE + TRAILER_SIZE) as u64))?;
             let Some(places) = (bytes.len() + 1).checked_sub(TRAILER_SIZE) else { break };
             let places = places.min(STRIDE);
             let mut from = 0;
@@ -196,7 +195,7 @@ impl<'f> BlockSearch<'f> {
         let mut tries = 0;
         let mut at = start;
         while at + TRAILER_SIZE as u64 <= self.limit && tries < TRIES_MAX {
-            let size = (STRIDE + TRAILER_SIZE).min((self.limit - at) as usize) as u64;
+            let size = (self.limit - at).min((STRIDE + TRAILER_SIZE) as u64);
             let bytes = self.window.get(at, size)?;
             let Some(places) = (bytes.len() + 1).checked_sub(TRAILER_SIZE) else { break };
             let next = (0..places).find(|&end| trailer(&bytes[end..]).is_some());

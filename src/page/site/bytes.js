@@ -54,6 +54,6 @@ export async function showBytes(grid, meaning, [path, file], at) {
   const [, fieldSize, fieldOffset] = /(\d+) (?:bytes? )?from (0x\w+)/.exec(field.join('\n')) ?? [], [, partOffset, partSize] = /^(0x\w+) +(\d+)/.exec(part[0]) ?? [];
   const from = +(fieldOffset ?? partOffset);
   fill(grid, rows(bytes, first, offset, [from, from + +(fieldSize ?? partSize)]));
-  fill(meaning, html`${field.length > 0 && html`<pre id="field">${field.join('\n')}</pre>`}${part.length > 0 && html`<h3>It is in</h3>${listed(part)}`}
+  fill(meaning, html`${field.length > 0 && html`<pre id="field">${field.join('\n')}</pre>`}${part.length > 0 && html`<h2>It is in</h2>${listed(part)}`}
     ${!field.length && !part.length && html`<p class="dim">The list has no part at 0x${hex(offset, 1)}: this is a header, the checksum behind a block, or padding.</p>`}`);
 }

@@ -4,6 +4,8 @@ import {ROW, showBytes, stopBytes} from './bytes.js';
 import {practiceStore, run} from './engine.js';
 import {chosen, dropped, nameOf, storesIn, toolOf} from './given.js';
 import {save} from './saving.js';
+import {describe, list, search, stopSearch} from './stores.js';
+import {showValue} from './value.js';
 import {VIEWS, beach, go, lineOf} from './views.js';
 import {bytes, count, fill, html} from '../words.js';
 
@@ -15,13 +17,17 @@ const PAGE = 200;
 /** Choices that hold for every view. */
 const SETTINGS = ['keyspace', 'decode', 'decodeKeys'];
 
+const STATUSES = {1: 'Nothing found, or not the same', 2: 'Not understood', 3: 'Something is damaged or missing', 5: 'Something could not be read', 6: 'Something is left out'};
+
+const OPENING = 'Opening …';
+
 const ENGINES = {leveldb: 'LevelDB', rocksdb: 'RocksDB', pebble: 'Pebble'};
 
-/** All files, the stores among them, and what is chosen. `at.given` counts how often files were given. */
-let files = [], stores = [], at = {given: 0};
+/** All files, the stores among them, and what is chosen. `at.given` tells these files from earlier ones in the browser's history. */
+let files = [], stores = [], at = {given: Date.now()};
 
-/** The command that fills the view, and the one that saves. */
-let job = null, saving = null;
+/** The command that fills the view, and the one that saves; and where the view's lines are among all that its command prints. */
+let job = null, saving = null, places = [];
 
 // ── Showing ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -39,14 +45,16 @@ function showChoices(store) {
   for (const id of SETTINGS) $(id).value = at[id] ?? '';
   $('folders').value = at.store;
   const kind = store.isWhole ? `A store of ${ENGINES[store.engine] ?? store.engine ?? 'BeachDB'}` : store.isStore ? 'Part of a store' : 'No store';
-  const lack = store.isStore && !store.isWhole ? ' Without its file CURRENT and the manifest, nothing says which versions still count. If you have the whole folder, choose that.' : '';
+  const lack = store.isStore && !store.isWhole ? ' Without its file CURRENT and the manifest, nothing says which versions still count. If you have the whole folder, choose that.'
+    : !store.hasParts && !store.isStore ? ' None is named like a log, a table or a manifest. If this is an archive, unpack it and choose the folder.' : '';
   $('kind').textContent = `${kind}: ${count(store.files.length, 'file')}, ${bytes(store.size)}.${lack}`;
 }
 
-function showLines(view, store, lines, isEnded) {
+/** `status` is the command's, once it has ended. */
+function showLines(view, store, lines, status) {
   const page = at.page ?? 0, shown = view.isWhole ? lines : lines.slice(0, PAGE), hasMore = shown.length < lines.length;
-  const drawn = view.draw(shown, store, at);
-  fill($('answer'), html`${drawn || isEnded && html`<p>${view.nothing?.(at)}</p>`}${drawn && view.legend && html`<p class="dim">${view.legend}</p>`}`);
+  const drawn = view.draw(shown, store, at), nothing = status === 0 || status === 1 ? view.nothing?.(at) : status > 2 && view.nothing && 'Nothing in what could be read.';
+  fill($('answer'), html`${drawn || nothing && html`<p>${nothing}</p>`}${drawn && view.legend && html`<p class="dim">${view.legend}</p>`}`);
   // The policy of the page allows no styles within HTML.
   for (const {style, dataset} of $('answer').querySelectorAll('[data-place], [data-lanes]')) {
     const [left, width, lane] = dataset.place?.split(' ') ?? [];
@@ -58,6 +66,12 @@ function showLines(view, store, lines, isEnded) {
 function showByte() {
   $('offset').value = `0x${at.offset.toString(16)}`;
   showBytes($('grid'), $('meaning'), files.find(([path]) => path === at.file), at);
+}
+
+/** The beginning of a file that is text, like `LOG` and `OPTIONS`. */
+async function showText(store) {
+  const mine = at, text = await store.files.find(([path]) => path === at.file)[1].slice(0, 1 << 18).text().catch(() => '');
+  if (mine === at && at.view === 'files' && !/[\0\ufffd]./s.test(text)) fill($('answer'), html`<pre>${text}</pre>`);
 }
 
 async function show() {
@@ -74,23 +88,24 @@ async function show() {
   if (at.view === 'files') showByte();
   $('line').textContent = asked ? piped(asked) : '';
   fill($('notes'), html``);
-  job = null;
-  showLines(view, store, lines, false);
+  [job, places] = [null, []];
+  showLines(view, store, lines);
   fill($('state'), asked ? working('Working', 0, 'job') : html``);
   $('work').ariaBusy = String(!!asked);
-  if (!asked) return;
+  if (!asked) return showText(store);
 
   const {line, ...only} = asked, part = view.isWhole ? {} : {skip: (at.page ?? 0) * PAGE, take: PAGE + 1};
   const mine = job = run({files: at.view === 'command' ? files : store.files, line, only: {...only, ...part}}, (data) => {
     if (data.read) fill($('state'), working('Working', data.read, 'job'));
-    for (const it of data.lines ?? []) lines.push(it);
-    if (data.lines && !view.isWhole) showLines(view, store, lines, false);
+    lines.push(...data.lines ?? []);
+    places.push(...data.places ?? []);
+    if (data.lines && !view.isWhole) showLines(view, store, lines);
   });
   const {status, notes} = await mine.ended;
   if (mine !== job) return;
-  showLines(view, store, lines, status !== null && status !== 2);
+  showLines(view, store, lines, status);
   fill($('notes'), noted(notes));
-  fill($('state'), html`${status > 0 && `Exit status ${status}.`}`);
+  fill($('state'), html`${status > 0 && `${STATUSES[status] ?? 'It failed'} (exit status ${status}).`}`);
   $('work').dataset.status = status;
   $('work').ariaBusy = 'false';
 }
@@ -104,26 +119,37 @@ function change(to) {
   show();
 }
 
-/** All that a command prints, for what the page needs to know itself. */
-async function ask(store, ...words) {
-  const lines = [];
-  await run({files: store.files, line: beach(store, words), only: {}}, (data) => data.lines?.forEach((it) => lines.push(it))).ended;
-  return lines;
+/** Shows one part of the page. */
+function reveal(part) {
+  job?.stop();
+  job = null;
+  stopBytes();
+  stopSearch();
+  for (const id of ['welcome', 'many', 'work']) $(id).hidden = id !== part;
+  $('again').hidden = false;
+  $('all').hidden = stores.length < 2 || part === 'many';
+  $('work').inert = false;
+  if ($('told').textContent === OPENING) $('told').textContent = '';
 }
 
-async function enter(index) {
+/** Opens a store, in the view that suits it unless `wanted` has another. */
+async function enter(index, wanted = {}) {
   const store = stores[index], mine = at = {given: at.given, store: index};
   job?.stop();
   job = null;
   $('work').ariaBusy = 'true';
-  const [spaces, origins] = store.isStore ? await Promise.all([ask(store, 'keyspaces', '--json'), ask(store, 'scan', '--prefix', 'META:', '--limit', '1', '--count')]) : [[], []];
+  $('work').inert = true;
+  $('told').textContent ||= OPENING;
+  const settings = await describe(store), [file] = store.files.find(([path]) => toolOf(path)) ?? store.files[0];
   if (mine !== at) return;
-  const told = spaces.map((line) => JSON.parse(line)), names = told.filter((it) => it.t === 'keyspace').map((it) => it.name ?? `#${it.number}`);
-  Object.assign(store, {keyspaces: names, engine: told.at(-1)?.engine});
-  const isBrowsers = store.engine && (origins[0] === '1' || /indexeddb/i.test(store.dir)), [file] = store.files.find(([path]) => toolOf(path)) ?? store.files[0];
-  $('welcome').hidden = true;
-  $('work').hidden = $('again').hidden = false;
-  change({view: store.isWhole || store.engine && !nameOf(file).startsWith('MANIFEST') ? 'keys' : 'files', file, offset: 0, decode: isBrowsers ? 'chromium' : '', keyspace: names[0] === 'default' ? '' : names[0]});
+  reveal('work');
+  change({view: store.isWhole || store.engine && !nameOf(file).startsWith('MANIFEST') ? 'keys' : 'files', file, offset: 0, ...settings, ...store.isStore && wanted});
+}
+
+function showAll() {
+  at = {given: at.given};
+  reveal('many');
+  $('work').ariaBusy = 'false';
 }
 
 function take(given, unread = []) {
@@ -133,7 +159,10 @@ function take(given, unread = []) {
   [files, stores, at] = [given, storesIn(given), {given: at.given + 1}];
   fill($('folders'), html`${stores.map((it, index) => html`<option value="${index}">${it.dir}, ${bytes(it.size)}</option>`)}`);
   $('folders').labels[0].firstChild.textContent = stores.length > 1 ? `Folder, of ${stores.length.toLocaleString('en')}` : 'Folder';
-  enter(0);
+  list($('many'), stores);
+  if (stores.length === 1) return void enter(0);
+  showAll();
+  history.pushState(at, '');
 }
 
 /** The files of a practice store, with a delete in its log. */
@@ -185,11 +214,11 @@ $('form').onsubmit = (event) => {
   change(typed());
 };
 $('form').onchange = ({target}) => target.matches('select, [type=checkbox]') && change({...typed(), offset: 0});
-$('folders').onchange = () => enter(+$('folders').value);
+$('folders').onchange = () => enter(+$('folders').value, ['keys', 'find'].includes(at.view) ? {view: at.view, has: at.has} : {}).then(() => $('folders').focus());
 $('decodeKeys').append(...[...$('decode').options].map((it) => it.cloneNode(true)));
 for (const id of SETTINGS) $(id).onchange = () => change({[id]: $(id).value});
 $('work').onclick = ({target}) => {
-  const {go: to, byte, save: what, stop, move} = target.closest('button, [data-byte]')?.dataset ?? {};
+  const {go: to, byte, save: what, stop, move, open} = target.closest('button, [data-byte]')?.dataset ?? {};
   if (to) {
     change(JSON.parse(to));
     if (!target.isConnected) $('views').querySelector('[aria-pressed=true]').focus();
@@ -198,6 +227,7 @@ $('work').onclick = ({target}) => {
     $('grid').scrollIntoView({block: 'nearest'});
   } else if (move) toByte(at.offset + +move);
   else if (what) keep(what);
+  else if (open) showValue(stores[at.store], at, VIEWS[at.view], places[open]);
   else if (stop) ({job, saving})[stop]?.stop();
 };
 $('offset').onchange = () => toByte(Math.floor(+$('offset').value) || 0);
@@ -214,6 +244,18 @@ for (const id of ['folder', 'loose']) {
   };
   for (const button of document.querySelectorAll(`[data-choose=${id}]`)) button.onclick = () => $(id).click();
 }
+$('all').onclick = () => {
+  showAll();
+  history.pushState(at, '');
+};
+$('many').onsubmit = (event) => {
+  event.preventDefault();
+  search($('many'), stores, event.target.elements.has.value);
+};
+$('many').onclick = ({target}) => {
+  const {store, ...wanted} = JSON.parse(target.dataset.go ?? '{}');
+  if (store !== undefined) enter(store, wanted);
+};
 $('example').onclick = example;
 addEventListener('dragover', (event) => event.dataTransfer.types.includes('Files') && event.preventDefault());
 addEventListener('drop', async (event) => {
@@ -223,7 +265,10 @@ addEventListener('drop', async (event) => {
   take(...await dropped(event.dataTransfer));
 });
 addEventListener('popstate', ({state}) => {
-  if (state?.given !== at.given || !stores[state.store]?.keyspaces) return;
+  if (!stores.length || state?.given !== at.given) return;
+  if (state.store === undefined) return showAll();
+  if (!stores[state.store]?.keyspaces) return;
   at = state;
+  reveal('work');
   show();
 });

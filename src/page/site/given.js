@@ -10,9 +10,27 @@ export const nameOf = (path) => path.slice(path.lastIndexOf('/') + 1);
 export const toolOf = (path) => KINDS.find(([pattern]) => pattern.test(nameOf(path)))?.slice(1);
 
 /** A copy that a download or a file manager has named `000003 (1).log` is still `000003.log`. */
-const loose = (file) => [`${LOOSE}/${file.name.replace(/^(\d{6,})[ _-].*(\.(?:sst|ldb|wal|log))$/, '$1$2')}`, file];
+const original = (name) => name.replace(/^(\d{6,})[ _-].*(\.(?:sst|ldb|wal|log))$/, '$1$2');
 
-export const chosen = (list) => [...list].map((file) => (file.webkitRelativePath ? [file.webkitRelativePath, file] : loose(file)));
+/** Returns a function that gives out paths: a folder, with a number if its path has been given before, and what follows it. */
+function namer() {
+  const counts = new Map();
+  return (folder, rest = '') => {
+    for (let count = counts.get(folder + rest) ?? 1; ; count++) {
+      const path = `${folder}${count > 1 ? `-${count}` : ''}${rest}`;
+      if (counts.has(path)) continue;
+      counts.set(path, 2).set(folder + rest, count + 1);
+      return path;
+    }
+  };
+}
+
+const loose = (file, named) => [named(LOOSE, `/${original(file.name)}`), file];
+
+export function chosen(list) {
+  const named = namer();
+  return [...list].map((file) => (file.webkitRelativePath ? [file.webkitRelativePath, file] : loose(file, named)));
+}
 
 const asked = (entry, method) => new Promise((resolve, reject) => { entry[method](resolve, reject); });
 
@@ -27,13 +45,23 @@ async function walk(entry, path, found, unread) {
   }
 }
 
+/** The same another way. Chromium refuses the first one to a page that is a local file. */
+async function walkHandle(handle, path, found, unread) {
+  try {
+    if (handle.kind === 'file') return void found.push([path, await handle.getFile()]);
+    for await (const it of handle.values()) await walkHandle(it, `${path}/${it.name}`, found, unread);
+  } catch {
+    unread.push(path);
+  }
+}
+
 /** The files of a drop, and the paths of what could not be read. */
 export async function dropped({items}) {
   // The items are gone once the event is over.
-  const all = [...items].filter((it) => it.kind === 'file').map((it) => [it.webkitGetAsEntry(), it.getAsFile()]), found = [], unread = [];
-  for (const [entry, file] of all) {
-    if (entry?.isDirectory) await walk(entry, entry.name, found, unread);
-    else if (file) found.push(loose(file));
+  const all = [...items].filter((it) => it.kind === 'file').map((it) => [it.webkitGetAsEntry(), it.getAsFile(), location.protocol === 'file:' && it.getAsFileSystemHandle?.().catch(() => null)]), found = [], unread = [], named = namer();
+  for (const [entry, file, handle] of all) {
+    if (entry?.isDirectory) await (await handle ? walkHandle : walk)(await handle || entry, named(entry.name === LOOSE ? `${LOOSE}.dir` : entry.name), found, unread);
+    else if (file) found.push(loose(file, named));
   }
   return [found, unread];
 }
@@ -49,7 +77,7 @@ export function storesIn(files) {
     folder.size += file.size;
     folder.isWhole ||= nameOf(path) === 'CURRENT';
     folder.isStore ||= folder.isWhole || /^(\d+\.(sst|ldb|wal|wal\.old|log)|MANIFEST-\d+)$/.test(nameOf(path));
-    folder.hasParts ||= !!toolOf(path) && (!path.endsWith('.log') || dir === LOOSE);
+    folder.hasParts ||= !!toolOf(path) && (!path.endsWith('.log') || dir.startsWith(LOOSE));
   }
   const all = [...folders.values()], known = all.filter((it) => it.isStore || it.hasParts), order = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
   for (const folder of all) folder.files.sort(([a], [b]) => order(a, b));

@@ -10,7 +10,8 @@ use super::{MODULES, PAGE, PRACTICE_ENTRIES, STYLE, bundled, film};
 const NEARBY: &[(&str, &str)] = modules!("engine" "nearby");
 
 /// What follows `words` in the page that examines.
-const EXAMINE: &[(&str, &str)] = modules!("engine" "given" "views" "bytes" "saving" "examine");
+const EXAMINE: &[(&str, &str)] =
+    modules!("engine" "given" "views" "bytes" "saving" "stores" "value" "examine");
 
 /// With this, the browser itself sees to it that nothing leaves the computer: no script may open a connection.
 const POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \

@@ -12,7 +12,19 @@ export const go = (to, label) => html`<button type="button" class="link" data-go
 export const readings = (at) => [at.decode ? ['--decode', at.decode] : null, at.decodeKeys ? ['--decode-keys', at.decodeKeys] : null];
 export const beach = (store, ...words) => lineOf('beach', '--db', pathOf(store.dir), ...words);
 
+const hasDecodedKeys = (at) => !!at.decodeKeys || at.decode === 'chromium';
+
+/** An escape as the tools print it, or another character that means something in a pattern. */
+const SPECIAL = /\\(?:x[0-9a-f]{2}|[\\tnr])|[\\*?[]/gi;
+
+/** A key that was typed or clicked, for `--enc escape`: a backslash that begins no escape is just that. */
+const escaped = (key) => key.replace(SPECIAL, (it) => (it === '\\' ? '\\\\' : it));
+
+/** The same as a pattern. In a key that is decoded, nobody knows which bytes an escape stands for. */
+const pattern = (key, isDecoded) => key.replace(SPECIAL, (it) => (isDecoded && it[0] === '\\' ? '*' : /^\\+$/.test(it) ? '\\\\\\\\' : it[0] === '\\' ? it : `\\\\${it}`));
+
 const within = (at) => (at.keyspace ? `--in=${at.keyspace}` : null);
+const encoding = (word) => (word.includes('\\') ? ['--enc', 'escape'] : null);
 const field = (at, key, label, hint = '') => html`<label>${label}<input name="${key}" value="${at[key] ?? ''}" placeholder="${hint}" spellcheck="false" autocapitalize="off"></label>`;
 const submit = (label) => html`<button class="main">${label}</button>`;
 const saver = (what, label, title) => html`<button type="button" data-save="${what}" title="${title}">${label}</button>`;
@@ -25,12 +37,13 @@ const objects = (lines) => lines.flatMap((line) => {
 
 const SHOWN_MAX = 240;
 
-/** A long text is folded, and begins near what was looked for. */
-function folded(text = '', sought = '') {
-  if (text.length <= SHOWN_MAX) return text;
-  const from = Math.max(0, text.toLowerCase().indexOf(sought.toLowerCase()) - SHOWN_MAX / 4);
-  return html`<details><summary><span>${from ? '… ' : ''}${text.slice(from, from + SHOWN_MAX)} …</span></summary>${text}</details>`;
+/** The beginning of a text, or its part around what was looked for. */
+function excerpt(text = '', sought = '') {
+  const from = text.length > SHOWN_MAX ? Math.max(0, text.toLowerCase().indexOf(sought.toLowerCase()) - SHOWN_MAX / 4) : 0;
+  return `${from ? '… ' : ''}${text.slice(from, from + SHOWN_MAX)}${from + SHOWN_MAX < text.length ? ' …' : ''}`;
 }
+
+const opener = (row) => html`<button type="button" class="link" data-open="${row}" title="The whole value, exactly, to copy or save">open</button>`;
 
 const table = (heads, rows) => rows.length > 0 && html`<table><thead><tr>${heads.map((it) => html`<th scope="col">${it}</th>`)}</tr></thead>
   <tbody>${rows.map((row) => html`<tr>${row.map((cell, i) => html`<td data-head="${heads[i]}">${cell}</td>`)}</tr>`)}</tbody></table>`;
@@ -50,39 +63,43 @@ export const listed = (lines) => html`<pre>${lines.map((line) => {
 const keys = {
   title: 'Keys',
   about: 'What the store holds now, in the order of its keys. Click a key for its earlier versions.',
-  form: (at) => html`${field(at, 'has', 'Key or value contains')}${field(at, 'from', 'From this key on')}${submit('Show')}<span></span>
+  form: (at) => html`${field(at, 'has', 'Key or value contains')}${!hasDecodedKeys(at) && field(at, 'from', 'From this key on')}${submit('Show')}<span></span>
     ${SAVE_LIST}${saver('dump', 'Save as a dump', 'The whole store, byte for byte, as beach load reads it')}`,
-  ask: (store, at) => ({line: beach(store, within(at), readings(at), at.from ? ['--enc', 'escape'] : null, 'scan', at.from ? ['--from', at.from] : null), has: at.has}),
-  draw: (lines, store, at) => table(['key', 'value'], lines.map((line) => {
+  ask(store, at) {
+    const from = hasDecodedKeys(at) ? '' : escaped(at.from ?? '');
+    return {line: beach(store, within(at), readings(at), encoding(from), 'scan', from ? ['--from', from] : null), has: at.has};
+  },
+  draw: (lines, store, at) => table(['key', 'value', 'whole'], lines.map((line, row) => {
     const [key, value] = line.split('\t');
-    return [go({view: 'find', key, mode: 'is', has: '', gone: ''}, key.slice(0, SHOWN_MAX) || html`<i>the empty key</i>`), folded(value, at.has)];
+    return [go({view: 'find', key, mode: 'is', has: '', gone: ''}, excerpt(key) || html`<i>the empty key</i>`), excerpt(value, at.has), opener(row)];
   })),
-  nothing: (at) => html`${at.has || at.from ? 'No key that the store holds now fits.' : 'No keys.'} ${go({view: 'find', key: '', mode: 'begins', gone: ''}, 'Look among deleted and older versions too')}`,
+  record: 'entry',
+  nothing: (at) => html`${at.has || at.from ? 'No key that the store holds now fits.' : 'No keys.'} ${go({view: 'find', key: '', mode: 'has', gone: ''}, 'Look among deleted and older versions too')}`,
 };
 
-const MODES = {begins: 'begins with', is: 'is', has: 'contains'};
+const MODES = {has: 'contains', begins: 'begins with', is: 'is'};
 
 const find = {
   title: 'Find',
   about: 'Every version that is left in the files, newest first: deleted and overwritten ones too, until a merge drops them.',
-  form: (at) => html`<label>The key<select name="mode">${Object.entries(MODES).map(([mode, words]) => html`<option value="${mode}" ${mode === at.mode && 'selected'}>${words}</option>`)}</select></label>
-    ${field(at, 'key', 'this', 'anything')}${field(at, 'has', 'Key or value contains')}
+  form: (at) => html`${field(at, 'has', 'A word that you remember')}<label>And its key<select name="mode">${Object.entries(MODES).map(([mode, words]) => html`<option value="${mode}" ${mode === at.mode && 'selected'}>${words}</option>`)}</select></label>
+    ${field(at, 'key', 'this', 'anything')}
     <label class="box"><input type="checkbox" name="gone" ${at.gone && 'checked'}>Only what is gone</label>${submit('Find')}<span></span>${SAVE_LIST}`,
   ask(store, at) {
-    const {key = '', mode = 'begins'} = at, isDecoded = at.decodeKeys || at.decode === 'chromium';
-    // Only a pattern is held against keys as they are shown. What would mean something else in it stands for anything.
-    const pattern = `${mode === 'has' ? '*' : ''}${key.replace(/\\x..|\\.|[?[]/g, '*')}${mode === 'is' ? '' : '*'}`;
-    const sought = key && (mode === 'has' || isDecoded) ? ['--match', '--', pattern] : [mode === 'is' ? null : '--prefix', '--', key];
-    return {line: beach(store, within(at), readings(at), key.includes('\\') ? ['--enc', 'escape'] : null, 'find', '--values', sought), has: at.has, lacks: at.gone ? '\treturned\t' : undefined};
+    const {key = '', mode = 'has'} = at, isDecoded = hasDecodedKeys(at);
+    // Only a pattern is held against keys as they are shown.
+    const [option, sought] = key && (mode === 'has' || isDecoded) ? ['--match', `${mode === 'has' ? '*' : ''}${pattern(key, isDecoded)}${mode === 'is' ? '' : '*'}`] : [mode === 'is' ? null : '--prefix', escaped(key)];
+    return {line: beach(store, within(at), readings(at), encoding(sought), 'find', '--values', option, '--', sought), has: at.has, lacks: at.gone ? '\treturned\t' : undefined};
   },
-  draw: (lines, store, at) => table(['key', 'version', 'value', 'fate', 'where'], lines.map((line) => {
+  draw: (lines, store, at) => table(['key', 'version', 'value', 'whole', 'fate', 'where'], lines.map((line, row) => {
     const [key, seqno, kind, value, fate, where = '', ...more] = line.split('\t'), inStore = where.slice(pathOf(store.dir).length + 1), offset = +(/ at (0x\w+)/.exec(inStore)?.[1] ?? 0);
     const isGone = kind?.startsWith('DEL');
-    return [folded(key), `${seqno} ${kind}`, isGone ? '' : folded(value, at.has), html`<span class="${fate === 'returned' ? 'good' : isGone ? 'bad' : ''}">${fate}</span>`,
+    return [excerpt(key), `${seqno} ${kind}`, isGone ? '' : excerpt(value, at.has), !isGone && opener(row), html`<span class="${fate === 'returned' ? 'good' : isGone ? 'bad' : ''}">${fate}</span>`,
       html`${place(store, inStore.split(' ')[0], offset, inStore)}${more.map((it) => html`<small>${it}</small>`)}`];
   })),
+  record: 'found',
   nothing: () => 'No version in any file fits.',
-  legend: 'returned: what the store holds now. deletes: the mark of a delete. shadowed: deleted or overwritten later, but still here.',
+  legend: 'returned: what the store holds now. deletes: the mark of a delete. shadowed: deleted or overwritten later, but still here. dead: in a file that the store does not use, or no manifest tells.',
 };
 
 const tree = {
@@ -135,7 +152,7 @@ const check = {
       html`${go({view: 'command', line: `beach explain ${it.code}`}, it.code)} <span class="${it.severity === 'notice' ? '' : 'bad'}">${it.severity}</span>`,
       place(store, it.path ?? '', it.offset ?? 0, `${nameOf(it.path ?? '')}${it.offset === undefined ? '' : ` at 0x${it.offset.toString(16)}`}`),
       html`<b>${it.title}</b>${[it.what, it.why].map((words) => words && html`<small>${words}</small>`)}`]);
-    return all.length > 0 && html`${sums && html`<p id="verdict" class="${sums.damaged ? 'bad' : 'good'}">${sums.damaged ? `Damaged: ${count(sums.damaged, 'finding')} in` : 'Sound:'} ${read}.</p>`}${table(['finding', 'where', 'what'], rows)}`;
+    return all.length > 0 && html`${!sums && rows.length > 0 && html`<p>The verdict follows the last finding.</p>`}${sums && html`<p id="verdict" class="${sums.damaged ? 'bad' : 'good'}">${sums.damaged ? `Damaged: ${count(sums.damaged, 'finding')} in` : 'Sound:'} ${read}.</p>`}${table(['finding', 'where', 'what'], rows)}`;
   },
 };
 

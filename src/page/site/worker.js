@@ -118,28 +118,30 @@ function call(name, text) {
 const LINE_MAX = 1 << 16;
 
 /**
- * What `grep` and `head` would do behind the command: lines that have one text, in either case, and lack another; or those of the
- * part of a file that lies `around` an offset. So many are skipped, and so many taken.
+ * What `grep` and `head` would do behind the command: lines that have one text, in either case (in their first `columns`), and lack another; or those of the
+ * part of a file that lies `around` an offset. So many are skipped, and so many taken. `give` gets them, and their places among all.
  */
-function sieve({has = '', lacks, around, skip = 0, take = Infinity}, give) {
+function sieve({has = '', columns, lacks, around, skip = 0, take = Infinity}, give) {
   const reader = decoder(), wanted = has.toLowerCase();
-  let rest = '', isAround = false;
+  let rest = '', isAround = false, number = -1;
   return (bytes) => {
-    const lines = (bytes ? reader.decode(bytes, {stream: true}) : rest && '\n').split('\n'), taken = [];
+    const lines = (bytes ? reader.decode(bytes, {stream: true}) : rest && '\n').split('\n'), taken = [], places = [];
     lines[0] = rest + lines[0];
     rest = lines.pop();
     for (const line of lines) {
+      number++;
       if (around !== undefined && !line.startsWith(' ')) {
         if (isAround) take = 0;
         const [, offset, size] = /^(0x\w+) +(\d+)/.exec(line) ?? [];
         isAround = +offset <= around && around < +offset + +size;
       }
       if (take <= 0) break;
-      if (around !== undefined && !isAround || wanted && !line.toLowerCase().includes(wanted) || lacks && line.includes(lacks) || skip-- > 0) continue;
+      if (around !== undefined && !isAround || wanted && !(columns ? line.split('\t', columns).join('\t') : line).toLowerCase().includes(wanted) || lacks && line.includes(lacks) || skip-- > 0) continue;
       taken.push(line);
+      places.push(number);
       take--;
     }
-    if (taken.length) give(taken);
+    if (taken.length) give(taken, places);
     return take > 0;
   };
 }
@@ -149,7 +151,7 @@ function command({files, line, only, saves}) {
   for (const [path, file] of files) entryAt(path).file = file;
   const pass = (bytes) => postMessage({bytes}, [bytes.buffer]);
   const cut = (it) => (it.length > LINE_MAX ? `${it.slice(0, LINE_MAX - 1024)} … ${it.slice(-1024)}` : it);
-  if (only) streams[1] = sieve(only, (lines) => (saves ? pass(utf8.encode(`${lines.join('\n')}\n`)) : tell({lines: lines.map(cut)})));
+  if (only) streams[1] = sieve(only, (lines, places) => (saves ? pass(utf8.encode(`${lines.join('\n')}\n`)) : tell({lines: lines.map(cut), places})));
   else streams[1] = (bytes) => !bytes || !pass(bytes.slice());
   const ended = call('command', line);
   streams[1](null);

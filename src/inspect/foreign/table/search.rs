@@ -180,7 +180,7 @@ impl ChecksumSearch {
         let mut plain =
             likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
         // A packed block begins with the size of its content, which is larger.
-        let claimed = ByteReader::new(rest).varint().unwrap_or(0) as usize;
+        let claimed = ByteReader::new(rest).varint().and_then(|it| it.try_into().ok()).unwrap_or(0);
         let may_end = |size: usize| rest[size] == 0 || (size..=SIZE_MAX).contains(&claimed);
         plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
             checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(

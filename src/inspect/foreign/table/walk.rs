@@ -334,7 +334,9 @@ impl ValueBlocks {
         let [Some(size), Some(number), Some(offset)] = [(); 3].map(|()| reader.varint()) else {
             return Ok(None);
         };
-        let Some(&block) = self.handles.get(number as usize) else { return Ok(None) };
+        let Some(&block) = usize::try_from(number).ok().and_then(|it| self.handles.get(it)) else {
+            return Ok(None);
+        };
         if self.current.is_none_or(|it| it.0 != number) {
             let name = format!("value block {number}");
             let complaint = table.part(Code::BlockDamaged, &name, block);
