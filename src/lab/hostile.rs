@@ -76,6 +76,8 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("foreign_file", foreign::file),
     #[cfg(feature = "cli")]
     ("foreign_store", foreign::store),
+    #[cfg(feature = "cli")]
+    ("value", value),
     #[cfg(feature = "server")]
     ("request", request),
     #[cfg(feature = "server")]
@@ -89,6 +91,15 @@ pub const TARGETS: &[FuzzTarget] = &[
 pub fn run(name: &str, bytes: &[u8]) {
     let target = TARGETS.iter().find(|(own, _)| *own == name);
     target.unwrap_or_else(|| panic!("no target is called {name}")).1(bytes);
+}
+
+/// Whatever `--decode` makes of a value stays on its line and in its column.
+#[cfg(feature = "cli")]
+fn value(bytes: &[u8]) {
+    for decoder in <crate::cli::ValueDecoder as clap::ValueEnum>::value_variants() {
+        let shown = decoder.show(bytes).unwrap_or_default();
+        assert!(!shown.contains(['\n', '\t']), "{decoder:?}: {shown}");
+    }
 }
 
 /// Requests are parsed the same way in whatever pieces they arrive, and so are their errors.

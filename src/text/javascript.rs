@@ -92,8 +92,6 @@ fn sized<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
     /// What Node's `v8.serialize` makes of a value with every tag.
@@ -117,17 +115,5 @@ mod tests {
         assert_eq!(value_in(&[b"\xff\x14", &written[..]].concat()), Some(wanted));
         assert!((0..written.len()).all(|end| value_in(&stored(&written[..end])).is_none()));
         assert_eq!(value_in(&stored(&[&b"\xff\x0f"[..], &[b'o'; 100_000]].concat())), None);
-    }
-
-    proptest! {
-        #[test]
-        fn no_change_of_it_is_a_panic(changes in prop::collection::vec(any::<(usize, u8)>(), 1..6)) {
-            let mut bytes = hex::decode(WRITTEN).unwrap();
-            for (at, byte) in changes {
-                let at = at % bytes.len();
-                bytes[at] = byte;
-            }
-            value_in(&stored(&bytes));
-        }
     }
 }

@@ -275,6 +275,10 @@ async function plug() {
       const told = await text('#explained'), fates = await page.$$eval('.cut span', (all) => [...new Set(all.map((e) => e.className))].join());
       if (disk === 'keeps') assert.match(fates, /^(kept)?$/, told);
       if (disk === 'loses') assert.doesNotMatch(fates, /kept|garbled/, told);
+      await until('frames that nothing covers', () => [...document.querySelectorAll('button.frame')].every((e) => {
+        const {x, y} = e.getBoundingClientRect();
+        return document.elementFromPoint(x + 4, y + 8) === e;
+      }));
       if (during !== 'put') continue;
       const [, value, not] = /kiwi=(\d+) is (not )?there/.exec(told), found = await page.evaluate(async () => (await nearby.fetch('/v1/keys/kiwi')).text());
       assert.deepEqual([!not, not || found === value], [fates === 'kept', not || true], told);
