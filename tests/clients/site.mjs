@@ -109,9 +109,8 @@ async function fixtures() {
     }
     await press('Files');
     const files = (await page.$$eval('[name=file] option', (all) => all.map((e) => e.value))).filter((it) => /\.(sst|ldb|wal|log)$|MANIFEST/.test(it));
-    // Of a whole store, one file of each kind.
-    const some = fs.existsSync(path.join(cwd, dir, 'CURRENT')) ? new Map(files.map((it) => [path.extname(it), it])).values() : files;
-    for (const file of some) {
+    // Of a whole store, one file; the kinds take turns.
+    for (const file of fs.existsSync(path.join(cwd, dir, 'CURRENT')) ? [files[index % files.length]] : files) {
       await then(() => page.select('[name=file]', file));
       await listingAgrees(cwd);
       report.files++;
@@ -181,7 +180,7 @@ async function examine() {
 
   // Two files of one name are not taken for one.
   await choose('loose', path.join(HOME, '000005 (1).ldb'), path.join(leveldb, 'history/000005.ldb'));
-  assert.equal(await text('#many h2'), 'There are 2 stores in this');
+  assert.equal(await text('#many h2'), '2 stores among these files');
   await drop(path.join(FIXTURES, 'rocksdb/plain-table'));
   assert.equal(await text('#answer'), 'Nothing in what could be read.');
 

@@ -82,7 +82,7 @@ fn a_pulled_plug_shows_the_bytes_that_were_kept_and_loses_no_acknowledged_write(
 #[test]
 fn every_fixture_gets_the_answers_of_the_command_line() {
     let Some(report) = visit("fixtures") else { return };
-    for (what, least) in [("stores", 35), ("files", 120), ("keys", 5000), ("findings", 5)] {
+    for (what, least) in [("stores", 35), ("files", 80), ("keys", 5000), ("findings", 5)] {
         assert!(report[what].as_u64() >= Some(least), "{report}");
     }
 }

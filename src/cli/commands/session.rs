@@ -18,8 +18,8 @@ use crate::{Db, Durability, Error, Keyspace, Options, Recovery, Result, SeqNo};
 
 /// Opens the store read-only to iterate over it, and retries if files moved. Never creates anything.
 pub(super) fn open_reader(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
-    // No block is read twice.
-    read_with(args, out, &Options::new().filters(false).cache_size(8 << 20), Ok)
+    // Neither a block nor an index is read twice.
+    read_with(args, out, &Options::new().filters(false).memory_size(16 << 20), Ok)
 }
 
 /// Opens the store read-only and reads from it; retries both if files moved.

@@ -21,7 +21,7 @@ const STATUSES = {1: 'Nothing found, or not the same', 2: 'Not understood', 3: '
 
 const OPENING = 'Opening …';
 
-const ENGINES = {leveldb: 'LevelDB', rocksdb: 'RocksDB', pebble: 'Pebble'};
+const ENGINES = {beachdb: 'BeachDB', leveldb: 'LevelDB', rocksdb: 'RocksDB', pebble: 'Pebble'};
 
 /** All files, the stores among them, and what is chosen. `at.given` tells these files from earlier ones in the browser's history. */
 let files = [], stores = [], at = {given: Date.now()};
@@ -44,7 +44,7 @@ function showChoices(store) {
   $('keyspace').parentElement.hidden = store.keyspaces.length < 2;
   for (const id of SETTINGS) $(id).value = at[id] ?? '';
   $('folders').value = at.store;
-  const kind = store.isWhole ? `A store of ${ENGINES[store.engine] ?? store.engine ?? 'BeachDB'}` : store.isStore ? 'Part of a store' : 'No store';
+  const kind = store.isWhole ? `A store${store.engine in ENGINES ? ` of ${ENGINES[store.engine]}` : ''}` : store.isStore ? 'Part of a store' : 'No store';
   const lack = store.isStore && !store.isWhole ? ' Without its file CURRENT and the manifest, nothing says which versions still count. If you have the whole folder, choose that.'
     : !store.hasParts && !store.isStore ? ' None is named like a log, a table or a manifest. If this is an archive, unpack it and choose the folder.' : '';
   $('kind').textContent = `${kind}: ${count(store.files.length, 'file')}, ${bytes(store.size)}.${lack}`;
@@ -53,7 +53,7 @@ function showChoices(store) {
 /** `status` is the command's, once it has ended. */
 function showLines(view, store, lines, status) {
   const page = at.page ?? 0, shown = view.isWhole ? lines : lines.slice(0, PAGE), hasMore = shown.length < lines.length;
-  const drawn = view.draw(shown, store, at), nothing = status === 0 || status === 1 ? view.nothing?.(at) : status > 2 && view.nothing && 'Nothing in what could be read.';
+  const drawn = view.draw(shown, store, at), nothing = status === 0 || status === 1 ? view.nothing?.(at, store) : status > 2 && view.nothing && 'Nothing in what could be read.';
   fill($('answer'), html`${drawn || nothing && html`<p>${nothing}</p>`}${drawn && view.legend && html`<p class="dim">${view.legend}</p>`}`);
   // The policy of the page allows no styles within HTML.
   for (const {style, dataset} of $('answer').querySelectorAll('[data-place], [data-lanes]')) {
@@ -79,7 +79,7 @@ async function show() {
   stopBytes();
   const store = stores[at.store], view = VIEWS[at.view], asked = view.ask(store, at), lines = [], {name} = document.activeElement;
   showChoices(store);
-  $('purpose').textContent = view.about;
+  $('purpose').textContent = `${view.about} ${view.caveat?.(store) || ''}`;
   // What was typed but not sent is not in the HTML, so that is always replaced.
   const hadFocus = $('form').contains(document.activeElement);
   $('form').innerHTML = view.form(at, store).raw;
@@ -125,6 +125,7 @@ function reveal(part) {
   job = null;
   stopBytes();
   stopSearch();
+  $('whole').close();
   for (const id of ['welcome', 'many', 'work']) $(id).hidden = id !== part;
   $('again').hidden = false;
   $('all').hidden = stores.length < 2 || part === 'many';
@@ -256,6 +257,7 @@ $('many').onclick = ({target}) => {
   const {store, ...wanted} = JSON.parse(target.dataset.go ?? '{}');
   if (store !== undefined) enter(store, wanted);
 };
+$('told').onclick = () => $('told').replaceChildren();
 $('example').onclick = example;
 addEventListener('dragover', (event) => event.dataTransfer.types.includes('Files') && event.preventDefault());
 addEventListener('drop', async (event) => {

@@ -17,7 +17,8 @@ async function learn(store) {
   const ask = async (...words) => (store.isStore ? (await collect(store.files, beach(store, words)).ended).lines : []);
   const told = (await ask('keyspaces', '--json')).map((line) => JSON.parse(line));
   store.keyspaces = told.filter((it) => it.t === 'keyspace').map((it) => it.name);
-  store.engine = told.at(-1)?.engine;
+  // Only a command that could open the store has a summary.
+  store.engine = told.filter((it) => it.t === 'summary').map((it) => it.engine ?? 'beachdb')[0];
   const isBrowsers = /Local Storage|indexeddb/i.test(store.dir) || store.engine === 'leveldb' && (await ask('scan', '--prefix', 'META:', '--limit', '1', '--count'))[0] === '1';
   // Session storage has its text in UTF-16.
   return {decode: isBrowsers ? 'chromium' : /Session Storage/.test(store.dir) ? 'text' : '', keyspace: store.keyspaces.includes('default') ? '' : store.keyspaces[0] ?? ''};
@@ -31,7 +32,7 @@ const row = (store, to, words) => html`<li>${go(to, `${store.dir}${to.keyspace ?
 /** Lists the stores, the largest first. */
 export function list(section, stores) {
   const order = [...stores.keys()].sort((a, b) => stores[b].size - stores[a].size);
-  section.querySelector('h2').textContent = `There are ${stores.length.toLocaleString('en')} stores in this`;
+  section.querySelector('h2').textContent = `${count(stores.length, 'store')} among these files`;
   section.querySelector('[role=status]').textContent = '';
   fill(section.querySelector('ol'), html`${order.map((store) => row(stores[store], {store}, bytes(stores[store].size)))}`);
 }
@@ -48,6 +49,7 @@ export function stopSearch() {
 /** Lists the stores in which a version of a key has this text, and those that could not be searched to their end. */
 export async function search(section, stores, has) {
   stopSearch();
+  if (!has) return list(section, stores);
   const mine = searching = {tell: (words) => { section.querySelector('[role=status]').textContent = words; }}, rows = [];
   let hits = 0;
   for (const [index, store] of stores.entries()) {

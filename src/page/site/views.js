@@ -43,6 +43,7 @@ function excerpt(text = '', sought = '') {
   return `${from ? '… ' : ''}${text.slice(from, from + SHOWN_MAX)}${from + SHOWN_MAX < text.length ? ' …' : ''}`;
 }
 
+const elsewhere = ({keyspaces}) => (keyspaces.length > 1 ? ' This is one keyspace of several: choose another one above.' : '');
 const opener = (row) => html`<button type="button" class="link" data-open="${row}" title="The whole value, exactly, to copy or save">open</button>`;
 
 const table = (heads, rows) => rows.length > 0 && html`<table><thead><tr>${heads.map((it) => html`<th scope="col">${it}</th>`)}</tr></thead>
@@ -74,7 +75,9 @@ const keys = {
     return [go({view: 'find', key, mode: 'is', has: '', gone: ''}, excerpt(key) || html`<i>the empty key</i>`), excerpt(value, at.has), opener(row)];
   })),
   record: 'entry',
-  nothing: (at) => html`${at.has || at.from ? 'No key that the store holds now fits.' : 'No keys.'} ${go({view: 'find', key: '', mode: 'has', gone: ''}, 'Look among deleted and older versions too')}`,
+  // The command says so only at its end, which is pages away.
+  caveat: ({engine}) => (engine === 'rocksdb' || engine === 'pebble') && 'A key whose value only its program can put together, from merge operands, is not in this list: Find shows them.',
+  nothing: (at, store) => html`${at.has || at.from ? 'No key that the store holds now fits.' : 'No keys.'}${elsewhere(store)} ${go({view: 'find', key: '', mode: 'has', gone: ''}, 'Look among deleted and older versions too')}`,
 };
 
 const MODES = {has: 'contains', begins: 'begins with', is: 'is'};
@@ -98,8 +101,8 @@ const find = {
       html`${place(store, inStore.split(' ')[0], offset, inStore)}${more.map((it) => html`<small>${it}</small>`)}`];
   })),
   record: 'found',
-  nothing: () => 'No version in any file fits.',
-  legend: 'returned: what the store holds now. deletes: the mark of a delete. shadowed: deleted or overwritten later, but still here. dead: in a file that the store does not use, or no manifest tells.',
+  nothing: (at, store) => `No version in any file fits.${elsewhere(store)}`,
+  legend: 'returned: what the store holds now. deletes: the mark of a delete. shadowed: deleted or overwritten later, but still here. merged: one of the pieces of a value. dead: in a file that the store does not use, or no manifest tells.',
 };
 
 const tree = {
@@ -142,8 +145,8 @@ const files = {
 
 const check = {
   title: 'Check',
-  about: 'Reads every file and verifies every checksum.',
-  form: (at, store) => html`${!store.engine && go({view: 'command', line: beach(store, 'check', '--coverage')}, 'Account for every byte')}`,
+  about: 'Reads the store\'s logs, tables and manifest, and verifies every checksum.',
+  form: (at, store) => html`${store.engine === 'beachdb' && go({view: 'command', line: beach(store, 'check', '--coverage')}, 'Account for every byte')}`,
   ask: (store) => ({line: beach(store, 'check', '--json')}),
   draw(lines, store) {
     const all = objects(lines), sums = all.find((it) => it.t === 'summary');
