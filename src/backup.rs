@@ -220,13 +220,12 @@ pub fn newest(path: &Path) -> Result<PathBuf> {
 
 /// The backups that a path refers to, oldest first: this one, or those in this directory. Fails if there is none.
 pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
-    if has_current(path) {
+    if path.join(names::CURRENT).exists() {
         return Ok(vec![path.to_owned()]);
     }
-    let is_dir = path.is_dir() || OsVfs.list(path).is_ok();
-    let found = if is_dir { complete(path)? } else { Vec::new() };
+    let found = if path.is_dir() { complete(path)? } else { Vec::new() };
     Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
-        let detail = if is_dir { "there is none in it" } else { "no such directory" };
+        let detail = if path.is_dir() { "there is none in it" } else { "no such directory" };
         Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
     })
 }
@@ -327,11 +326,7 @@ fn named(dir: &Path) -> Result<Vec<(BackupName, PathBuf)>> {
 /// The complete backups in a directory, oldest first.
 fn complete(dir: &Path) -> Result<Vec<PathBuf>> {
     let paths = named(dir)?.into_iter().map(|(_, path)| path);
-    Ok(paths.filter(|path| has_current(path)).collect())
-}
-
-fn has_current(dir: &Path) -> bool {
-    OsVfs.exists(&dir.join(names::CURRENT)).unwrap_or(false)
+    Ok(paths.filter(|path| path.join(names::CURRENT).is_file()).collect())
 }
 
 /// The numbers of the tables that two backups share, ascending.
