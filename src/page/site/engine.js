@@ -14,7 +14,7 @@ const compiled = (async () => {
 export function sweeper() {
   let passed = 0;
   return (size) => {
-    if ((passed += size) < 4 << 20) return;
+    if ((passed += size) < 2 << 20) return;
     passed = 0;
     try { void new ArrayBuffer(128 << 20); } catch { /* memory is short, so it collects anyway */ }
   };

@@ -7,7 +7,7 @@ import {download} from '../words.js';
 const KEPT_MAX = 128 << 20;
 
 /** Small pieces are gathered up to this size. */
-const PIECE = 4 << 20;
+const PIECE = 1 << 20;
 
 /** Like `run`; it ends with the `size` of the file as well. No file is made if the command has no output, or is stopped. */
 export async function save(job, name, inputSize, hear) {

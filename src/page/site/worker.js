@@ -22,7 +22,7 @@ const plain = (path) => path.split('/').reduce((names, name) => (name === '..' ?
 const listing = (dir) => (dir.bytes ??= utf8.encode(dir.names.join('')));
 
 /** A read costs as much as thousands of bytes, so a file that is read in order is read in ever larger windows. */
-const WINDOW_MIN = 16 << 10, WINDOW_MAX = 1 << 20, WINDOWS_PER_FILE = 4, KEPT_MAX = 16 << 20;
+const WINDOW_MIN = 16 << 10, WINDOW_MAX = 1 << 20, WINDOWS_PER_FILE = 4, KEPT_MAX = 10 << 20;
 
 /** The windows of all files, the one that was used last at the end. */
 const kept = new Set();
