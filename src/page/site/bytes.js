@@ -1,6 +1,6 @@
 // The bytes of a file around an offset, and what the tools say of the one that is chosen.
 
-import {run} from './engine.js';
+import {collect} from './engine.js';
 import {toolOf} from './given.js';
 import {lineOf, listed, pathOf, readings} from './views.js';
 import {fill, html, letter} from '../words.js';
@@ -18,10 +18,9 @@ export function stopBytes() {
 }
 
 async function linesOf(files, line, only) {
-  const lines = [], job = run({files, line, only: {...only, take: LINES_MAX}}, (data) => lines.push(...data.lines ?? []));
+  const job = collect(files, line, {...only, take: LINES_MAX});
   jobs.push(job);
-  await job.ended;
-  return lines;
+  return (await job.ended).lines;
 }
 
 /** Rows of bytes that begin at `first`. Those from `from` up to `to` belong with the chosen one. */

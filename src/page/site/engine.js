@@ -50,6 +50,12 @@ export function run(job, hear) {
   return {ended, stop};
 }
 
+/** Like `run`; it ends with its `lines` too. */
+export function collect(files, line, only = {}) {
+  const lines = [], {ended, stop} = run({files, line, only}, (data) => lines.push(...data.lines ?? []));
+  return {ended: ended.then((end) => ({...end, lines})), stop};
+}
+
 /** A practice store in a worker, behind the two things of a browser that the page would ask a server with. */
 export function practiceStore() {
   const waiting = new Map();

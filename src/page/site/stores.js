@@ -1,17 +1,11 @@
 // What the page has to know of a store before it shows it, and a search through many of them, as in a browser's profile.
 
-import {run} from './engine.js';
+import {collect} from './engine.js';
 import {VIEWS, beach, go} from './views.js';
 import {bytes, count, fill, html} from '../words.js';
 
 /** A search counts up to so many versions in a keyspace. */
 const COUNTED_MAX = 100;
-
-/** Like `run`; it ends with its `lines` too. */
-function collect(files, line, only = {}) {
-  const lines = [], {ended, stop} = run({files, line, only}, (data) => lines.push(...data.lines ?? []));
-  return {ended: ended.then((end) => ({...end, lines})), stop};
-}
 
 async function learn(store) {
   const ask = async (...words) => (store.isStore ? (await collect(store.files, beach(store, words)).ended).lines : []);
