@@ -243,6 +243,13 @@ impl BlockCache {
         self.evict_excess();
     }
 
+    /// Sets a fixed capacity in bytes, and evicts the excess immediately.
+    #[doc(hidden)]
+    #[deprecated(note = "use `BlockCache::set_limits`")]
+    pub fn set_capacity(&self, capacity: u64) {
+        self.set_limits(capacity, (capacity, capacity), self.held_max.load(Ordering::Relaxed));
+    }
+
     /// Makes room for memory that is used elsewhere for a while.
     pub(super) fn lend(self: &Arc<Self>, bytes: u64) -> LentMemory {
         self.held.fetch_add(bytes, Ordering::Relaxed);

@@ -8,7 +8,7 @@ use super::memory::{TablePart, reading};
 use super::parts::{damaged, read_block, read_piece};
 use super::reader::{READS_SHARE, Table};
 use super::stats::{Count, HeldPart};
-use super::watch::Watch;
+use super::watch::{Unwatched, Watch};
 use crate::error::Result;
 use crate::format::block::BlockKind;
 use crate::format::filter::{Filter, line_index};
@@ -53,12 +53,23 @@ impl TableFilter {
 }
 
 impl Table {
+    /// Returns `false` if the Bloom filter rules out every user key with this hash.
+    ///
+    /// The call may read the filter from the file. If that read fails, the result is `true`, so that no key is
+    /// wrongly reported as absent.
+    #[doc(hidden)]
+    #[deprecated(note = "use `Table::get`, which checks the Bloom filter and reports read errors")]
+    #[must_use]
+    pub fn may_contain(&self, hash: u64) -> bool {
+        self.check_filter(hash, &mut Unwatched).unwrap_or(true)
+    }
+
     /// Asks the filter, and returns `false` if it knows that no user key with this hash is in the table.
     ///
     /// # Errors
     /// As [`Table::get`].
     #[inline(always)]
-    pub(super) fn may_contain(&self, hash: u64, watch: &mut impl Watch) -> Result<bool> {
+    pub(super) fn check_filter(&self, hash: u64, watch: &mut impl Watch) -> Result<bool> {
         let (exists, answer) = match self.filter.whole.get() {
             Some(filter) => (filter.probes() > 0, filter.may_contain(hash)),
             None => {

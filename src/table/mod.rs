@@ -35,6 +35,9 @@ pub use crate::format::table::TableMeta;
 pub use cache::{BlockCache, CacheCounts, Cached, CachedBlock};
 pub use entry::{BlockEntry, BlockValue};
 pub use index::Index;
+#[doc(hidden)]
+#[allow(deprecated, reason = "the re-export keeps the old path working")]
+pub use index::verified_index;
 pub use iter::TableIter;
 pub use leaf::Leaf;
 pub use memory::{

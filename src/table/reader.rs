@@ -210,7 +210,7 @@ impl Table {
         hash: u64,
         watch: &mut impl Watch,
     ) -> Result<Option<(Trailer, BlockEntry)>> {
-        if !self.may_contain(hash, watch)? {
+        if !self.check_filter(hash, watch)? {
             return Ok(None);
         }
         let target = Trailer::seek(seqno);
@@ -373,7 +373,7 @@ impl Table {
     pub fn fetch(&self, part: TablePart, count: usize) -> Result<()> {
         match part {
             TablePart::Root => Ok(()),
-            TablePart::Filter(hash) => self.may_contain(hash, &mut Unwatched).map(drop),
+            TablePart::Filter(hash) => self.check_filter(hash, &mut Unwatched).map(drop),
             TablePart::Leaf(number) => match &self.root {
                 Some(root) => self.leaf(root, number, true, &mut Unwatched).map(drop),
                 None => Ok(()),

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::cache::BlockCache;
+use super::reader::Table;
 use crate::error::Result;
 
 /// What is counted.
@@ -190,6 +191,17 @@ impl Holding {
             let (own, all) = self.counts(part);
             all.fetch_add(sign * own.load(Ordering::Relaxed) as i64, Ordering::Relaxed);
         }
+    }
+}
+
+impl Table {
+    /// Returns the bytes of Bloom filter and index that the table currently holds outside the block cache.
+    #[doc(hidden)]
+    #[deprecated(note = "use `TableStats::index_bytes` and `TableStats::filter_bytes`")]
+    #[must_use]
+    pub fn pinned_size(&self) -> u64 {
+        let Holding { index_bytes, filter_bytes, .. } = self.holding();
+        index_bytes.load(Ordering::Relaxed) + filter_bytes.load(Ordering::Relaxed)
     }
 }
 
