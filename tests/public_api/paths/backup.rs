@@ -1,0 +1,8 @@
+//! Names the public paths in `beachdb::backup`.
+
+use beachdb::backup::{Backup, BackupDir, CheckOptions, Restored, newest, older, restore};
+
+fields! { Backup: path checkpoint new_tables shared_tables remains }
+members! { BackupDir: keep make open remove_old }
+same! { CheckOptions = beachdb::inspect::check::CheckOptions }
+fields! { Restored: checkpoint made_ms }

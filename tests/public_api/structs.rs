@@ -1,0 +1,112 @@
+//! Pins the public fields of the root structs and of the structs that the root names expose.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use beachdb::format::edit::Counters;
+use beachdb::format::key::{InternalKey, Trailer};
+use beachdb::format::ranges::RangeTombstone;
+use beachdb::format::table::{
+    Footer, Handle, Origin, Properties, TableExpiry, TableMeta, TableRanges,
+};
+use beachdb::format::timeline::Period;
+use beachdb::{
+    Attributes, Change, ChangePosition, Checkpoint, Corruption, DroppedTail, FileId, FileNumber,
+    Level, LevelStats, MemoryStats, ReadStats, Recovery, SeqNo, StallStats, Stats, StoreId,
+    SyncTimes, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, WriteBatch,
+};
+
+// Users can construct these structs, so they must not gain fields.
+
+constructible! { Attributes { expires_ms: Option<u64>, tag: u8 } }
+constructible! { Corruption { path: PathBuf, offset: Option<u64>, detail: String } }
+
+constructible! { Counters {
+    flushes: u64, compactions: u64, flushed_bytes: u64, compacted_bytes_in: u64,
+    compacted_bytes_out: u64, user_bytes: u64
+} }
+
+constructible! { DroppedTail { path: PathBuf, offset: u64, bytes: u64, reason: String } }
+constructible! { FileId(u64) }
+constructible! { FileNumber(u64) }
+
+constructible! { Footer {
+    id: FileId, filter: Handle, properties: Handle, index: Handle, version: u16
+} }
+
+constructible! { Handle { offset: u64, size: u32 } }
+constructible! { InternalKey { user: Vec<u8>, trailer: Trailer } }
+constructible! { Level(u8) }
+constructible! { Period { from_ms: u64, to_ms: u64 } }
+
+constructible! { Properties {
+    store: StoreId, id: FileId, number: FileNumber, format_version: u16, writer: String,
+    origin: Origin, job: u64, level: Level, inputs: Vec<FileNumber>, created_ms: u64, entries: u64,
+    tombstones: u64, distinct_keys: u64, raw_key_bytes: u64, raw_value_bytes: u64,
+    smallest: InternalKey, largest: InternalKey, min_seqno: SeqNo, max_seqno: SeqNo,
+    data_blocks: u64, data_bytes: u64, comparator: String, ranges: TableRanges, expiry: TableExpiry,
+    written: Option<Period>
+} }
+
+constructible! { RangeTombstone { from: Vec<u8>, to: Vec<u8>, seqno: SeqNo } }
+constructible! { SeqNo(u64) }
+constructible! { StoreId(u64) }
+constructible! { TableExpiry { first_ms: u64, half_ms: u64 } }
+
+constructible! { TableMeta {
+    number: FileNumber, id: FileId, size: u64, entries: u64, tombstones: u64, raw_bytes: u64,
+    smallest: InternalKey, largest: InternalKey, min_seqno: SeqNo, max_seqno: SeqNo, filter: Handle,
+    properties: Handle, index: Handle, ranges: TableRanges, expiry: TableExpiry
+} }
+
+constructible! { TableRanges { tombstones: Arc<[RangeTombstone]>, applied_upto: SeqNo } }
+constructible! { Trailer(u64) }
+
+// These structs are `#[non_exhaustive]` or have private fields, so they may gain fields.
+
+readable! { Change { batch: WriteBatch, position: Option<ChangePosition> } }
+
+readable! { Checkpoint {
+    store: StoreId, last_seqno: SeqNo, tables: u64, linked: u64, table_bytes: u64
+} }
+
+readable! { LevelStats { tables: u64, bytes: u64, entries: u64, tombstones: u64, raw_bytes: u64 } }
+
+readable! { MemoryStats {
+    budget: u64, memtable_bytes: u64, memtable_size: u64, block_cache_bytes: u64,
+    block_cache_capacity: u64, index_bytes: u64, filter_bytes: u64, open_tables: u64
+} }
+
+readable! { ReadStats {
+    filter_checked: u64, filter_negative: u64, filter_false_positive: u64, cache_hits: u64,
+    cache_misses: u64, cache_inserted: u64, cache_evicted: u64, blocks_read: u64,
+    block_bytes_read: u64
+} }
+
+readable! { Recovery {
+    created: bool, clean: bool, last_seqno: SeqNo, logs: u64, replayed_bytes: u64,
+    dropped: Vec<DroppedTail>, network: Option<&'static str>
+} }
+
+readable! { StallStats { debt: (u64, u64), memory: (u64, u64), stop: (u64, u64) } }
+
+readable! { Stats {
+    levels: [LevelStats; 7], last_seqno: SeqNo, memtable_entries: u64, memtable_bytes: u64,
+    immutable_memtables: u64, logs: Option<(u64, u64)>, manifest: Option<(FileNumber, u64)>,
+    cache_bytes: u64, memory: MemoryStats, reads: ReadStats, writes: u64, wal_bytes: u64,
+    syncs: u64, sync_us: u64, sync_times: SyncTimes, flushes: u64, compactions: u64, moves: u64,
+    compacted_bytes_in: u64, compacted_bytes_out: u64, dropped_shadowed: u64,
+    dropped_tombstones: u64, blocks_copied: u64, compacting_bytes: u64, read_amplification: u64,
+    space_amplification: Option<f64>, debt_bytes: u64, stalls: StallStats, lifetime: Counters,
+    background_errors: u64, background_error: Option<String>, snapshots: u64,
+    oldest_snapshot: Option<SeqNo>
+} }
+
+readable! { SyncTimes { p50_us: u64, p99_us: u64, max_us: u64 } }
+readable! { Trace { seqno: SeqNo, steps: Vec<TraceStep>, deleted_by: Option<SeqNo>, ns: u64 } }
+readable! { TraceBlock { position: usize, offset: u64, size: u64, cached: bool } }
+
+readable! { TraceStep {
+    place: TracePlace, outcome: TraceOutcome, block: Option<TraceBlock>, bytes_read: u64,
+    was_opened: bool, ns: u64
+} }
