@@ -9,6 +9,7 @@ mod expired;
 mod figures;
 mod memory;
 mod readers;
+mod vanishing;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -139,9 +139,7 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
             FileName::Table(_) | FileName::TableAside(_) | FileName::OldLog(_) => {
                 return Err(missing(&name));
             }
-            FileName::Log(_) if !record::is_blank(&*vfs.open(&dir.join(&name), Access::Read)?)? => {
-                return Err(missing(&name));
-            }
+            FileName::Log(_) if is_used_log(vfs, &dir.join(&name))? => return Err(missing(&name)),
             FileName::Other => taken = Some(name),
             FileName::Log(_)
             | FileName::Manifest(_)
@@ -153,6 +151,15 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
     }
     let vacant = if unfinished { Vacancy::Unfinished } else { Vacancy::Free };
     Ok(taken.map_or(vacant, Vacancy::Taken))
+}
+
+/// Whether a WAL has been written to. A WAL that another process has just removed counts as unused.
+fn is_used_log(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
+    match vfs.open(path, Access::Read) {
+        Ok(file) => Ok(!record::is_blank(&*file)?),
+        Err(error) if error.is_not_found() => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Whether an unnamed log belongs to this store and can be removed: it was dropped, or created and

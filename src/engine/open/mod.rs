@@ -13,6 +13,7 @@ mod orphans;
 pub(super) mod read_only;
 mod recover;
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
@@ -50,6 +51,9 @@ use crate::vfs::{Access, Fill, Lock, Vfs};
 use image::{Image, Vacancy};
 use orphans::remove_left_over;
 
+/// How often a writer tries to lock a directory that other processes create and remove meanwhile.
+const LOCK_ATTEMPTS_MAX: usize = 10;
+
 /// Opens for reading and writing.
 pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let dir = or_here(dir);
@@ -64,10 +68,7 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
 }
 
 fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
-    prepare_dir(&*options.vfs, dir, options.create)?;
-    let vfs = options.vfs.hold_dir(dir)?;
-    let pid = format!("{}\n", crate::runtime::process_id());
-    let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
+    let (vfs, lock) = lock_dir(dir, &options)?;
     // Only under the lock can CURRENT be relied on.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
@@ -88,6 +89,31 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
 
 pub(super) fn no_store(dir: &Path, detail: &str) -> Error {
     Error::NoStore { path: dir.to_owned(), detail: detail.to_owned() }
+}
+
+/// Creates the directory if necessary, and locks it. Returns the file system that holds it open, and the lock.
+///
+/// Until the lock is held, another process can create a store in the directory, or remove one together with the
+/// directory. A missing file or a half-made store is therefore an error only if every attempt finds it.
+fn lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock>)> {
+    let attempt = || {
+        prepare_dir(&*options.vfs, dir, options.create)?;
+        let vfs = options.vfs.hold_dir(dir)?;
+        let pid = format!("{}\n", crate::runtime::process_id());
+        let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
+        Ok((vfs, lock))
+    };
+    let may_be_transient = |error: &Error| {
+        matches!(error, Error::Corruption(_))
+            || matches!(error.io_kind(), Some(ErrorKind::NotFound | ErrorKind::AlreadyExists))
+    };
+    for _ in 1..LOCK_ATTEMPTS_MAX {
+        match attempt() {
+            Err(error) if may_be_transient(&error) => {}
+            result => return result,
+        }
+    }
+    attempt()
 }
 
 /// Makes sure that the directory holds a store or may hold one; creates it if allowed.

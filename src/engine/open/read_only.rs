@@ -34,8 +34,11 @@ pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Arc<StoreRe
     if !options.vfs.exists(dir)? {
         return Err(no_store(dir, "no such directory"));
     }
-    let held = options.vfs.hold_dir(dir);
-    let vfs = held.map_err(|error| record::no_dir(&*options.vfs, dir, error))?;
+    let vfs = options.vfs.hold_dir(dir).map_err(|error| match error.is_not_found() {
+        // Another process has just removed the directory.
+        true => no_store(dir, "no such directory"),
+        false => record::no_dir(&*options.vfs, dir, error),
+    })?;
     let make = |image| reader_of((&vfs, dir), &options, image);
     read_until_sound(&*vfs, &*options.runtime, dir, make).map(Arc::new)
 }
