@@ -201,7 +201,7 @@ const changes = {
     const answer = found ? `is ${found}` : e.expired ? 'has expired' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
     return {
       trace: {...e, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)} → ${found || 'absent'}`, answer: us, found: found ? e.key : undefined}),
-      say: e.us > 1000 && !isListed(s) ? `This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. ${passed ? `${count(passed, 'table')} ruled out; ` : ''}${count(read.length, 'block')} read, ${us}.`,
+      say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. ${passed ? `${count(passed, 'table')} ruled out; ` : ''}${count(read.length, 'block')} read, ${us}.`,
     };
   },
 
