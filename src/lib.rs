@@ -67,6 +67,9 @@ pub mod record;
 pub mod runtime;
 #[cfg(feature = "server")]
 pub mod server;
+#[cfg(test)]
+#[path = "../tests/support/mod.rs"]
+mod support;
 pub mod table;
 #[cfg(feature = "cli")]
 pub mod text;

@@ -179,7 +179,7 @@ RUNS = {
         {"SEEDS": "2000"},
     ),
     "sameness": script(
-        "cargo test --test it server::sameness -- --nocapture",
+        "cargo test-full --test it server::sameness -- --nocapture",
         r"(?s)compared (\d+) commands.*?(\d+) failed",
         ("commands", "failed"),
         {"BEACH_COMPARED": "10000000", "BEACH_SEED": "35"},
@@ -192,14 +192,14 @@ RUNS = {
         build=True,
     ),
     "flips": script(
-        "cargo test --test it inspect::check::campaign -- --nocapture",
+        "cargo test-full --test it inspect::check::campaign -- --nocapture",
         r"(\d+) flipped bits in (\d+) bytes of (\d+) files",
         ("flips", "bytes", "files"),
     ),
     "hostile": script(
-        "cargo test --test it hostile::", PASSED, ("tests", "failed"), {"BEACH_HOSTILE_CASES": "20000"}
+        "cargo test-full --test it hostile::", PASSED, ("tests", "failed"), {"BEACH_HOSTILE_CASES": "20000"}
     ),
-    "orderings": script("cargo test --test it orderings::", PASSED, ("tests", "failed")),
+    "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
     "fuzz": {"command": "cargo +nightly fuzz run TARGET", "build": False, "run": fuzz},
     "asan": script(
         "cargo +nightly test --target x86_64-unknown-linux-gnu --lib --no-default-features -- engine::memtable vfs::os",

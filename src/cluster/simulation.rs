@@ -31,6 +31,7 @@ use super::tests::Lab;
 use super::{RaftLog, failed};
 use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, KeyAction, is_linear};
+use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Clock, Db, Durability, Error, Key, Keyspace, Transaction};
 
@@ -504,7 +505,7 @@ fn whatever_happens_clients_see_one_store() {
     let number = |name: &str| std::env::var(name).ok().and_then(|it| it.parse::<u64>().ok());
     let seeds = match number("SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("SEEDS").unwrap_or(24),
+        None => 0..number("SEEDS").unwrap_or(by_tier(1, 24)),
     };
     for seed in seeds {
         SimRuntime::with_seed(seed).block_on(simulate(seed));

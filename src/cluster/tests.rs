@@ -116,6 +116,7 @@ struct Promised {
 
 /// At every change of the disk: what Raft was promised is there, and no entry is missing between others.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loss_of_power_takes_nothing_from_the_log_that_was_promised() {
     let lab = Lab::on(SimVfs::new());
     let promised = Arc::new(Mutex::new(Promised::default()));
@@ -246,6 +247,7 @@ fn pairs(db: &Db) -> BTreeMap<Vec<u8>, Vec<u8>> {
 
 /// A snapshot from another node replaces everything, or nothing.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loss_of_power_leaves_the_store_before_a_snapshot_or_after_it() {
     let (ours, theirs) = (Lab::on(SimVfs::new()), Lab::on(SimVfs::new()));
     let (mut behind, mut ahead) = (ours.machine(), theirs.machine());

@@ -254,6 +254,7 @@ mod tests {
 
     /// A write each second for ten days.
     #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_time_is_known_to_a_few_hundredths_of_its_age() {
         let (mut line, seconds) = (Timeline::default(), 10 * 86_400);
         (1..=seconds).for_each(|second| line.mark(SeqNo(second), second * 1000));

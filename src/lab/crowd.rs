@@ -157,6 +157,7 @@ mod tests {
 
     /// In a few crowds, writers do share syncs, some writes fail, and all promises hold.
     #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_crowd_is_promised_what_one_is() {
         let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
         let mut all = CrowdCounts::default();

@@ -347,16 +347,17 @@ mod tests {
     use crate::inspect::check::{CheckOptions, check, code_of};
     use crate::inspect::finding::{Finding, Severity};
     use crate::lab::oracle::Pairs;
+    use crate::support::by_tier;
 
     /// Thousands of damaged stores: one is refused exactly if the check finds damage in what opening reads, and under a code that
     /// the check reports. What fails when it is read, the check finds as well.
     #[test]
     fn the_check_and_opening_agree() -> Result<(), Broken> {
         let (mut stores, mut wrong) = (0, Vec::new());
-        for seed in 0..24 {
+        for seed in 0..by_tier(1, 24) {
             let setup = setup(seed / 2);
             let subject = Subject::new(&setup, seed % 2 == 1)?;
-            for case in &subject.some {
+            for case in subject.some.iter().step_by(by_tier(5, 1)) {
                 let image = subject.disk.kill();
                 harm::damage(&image, case, &subject.older, &subject.twin)?;
                 let mut found = Vec::<Finding>::new();
@@ -383,7 +384,11 @@ mod tests {
                 stores += 1;
             }
         }
-        assert!(wrong.is_empty() && stores > 2000, "of {stores}:\n{}", wrong.join("\n"));
+        assert!(
+            wrong.is_empty() && stores > by_tier(10, 2000),
+            "of {stores}:\n{}",
+            wrong.join("\n")
+        );
         Ok(())
     }
 
@@ -391,7 +396,7 @@ mod tests {
     #[test]
     fn damage_is_never_taken_for_a_crash() {
         let mut all = DamageCounts::default();
-        for seed in 0..12 {
+        for seed in 0..by_tier(1, 12) {
             let setup = setup(seed);
             match sweep(&setup, false) {
                 Ok(counts) => all += counts,
@@ -401,7 +406,10 @@ mod tests {
         let all = all.sum();
         println!("{all:?}");
         assert!(all.refused > all.damages / 2, "{all:?}");
-        assert!(all.on_read > 100 && all.as_tail > 0 && all.harmless > 10, "{all:?}");
+        assert!(
+            all.on_read > by_tier(0, 100) && all.as_tail > 0 && all.harmless > by_tier(0, 10),
+            "{all:?}"
+        );
     }
 
     /// The twin has the same files with the same sizes, and shares no keys except the empty ones and the time.

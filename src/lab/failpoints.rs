@@ -180,6 +180,7 @@ mod tests {
     /// A worker on its own store reaches most failpoints, and every call that changes a file has
     /// one.
     #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn every_call_that_changes_a_file_has_a_failpoint() {
         let home = tempfile::tempdir().unwrap();
         let (seen, closing) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::default());

@@ -416,15 +416,16 @@ impl<'s> FaultyRun<'s> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::by_tier;
 
     /// A few histories, every place, every way: refusals, poisoned handles and unknown outcomes all occur.
     #[test]
     fn the_answers_to_faults_are_right() {
         let mut all = FaultCounts::default();
-        for seed in 0..2 {
+        for seed in 0..by_tier(1, 2) {
             let setup = Setup::seeded(seed);
             for place in PLACES {
-                for way in WAYS {
+                for way in WAYS.into_iter().take(by_tier(1, WAYS.len())) {
                     match sweep(&setup, *place, way) {
                         Ok(counts) => all += counts,
                         Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
@@ -433,7 +434,12 @@ mod tests {
             }
         }
         println!("{all:?}");
-        assert!(all.runs > 200 && all.unknown > 10 && all.poisoned > 10, "{all:?}");
+        assert!(
+            all.runs > by_tier(20, 200)
+                && all.unknown > by_tier(0, 10)
+                && all.poisoned > by_tier(0, 10),
+            "{all:?}"
+        );
         assert!(all.told > all.runs / 2, "{all:?}");
     }
 
@@ -442,7 +448,7 @@ mod tests {
     #[test]
     fn random_faults_in_random_histories_lose_nothing() {
         let seeds = std::env::var("BEACH_FAULT_SEEDS").ok().and_then(|n| n.parse().ok());
-        let (count, mut errors) = (seeds.unwrap_or(400), 0);
+        let (count, mut errors) = (seeds.unwrap_or(by_tier(6, 400)), 0);
         for seed in 0..count {
             // Two histories in one, to leave time for several faults.
             let mut setup = Setup::seeded(seed);

@@ -90,18 +90,19 @@ pub fn compare(setup: &Setup) -> Result<u64, Box<Artifact>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::by_tier;
 
     /// Seeded histories in all variants, which do differ in how the store keeps its data.
     #[test]
     fn the_answers_do_not_depend_on_the_options() {
-        let mut compared = 0;
-        for setup in (0..6).map(Setup::seeded).chain((0..6).map(Setup::layered)) {
+        let (seeds, mut compared) = (by_tier(1, 6), 0);
+        for setup in (0..seeds).map(Setup::seeded).chain((0..by_tier(0, 6)).map(Setup::layered)) {
             match compare(&setup) {
                 Ok(count) => compared += count,
                 Err(found) => panic!("{found:?}\n{}", found.to_json()),
             }
         }
-        assert!(compared > 6 * 6 * 31, "{compared} answers");
+        assert!(compared > seeds * by_tier(1, 6) * 31, "{compared} answers");
         let shapes: std::collections::HashSet<String> = (0..VARIANTS)
             .map(|number| format!("{:?}", variant(&Setup::seeded(1), number).shape))
             .collect();

@@ -70,11 +70,12 @@ pub fn again(setup: &Setup) -> Result<(), Box<Artifact>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::by_tier;
 
     /// Histories of both kinds, in which everything is as the model says.
     #[test]
     fn everything_mixed_is_as_the_model_says() {
-        for seed in 1..=20 {
+        for seed in 1..=by_tier(1, 20) {
             if let Err(found) = run(&Setup::mixed(seed)) {
                 panic!("seed {seed}: {:?}\n{}", found.broken, found.to_json());
             }

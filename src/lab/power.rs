@@ -371,6 +371,7 @@ pub(super) fn check_image(
 mod tests {
     use super::*;
     use crate::lab::history::HistoryStep;
+    use crate::support::by_tier;
 
     fn campaign(setups: impl Iterator<Item = Setup>) -> PowerCounts {
         let checked = Arc::default();
@@ -387,15 +388,16 @@ mod tests {
     /// All histories of up to two steps.
     #[test]
     fn a_crash_in_any_short_history_leaves_a_prefix() {
-        let setups = (0..=2).flat_map(|length| {
+        let setups = (0..=by_tier(1, 2)).flat_map(|length| {
             let all = 0..Setup::exhaustive_count(length);
             all.map(move |index| Setup::exhaustive(length, index, index % 2 == 0))
         });
-        assert_eq!(campaign(setups).histories, 73);
+        assert_eq!(campaign(setups).histories, by_tier(9, 73));
     }
 
     /// Long histories in random orders; everything that the campaign is about occurs.
     #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_crash_in_a_seeded_history_leaves_a_prefix() {
         let count = std::env::var("BEACH_CRASH_SEEDS").ok().and_then(|n| n.parse().ok());
         let seen = campaign((0..count.unwrap_or(12)).map(Setup::seeded));
@@ -412,7 +414,7 @@ mod tests {
         let steps = vec![HistoryStep::put("a", 20, true), HistoryStep::put("b", 20, false)];
         let setup = Setup { steps, ..Setup::exhaustive(0, 0, false) };
         for op in 5..25 {
-            for plan in CrashPlan::all(op) {
+            for plan in CrashPlan::all(op).step_by(by_tier(13, 1)) {
                 let first = Crash { op, plan: Some(plan) };
                 let second = Crash { op: 2, plan: Some(CrashPlan::LOSE_ALL) };
                 assert_eq!(crash_once(&setup, &[first, second]), Ok(()));

@@ -276,13 +276,14 @@ fn different(key: &[u8], content: &Pairs, due: &[Pairs], is_whole: bool) -> Brok
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::by_tier;
 
     /// For some histories, no repair hides a loss or restores deleted data, and every kind of
     /// answer occurs.
     #[test]
     fn repairs_hide_nothing_and_bring_nothing_back() {
         let mut all = RepairCounts::default();
-        for seed in 0..60 {
+        for seed in 0..by_tier(1, 60) {
             let setup = Setup::churning(seed);
             match sweep(&setup) {
                 Ok(counts) => all += counts,
@@ -290,6 +291,11 @@ mod tests {
             }
         }
         println!("{all:?}");
-        assert!(all.whole > 100 && all.reported > 100 && all.exact > 100, "{all:?}");
+        assert!(
+            all.whole > by_tier(0, 100)
+                && all.reported > by_tier(0, 100)
+                && all.exact > by_tier(0, 100),
+            "{all:?}"
+        );
     }
 }

@@ -355,6 +355,7 @@ pub(super) mod tests {
     /// A few hundred operations of each stream in one process: each is acknowledged, in the order of its
     /// stream, snapshots were checked, checkpoints made, nothing was wrong, and the store is closed.
     #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_worker_answers_each_operation_and_closes_the_store() {
         let home = tempfile::tempdir().unwrap();
         let duty = Duty::new(home.path());

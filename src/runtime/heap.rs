@@ -15,29 +15,21 @@ pub(crate) fn give_back() {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-
     use super::*;
     use crate::runtime::usage::rss_bytes;
-
-    const CHILD: &str = "BEACH_TEST_HEAP";
+    use crate::support::child;
 
     /// Large buffers with small ones between them, in a separate process.
     #[test]
     fn freed_memory_goes_back() {
-        if std::env::var_os(CHILD).is_none() {
-            let mut again = Command::new(std::env::current_exe().expect("this program"));
-            let name = "runtime::heap::tests::freed_memory_goes_back";
-            let again = again.args(["--exact", name]).env(CHILD, "1").output().expect("it runs");
-            assert!(again.status.success(), "{}", String::from_utf8_lossy(&again.stdout));
-            return;
-        }
-        let resident = || rss_bytes().expect("its memory");
-        give_back();
-        drop(vec![1_u8; 8 << 20]); // which makes glibc keep the next ones
-        let all: Vec<_> = (0..20).map(|_| (vec![1_u8; 8 << 20], vec![1_u8; 100])).collect();
-        assert!(resident() > 160 << 20);
-        let small: Vec<_> = all.into_iter().map(|(_, small)| small).collect();
-        assert!(resident() < 30 << 20, "{} bytes beside {}", resident(), small.len());
+        child::run_ok(|_| {
+            let resident = || rss_bytes().expect("its memory");
+            give_back();
+            drop(vec![1_u8; 8 << 20]); // which makes glibc keep the next ones
+            let all: Vec<_> = (0..20).map(|_| (vec![1_u8; 8 << 20], vec![1_u8; 100])).collect();
+            assert!(resident() > 160 << 20);
+            let small: Vec<_> = all.into_iter().map(|(_, small)| small).collect();
+            assert!(resident() < 30 << 20, "{} bytes beside {}", resident(), small.len());
+        });
     }
 }

@@ -103,6 +103,7 @@ fn times_in(stat: &str) -> Option<(f64, f64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::skips::{Need, skip};
 
     /// A line as the kernel writes it, with a name made to mislead.
     #[test]
@@ -118,7 +119,7 @@ mod tests {
     #[test]
     fn the_system_tells_all_of_it() {
         if read("/proc/self/status").is_none() {
-            return eprintln!("skipped: there is no /proc here");
+            return skip(Need::Linux);
         }
         begin_peak();
         let now = Usage::now();

@@ -13,6 +13,7 @@ use super::commit::{CommitGroup, run_group};
 use super::dispatch::{Pause, answer_from_disk};
 use super::state::{ClientFacts, ServerState};
 use crate::runtime::inline::InlineRuntime;
+use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Db, Options};
 
@@ -73,7 +74,7 @@ fn answers_survive_a_loss_of_power() {
     let new = |id| Box::new(Client::new(ClientFacts { id, ..ClientFacts::default() }));
     let mut clients: Vec<_> = (0..3).map(new).collect();
     let waits = |(at, client)| (at, client, Pause::Transaction);
-    for round in 1..=60u64 {
+    for round in 1..=by_tier(8, 60u64) {
         for (at, client) in clients.iter_mut().enumerate() {
             let (value, race) = (format!("{round:<70}"), format!("race{round}"));
             let bytes = [
@@ -126,7 +127,7 @@ fn answers_survive_a_loss_of_power() {
         assert_eq!(races, ["$-1", "$-1", "+OK"]);
     }
     vfs.clear_observer();
-    assert!(*crashes.lock() > 500, "{} losses of power", crashes.lock());
+    assert!(*crashes.lock() > by_tier(50, 500), "{} losses of power", crashes.lock());
 }
 
 /// What `COMMAND` reports follows from the syntax strings: it must make sense.

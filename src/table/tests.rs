@@ -13,6 +13,7 @@ use crate::format::attributes::Attributes;
 use crate::format::filter;
 use crate::format::key::Trailer;
 use crate::format::table::Properties;
+use crate::support::by_tier;
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::File;
 
@@ -87,7 +88,7 @@ fn all_options() -> impl Strategy<Value = WriterOptions> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(by_tier(10, 150)))]
 
     /// Random entries, many versions of a key among them, come back from a table as from a
     /// BTreeMap: every key at every sequence number, seeks to and between all keys, and the whole
@@ -178,7 +179,7 @@ fn every_flipped_bit_is_found() {
     for compression in [Compression::None, Compression::Lz4] {
         let (vfs, meta) = write(&model, 0x1234_5678_9abc_def0, options(150, compression));
         let bytes = vfs.bytes();
-        for bit in 0..bytes.len() * 8 {
+        for bit in (0..bytes.len() * 8).step_by(by_tier(37, 1)) {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let damaged = vfs.with(flipped);
@@ -443,6 +444,7 @@ fn the_filter_saves_reads() {
 /// Keys as long as can be that differ only at their ends, as a memtable may hold them: the index stays
 /// small beside the data, whether keys follow each other or versions of one key.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_index_stays_small_beside_long_keys() {
     let key = |i: u64| format!("{:03}{:x>65500}{i:03}", i / 10, "").into_bytes();
     let keys = (0..400).map(|i| (key(i), Reverse(put(i))));

@@ -8,11 +8,16 @@ use beachdb::Db;
 use serde_json::{Value, json};
 
 use crate::server::page;
+use crate::support::skips::{Need, skip};
 
-/// The folder; none if the module cannot be compiled here.
+/// The folder; none if it was not given and is not built here.
 static SITE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     if let Some(built) = std::env::var_os("BEACH_SITE") {
         return Some(std::path::absolute(built).expect("a path"));
+    }
+    // Building the pages takes minutes, which only the full tier can afford.
+    if !cfg!(feature = "full-tests") {
+        return None;
     }
     let mut rustc = Command::new("rustc");
     let library = rustc
@@ -35,9 +40,7 @@ static SITE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
 
 fn site() -> Option<&'static PathBuf> {
     if SITE.is_none() {
-        eprintln!(
-            "skipped: Rust has no target wasm32-unknown-unknown here, and BEACH_SITE is not set"
-        );
+        skip(Need::Wasm);
     }
     SITE.as_ref()
 }
@@ -80,6 +83,7 @@ fn a_pulled_plug_shows_the_bytes_that_were_kept_and_loses_no_acknowledged_write(
 
 /// Keys, versions, tables, findings, listings and dumps, with their notes and exit statuses.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_fixture_gets_the_answers_of_the_command_line() {
     let Some(report) = visit("fixtures") else { return };
     for (what, least) in [("stores", 35), ("files", 80), ("keys", 5000), ("findings", 5)] {
@@ -101,6 +105,7 @@ fn a_word_brings_a_value_back_from_a_browsers_profile() {
 
 /// `BEACH_SITE_MB` is the size of the store.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_large_store_passes_through_little_memory() {
     let megabytes: u64 =
         std::env::var("BEACH_SITE_MB").map_or(300, |it| it.parse().expect("a number"));

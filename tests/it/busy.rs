@@ -16,6 +16,7 @@ use beachdb::runtime::threads::ThreadRuntime;
 use beachdb::{Db, Durability, Iter, Options, Snapshot, Strategy, WriteBatch};
 
 use crate::history::{Dice, STRATEGIES};
+use crate::support::by_tier;
 
 const GROUPS: u64 = 200;
 
@@ -232,7 +233,7 @@ impl<'a> Reader<'a> {
 
 fn seconds() -> u64 {
     let asked = std::env::var("BEACH_BUSY_SECONDS").ok().and_then(|n| n.parse().ok());
-    asked.unwrap_or(2)
+    asked.unwrap_or(by_tier(0, 2))
 }
 
 fn options(strategy: Strategy) -> Options {
@@ -274,14 +275,14 @@ fn write_until_busy(db: &Db, progress: &Progress, us: u64) {
 /// Afterwards the store holds exactly what was written, also when it is opened again.
 #[test]
 fn readers_are_right_beside_flushes_and_compactions() {
-    for strategy in STRATEGIES {
+    for strategy in STRATEGIES.into_iter().take(by_tier(1, STRATEGIES.len())) {
         let dir = tempfile::tempdir().expect("a directory");
         let sand = dir.path().join("sand");
         let db = options(strategy).open(&sand).expect("a store");
         let progress = Progress::new();
         let looks = AtomicU64::new(0);
         thread::scope(|scope| {
-            let readers: Vec<_> = (0..8)
+            let readers: Vec<_> = (0..by_tier(2, 8))
                 .map(|seed| {
                     let reader = Reader::new(&db, &progress, seed);
                     let looks = &looks;
@@ -297,6 +298,7 @@ fn readers_are_right_beside_flushes_and_compactions() {
         let stats = db.stats();
         let (flushes, compactions) = (stats.flushes, stats.compactions);
         println!("{strategy:?}: {looks:?} looks, {flushes} flushes, {compactions} compactions");
+        assert!(looks.into_inner() > 0, "nothing was read");
         assert!(flushes >= 20 && compactions >= 8, "{flushes} flushes, {compactions} compactions");
         check_end(&db, &progress);
         db.close().expect("close");
@@ -358,6 +360,7 @@ fn open_and_refresh(
 /// Read-only handles are opened and refreshed again and again while the writer flushes, compacts,
 /// removes tables and logs, and rolls manifests over: every attempt succeeds.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_opening_beside_a_compacting_writer_succeeds() {
     let dir = tempfile::tempdir().expect("a directory");
     let sand = dir.path().join("sand");

@@ -14,6 +14,7 @@ use beachdb::{
 };
 
 use crate::history::{DIR, tiny};
+use crate::support::by_tier;
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -128,7 +129,7 @@ fn random_write(db: &Db, dice: &mut SplitMix64) -> Result<()> {
 #[test]
 fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
     let mut begun_again = 0;
-    for seed in 0..40 {
+    for seed in 0..by_tier(2, 40) {
         let (mut sim, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
         let is_short = seed % 4 == 0;
         let options =
@@ -242,7 +243,7 @@ fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
         noted.lock().push(look());
     }));
     let mut dice = SplitMix64::new(1);
-    for round in 0..8 {
+    for round in 0..by_tier(2, 8) {
         (0..5).try_for_each(|_| random_write(&db, &mut dice))?;
         buffered(&db, "last")?;
         if round % 2 == 0 { db.flush()? } else { ingest(&db, "loaded")? }
@@ -250,7 +251,7 @@ fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
     sim.clear_observer();
     let looks = std::mem::take(&mut *looks.lock()).into_iter().collect::<Result<Vec<_>>>()?;
     assert!(looks.iter().all(|(told, left)| told <= left), "{looks:?}");
-    assert!(looks.last().is_some_and(|(told, _)| told.0 > 50), "{looks:?}");
+    assert!(looks.last().is_some_and(|(told, _)| told.0 > by_tier(10, 50)), "{looks:?}");
     Ok(())
 }
 

@@ -20,6 +20,7 @@ use beachdb::vfs::{Access, Vfs, read_all};
 use beachdb::{Db, Durability, Error, SeqNo, StoreId, WriteBatch};
 
 use crate::history::{Content, DIR, content_of, tiny};
+use crate::support::by_tier;
 
 const OUT: &str = "/beach/copy";
 
@@ -182,7 +183,7 @@ fn a_crash_while_a_checkpoint_is_made_leaves_all_of_it_or_a_place_for_it() {
     let expected = content.clone();
     vfs.set_observer(Box::new(move |count, vfs| {
         let mut left = inner.lock();
-        for plan in CrashPlan::all(count) {
+        for plan in CrashPlan::all(count).step_by(by_tier(17, 1)) {
             left.check(&vfs.crash(&plan), &expected, true, &format!("op {count} {plan:?}"));
         }
         left.check(&vfs.kill(), &expected, true, &format!("op {count} kill"));
@@ -191,7 +192,7 @@ fn a_crash_while_a_checkpoint_is_made_leaves_all_of_it_or_a_place_for_it() {
     vfs.clear_observer();
     let left = left.lock();
     println!("{left:?}", left = (left.seen.len(), left.absent, left.unfinished, left.complete));
-    assert!(left.absent > 0 && left.unfinished > 20 && left.complete > 5);
+    assert!(left.absent > 0 && left.unfinished > by_tier(5, 20) && left.complete > by_tier(0, 5));
 }
 
 /// Each call of a checkpoint fails in turn, once and permanently: the error is reported, the
@@ -206,7 +207,7 @@ fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
             (Times::Always, FaultError::Enospc),
             (Times::Once, FaultError::Short),
         ] {
-            for after in 0.. {
+            for after in (0..).step_by(by_tier(7, 1)) {
                 let sim = SimVfs::new();
                 let vfs = FaultVfs::over_sim(sim.clone());
                 let db = everywhere(vfs.clone());
@@ -239,7 +240,7 @@ fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
         }
     }
     println!("{failed} failed, {cleared} left nothing");
-    assert!(failed > 100 && cleared > 50, "{failed} {cleared}");
+    assert!(failed > by_tier(14, 100) && cleared > by_tier(7, 50), "{failed} {cleared}");
 }
 
 /// If the file system does not support links, tables are copied, with the same result; any other

@@ -168,6 +168,7 @@ fn a_store_that_was_there_is_everybodys() {
 
 /// A client stays in the keyspace that it chose, even if that never had a key, while others lead.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_client_stays_in_its_keyspace_whoever_leads() {
     let servers = Servers::begin(3);
     let leader = servers.leader();
@@ -372,6 +373,7 @@ fn certificates_with_names_are_renewed_between_servers() {
 /// A directory restored from an earlier state lacks writes that its server had acknowledged: with a server that was away, it would be
 /// a majority without them. It notices that itself, or is told by the others if its files were written over in place.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_server_put_back_in_time_is_refused() {
     let mut servers = Servers::begin(3);
     assert_eq!(servers.ask(1, &["SET", "k", "old"]), "+OK\r\n");
@@ -429,6 +431,7 @@ fn a_server_put_back_in_time_is_refused() {
 
 /// If nobody could notice that, the others go on without some writes. Who has them does not follow as if nothing had happened.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_server_with_writes_that_the_others_lost_ends() {
     let mut servers = Servers::begin(3);
     let leader = servers.leader();
@@ -460,6 +463,7 @@ fn a_server_with_writes_that_the_others_lost_ends() {
 
 /// The others find a server at its new address, even if it leads; and a removed server notices that, and stops.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn servers_that_move_or_leave_say_so() {
     let mut servers = Servers::begin(2);
     assert_eq!(servers.ask(1, &["SET", "k", "v"]), "+OK\r\n");
@@ -523,6 +527,7 @@ fn each_server_tells_its_own_changes() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn http_statuses_are_true_when_the_leader_fails() {
     let mut servers = Servers::begin(3);
     let leader = servers.leader();
@@ -626,6 +631,7 @@ fn copy_dir(from: &Path, to: &Path) {
 
 /// `docs/cluster.md`, "When something is lost".
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_recipes_help() {
     let mut servers = Servers::begin(3);
     assert_eq!(servers.ask(1, &["SET", "k", "v"]), "+OK\r\n");
@@ -662,6 +668,7 @@ fn the_recipes_help() {
 
 /// A short campaign; `beach-crash cluster` can run for any length of time.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn whatever_is_done_to_servers_clients_see_one_store() {
     let home = tempfile::tempdir().expect("a directory");
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");

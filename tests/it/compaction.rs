@@ -16,6 +16,7 @@ use beachdb::{Db, Durability, Options, Strategy, WriteBatch};
 use crate::history::{
     Content, DIR, Shape, TINY, content_of, content_of_snapshot, live_tables, table_files,
 };
+use crate::support::by_tier;
 
 /// All keys.
 const ALL: std::ops::RangeFull = ..;
@@ -78,7 +79,7 @@ fn trees() -> impl Iterator<Item = Shape> {
 /// compaction frees what only it could see, and in the end there is one entry per key.
 #[test]
 fn a_snapshot_reads_its_state_through_compactions_of_everything() {
-    for tree in trees() {
+    for tree in trees().step_by(by_tier(4, 1)) {
         let store = Store::new(tree);
         let db = &store.db;
         let mut held = Vec::new();
@@ -236,7 +237,7 @@ fn a_newer_table_above_keeps_no_tombstone_alive() {
 /// workers over sixteen steps: nothing is lost, whatever came first.
 #[test]
 fn flushes_between_the_steps_of_a_merge_stay_above_it() {
-    for order in 0..1u32 << 12 {
+    for order in (0..1u32 << 12).step_by(by_tier(173, 1)) {
         let tree = Shape { memtable_size: 1, table_size: 1, ..TINY };
         let store = Store::new(tree);
         let mut due = Content::new();
@@ -259,6 +260,7 @@ fn flushes_between_the_steps_of_a_merge_stay_above_it() {
 /// Four hundred tables are waiting when the store opens with a strategy that compacts them, and there are no
 /// writes: the marks of all those jobs fit in the preallocated log, as a full disk would require.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_marks_of_many_jobs_stay_within_the_log() {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let open = |strategy| {
@@ -289,6 +291,7 @@ fn the_marks_of_many_jobs_stay_within_the_log() {
 
 /// While writes go on, a quarter as much may lie above the bottom as in it; a minute after the last flush, a tenth.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_store_at_rest_becomes_smaller() {
     use beachdb::runtime::Runtime;
     let store = Store::with(TINY, |it| it.memtable_size(16 << 10).table_size(32 << 10));

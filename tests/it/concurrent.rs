@@ -14,6 +14,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Durability, Error, Options, Snapshot, WriteBatch};
 
 use crate::history::DIR;
+use crate::support::by_tier;
 
 const WRITERS: u64 = 8;
 
@@ -101,6 +102,7 @@ fn write_number(db: &Db, number: u64, durability: Durability) -> u64 {
 /// `multi_get`; a writer sees its own write, and never an older state afterwards.
 #[test]
 fn batches_are_whole_to_every_reader() {
+    let count: u64 = by_tier(80, 400);
     let dir = tempfile::tempdir().expect("a directory");
     let db = Options::new()
         .memtable_size(40_000)
@@ -114,9 +116,12 @@ fn batches_are_whole_to_every_reader() {
     thread::scope(|scope| {
         let writers: Vec<_> = (0..4)
             .map(|writer| {
-                let db = &db;
+                let (db, looks) = (&db, &looks);
                 scope.spawn(move || {
-                    for n in 0..400u64 {
+                    for n in 0..count {
+                        if n % 100 == 50 {
+                            wait_for_increase(looks);
+                        }
                         let synced = n % 40 == writer;
                         let durability =
                             if synced { Durability::Sync } else { Durability::Buffered };
@@ -156,8 +161,8 @@ fn batches_are_whole_to_every_reader() {
     });
     let stats = db.stats();
     println!("{} looks, {} flushes", looks.into_inner(), stats.flushes);
-    assert!(stats.flushes >= 10, "{} flushes", stats.flushes);
-    assert_eq!(stats.last_seqno.0, 5 + 4 * 400 * 6);
+    assert!(stats.flushes >= by_tier(2, 10), "{} flushes", stats.flushes);
+    assert_eq!(stats.last_seqno.0, 5 + 4 * count * 6);
     db.close().expect("close");
     let db = Db::open(dir.path().join("sand")).expect("open");
     one_number(&db.snapshot());
@@ -167,7 +172,7 @@ fn batches_are_whole_to_every_reader() {
 /// by sequence number, with every write acknowledged as durable.
 #[test]
 fn a_power_loss_leaves_a_prefix_of_what_many_wrote() {
-    for round in 0..8 {
+    for round in 0..by_tier(1, 8) {
         let sim = slow_syncs();
         let options =
             || Options::new().memtable_size(6000).log_size(4096).vfs(Arc::new(sim.clone()));
@@ -307,6 +312,7 @@ fn a_failed_sync_fails_its_whole_group() {
 /// over: each sees whole batches from one point in time, never older than before, and none mistakes
 /// the writer's work for damage.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_reader_never_takes_a_busy_writer_for_damage() {
     let dir = tempfile::tempdir().expect("a directory");
     let sand = dir.path().join("sand");
@@ -349,4 +355,14 @@ fn a_reader_never_takes_a_busy_writer_for_damage() {
     let (opened, moved) = (opened.into_inner(), moved.into_inner());
     println!("{opened} openings, {moved} moved, {} flushes", db.stats().flushes);
     assert!(opened > 10 && db.stats().flushes > 20, "{opened}, {}", db.stats().flushes);
+}
+
+/// Waits for up to a minute until another thread has increased the counter.
+fn wait_for_increase(counter: &AtomicU64) {
+    let (before, runtime) = (counter.load(Ordering::Relaxed), ThreadRuntime::default());
+    let has_increased = (0..60_000).any(|_| {
+        runtime.sleep_us(1000);
+        counter.load(Ordering::Relaxed) > before
+    });
+    assert!(has_increased, "the readers make no progress");
 }

@@ -23,6 +23,7 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, Event, Listener, Options, Result, Strategy, WriteBatch};
 
 use crate::history::{DIR, content_of, tiny};
+use crate::support::by_tier;
 
 /// How long to wait for a thread before it counts as hanging.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -62,7 +63,7 @@ fn a_flush_that_did_not_happen_is_not_reported_as_done() {
     thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| {
-                for _ in 0..4000 {
+                for _ in 0..by_tier(100, 4000) {
                     lies.fetch_add(u64::from(db.flush().is_ok()), Ordering::Relaxed);
                 }
             });
@@ -134,7 +135,7 @@ fn a_torn_value_with_a_lone_bit_is_not_called_damage() {
         batch.put("sparse", value);
         db.write(batch, Durability::Buffered).expect("put");
         for data in [DataPlan::Subset512, DataPlan::TearSector] {
-            for seed in 0..300 {
+            for seed in 0..by_tier(40, 300) {
                 let plan = CrashPlan { data, dir: DirPlan::KeepAll, seed };
                 let opened = tiny(sim.crash(&plan), &runtime).open(DIR);
                 opened.unwrap_or_else(|error| panic!("{size} {plan:?}: {error}"));
@@ -156,6 +157,7 @@ fn trying_again_on_a_full_disk_does_not_fill_it() {
             runtime.run_until_idle();
         }
         let files = [".sst", ".wal", "MANIFEST"].map(|part| count_files(&sim, part));
+        assert!(vfs.injected() > 0, "{op:?} never failed");
         assert!(files[0] <= 1 && files[1] <= 2 && files[2] <= 2, "{op:?} {files:?}");
     }
 }
@@ -356,7 +358,7 @@ fn read_beside_a_burst(at: u64, burst: u64, once: bool) -> bool {
 /// reader opens, and sees a prefix with everything written before.
 #[test]
 fn a_reader_opens_whatever_the_writer_does_meanwhile() {
-    for burst in [1, 3, 8, 25] {
+    for burst in by_tier(&[1][..], &[1, 3, 8, 25]).iter().copied() {
         for once in [true, false] {
             let calls = (0..).take_while(|&at| read_beside_a_burst(at, burst, once)).count();
             assert!(calls > 10, "{calls} calls");
@@ -555,8 +557,8 @@ fn a_large_foreign_file_is_not_read_at_once() {
     let largest = Arc::new(AtomicU64::new(0));
     let vfs = {
         let largest = Arc::clone(&largest);
-        FaultVfs::watched(Arc::new(sim), move |what, _, size| {
-            if what == OpKind::Read {
+        FaultVfs::watched(Arc::new(sim), move |what, path, size| {
+            if what == OpKind::Read && path.ends_with("000099.wal") {
                 largest.fetch_max(size as u64, Ordering::Relaxed);
             }
             Ok(())
@@ -564,7 +566,7 @@ fn a_large_foreign_file_is_not_read_at_once() {
     };
     tiny(vfs, &runtime).open(DIR).expect("open");
     let largest = largest.load(Ordering::Relaxed);
-    assert!(largest <= 1 << 20, "{largest} bytes at once");
+    assert!((1..=1 << 20).contains(&largest), "{largest} bytes at once");
 }
 
 /// Neither end of an iterator returns what the other has passed, not even after a seek.

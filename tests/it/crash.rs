@@ -19,10 +19,26 @@ pub(crate) fn crashed(shape: Shape, steps: &[HistoryStep]) -> PowerCounts {
     counts
 }
 
+/// The quick tier's case of the sweeps that crash a long history: the power fails at each operation of a
+/// write, an ingest with its flush, and a compaction.
+#[test]
+fn a_crash_in_each_kind_of_step_leaves_a_prefix() {
+    let ingested = vec![KeyChange::new("a", Some(30))];
+    let steps = [
+        HistoryStep::put("a", 700, false),
+        HistoryStep::Ingest { changes: ingested, meanwhile: Vec::new() },
+        HistoryStep::COMPACT_ALL,
+    ];
+    let seen = crashed(TINY, &steps);
+    assert!(seen.happened.flushes > 0 && seen.happened.merges > 0 && seen.orphans > 0);
+    assert!(seen.torn_tails > 0 && seen.lost_batches > 0 && seen.recoveries_crashed > 0);
+}
+
 /// Creation, synced and buffered writes, batches, a flush, a rotation, a rollover, reopening of
 /// every kind: at each operation, under each plan, the store opens and holds a prefix with
 /// everything acknowledged as durable; and it can be written to, closed and opened again.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_crash_anywhere_leaves_a_prefix_with_everything_durable() {
     let put = HistoryStep::put;
     let batch = vec![KeyChange::new("a", None), KeyChange::new("c", Some(900))];
@@ -59,6 +75,7 @@ fn a_crash_anywhere_leaves_a_prefix_with_everything_durable() {
 /// between a job's steps, and reopening in between: at each operation, under each plan, the store
 /// opens with the old tree or the new one, without orphans, and holds a prefix.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_crash_in_a_compaction_leaves_the_old_tree_or_the_new() {
     let put = |key, size| HistoryStep::put(key, size, false);
     let delete = |key| HistoryStep::delete(key, false);

@@ -15,6 +15,10 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, Options, WriteBatch, record};
 
 use crate::history::{Content, DIR, content_of, errors_of, tiny};
+use crate::support::by_tier;
+
+/// The quick tier tries one in this many of the places that the full tier corrupts.
+const STRIDE: usize = by_tier(97, 1);
 
 /// Small logs, so that every byte can be tried; flushes only on request.
 fn options(vfs: &SimVfs, seed: u64) -> Options {
@@ -181,7 +185,7 @@ fn flip_every_bit(store: &(SimVfs, Content), which: impl Fn(&Path) -> bool) -> T
     let mut tally = Tally::new();
     for (path, bytes) in store_files(&store.0).into_iter().filter(|(path, _)| which(path)) {
         let used = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 64);
-        for index in 0..bytes.len() {
+        for index in (0..bytes.len()).step_by(STRIDE) {
             for bit in (0..8).filter(|bit| index < used || index % 8 == *bit) {
                 let what = format!("bit {bit} of byte {index:#x}");
                 note(
@@ -203,12 +207,18 @@ fn every_flipped_bit_of_a_closed_store_is_found() {
     let tally = flip_every_bit(&closed_store(1), |_| true);
     println!("{tally:#?}");
     let is_table = |name: &str| name.ends_with(".sst");
-    assert!(count(&tally, Found::AtOpen, |name| !is_table(name)) > 8 * (500 + 31) + 3000);
+    assert!(
+        count(&tally, Found::AtOpen, |name| !is_table(name))
+            > (8 * (500 + 31) + 3000) / STRIDE as u64
+    );
     assert_eq!(count(&tally, Found::OnRead, |name| !is_table(name)), 0);
     assert_eq!(count(&tally, Found::Nowhere, |name| !is_table(name)), 0);
     let (read, nowhere) =
         (count(&tally, Found::OnRead, is_table), count(&tally, Found::Nowhere, is_table));
-    assert!(read > 8 * 500 && read > nowhere, "{read} on reading, {nowhere} nowhere");
+    assert!(
+        read > 8 * 500 / STRIDE as u64 && read > nowhere,
+        "{read} on reading, {nowhere} nowhere"
+    );
 }
 
 /// The same for a store that was never closed, killed right after a durable write: only the marks
@@ -221,7 +231,7 @@ fn every_flipped_bit_of_an_unclosed_store_is_found() {
     assert_eq!(count(&tally, Found::OnRead, |_| true), 0);
     assert_eq!(count(&tally, Found::Nowhere, |_| true), 0);
     assert_eq!(count(&tally, Found::AsTail, |name| !is_log(Path::new(name))), 0);
-    assert!(count(&tally, Found::AtOpen, |name| is_log(Path::new(name))) > 8 * 500);
+    assert!(count(&tally, Found::AtOpen, |name| is_log(Path::new(name))) > 8 * 500 / STRIDE as u64);
 }
 
 /// The same for a store that was recovered once. In the log that recovery ended, neither the bytes
@@ -246,6 +256,7 @@ fn every_flipped_bit_of_a_recovered_store_is_found() {
 #[test]
 fn the_last_durable_write_is_promised() {
     let (store, _) = killed_store(9);
+    assert!(store_files(&store).into_iter().any(|(path, _)| is_log(&path)), "there is no WAL");
     for (path, bytes) in store_files(&store) {
         if is_log(&path) {
             let used = bytes.iter().rposition(|&byte| byte != 0).expect("frames") as u64 + 1;
@@ -272,7 +283,7 @@ fn every_patch_on_synced_bytes_is_found() {
                 true => bytes.len(),
                 false => promised(&store.0, &path).max(64) as usize,
             };
-            for start in (0..synced).step_by(5) {
+            for start in (0..synced).step_by(5 * STRIDE) {
                 for size in [2, 13, 64] {
                     let end = (start + size).min(synced);
                     for fill in [0x00, 0xff, 0x5a] {
@@ -289,7 +300,7 @@ fn every_patch_on_synced_bytes_is_found() {
             }
         }
         println!("{refused} patches refused");
-        assert!(refused > 1000);
+        assert!(refused > 1000 / STRIDE);
     }
 }
 
@@ -299,7 +310,7 @@ fn every_patch_on_a_table_is_found_or_harmless() {
     let store = closed_store(7);
     let mut tally = Tally::new();
     for (path, bytes) in store_files(&store.0).into_iter().filter(|(path, _)| is_table(path)) {
-        for start in (0..bytes.len()).step_by(3) {
+        for start in (0..bytes.len()).step_by(3 * STRIDE) {
             for (size, fill) in [(2, 0x00), (9, 0xff), (64, 0x00), (200, 0x5a)] {
                 let end = (start + size).min(bytes.len());
                 let what = format!("{start:#x}..{end:#x} filled with {fill:02x}");
@@ -312,5 +323,5 @@ fn every_patch_on_a_table_is_found_or_harmless() {
         }
     }
     println!("{tally:?}");
-    assert!(count(&tally, Found::OnRead, |_| true) > 500);
+    assert!(count(&tally, Found::OnRead, |_| true) > 500 / STRIDE as u64);
 }

@@ -17,6 +17,7 @@ use beachdb::{Db, Durability, Error, Options, WriteBatch};
 use serde_json::Value;
 
 use crate::history::{DIR, tiny};
+use crate::support::by_tier;
 
 const WAL: &str = "beach-walDump";
 const SST: &str = "beach-sstDump";
@@ -215,6 +216,7 @@ fn frames(beach: &Beach, log: &str) -> Vec<(u64, u64, String)> {
 /// One byte of 3,000 records is overwritten, in places all over the log: every other record is
 /// shown, the hole is where the byte is, and its number of operations is known.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn one_bad_byte_costs_one_record_and_is_told() {
     let beach = log_of(3000);
     let log = beach.names(".wal").remove(0);
@@ -460,7 +462,7 @@ fn what_a_crash_leaves_is_not_called_damage() {
         let mut batch = WriteBatch::new();
         batch.put(format!("key{n}"), vec![n as u8; 100 * n as usize]).delete("key0");
         db.write(batch, durability).expect("write");
-        for plan in CrashPlan::all(u64::from(n)) {
+        for plan in CrashPlan::all(u64::from(n)).step_by(by_tier(5, 1)) {
             let image = vfs.crash(&plan);
             assert_eq!(damaged(&image).expect("a reading"), 0, "after {n}: {plan:?}");
             torn += torn_tails(&image);
@@ -468,7 +470,10 @@ fn what_a_crash_leaves_is_not_called_damage() {
         }
         runtime.run_until_idle();
     }
-    assert!(images > 300 && torn > 10, "{images} images, {torn} torn tails");
+    assert!(
+        images > by_tier(60, 300) && torn > by_tier(0, 10),
+        "{images} images, {torn} torn tails"
+    );
 }
 
 fn torn_tails(vfs: &SimVfs) -> u64 {
@@ -487,7 +492,10 @@ fn no_flipped_bit_of_any_file_goes_unnoticed() {
     assert_eq!(damaged(&vfs).expect("a reading"), 0);
     let mut flips = 0;
     for (path, bytes) in beachdb::crash::player::store_files(&vfs) {
-        for bit in (0..bytes.len() * 8).step_by(if bytes.len() > 2000 { 13 } else { 3 }) {
+        for bit in (0..bytes.len() * 8)
+            .step_by(if bytes.len() > 2000 { 13 } else { 3 })
+            .step_by(by_tier(17, 1))
+        {
             let image = vfs.kill();
             image.corrupt(&path, |bytes| bytes[bit / 8] ^= 1 << (bit % 8)).expect("a file");
             let found = damaged(&image);
@@ -496,7 +504,7 @@ fn no_flipped_bit_of_any_file_goes_unnoticed() {
             flips += 1;
         }
     }
-    assert!(flips > 3000, "{flips} flips");
+    assert!(flips > by_tier(170, 3000), "{flips} flips");
 }
 
 /// Truncates every live file in many places, and the manifest also where an edit ends.

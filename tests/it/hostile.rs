@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use beachdb::crash::hostile::{FuzzTarget, TARGETS};
 
+use crate::support::by_tier;
+
 /// The most bytes for one allocation: far more than any example needs, far less than a hostile
 /// length requests.
 const ALLOCATION_MAX: usize = 64 << 20;
@@ -25,7 +27,7 @@ const ALLOCATION_MAX: usize = 64 << 20;
 const CASE_MAX: Duration = Duration::from_secs(20);
 
 /// Mutations for the examples of decoders, and for the others, unless the environment sets a number.
-const CASES: (usize, usize) = (3000, 60);
+const CASES: (usize, usize) = by_tier((60, 1), (3000, 60));
 
 /// The most bytes for all examples together.
 const CORPUS_SIZE_MAX: u64 = 160 << 10;
@@ -73,7 +75,7 @@ fn campaign(target: FuzzTarget) -> Result<(), String> {
     if examples.is_empty() {
         return Err(format!("{}: no examples", target.0));
     }
-    for bytes in &examples {
+    for bytes in examples.iter().take(by_tier(4, usize::MAX)) {
         run(target, bytes)?;
     }
     let mut mutator = mutate::Mutator::new(target.0, &examples);

@@ -13,6 +13,8 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::{Attributes, Db, Durability, Error, Keyspace, Options, Strategy, WriteBatch};
 
 use crate::history::DIR;
+use crate::support::by_tier;
+use crate::support::skips::{Need, skip};
 
 /// The stores of each version.
 const KEPT: [(&str, &[&str]); 3] = [
@@ -232,7 +234,10 @@ fn stores_of_all_formats_are_read_and_continued() {
             let bytes = fs::read(path).expect("a table");
             assert_eq!(bytes[bytes.len() - 20], 2, "it was merged, and is not of version 2");
         }
-        read_by_program(&copy, &dump(&copy));
+        // The reader in Python is slow, and the quick tier has another test of it.
+        if cfg!(feature = "full-tests") {
+            read_by_program(&copy, &dump(&copy));
+        }
         let reopened = Db::open_read_only(&copy).expect("it opens again");
         let keyspaces = reopened.keyspaces().expect("keyspaces").into_iter();
         let pairs = keyspaces.flat_map(|(_, keyspace)| reopened.prefix(keyspace));
@@ -267,7 +272,7 @@ fn has_everything(fixtures: &Path) {
 /// `docs/formats/read_store.py` is based only on the format documentation next to it, not on this library.
 #[test]
 fn a_reader_written_from_the_pages_reads_them() {
-    for (version, name) in stores() {
+    for (version, name) in stores().step_by(by_tier(6, 1)) {
         let dump = fixtures(version).join(format!("{name}.ndjson"));
         read_by_program(&fixtures(version).join(name), &fs::read(dump).expect("a dump"));
     }
@@ -281,7 +286,7 @@ fn read_by_program(store: &Path, dump: &[u8]) {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/formats/read_store.py");
     let mut command = std::process::Command::new("python3");
     command.arg("-B").arg(&program).arg(store);
-    let Ok(output) = command.output() else { return eprintln!("skipped: there is no python3") };
+    let Ok(output) = command.output() else { return skip(Need::Python) };
     let entries = |text: &[u8]| -> Vec<serde_json::Value> {
         let lines = str::from_utf8(text).expect("text").lines();
         let lines = lines.map(|line| serde_json::from_str(line).expect("JSON"));

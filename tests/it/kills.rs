@@ -22,9 +22,28 @@ fn summary(out: &str) -> Value {
     serde_json::from_str(out.lines().last().expect("a summary")).expect("JSON")
 }
 
+/// The quick tier's case of the next test. It is too short to meet every kind of event.
+#[test]
+fn each_kind_of_kill_run_ends_without_a_violation() {
+    let home = tempfile::tempdir().expect("a directory");
+    for (number, command) in ["run", "run --failpoints", "bank"].into_iter().enumerate() {
+        if command.contains("failpoints") && !cfg!(any(feature = "failpoints", debug_assertions)) {
+            continue;
+        }
+        let line = format!("{command} --dir sand{number} --cycles 5 --seed 7 --json");
+        let (code, out, err) = ran(home.path(), &line.split(' ').collect::<Vec<_>>());
+        assert_eq!((code, err.as_str()), (0, ""), "{out}");
+        assert_valid("crash-run", &out);
+        let summary = summary(&out);
+        assert!(summary["cycles"] == 5 && summary["violations"] == 0, "{summary}");
+        assert!(summary["kills"].as_u64() > Some(0), "{summary}");
+    }
+}
+
 /// A few kills of each kind: nothing is lost, and the summary, which is as documented, shows that
 /// there was something to lose.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_few_kills_break_no_promise() {
     let home = tempfile::tempdir().expect("a directory");
     for (verb, cycles) in [("run", 40), ("bank", 25)] {
@@ -122,6 +141,7 @@ fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
 
 /// A sound run with the same machinery, to show that the failures above are not noise.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_same_worker_without_a_lie_passes() {
     let home = tempfile::tempdir().expect("a directory");
     let (report, ended) = cycles_with(&home.path().join("sand"), "exec WORKER");
@@ -130,6 +150,7 @@ fn the_same_worker_without_a_lie_passes() {
 
 /// The flag needs failpoints, which a normal release lacks: the error says how to build one that has them.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn failpoints_are_armed_or_the_build_says_how() {
     let home = tempfile::tempdir().expect("a directory");
     let words = ["run", "--dir", "sand", "--cycles", "40", "--seed", "3", "--failpoints", "--json"];

@@ -24,6 +24,7 @@ fn summary(out: &str) -> Value {
 /// Small campaigns: each succeeds, counts what it did, and prints the same in every run, except for
 /// the rate.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_campaigns_end_well_and_count() {
     let home = tempfile::tempdir().expect("a directory");
     for (words, name, count, floor) in [

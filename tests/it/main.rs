@@ -37,6 +37,8 @@ mod schedules;
 mod scripts;
 #[cfg(feature = "server")]
 mod server;
+#[path = "../support/mod.rs"]
+mod support;
 mod tidy;
 mod tools;
 mod transactions;

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use crate::history::{
     Dice, Happened, HistoryStep, KeyChange, Setup, Shape, TINY, finish, key_bytes, play, watched,
 };
+use crate::support::by_tier;
 use crate::walk::{Walk, walk};
 
 /// A key as a history writes it: each character is one byte.
@@ -98,7 +99,7 @@ fn played(setup: &Setup, walks: &[Option<Walk>]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_tier(6, 300), ..ProptestConfig::default() })]
 
     /// Whatever happens to it, and however often it is closed, dropped or killed in between, the store holds what a map holds: scanned in
     /// both directions, read key by key, traversed by cursors and iterators, in each snapshot, through old iterators and read-only handles;
@@ -194,6 +195,7 @@ fn long_history(seed: u64) -> Vec<HistoryStep> {
 /// Long seeded histories, under every strategy and with several table sizes, do everything that a
 /// compaction can do, and match the model; each ends with exactly the tables in the tree.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn long_histories_compact_in_every_way() {
     let seeds = std::env::var("BEACH_MODEL_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(2);
     for strategy in 0..3 {

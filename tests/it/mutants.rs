@@ -35,15 +35,9 @@ fn ran(words: &[&str]) -> (i32, String, String) {
     (output.status.code().expect("an exit"), text(output.stdout), text(output.stderr))
 }
 
-/// A normal release has no mutants to enable: the command says how to build one that has.
+/// The name is checked before anything is built.
 #[test]
-fn a_build_without_mutants_says_how_to_get_them() {
-    if cfg!(any(feature = "mutants", debug_assertions)) {
-        return;
-    }
-    let (code, out, err) = ran(&["mutants"]);
-    assert_eq!((code, out.as_str()), (2, ""));
-    assert!(err.contains("cargo build --release --features mutants,failpoints"), "{err}");
+fn an_unknown_mutant_is_refused() {
     let (code, _, err) = ran(&["mutants", "--only", "no_such_bug"]);
     assert_eq!(code, 2);
     assert!(err.contains("no_such_bug"), "{err}");

@@ -32,6 +32,7 @@ fn write_slowly(db: &Db) {
 /// them, the writer is hardly ever throttled. A thread with idle priority compacted nothing in that
 /// time, and the writer waited for locks that it held.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn busy_neighbours_do_not_starve_compaction() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = Options::new().memtable_size(64 << 10).table_size(64 << 10);

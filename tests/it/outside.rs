@@ -5,7 +5,7 @@
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 
 use beachdb::vfs::os::OsVfs;
@@ -13,26 +13,11 @@ use beachdb::vfs::{Access, File, Lock, Vfs};
 use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 use tempfile::TempDir;
 
-/// Set in a process that runs the body of one test; its value is the directory to use.
-const ALONE: &str = "BEACH_TEST_ALONE";
+use crate::support::child;
+use crate::support::skips::{Need, require};
 
 fn scratch() -> TempDir {
     tempfile::tempdir().expect("a directory")
-}
-
-/// Runs `body` in a process of its own, since it modifies the process; `name` is the calling
-/// test's. Returns its directory, and whether it succeeded.
-fn alone(name: &str, body: impl FnOnce(&Path)) -> Option<(TempDir, bool)> {
-    if let Some(dir) = std::env::var_os(ALONE) {
-        body(Path::new(&dir));
-        return None;
-    }
-    let dir = scratch();
-    let itself = std::env::current_exe().expect("this program");
-    let mut command = Command::new(itself);
-    command.args(["--exact", &format!("outside::{name}"), "--nocapture", "--test-threads=1"]);
-    let ran = command.env(ALONE, dir.path()).stdout(Stdio::null()).status().expect("it runs");
-    Some((dir, ran.success()))
 }
 
 /// The result of `body` in a forked child, from its exit status.
@@ -86,7 +71,7 @@ fn names(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 /// and creates, reads and removes files. All of that happens in the first store, and not a byte of the other changes.
 #[test]
 fn a_store_stays_where_it_was_opened_when_the_process_moves() {
-    let ran = alone("a_store_stays_where_it_was_opened_when_the_process_moves", |top| {
+    child::run_ok(|top| {
         let (home, other) = (top.join("home"), top.join("other"));
         for dir in [&home, &other] {
             let db = Db::open(dir.join("data")).expect("made");
@@ -110,7 +95,6 @@ fn a_store_stays_where_it_was_opened_when_the_process_moves() {
         assert_eq!(names(&other.join("data")), before);
         assert_eq!((count(&home.join("data")), count(&other.join("copy"))), (2001, 2001));
     });
-    assert!(ran.is_none_or(|(_, ended_well)| ended_well));
 }
 
 /// The directory is renamed while the store is in use, and another store is put in its place: both stay what they are.
@@ -135,7 +119,7 @@ fn a_renamed_directory_is_the_same_store() -> Result<()> {
 /// lock still holds, its log continues where it was, and nothing that it writes is lost.
 #[test]
 fn in_a_forked_child_a_handle_does_nothing() {
-    let ran = alone("in_a_forked_child_a_handle_does_nothing", |top| {
+    child::run_ok(|top| {
         let sand = top.join("sand");
         let db = Db::open(&sand).expect("opened");
         db.put("before", "1").expect("put");
@@ -174,17 +158,17 @@ fn in_a_forked_child_a_handle_does_nothing() {
         assert!(Db::open(&sand).expect("opened").recovery().clean);
         assert_eq!(count(&sand), 102);
     });
-    assert!(ran.is_none_or(|(_, ended_well)| ended_well));
 }
 
 /// While other threads take and drop snapshots, hundreds of children are forked: none waits for a lock that a thread held
 /// which does not exist there, whatever it calls or drops.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_forked_child_waits_for_nobody() {
-    let ran = alone("a_forked_child_waits_for_nobody", |top| {
+    child::run_ok(|top| {
         let db = Arc::new(Db::open(top.join("sand")).expect("opened"));
         db.delete_prefix("gone").expect("deleted");
-        for writes in [false, true] {
+        let busy = [false, true].map(|writes| {
             let db = Arc::clone(&db);
             std::thread::spawn(move || {
                 loop {
@@ -193,8 +177,8 @@ fn a_forked_child_waits_for_nobody() {
                         buffered(&db, "a".to_owned(), b"1").expect("put");
                     }
                 }
-            });
-        }
+            })
+        });
         for _ in 0..300 {
             let (mut held, mut iter) = (Some(db.snapshot()), Some(db.iter()));
             let ended = in_child(|| {
@@ -205,16 +189,16 @@ fn a_forked_child_waits_for_nobody() {
             });
             assert!(ended, "a child hung");
         }
+        assert!(busy.iter().all(|thread| !thread.is_finished()), "a thread has panicked");
         // SAFETY: the other threads need not end first.
         unsafe { libc::_exit(0) }
     });
-    assert!(ran.is_none_or(|(_, ended_well)| ended_well));
 }
 
 /// A process opens the store, forks a child that keeps running, and is killed: the store can be opened at once.
 #[test]
 fn a_child_does_not_keep_the_store_of_its_killed_parent_locked() -> Result<()> {
-    let ran = alone("a_child_does_not_keep_the_store_of_its_killed_parent_locked", |top| {
+    let ran = child::run(|top| {
         let db = Db::open(top.join("sand")).expect("opened");
         db.put("a", "1").expect("put");
         // SAFETY: this is the only running thread, and neither process returns.
@@ -379,6 +363,7 @@ fn fill(path: &Path) {
 /// mount.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_full_disk_only_refuses_writes() -> Result<()> {
     for make in ["mkfs.btrfs", "mkfs.xfs", "mkfs.ext4"] {
         let dir = scratch();
@@ -388,8 +373,7 @@ fn a_full_disk_only_refuses_writes() -> Result<()> {
         let ran = |command: &mut Command| command.output().is_ok_and(|ran| ran.status.success());
         let is_mounted = ran(Command::new(make).arg("-q").arg(&image))
             && ran(Command::new("mount").args(["-o", "loop"]).args([&image, &top]));
-        if !is_mounted {
-            eprintln!("not run: {make} or its file system does not work here");
+        if !require(Need::DiskImages, is_mounted) {
             continue;
         }
         let worked = (|| {
@@ -499,8 +483,7 @@ fn a_store_on_an_overlay_works_as_elsewhere() -> Result<()> {
         .args(["-t", "overlay", "overlay", "-o", &layers])
         .arg(at("merged"))
         .output();
-    if !mount.is_ok_and(|ran| ran.status.success()) {
-        eprintln!("not run: nothing can be mounted here");
+    if !require(Need::Mount, mount.is_ok_and(|ran| ran.status.success())) {
         return Ok(());
     }
     let sand = at("merged/sand");

@@ -13,6 +13,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Durability, Error, Result, SeqNo, WriteBatch};
 
 use crate::history::{DIR, tiny};
+use crate::support::by_tier;
 
 fn past(sim: &SimVfs, dir: &str) -> Result<Past> {
     Past::of(sim, &View::take(sim, Path::new(dir))?)
@@ -28,7 +29,8 @@ fn old_logs(sim: &SimVfs) -> Vec<usize> {
 /// has the time that the test saw, in the store and in a checkpoint; and logs claim only numbers whose operation they have.
 #[test]
 fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
-    for seed in 0..30 {
+    let mut compared = 0;
+    for seed in 0..by_tier(2, 30) {
         let (mut sim, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
         let open = |sim: &SimVfs| tiny(sim.clone(), &runtime).old_logs_size(40 << 10).open(DIR);
         let (mut db, mut dice) = (open(&sim)?, SplitMix64::new(seed));
@@ -76,11 +78,13 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
                 let LogItem::Frame(frame) = item else { return Ok(()) };
                 for (seqno, op) in frame.content.ops().filter(|(it, _)| seqnos.contains(it)) {
                     assert_eq!(db.get(op.key())?.as_deref(), Some(op.value()), "{seed}: {seqno}");
+                    compared += 1;
                 }
                 Ok(())
             })?;
         }
     }
+    assert!(compared > 0, "no WAL claimed an operation");
     Ok(())
 }
 
@@ -168,7 +172,8 @@ fn old_logs_go_first_when_the_disk_is_full() -> Result<()> {
         (OpKind::Write, ".sst", |db| flushes(db, 1)),
         (OpKind::Write, ".sst", |db| db.compact("a".."z")),
     ];
-    for (op, path, work) in cases {
+    // In the last case, the compaction waits for many seconds before it tries again.
+    for (op, path, work) in cases.into_iter().take(by_tier(4, 5)) {
         let sim = SimVfs::new();
         let vfs = FaultVfs::over_sim(sim.clone());
         let db = tiny(vfs.clone(), &InlineRuntime::new(1)).old_logs_size(1 << 20).open(DIR)?;

@@ -9,6 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::inspect::schema::assert_valid;
+use crate::support::skips::{Need, has};
 
 /// Shell functions for the scripts: `say KEY VALUE` prints a put.
 const SAY: &str = r#"say() { printf '{"op":"put","key":"%s","value":"%s"%s}\n' "$1" "$2" "$3"; }"#;
@@ -66,6 +67,7 @@ const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s
 
 /// Each block of the page ends as it says, and Redis loses what the page says that it does.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_page_can_be_carried_out() {
     let (page, yard) = (include_str!("../../docs/your-program.md"), Yard::new());
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
@@ -80,13 +82,12 @@ fn the_page_can_be_carried_out() {
     assert!(out.starts_with("lost \"order:1\": expected"), "{out}");
     let (first, again) = err.split_once("; to do the same again: ").expect("a command");
     assert_eq!(yard.run(again, 7), (out, format!("{first}; to do the same again: {again}")));
-    let has = |probe: &str| yard.shell(probe).output().expect("a shell").status.success();
-    if has("python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
+    if has(Need::Sqlite, "python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
         // `python3` may be a script that makes more system calls than all the rest.
         let (python, _) = yard.run("python3 -c 'import sys; print(sys.executable)'", 0);
         yard.run(&sqlite.replace("python3", python.trim()), 0);
     }
-    if has("redis-server --version && redis-cli -e --version") {
+    if has(Need::Redis, "redis-server --version && redis-cli -e --version") {
         yard.run(redis, 0);
         Yard::new().run(&redis.replace("--appendonly yes", ""), 7);
     }
@@ -96,6 +97,7 @@ fn the_page_can_be_carried_out() {
 /// the store before stays.
 #[cfg(feature = "server")]
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_beside_a_server_lose_nothing() {
     let yard = Yard::new();
     yard.run("beach --db db put old 1 && beach --db db --in users put old 2", 0);

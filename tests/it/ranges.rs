@@ -113,6 +113,7 @@ fn a_checkpoint_takes_range_deletes_along() -> Result<()> {
 /// A million deleted keys cost a scan nothing once they are in tables, in either direction; their
 /// tables are dropped without being read, and then the range tombstone disappears too.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_scan_passes_a_million_deleted_keys_at_once() -> Result<()> {
     let (inline, db) = store(Options::new().memtable_size(8 << 20).table_size(1 << 20));
     fill(&db, 0..1_000_002)?;
@@ -157,6 +158,7 @@ fn a_scan_passes_a_million_deleted_keys_at_once() -> Result<()> {
 /// Appended at the end, consumed from the front, many times its size: each operation takes as long
 /// at the end as at the beginning, and the store stays small.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
     let (inline, db) = store(Options::new().memtable_size(1 << 20).table_size(1 << 20));
     let clock = ThreadRuntime::default();
@@ -187,6 +189,7 @@ fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
 /// Each snapshot needs a delete of its own. Looking at all of them for each new one took minutes.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it measures")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn snapshots_between_deletes_of_one_range_cost_little() -> Result<()> {
     let (_, db) = store(Options::new());
     let (began, mut snapshots) = (std::time::Instant::now(), Vec::new());

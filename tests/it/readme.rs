@@ -1,14 +1,15 @@
 //! The commands on a page, copied into a shell from top to bottom, print what the page shows.
 //!
 //! Each page with `console` blocks is one session in an empty directory. A line that begins with `$ ` is a command, and the
-//! lines after it are its output. `UPDATE_GOLDEN=1` rewrites the pages. A page with special requirements names a command in a
-//! comment, `<!-- only if … -->`, and is skipped if that fails.
+//! lines after it are its output. The quick tier checks only the README. `UPDATE_GOLDEN=1` rewrites the pages. A page names each
+//! special requirement in a comment, `<!-- needs NEED: COMMAND -->`, and is skipped if one of these commands fails.
 #![allow(clippy::disallowed_methods, reason = "these tests read pages, not a store")]
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::tidy::Tree;
+use crate::support::skips::probe;
 
 /// Random or time-dependent output, with `#` for a digit, decimal or hexadecimal.
 ///
@@ -27,9 +28,6 @@ const VARYING: &[&str] = &[
 
 /// Marks the end of a command's output; no tool prints it.
 const END: char = '\x1e';
-
-/// The shell's status if a page's requirements are not met.
-const LEFT_OUT: i32 = 77;
 
 /// A command of a page, the text since the previous command, and the output shown after it.
 #[derive(Default)]
@@ -64,15 +62,15 @@ fn exchanges(page: &str) -> Vec<Exchange> {
     done
 }
 
-/// The output of each command, all run by one shell in an empty directory; none if `condition` fails there.
-fn printed(condition: &str, exchanges: &[Exchange]) -> Option<Vec<String>> {
+/// The output of each command, all run by one shell in an empty directory.
+fn printed(exchanges: &[Exchange]) -> Vec<String> {
     let place = tempfile::tempdir().expect("a directory");
     let empty = place.path().join("empty");
     std::fs::create_dir(&empty).expect("a directory");
     let commands = exchanges.iter().map(|exchange| format!("{}printf '\\036'\n", exchange.command));
     let script = place.path().join("script");
-    let begin = format!("( {condition} ) > /dev/null 2>&1 || exit {LEFT_OUT}\nexec 2>&1\n");
-    std::fs::write(&script, begin + &commands.collect::<String>()).expect("a file");
+    std::fs::write(&script, format!("exec 2>&1\n{}", commands.collect::<String>()))
+        .expect("a file");
 
     let tools = Path::new(env!("CARGO_BIN_EXE_beach")).parent().expect("a directory");
     let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
@@ -84,8 +82,19 @@ fn printed(condition: &str, exchanges: &[Exchange]) -> Option<Vec<String>> {
         .env_remove("BEACH_DB");
     let output = shell.output().expect("a shell");
     let text = String::from_utf8(output.stdout).expect("text");
-    let is_left_out = output.status.code() == Some(LEFT_OUT);
-    (!is_left_out).then(|| text.split_terminator(END).map(str::to_owned).collect())
+    text.split_terminator(END).map(str::to_owned).collect()
+}
+
+/// Whether the machine has everything that the page needs. Each probe runs in an empty directory.
+fn can_run(page: &str) -> bool {
+    let comments =
+        page.lines().filter_map(|line| line.strip_prefix("<!-- needs ")?.strip_suffix(" -->"));
+    let is_met = |comment: &str| {
+        let (need, line) = comment.split_once(": ").expect("a need and a command");
+        let dir = tempfile::tempdir().expect("a directory");
+        probe(need.parse().expect(need), Command::new("sh").args(["-c", line]).current_dir(&dir))
+    };
+    comments.filter(|comment| !is_met(comment)).count() == 0
 }
 
 /// The text with its variable parts masked.
@@ -126,12 +135,7 @@ fn without_time(line: &str) -> &str {
 fn compare(name: &str, page: &str) -> (Vec<String>, String) {
     let exchanges = exchanges(page);
     let (after, exchanges) = exchanges.split_last().expect("the end of the page");
-    let condition = page.split_once("<!-- only if ").and_then(|(_, rest)| rest.split_once(" -->"));
-    let condition = condition.map_or("true", |(condition, _)| condition);
-    let Some(printed) = printed(condition, exchanges) else {
-        eprintln!("skipped: {name}: it is only for where this succeeds: {condition}");
-        return (Vec::new(), page.to_owned());
-    };
+    let printed = printed(exchanges);
     assert_eq!(printed.len(), exchanges.len(), "{name}: the shell ended early: {printed:?}");
     let mut wrong = Vec::new();
     let mut anew = String::new();
@@ -151,8 +155,11 @@ fn every_page_shows_what_its_commands_print() {
     let pages = tree.under("").filter(|(name, page)| {
         name.ends_with(".md") && page.lines().any(|line| line == "```console")
     });
+    let pages: Vec<_> = pages.collect();
+    assert!(pages.iter().any(|(name, _)| *name == "README.md"), "the README has no commands");
     let mut wrong = Vec::new();
-    for (name, page) in pages {
+    let is_in_tier = |name: &str| name == "README.md" || cfg!(feature = "full-tests");
+    for (name, page) in pages.into_iter().filter(|(name, page)| is_in_tier(name) && can_run(page)) {
         let (found, anew) = compare(name, page);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(name), anew)
@@ -161,7 +168,7 @@ fn every_page_shows_what_its_commands_print() {
             wrong.extend(found);
         }
     }
-    let remedy = "UPDATE_GOLDEN=1 cargo test --test it readme:: writes the pages anew";
+    let remedy = "UPDATE_GOLDEN=1 cargo test-full --test it readme:: writes the pages anew";
     assert!(wrong.is_empty(), "\n{}\n{remedy}", wrong.join("\n"));
 }
 

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use crate::history::{
     Happened, HistoryStep, KeyChange, Player, Setup, Shape, TINY, finish, play, watched,
 };
+use crate::support::by_tier;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,9 +202,9 @@ fn length(short: usize) -> usize {
 
 fn search(strategy: u8, table_size: u64, short: usize) -> Found {
     let shape = Shape { strategy, memtable_size: 1, table_size, ..TINY };
-    let found = Search { shape, length: length(short), writes_max: 5 }.run();
+    let found = Search { shape, length: length(by_tier(4, short)), writes_max: 5 }.run();
     println!("{found:?} of {shape:?}");
-    assert!(found.histories > 1000, "{found:?}");
+    assert!(found.histories > by_tier(50, 1000), "{found:?}");
     found
 }
 
@@ -211,24 +212,33 @@ fn search(strategy: u8, table_size: u64, short: usize) -> Found {
 #[test]
 fn every_short_history_is_right_by_default() {
     let happened = search(0, 1, 6).happened;
-    assert!(happened.merges > 500 && happened.dropped_tombstones > 100, "{happened:?}");
+    assert!(
+        happened.merges > by_tier(20, 500) && happened.dropped_tombstones > by_tier(5, 100),
+        "{happened:?}"
+    );
 }
 
 #[test]
 fn every_short_history_is_right_when_leveled() {
     let happened = search(1, 1, 6).happened;
-    assert!(happened.merges > 100 && happened.dropped_tombstones > 50, "{happened:?}");
+    assert!(
+        happened.merges > by_tier(20, 100) && happened.dropped_tombstones > by_tier(5, 50),
+        "{happened:?}"
+    );
 }
 
 #[test]
 fn every_short_history_is_right_when_tiered() {
     let happened = search(2, 32 << 20, 6).happened;
-    assert!(happened.merges > 100 && happened.dropped_tombstones > 50, "{happened:?}");
+    assert!(
+        happened.merges > by_tier(20, 100) && happened.dropped_tombstones > by_tier(5, 50),
+        "{happened:?}"
+    );
 }
 
 /// Old tables are dropped with their content; deleted or hidden versions never reappear.
 #[test]
 fn every_short_history_forgets_and_never_brings_back() {
     let found = search(3, 1, 6);
-    assert!(found.removals > 500, "{found:?}");
+    assert!(found.removals > by_tier(0, 500), "{found:?}");
 }

@@ -29,6 +29,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::support::skips::{Need, probe, skip};
+
 /// A server in its own process, which is killed when the test ends.
 pub(crate) struct ServerProcess {
     pub(crate) process: Child,
@@ -112,13 +114,9 @@ struct Companion(Child);
 
 impl Companion {
     /// Starts it, if it is installed, and waits until it listens on the port.
-    fn start(command: &mut Command, port: u16) -> Option<Companion> {
+    fn start(need: Need, command: &mut Command, port: u16) -> Option<Companion> {
         let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let name = command.get_program().display();
-        let process = started
-            .inspect_err(|_| eprintln!("skipped: there is no {name} here"))
-            .ok()
-            .map(Companion)?;
+        let process = started.inspect_err(|_| skip(need)).ok().map(Companion)?;
         until("it listens", || TcpStream::connect(("127.0.0.1", port)).ok());
         Some(process)
     }
@@ -135,11 +133,11 @@ impl Drop for Companion {
 /// A user without privileges.
 const NOBODY: u32 = 65534;
 
-/// Gives a directory, with everything in it, to that user; only root can.
+/// Gives a directory, with everything in it, to that user. Only root can do that, and other users skip the test.
 fn give_away(path: &Path) -> bool {
     let mut command = Command::new("chown");
-    command.args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(path).stderr(Stdio::null());
-    command.status().is_ok_and(|status| status.success())
+    command.args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(path);
+    probe(Need::Root, &mut command)
 }
 
 impl Drop for ServerProcess {

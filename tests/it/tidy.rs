@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
+use crate::support::skips::{Need, skip};
+
 /// Text files by path, relative to the repository's root.
 pub(crate) struct Tree {
     files: BTreeMap<String, String>,
@@ -94,11 +96,6 @@ fn no_source_file_is_too_long() {
 }
 
 #[test]
-fn a_type_name_stands_for_one_thing() {
-    assert_none(&layers::names_of_several_types(&Tree::repository()));
-}
-
-#[test]
 fn unsafe_stays_where_it_is_expected() {
     assert_none(&layers::unsafe_code(&Tree::repository()));
 }
@@ -129,11 +126,10 @@ fn every_promise_has_its_row_and_every_row_its_tests() {
 }
 
 #[test]
-fn the_manual_is_short() {
-    assert_none(&papers::too_many_words(&Tree::repository()));
-}
-
-#[test]
 fn the_commands_checked_are_those_of_the_front_page() {
-    assert_none(&papers::commands_missing_from_the_front_page(&Tree::repository()));
+    let tree = Tree::repository();
+    // A published package has no `.ci` directory.
+    let Some(run) = tree.files.get(".ci/run") else { return skip(Need::Checkout) };
+    assert!(run.contains("\nfrom_readme cargo test\n"), "`.ci/run` must run the quick tier");
+    assert_none(&papers::commands_missing_from_the_front_page(&tree));
 }

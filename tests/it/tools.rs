@@ -255,13 +255,3 @@ impl Drop for Running {
         }
     }
 }
-
-/// Whether a program exists and runs; if not, prints that a test is skipped.
-pub(crate) fn has(program: &str, args: &[&str]) -> bool {
-    let ran = std::process::Command::new(program).args(args).output();
-    let works = ran.is_ok_and(|output| output.status.success());
-    if !works {
-        eprintln!("skipped: {program} {} does not work here", args.join(" "));
-    }
-    works
-}

@@ -178,6 +178,7 @@ proptest! {
 /// it did. While the memtable was made anew for each read, this took minutes.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_transaction_takes_time_for_each_range_once() -> Result<()> {
     let (_, db) = simulated();
     let began = Instant::now();

@@ -4,6 +4,8 @@ use super::*;
 use crate::{Attributes, KEY_SIZE_MAX};
 use proptest::prelude::*;
 
+use crate::support::by_tier;
+
 const ALL: [Format; 3] = [Format::Ndjson, Format::Tsv, Format::Csv];
 
 fn pair(key: &[u8], value: &[u8]) -> Record {
@@ -83,7 +85,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(by_tier(6, 40)))]
 
     /// Cuts a dump everywhere after its header's text.
     #[test]

@@ -130,6 +130,7 @@ pub(super) mod tests {
     use super::*;
     use crate::format::key::InternalKey;
     use crate::format::table::Handle;
+    use crate::support::by_tier;
     use crate::types::{FileId, FileNumber, ValueKind};
 
     /// What a reader at `seqno` finds among the versions, newest first: the sequence number of a value.
@@ -172,7 +173,7 @@ pub(super) mod tests {
     #[test]
     fn every_reader_sees_what_it_saw_and_nothing_is_kept_in_vain() {
         let mut cases = 0;
-        for count in 1..=6usize {
+        for count in 1..=by_tier(4, 6usize) {
             for kinds in 0..1 << count {
                 let versions = versions(count, kinds);
                 // Snapshots at 1, 2, …, 2 × count + 1.
@@ -186,7 +187,7 @@ pub(super) mod tests {
                 }
             }
         }
-        assert!(cases > 500_000, "{cases} cases");
+        assert!(cases > by_tier(9000, 500_000), "{cases} cases");
     }
 
     fn check(versions: &[Trailer], snapshots: &[SeqNo]) {

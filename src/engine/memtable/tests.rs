@@ -9,6 +9,7 @@ use super::entry::{HEADER_SIZE, MemEntry};
 use super::node::{INNER_SIZE, LEAF_SIZE, Node};
 use super::tree::skip_between;
 use super::*;
+use crate::support::by_tier;
 
 type Key = (Vec<u8>, Reverse<Trailer>);
 
@@ -111,7 +112,7 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_tier(6, 96), ..ProptestConfig::default() })]
 
     /// A thousand operations on keys with common prefixes and many versions; then every kind of
     /// read, for keys that exist and keys that do not.
@@ -189,7 +190,7 @@ fn every_order_of_insertion_gives_the_same_table() {
         |n| vec![b'x'; n as usize / 10 + 1],
         |n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes().to_vec(),
     ];
-    for order in orders {
+    for order in orders.into_iter().skip(by_tier(5, 0)) {
         for spelling in spellings {
             let (memtable, mut writer) = Memtable::new();
             let mut model = Model::new();
@@ -288,6 +289,7 @@ fn values_and_iterators_outlive_the_handle() {
 /// Positions iterators, inserts entries everywhere, and continues in both directions: every earlier
 /// entry is returned in order and once, whatever else is.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn iterators_go_on_while_entries_come() {
     for start in (0..3000u64).step_by(97) {
         let (memtable, mut writer) = Memtable::new();
@@ -320,6 +322,7 @@ fn iterators_go_on_while_entries_come() {
 
 /// The table of newest entries comes with use, answers for nearly all keys, and batches of any keys go past it into the tree.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn most_gets_need_no_tree() {
     let ((memtable, mut writer), mut model) = (Memtable::new(), Model::new());
     let user =
@@ -360,7 +363,7 @@ fn readers_see_all_that_was_published_while_a_writer_writes() {
     ];
     let rounds = if cfg!(debug_assertions) { 1 } else { 4 };
     for (round, spelling) in (0..rounds * 4).map(|round| (round, spellings[round % 4])) {
-        let count = 40_000u64;
+        let count = by_tier(6000, 40_000u64);
         let (memtable, mut writer) = Memtable::new();
         let visible = AtomicU64::new(0);
         let done = AtomicBool::new(false);

@@ -252,6 +252,7 @@ mod tests {
 
     /// The block cache gives way to them.
     #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn range_tombstones_count_towards_the_budget() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;

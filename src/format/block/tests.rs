@@ -274,6 +274,7 @@ fn hostile_sizes_are_refused() {
 
 /// Whatever number of literal bytes the compressed value begins with, and if it cannot be compressed.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_block_sealed_in_parts_has_the_same_content() {
     let noise =
         |count: u32| (0..count).map(|n| crate::format::filter::hash(&n.to_le_bytes()) as u8);

@@ -106,20 +106,14 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
     if wanted.list {
         return list(&chosen, out);
     }
-    let Some(sources) = SOURCES else {
-        return Err(CommandError::Usage(
-            "this build has no mutants; build one that has: \
-             cargo build --release --features mutants,failpoints"
-                .to_owned(),
-        ));
-    };
+    let sources = require_sources(SOURCES)?;
     out.hint("building this program with the mutants in it");
     let is_quick = wanted.profile == Profile::Ci && wanted.only.is_empty();
     let is_wanted = |it: &&Campaign| {
         !(is_quick && it.is_long) && chosen.iter().any(|mutant| it.concerns(mutant))
     };
     let campaigns: Vec<&'static Campaign> = CAMPAIGNS.iter().filter(is_wanted).collect();
-    let (program, tests) = build(Path::new(sources), &campaigns)?;
+    let (program, tests) = build(sources, &campaigns)?;
     let lab =
         Lab { program, tests, scratch: ScratchDir::create("mutants")?, orderly: Orderly::begin() };
     let mut progress = out.count_bar("mutants", Some(chosen.len() as u64));
@@ -145,6 +139,13 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
     }
     drop(progress);
     report(&results, wanted.markdown, out)
+}
+
+/// The directory of the sources, or an error that says how to get a build that has them.
+fn require_sources(sources: Option<&str>) -> Outcome<&Path> {
+    let remedy = "this build has no mutants; build one that has: \
+                  cargo build --release --features mutants,failpoints";
+    sources.map(Path::new).ok_or_else(|| CommandError::Usage(remedy.to_owned()))
 }
 
 fn chosen(wanted: &MutantsArgs) -> Outcome<Vec<&'static Mutant>> {
@@ -224,7 +225,7 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> Outcome
     campaign::verdict((!survivors.is_empty()).then(unnoticed), out)
 }
 
-/// Builds this program with every mutant in it, with the same profile, and the crate's tests if a campaign needs them;
+/// Builds this program with every mutant in it, and the crate's tests if a campaign needs them;
 /// returns the paths of both.
 fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
     let target = std::env::var_os("CARGO_TARGET_DIR");
@@ -235,7 +236,11 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.args(words).args(["--quiet", "--locked", "--message-format=json", "--manifest-path"]);
         cargo.arg(copy.join("Cargo.toml")).arg("--target-dir").arg(&target);
-        cargo.args(["--profile", if cfg!(debug_assertions) { "test" } else { "release" }]);
+        // Without optimisation, the campaigns would not catch the mutants within the time limit.
+        match cfg!(debug_assertions) {
+            true => cargo.arg("--config").arg(root.join("tests/optimized.toml")),
+            false => cargo.arg("--release"),
+        };
         // Its warnings about mutants are of no interest.
         let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -384,4 +389,18 @@ fn last_line(path: &Path) -> String {
     let line = line.or_else(|| text.lines().rfind(|line| !line.is_empty())).unwrap_or_default();
     let line = line.trim_start_matches("error: ");
     line.split("; run: ").next().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The tests always run in a build that has the sources, so the other case is passed in.
+    #[test]
+    fn a_build_without_mutants_says_how_to_get_them() {
+        let Err(CommandError::Usage(message)) = require_sources(None) else {
+            panic!("expected a usage error");
+        };
+        assert!(message.ends_with("cargo build --release --features mutants,failpoints"));
+    }
 }

@@ -7,6 +7,7 @@ use mlua::{Function, Lua};
 
 use super::{Exhausted, ScriptBudget, install};
 use crate::runtime::inline::SplitMix64;
+use crate::support::by_tier;
 
 const MEMORY_MAX: usize = 8 << 20;
 
@@ -48,6 +49,7 @@ fn what_takes_long_can_be_stopped() {
 
 /// Results on their way count, those of calls within calls together.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn no_result_grows_beyond_the_limit_of_memory() {
     for script in [
         "s:gsub('a', s)",
@@ -103,7 +105,7 @@ fn patterns_match_as_in_lua() {
         (0..count).map(|_| pieces[random.below(pieces.len() as u64) as usize]).collect()
     };
     let pieces = "a a b . . * * + - ? ( ) () (a*) (.-) (.) %1 %2 [ ] [^ [ab] ^ $ % %a %S %z %b() %f[a] %f \0";
-    for _ in 0..30_000 {
+    for _ in 0..by_tier(4000, 30_000) {
         let (subject, pattern) = (text("a a a b b ( ) ] - ^ \x0b \0", 9), text(pieces, 7));
         let (theirs, ours): (String, String) = both.call((&*subject, &*pattern)).unwrap();
         assert_eq!(ours, theirs, "{subject:?} {pattern:?}");

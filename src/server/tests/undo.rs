@@ -6,6 +6,7 @@ use super::*;
 use crate::runtime::inline::SplitMix64;
 use crate::server::dataset::Dataset;
 use crate::server::dispatch::{COLD_TRIES_MAX, answer};
+use crate::support::by_tier;
 use crate::{Durability, WriteBatch};
 
 const KEYS: u64 = 600;
@@ -111,7 +112,7 @@ fn random_command(random: &mut SplitMix64) -> Vec<String> {
 #[test]
 fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
     let (disks, mut random, mut rehearsals) = ([filled(), filled()], SplitMix64::new(40), 0);
-    for round in 0..60 {
+    for round in 0..by_tier(10, 60) {
         let mut servers = [Alone::start(&disks[0], true), Alone::start(&disks[1], false)];
         let mut commands: Vec<_> = (0..6).map(|_| random_command(&mut random)).collect();
         if round % 3 > 0 {
@@ -133,7 +134,7 @@ fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
         });
         assert!(waiting == undoing, "round {round}");
     }
-    assert!(rehearsals > 60, "{rehearsals}");
+    assert!(rehearsals > by_tier(10, 60), "{rehearsals}");
 }
 
 /// A script that has deleted a key finds no room for the next: the first is still there, whatever the script catches.

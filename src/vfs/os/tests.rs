@@ -3,6 +3,7 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use super::*;
+use crate::support::skips::{Need, require, skip};
 use crate::vfs::Advice;
 use crate::vfs::read_all;
 
@@ -182,12 +183,23 @@ fn a_reader_changes_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Whether the byte at `offset` is in memory.
+/// Whether the byte at `offset` is in the page cache. A read could not answer that, because it starts readahead.
 #[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "mincore has no safe wrapper")]
 fn is_cached(path: &Path, offset: u64) -> bool {
-    use rustix::io::{ReadWriteFlags, preadv2};
-    let (file, mut byte) = (fs::File::open(path).expect("open"), [0]);
-    preadv2(&file, &mut [io::IoSliceMut::new(&mut byte)], offset, ReadWriteFlags::NOWAIT).is_ok()
+    use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
+    let (file, mut state) = (fs::File::open(path).expect("open"), 0);
+    // SAFETY: sysconf only reads a setting.
+    let page_size = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as u64;
+    let (start, anywhere) = (offset - offset % page_size, std::ptr::null_mut());
+    // SAFETY: the new mapping of one page is never accessed, and `state` has room for the answer about that page.
+    unsafe {
+        let page =
+            mmap(anywhere, 1, ProtFlags::READ, MapFlags::SHARED, &file, start).expect("mmap");
+        assert_eq!(libc::mincore(page, 1, &raw mut state), 0);
+        munmap(page, 1).expect("munmap");
+    }
+    state & 1 == 1
 }
 
 /// Of a file that is read here and there, what is asked for comes into memory and nothing after it;
@@ -207,22 +219,20 @@ fn advice_decides_what_is_fetched() -> Result<()> {
         (0..1 << 20).step_by(4096).all(|offset| !is_cached(&path, offset))
     };
     // A file system in memory fetches nothing.
-    if !forget() {
+    if !require(Need::FileSystem, forget()) {
         return Ok(());
     }
     let mut byte = [0];
     OsVfs.open(&path, Access::Read)?.read_at(&mut byte, 0)?;
-    assert!(is_cached(&path, 4096));
-    // What the system is just fetching by itself cannot be forgotten yet.
-    let pause = || std::thread::sleep(std::time::Duration::from_millis(1));
-    let is_forgotten = (0..5000).any(|_| {
-        let done = forget();
-        if !done {
-            pause();
-        }
-        done
-    });
-    assert!(is_forgotten);
+    // Readahead goes on after the read has returned, and its pages cannot be dropped until it has ended.
+    let eventually = |holds: &dyn Fn() -> bool| {
+        (0..60_000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+            holds()
+        })
+    };
+    assert!(eventually(&|| is_cached(&path, 4096)));
+    assert!(eventually(&forget));
     let file = OsVfs.open(&path, Access::Read)?;
     file.advise(Advice::Scattered);
     for offset in [0, 4096, 8192, 500_000] {
@@ -231,9 +241,7 @@ fn advice_decides_what_is_fetched() -> Result<()> {
     }
     file.advise(Advice::Next { offset: 700_000, size: 100_000 });
     let fetched = || (700_000..800_000).step_by(4096).all(|offset| is_cached(&path, offset));
-    while !fetched() {
-        std::thread::sleep(std::time::Duration::from_millis(1));
-    }
+    assert!(eventually(&fetched));
     assert!(!is_cached(&path, 900_000));
     Ok(())
 }
@@ -288,7 +296,7 @@ fn what_root_makes_belongs_to_the_owner_of_the_directory() -> Result<()> {
     use std::os::unix::fs::chown;
     let dir = scratch();
     if chown(dir.path(), Some(1234), Some(5678)).is_err() {
-        eprintln!("skipped: only root can give a directory away");
+        skip(Need::Root);
         return Ok(());
     }
     let store = dir.path().join("a/b");
@@ -407,8 +415,9 @@ fn a_lock_that_cannot_be_taken_is_an_io_error() {
     let path = dir.path().join("LOCK");
     fs::write(&path, b"").expect("write");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o444)).expect("permissions");
-    // The superuser may write it all the same.
-    if let Err(error) = OsVfs.lock(&path, b"1\n") {
+    // Root may write to the file all the same.
+    if require(Need::OrdinaryUser, !rustix::process::geteuid().is_root()) {
+        let error = OsVfs.lock(&path, b"1\n").expect_err("the file is read-only");
         assert_eq!(error.io_kind(), Some(ErrorKind::PermissionDenied));
     }
 }
@@ -419,15 +428,22 @@ fn a_lock_that_cannot_be_taken_is_an_io_error() {
 fn a_dropped_lock_is_free_even_while_processes_are_started() {
     let dir = scratch();
     let path = dir.path().join("LOCK");
-    let done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !done.load(std::sync::atomic::Ordering::Relaxed) {
-                let _ = std::process::Command::new("true").status();
+        let starter = scope.spawn(|| {
+            for _ in 0..300 {
+                std::process::Command::new("true").status().expect("a process");
             }
         });
-        let failed = (0..20_000).find_map(|_| OsVfs.lock(&path, b"1\n").map(drop).err());
-        done.store(true, std::sync::atomic::Ordering::Relaxed);
-        assert!(failed.is_none(), "{failed:?}");
+        let attempts = (0..).take_while(|attempt| *attempt < 20_000 || !starter.is_finished());
+        attempts.for_each(|_| {
+            drop(
+                OsVfs
+                    .lock(
+                        &path, b"1
+",
+                    )
+                    .expect("the lock is free"),
+            )
+        });
     });
 }

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::*;
+use crate::support::by_tier;
 use crate::vfs::read_all;
 
 const SEEDS: std::ops::Range<u64> = 0..200;
@@ -518,7 +519,7 @@ fn what_was_synced_survives_every_plan() -> Result<()> {
     let mut promised: [Option<Vec<u8>>; 4] = Default::default();
     let tried = AtomicU64::new(0);
     let mut random = random_below(42);
-    for round in 0..3000_u64 {
+    for round in 0..by_tier(600, 3000_u64) {
         let index = random(4);
         let (path, live) = (path(index), sim.read_file(path(index)).ok());
         match (random(10), live) {
@@ -539,7 +540,7 @@ fn what_was_synced_survives_every_plan() -> Result<()> {
                 }
                 promised[index] = Some(live);
             }
-            (7, Some(live)) if live.len() > 10_000 => {
+            (7, Some(live)) if live.len() > by_tier(500, 10_000) => {
                 sim.remove(&path)?;
                 promised[index] = None;
             }
@@ -559,7 +560,7 @@ fn what_was_synced_survives_every_plan() -> Result<()> {
             }
         }
     }
-    assert!(tried.into_inner() > 10_000, "hardly anything was promised");
+    assert!(tried.into_inner() > by_tier(500, 10_000), "hardly anything was promised");
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use beachdb::runtime::inline::SplitMix64;
+use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
 use beachdb::vfs::fault::FaultVfs;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Advice, File, Fill, Lock, Vfs};
@@ -12,6 +12,7 @@ use beachdb::{Attributes, Strategy};
 use parking_lot::Mutex;
 
 use super::*;
+use crate::support::skips::{Need, require};
 
 /// Something real, which has nothing in memory until something was waited for. Notes `?` when it is asked for bytes in vain, `!` when
 /// they are waited for, `+` when they are there, and `-` when a piece of a removed file is freed.
@@ -72,7 +73,9 @@ fn three_runs(options: Options, dir: &Path) -> Result<Db> {
 #[test]
 fn the_disk_is_asked_for_everything_before_anything_is_waited_for() -> Result<()> {
     let ((_dir, sand), notes) = (sand(), Arc::<Mutex<String>>::default());
-    let db = three_runs(Options::new().vfs(Arc::new(Noting(OsVfs, notes.clone()))), &sand)?;
+    // With real threads, a background worker could read a file in the middle of the reads that are compared.
+    let options = Options::new().runtime(Arc::new(InlineRuntime::new(1)));
+    let db = three_runs(options.vfs(Arc::new(Noting(OsVfs, notes.clone()))), &sand)?;
     let noted = || std::mem::take(&mut *notes.lock());
     noted();
     // That is more than one block of each run, and less than two.
@@ -99,6 +102,24 @@ fn the_disk_is_asked_for_everything_before_anything_is_waited_for() -> Result<()
     Ok(())
 }
 
+/// Whether the file system supports reads that fail instead of waiting for the disk.
+#[allow(clippy::disallowed_methods, reason = "the probe must not depend on the code under test")]
+fn can_read_without_waiting(path: &Path) -> bool {
+    let file = std::fs::File::open(path).expect("a file");
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::io::{Errno, ReadWriteFlags, preadv2};
+        let mut byte = [0];
+        let buffers = &mut [std::io::IoSliceMut::new(&mut byte)];
+        matches!(preadv2(&file, buffers, 0, ReadWriteFlags::NOWAIT), Ok(_) | Err(Errno::AGAIN))
+    }
+    #[cfg(not(target_os = "linux"))]
+    {
+        drop(file);
+        false
+    }
+}
+
 /// Nobody ever waits for the disk here, and yet the values arrive.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it waits for a real disk")]
@@ -108,8 +129,7 @@ fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() ->
     let names = OsVfs.list(&sand)?.into_iter().filter(|name| name.ends_with(".sst"));
     let tables = names.map(|name| OsVfs.open(&sand.join(name), Access::Read));
     let tables = tables.collect::<Result<Vec<_>>>()?;
-    if tables[0].read_at_once(&mut [0], 0) == 0 {
-        eprintln!("skipped: this file system does not tell what it has in memory");
+    if !require(Need::FileSystem, can_read_without_waiting(&sand.join("CURRENT"))) {
         return Ok(());
     }
     tables.iter().for_each(|table| table.advise(Advice::Done));
@@ -128,6 +148,7 @@ fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() ->
 
 /// Small, large and huge values, of which half can be saved.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<()> {
     for (size, count) in [(100, 400), (4096, 40), (5 << 20, 4)] {
         let ((_dir, sand), mut dice) = (sand(), SplitMix64::new(1));
@@ -156,27 +177,21 @@ fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<(
     Ok(())
 }
 
-const HUGE_STORE: &str = "BEACH_TEST_HUGE_STORE";
-
 #[test]
 #[cfg(target_os = "linux")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_huge_value_is_copied_once() -> Result<()> {
-    let (_dir, sand) = sand();
-    let mut child = std::process::Command::new(std::env::current_exe().expect("this program"));
-    let child =
-        child.args(["--exact", "api::cold::child_with_a_huge_value"]).env(HUGE_STORE, &sand);
-    let output = child.output().expect("a child");
-    assert!(output.status.success(), "{}", output.stdout.escape_ascii());
+    let write = |dir: &Path| write_a_huge_value(&dir.join("sand")).expect("the value is written");
+    let Some(dir) = crate::support::child::run_ok(write) else { return Ok(()) };
+    let sand = dir.path().join("sand");
     assert!(Db::open(&sand)?.get("huge")?.is_some_and(|it| *it == *vec![7; 100 << 20]));
     Ok(())
 }
 
-/// Not a test by itself: the child process of the previous one.
-#[test]
+/// Runs in a process of its own, whose peak memory it checks.
 #[cfg(target_os = "linux")]
 #[allow(clippy::disallowed_methods, reason = "it looks at its own process")]
-fn child_with_a_huge_value() -> Result<()> {
-    let Some(sand) = std::env::var_os(HUGE_STORE) else { return Ok(()) };
+fn write_a_huge_value(sand: &Path) -> Result<()> {
     let (db, value) = (Db::open(sand)?, vec![7; 100 << 20]);
     db.put_with("huge", &value, Attributes::expiring(1 << 50))?;
     let status = std::fs::read_to_string("/proc/self/status").expect("its state");

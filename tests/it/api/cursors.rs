@@ -8,6 +8,7 @@ use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
 use crate::history::{Content, Dice};
+use crate::support::by_tier;
 use crate::walk::walk;
 
 fn key(n: u64) -> Vec<u8> {
@@ -60,7 +61,7 @@ fn cursors_and_iterators_walk_like_those_of_a_map() -> Result<()> {
         let (snapshot, old) = (db.snapshot(), pairs.clone());
         fill(&db, &mut dice, &mut pairs, 9..15)?;
         for (shown, content) in [(snapshot, old), (db.snapshot(), pairs)] {
-            let walked = runner(200).run(&walk(any_key), |walk| {
+            let walked = runner(by_tier(8, 200)).run(&walk(any_key), |walk| {
                 walk.over(&shown, &content);
                 Ok(())
             });
@@ -110,6 +111,7 @@ fn many_versions_of_a_key_count_once() -> Result<()> {
 /// A scan past a counter does not slow down with the number of its older versions.
 #[test]
 #[allow(clippy::disallowed_methods)] // Test-only: reads the clock.
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_scan_does_not_walk_over_every_version() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;

@@ -270,6 +270,7 @@ fn many_short_handles_leave_little_to_replay_and_few_tables() -> Result<()> {
 /// The same while large compactions are due, for which none of them has time, and which begin at once because of a value
 /// that will expire.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn many_short_handles_leave_few_tables_while_large_merges_are_due() -> Result<()> {
     let (_dir, sand) = sand();
     // Nothing is merged here, so that it is due afterwards.
@@ -311,6 +312,7 @@ fn numbers(db: &Db) -> BTreeSet<FileNumber> {
 /// When a full memtable ends a log, the next log starts with as much space as the last one used:
 /// growing it would sync data that is only buffered.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_log_after_a_full_one_has_its_room_at_once() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Options::default().memtable_size(4 << 20).open(&sand)?;

@@ -1,18 +1,44 @@
 //! The programs in `examples`, as users run them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Runs an example: the binary built along with this test, or through cargo if only the test was built.
+/// Whether a program is newer than all of its sources, which Cargo lists in the file `NAME.d` beside it.
+#[allow(clippy::disallowed_methods, reason = "it reads build output, not a store")]
+fn is_up_to_date(program: &Path) -> bool {
+    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    let Some(built) = modified(program) else { return false };
+    let rule = std::fs::read_to_string(program.with_extension("d")).unwrap_or_default();
+    let Some((_, sources)) = rule.trim_end().split_once(": ") else { return false };
+    // A space within a path is escaped with a backslash.
+    let sources = sources.replace("\\ ", "\0");
+    let mut sources = sources.split(' ').map(|source| source.replace('\0', " "));
+    sources.all(|source| modified(Path::new(&source)).is_some_and(|changed| changed <= built))
+}
+
+/// Runs an example. `cargo test` builds the examples, but `cargo test --test it` leaves them as they were, and then
+/// this function runs the example through Cargo.
 fn run(name: &str) -> String {
     let this = std::env::current_exe().expect("this program");
     let built: PathBuf = this.ancestors().nth(2).expect("deps").join("examples").join(name);
-    let mut command = match built.exists() {
+    let mut command = match is_up_to_date(&built) {
         true => Command::new(built),
         false => {
             let mut cargo = Command::new(env!("CARGO"));
+            // Cargo sets these variables for this test. Build scripts watch them, and would run again.
+            let is_of_package = |name: &String| {
+                name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+            };
+            let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+            for name in names.filter(is_of_package) {
+                cargo.env_remove(name);
+            }
             cargo.args(["run", "--quiet", "--example", name]);
-            cargo.args(["--manifest-path", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")]);
+            let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+            cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));
+            // Without the repository's compiler flags, Cargo would compile every dependency again.
+            let config = Some(root.join(".cargo/config.toml")).filter(|path| path.exists());
+            cargo.args(config.iter().flat_map(|path| [Path::new("--config"), path]));
             cargo
         }
     };

@@ -8,6 +8,8 @@ use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Attributes, Db, Durability, Options, Result, Strategy, WriteBatch};
 
+use crate::support::by_tier;
+
 /// A store that merges nothing.
 fn unmerged(runtime: &InlineRuntime) -> Result<Db> {
     let options =
@@ -38,14 +40,14 @@ fn a_scan_passes_over_what_has_expired() -> Result<()> {
     let read = || db.stats().reads.blocks_read;
     let before = read();
     assert_eq!(db.iter().count(), 3);
-    assert!(read() - before < 40, "{} blocks were read", read() - before);
+    assert!((1..40).contains(&(read() - before)), "{} blocks were read", read() - before);
     Ok(())
 }
 
 /// Stretches of keys with all kinds of deadlines over each other, in tables and in memory, against a map.
 #[test]
 fn what_is_passed_over_hides_what_is_older_and_nothing_else() -> Result<()> {
-    for seed in 0..30 {
+    for seed in 0..by_tier(4, 30) {
         let runtime = InlineRuntime::new(seed);
         let draw = |below: u32| (runtime.random_u64() % u64::from(below)) as u32;
         let (db, mut model, mut snapshots) = (unmerged(&runtime)?, BTreeMap::new(), Vec::new());

@@ -1,11 +1,12 @@
 //! What a store keeps in memory and open, and how it stays within its budget.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use beachdb::Strategy;
 
 use super::*;
+use crate::support::child;
 
 fn nothing_merged() -> Options {
     Options::new().strategy(Strategy::Fifo { size_max: 1 << 40 })
@@ -70,6 +71,7 @@ fn the_space_of_a_removed_log_comes_back() -> Result<()> {
 /// repeatedly, and the system never sees many more open files than that.
 #[test]
 #[cfg(target_os = "linux")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn files_beyond_the_limit_are_closed_and_opened_again() -> Result<()> {
     let (_dir, sand) = sand();
     let db = nothing_merged().open_files_max(16).open(&sand)?;
@@ -95,16 +97,16 @@ fn files_beyond_the_limit_are_closed_and_opened_again() -> Result<()> {
     Ok(())
 }
 
-/// Tells a test's child process where its store is.
-#[cfg(target_os = "linux")]
-const CHILD_STORE: &str = "BEACH_TEST_CROWDED_STORE";
-
 /// A reader of four hundred tables in a process that may open 256 files: it can scan and look up everything, and leaves
 /// some files to the program. After the writer has replaced all tables, it still shows those that it keeps open, and says
 /// that the others have moved: it never misses a key, and never reports damage.
 #[test]
 #[cfg(target_os = "linux")]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
+    if let Some(sand) = child::argument() {
+        return read_with_few_files(&sand);
+    }
     let (_dir, sand) = sand();
     let db = nothing_merged().open(&sand)?;
     for n in 0..400 {
@@ -112,12 +114,7 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
         db.flush()?;
     }
     db.close()?;
-    let test = "api::memory::child_with_few_files";
-    let mut child = Command::new("sh")
-        .args(["-c", "ulimit -n 256; exec \"$@\"", "sh"])
-        .arg(std::env::current_exe().expect("this program"))
-        .args(["--exact", test, "--nocapture"])
-        .env(CHILD_STORE, &sand)
+    let mut child = child::command(&sand)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -134,14 +131,15 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
     Ok(())
 }
 
-/// Not a test by itself: the child process of the previous one.
-#[test]
+/// The child process of the previous test.
 #[cfg(target_os = "linux")]
 #[allow(clippy::disallowed_methods, reason = "it opens files as any program does")]
-fn child_with_few_files() -> Result<()> {
-    let Some(sand) = std::env::var_os(CHILD_STORE) else { return Ok(()) };
+fn read_with_few_files(sand: &std::path::Path) -> Result<()> {
+    use rustix::process::{Resource, Rlimit, setrlimit};
+    setrlimit(Resource::Nofile, Rlimit { current: Some(256), maximum: Some(256) })
+        .expect("a lower limit");
     // Without a cache, each read needs the file.
-    let reader = Options::new().cache_size(0).open_read_only(&sand)?;
+    let reader = Options::new().cache_size(0).open_read_only(sand)?;
     for _ in 0..2 {
         assert_eq!(reader.iter().filter(Result::is_ok).count(), 400);
         (0..400).for_each(|n| assert!(reader.get(key(n * 7 % 400)).expect("a read").is_some()));
@@ -184,7 +182,7 @@ fn a_scan_over_tables_side_by_side_needs_few_files() -> Result<()> {
     let mut seen = 0;
     while cursor.valid() {
         assert_eq!(cursor.key(), key(seen));
-        assert!(open_files(&sand) <= 18, "{} files", open_files(&sand));
+        assert!((1..=18).contains(&open_files(&sand)), "{} files", open_files(&sand));
         seen += 1;
         cursor.next()?;
     }
@@ -228,6 +226,7 @@ fn memory_stays_within_its_budget() -> Result<()> {
 
 /// If indexes and filters would take more than half of the budget, tables are closed instead.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn tables_are_closed_for_their_memory_too() -> Result<()> {
     let (_dir, sand) = sand();
     let db = nothing_merged().memory_size(96 << 10).memtable_size(16 << 10).open(&sand)?;
@@ -293,6 +292,7 @@ fn beyond(db: &Db) -> Result<u64> {
 /// With far less memory than the filter and the index of a table want, a get reads a piece of each and one block; with
 /// enough, it soon reads nothing but that block.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_get_reads_pieces_while_memory_is_short() -> Result<()> {
     let (_dir, sand) = sand();
     let db = nothing_merged().open(&sand)?;

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Instant, SystemTime};
 
 use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 
 use super::{sand, texts};
-
-/// Tells a test's child process where its store is.
-const CHILD_STORE: &str = "BEACH_TEST_CHILD_STORE";
+use crate::support::by_tier;
+use crate::support::child;
 
 /// Names, sizes and modification times.
 fn face(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
@@ -133,6 +132,7 @@ fn a_reader_moves_on_when_it_is_told_to() -> Result<()> {
 
 /// After the first, a refresh reads what is new, not the whole log: with nothing new, and with one new pair.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_refresh_costs_what_is_new() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
@@ -177,7 +177,7 @@ fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
     db.put("key 0", "0")?;
     let reader = Db::open_read_only(&sand)?;
     let mut seen = Vec::new();
-    for round in 0..300 {
+    for round in 0..by_tier(35, 300) {
         let key = format!("key {}", round * 7 % 40);
         match round * 31 % 17 {
             0 => db.flush()?,
@@ -329,12 +329,9 @@ fn a_second_writer_is_refused_with_the_pid_of_the_first() -> Result<()> {
 /// Enough to make the log grow.
 const CHILD_WRITES: usize = 5000;
 
-/// Not a test by itself: the child process of the next test runs it. It opens the store, makes
-/// synced and buffered writes, reports that, and waits to be killed.
-#[test]
-fn child_that_waits_to_be_killed() -> Result<()> {
-    let Some(sand) = std::env::var_os(CHILD_STORE) else { return Ok(()) };
-    let db = Db::open(&sand)?;
+/// Runs in a child process. It opens the store, makes synced and buffered writes, reports that, and waits to be killed.
+fn write_and_wait_to_be_killed(sand: &Path) -> Result<()> {
+    let db = Db::open(sand)?;
     for n in 0..CHILD_WRITES {
         let mut batch = WriteBatch::new();
         batch.put(format!("key{n:04}"), "v");
@@ -350,13 +347,8 @@ fn child_that_waits_to_be_killed() -> Result<()> {
 }
 
 fn start_child(sand: &Path) -> Child {
-    let mut child = Command::new(std::env::current_exe().expect("this program"))
-        .args(["--exact", "api::readers::child_that_waits_to_be_killed", "--nocapture"])
-        .env(CHILD_STORE, sand)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("a child");
+    let mut child =
+        child::command(sand).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a child");
     let output = BufReader::new(child.stdout.take().expect("its output"));
     let written = output.lines().any(|line| line.expect("a line") == "written");
     assert!(written, "the child ended early");
@@ -391,6 +383,9 @@ fn a_reader_can_do_without_filters() -> Result<()> {
 /// of the lock; afterwards the lock is free, and every acknowledged write is there.
 #[test]
 fn a_killed_process_loses_its_lock_and_no_acknowledged_write() -> Result<()> {
+    if let Some(sand) = child::argument() {
+        return write_and_wait_to_be_killed(&sand);
+    }
     let (_dir, sand) = sand();
     let mut child = start_child(&sand);
     let second = Db::open(&sand);

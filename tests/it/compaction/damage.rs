@@ -5,9 +5,10 @@ use beachdb::vfs::sim::CrashPlan;
 
 use super::*;
 use crate::history::errors_of;
+use crate::support::by_tier;
 
 /// One bit is flipped every this many bytes; a prime, so that it is not the same bit in each block.
-const STRIDE: usize = 29;
+const STRIDE: usize = by_tier(293, 29);
 
 /// A closed store with two tables over one with several blocks, and its content.
 fn closed_store(tree: Shape) -> (SimVfs, Content, BTreeSet<u64>) {
@@ -73,7 +74,7 @@ fn damage_stops_a_compaction_and_is_never_copied() {
         }
     }
     println!("{refused} refused, {harmless} harmless, {copied} blocks copied in them");
-    assert!(refused > 100 && harmless > 5 && copied > 10);
+    assert!(refused > by_tier(10, 100) && harmless > by_tier(0, 5) && copied > by_tier(0, 10));
 }
 
 /// No compaction was requested, but one is due, and it reaches a damaged table while a caller waits

@@ -1,6 +1,7 @@
 //! Small tables that overlap nothing do not pile up, and joining them costs little.
 
 use super::*;
+use crate::support::by_tier;
 
 /// Adds one key in a table of its own.
 fn ingest(db: &Db, key: &str) {
@@ -31,11 +32,12 @@ fn store() -> Store {
 /// they are added, a handful after a compaction, and each byte was rewritten only a few times.
 #[test]
 fn many_small_tables_become_a_few() {
+    let count: u32 = by_tier(200, 2000);
     for ingests in [true, false] {
         let store = store();
         let db = &store.db;
         let (mut most, mut added) = (0, 0);
-        for n in 0..2000u32 {
+        for n in 0..count {
             match ingests {
                 true => ingest(db, &format!("{:08x}", n.wrapping_mul(0x9e37_79b9))),
                 false => append(db, n),
@@ -50,12 +52,13 @@ fn many_small_tables_become_a_few() {
         assert!(stats.compacted_bytes_out < 6 * added, "{stats:?}");
         compact_all(db);
         assert!(db.tables().len() < 5, "{} tables", db.tables().len());
-        assert_eq!(db.iter().count(), if ingests { 2000 } else { 20_000 });
+        assert_eq!(db.iter().count(), count as usize * if ingests { 1 } else { 10 });
     }
 }
 
 /// The worker gets no time unless somebody waits for it.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn tiny_ingests_do_not_outrun_merges() {
     let store = store();
     let db = &store.db;
@@ -71,6 +74,7 @@ fn tiny_ingests_do_not_outrun_merges() {
 /// A thousand small tables are there when the store opens, among them a large one: the small ones are joined on either
 /// side of it, by a compaction or because something else is written, and the large one is not touched.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_store_that_has_many_small_tables_gets_rid_of_them() {
     for requested in [true, false] {
         let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));

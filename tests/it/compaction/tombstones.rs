@@ -41,6 +41,7 @@ fn scan(db: &Db, clock: &ThreadRuntime, prefix: &str) -> (u64, usize) {
 /// live ones: it does not grow with the number of tombstones skipped. Compactions then remove the
 /// tombstones without being requested, and the scan costs nothing.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_scan_over_deleted_keys_stays_fast() {
     let clock = ThreadRuntime::default();
     let inline = InlineRuntime::new(1);

@@ -47,6 +47,7 @@ fn pass(store: &Store, seconds: u64) {
 /// Everything is overwritten and merged while a snapshot needs the old values. They stay as long as it lives, without
 /// being merged again and again; then they go, whether by themselves, by a compaction, or in another process.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn what_was_overwritten_under_a_snapshot_goes_after_it() {
     for way in ["by itself", "compact", "compact after reopening"] {
         let mut store = store();

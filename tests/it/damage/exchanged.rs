@@ -10,7 +10,7 @@ fn every_cut_is_found() {
     for store in [closed_store(11), killed_store(12), recovered_store(13)] {
         let mut tally = Tally::new();
         for (path, bytes) in store_files(&store.0) {
-            for size in 0..bytes.len() {
+            for size in (0..bytes.len()).step_by(super::STRIDE) {
                 let what = format!("cut to {size:#x}");
                 let found = damage(&store, &path, &what, |bytes| bytes.truncate(size));
                 assert_eq!(found == Found::OnRead, is_table(&path), "{} {what}", path.display());
@@ -19,7 +19,7 @@ fn every_cut_is_found() {
         }
         println!("{tally:?}");
         assert_eq!(count(&tally, Found::Nowhere, |_| true), 0);
-        assert!(count(&tally, Found::AtOpen, |_| true) > 4096);
+        assert!(count(&tally, Found::AtOpen, |_| true) > 4096 / super::STRIDE as u64);
     }
 }
 

@@ -2,6 +2,7 @@
 //! file until they no longer matter.
 
 use super::*;
+use crate::support::by_tier;
 
 /// A store killed with three buffered records after the last sync, with their offsets, and the end
 /// of the third.
@@ -50,7 +51,7 @@ impl With for [u8] {
 fn a_torn_tail_is_dropped_and_reported() {
     let (killed, log, begins) = buffered_store(51);
     let mut by_count = [0; 3];
-    for cut in (begins[0]..begins[3]).step_by(3) {
+    for cut in (begins[0]..begins[3]).step_by(by_tier(23, 3)) {
         for fill in [0x00, 0x77] {
             let image = killed.crash(&CrashPlan::KEEP_ALL);
             image.corrupt(&log, |bytes| bytes[cut..begins[3]].fill(fill)).expect("a log");
@@ -87,7 +88,7 @@ fn a_torn_tail_is_dropped_and_reported() {
             assert!(options(&image, 8).open(DIR).expect("open").recovery().clean);
         }
     }
-    assert!(by_count.iter().all(|&count| count > 20), "{by_count:?}");
+    assert!(by_count.iter().all(|&count| count > by_tier(2, 20)), "{by_count:?}");
 }
 
 /// Of three unsynced records, the first or second never reached the disk, but later ones did: the

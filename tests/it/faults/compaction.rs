@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::history::{Content, Shape, TINY, live_tables, table_files};
+use crate::support::by_tier;
 
 const TREE: Shape = Shape { memtable_size: 1 << 20, table_size: 1500, ..TINY };
 
@@ -160,10 +161,15 @@ fn a_fault_anywhere_in_a_compaction_changes_nothing() {
     let mut swept = Swept::default();
     for &(op, paths) in PLACES {
         for path in paths {
-            for times in [Times::Once, Times::Always] {
-                for error in [FaultError::Eio, FaultError::Enospc, FaultError::Short] {
+            for times in [Times::Once, Times::Always].into_iter().skip(by_tier(1, 0)) {
+                for error in [FaultError::Eio, FaultError::Enospc, FaultError::Short]
+                    .into_iter()
+                    .take(by_tier(1, 3))
+                {
                     for (trigger, broken) in
                         [(Trigger::Asked, false), (Trigger::Alone, false), (Trigger::Asked, true)]
+                            .into_iter()
+                            .skip(by_tier(2, 0))
                     {
                         swept.sweep(&killed, &fault(op, path, times, error), trigger, broken);
                     }
@@ -178,7 +184,7 @@ fn a_fault_anywhere_in_a_compaction_changes_nothing() {
     assert!(calls(OpKind::SyncDir, "") >= 3 && calls(OpKind::Sync, "MANIFEST") >= 1, "{swept:?}");
     assert!(calls(OpKind::Rename, "") >= 1 && calls(OpKind::Write, "CURRENT") >= 1, "{swept:?}");
     assert!(calls(OpKind::Remove, ".sst") >= 2, "{swept:?}");
-    assert!(swept.failed > 50 && swept.unknown > 3, "{swept:?}");
+    assert!(swept.failed > by_tier(10, 50) && swept.unknown > by_tier(0, 3), "{swept:?}");
 }
 
 /// The totals of a sweep.

@@ -55,6 +55,7 @@ fn must_be_told(op: OpKind, path: &str, (times, error): (Times, FaultError)) -> 
 
 /// Every call of the history fails, once or permanently, with an I/O error, a full disk, or after half the work.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_fault_anywhere_is_told_and_loses_nothing() {
     let setup = history();
     let (mut calls, mut unknown) = (BTreeMap::new(), 0);

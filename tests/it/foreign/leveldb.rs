@@ -12,6 +12,7 @@ use beachdb::vfs::sim::SimVfs;
 use tempfile::TempDir;
 
 use crate::inspect::schema::assert_valid;
+use crate::support::by_tier;
 
 /// What each store's own engine lists: the number of pairs, and their [`digest`].
 const LISTED: [(&str, usize, u32); 9] = [
@@ -87,7 +88,7 @@ fn digest(scanned: &str) -> u32 {
 /// With its manifest and without, forwards and backwards; and moved into a new store, it is equal.
 #[test]
 fn every_dialect_is_listed_as_its_engine_lists_it() {
-    for (name, count, listed) in LISTED {
+    for (name, count, listed) in LISTED.into_iter().step_by(by_tier(4, 1)) {
         let store = StoreCopy::of(name);
         let has_current = store.path("CURRENT").exists();
         let (status, pairs, said) = store.beach("--enc hex scan");
@@ -173,6 +174,7 @@ pub(super) fn nothing_changes(name: &str, manifest: &str) {
         ] {
             let (status, printed, said) = store.beach(&format!("--json {line}"));
             assert_eq!(status, if lost.is_empty() { 0 } else { 3 }, "{line}: {said}");
+            assert!(status != 0 || !printed.is_empty(), "{line} printed nothing");
             assert_valid(line.split(' ').next().expect("a command"), &printed);
             assert!(!(printed + &said).contains("repair"), "{line}: {said}");
         }
@@ -270,7 +272,9 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
         files(&fixture("small")).map(|it| (it.clone(), fs::read(it).expect("a file"))).collect();
     let (all, _) = versions(&sound);
     for (path, bytes) in &sound {
-        for (at, how) in (0..bytes.len()).step_by(bytes.len() / 90 + 1).zip((0..3).cycle()) {
+        for (at, how) in
+            (0..bytes.len()).step_by(bytes.len() / by_tier(7, 90) + 1).zip((0..3).cycle())
+        {
             let mut bytes = bytes.clone();
             match how {
                 0 => bytes[at] ^= 1 << (at % 8),

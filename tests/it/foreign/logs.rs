@@ -191,6 +191,7 @@ fn a_reused_file_ends_where_the_older_log_is_left() {
 
 /// The counts are those of the engines' own tools.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_logs_of_the_fixtures_are_dumped() {
     for (name, line, parts) in [
         ("small", "db", &["WAL 10 of LevelDB, 607 bytes"][..]),
@@ -375,6 +376,7 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
 
 /// Each edit replaces a table and tracks a log.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_hundred_thousand_edits_leave_a_small_version() {
     let edit = |n: u64| {
         encoded(&format!(

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
+use crate::support::by_tier;
 
 /// A number of lines, and the CRC-32 of them, sorted.
 type Digest = (usize, u32);
@@ -77,7 +78,9 @@ fn versions(store: &StoreCopy) -> Vec<String> {
 /// Also after a move into a new store, which `diff` finds equal.
 #[test]
 fn every_store_is_listed_as_its_engine_lists_it() {
-    for (name, listed, unmerged, all) in LISTED {
+    for (name, listed, unmerged, all) in
+        LISTED.into_iter().filter(|(_, (pairs, _), ..)| *pairs < by_tier(200, usize::MAX))
+    {
         let store = copy(name);
         assert_eq!(digest(pairs(&store)), listed, "{name}");
         assert_eq!(all.map(|_| digest(versions(&store))), all, "{name}");
@@ -206,7 +209,9 @@ fn what_is_more_than_a_pair_is_shown_as_such() {
         (status, &*printed),
         (6, "operand\t#4\t7a22212f\noperand\t#3\t5e7b5668\nbase\t#1\t5e7b5668\n")
     );
-    assert_valid("get", &store.beach(&format!("--json {get}")).1);
+    let (status, json, _) = store.beach(&format!("--json {get}"));
+    assert!(status == 6 && !json.is_empty(), "status {status}: {json}");
+    assert_valid("get", &json);
     let store = copy("timestamps");
     assert_eq!(store.beach("get k00000 k00001").1, "at 300\nin the log\n");
     assert!(store.beach("find k00001").1.contains("\ttimestamp 500\n"));

@@ -13,6 +13,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, File, Vfs};
 
 use crate::inspect::schema::assert_valid;
+use crate::support::by_tier;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
@@ -170,7 +171,7 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
 /// The footer is cut off, or all after the data; the first block may be damaged too; or only the index is lost.
 #[test]
 fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
-    for (name, sound) in tables() {
+    for (name, sound) in tables().into_iter().step_by(by_tier(9, 1)) {
         let all = Listing::of(&sound, None)?;
         let data_end = all.blocks.last().expect("a block").0.end;
         let has_dictionary = name.ends_with("dictionary") || name.ends_with("trained");
@@ -365,6 +366,7 @@ fn the_tool_shows_a_table_of_any_engine() {
         assert!(ended == status && printed.contains(shown), "{line}: {ended} {said}\n{printed}");
         let (ended, printed, ..) = tool(bytes, &format!("--json {line}"));
         assert_eq!(ended, status, "{line}");
+        assert!(!printed.is_empty(), "{line} printed nothing");
         let verb = ["get", "histogram"].into_iter().find(|it| line.starts_with(it));
         // One object of each shape is enough.
         let mut lines: Vec<_> = printed.lines().collect();

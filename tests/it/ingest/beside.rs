@@ -62,6 +62,7 @@ fn beyond_allocation(sim: &SimVfs) -> u64 {
 /// it is extended, as the manifest must record, and nothing is written beyond its allocated size:
 /// on a full disk, such a mark would fail when the ingest is already durable.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn marks_of_many_ingests_stay_within_the_log() -> Result<()> {
     let sim = SimVfs::new();
     let db = open(sim.clone());

@@ -14,6 +14,7 @@ use beachdb::{Db, Error, Result};
 use super::assert_no_orphans;
 use crate::crash::crashed;
 use crate::history::{DIR, HistoryStep, KeyChange, Shape, TINY, content_of, tiny};
+use crate::support::by_tier;
 
 fn open(vfs: impl Vfs + 'static) -> Result<Db> {
     tiny(vfs, &InlineRuntime::new(8)).table_size(900).open(Path::new(DIR))
@@ -27,6 +28,7 @@ fn open(vfs: impl Vfs + 'static) -> Result<Db> {
 /// ingest is there completely or not at all, everything durable before it is there, sequence
 /// numbers continue, and there are no orphans.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
     let ingest = |prefix: &str, count: u32, meanwhile: &[&str]| {
         let new = (0..count).map(|n| KeyChange::new(format!("{prefix}{n:03}"), Some(150)));
@@ -153,9 +155,14 @@ fn a_fault_in_an_ingest_is_told_and_leaves_nothing_in_doubt() {
             (Times::Always, FaultError::Eio),
             (Times::Once, FaultError::Short),
             (Times::Always, FaultError::Enospc),
-        ] {
-            for (overtaken, drops) in [(false, true), (true, true), (false, false)] {
-                for after in 0.. {
+        ]
+        .into_iter()
+        .take(by_tier(1, 4))
+        {
+            for (overtaken, drops) in
+                [(false, true), (true, true), (false, false)].into_iter().take(by_tier(1, 3))
+            {
+                for after in (0..).step_by(by_tier(7, 1)) {
                     let fault = Fault { op, path_contains: String::new(), after, times, error };
                     if !run_with(fault, How { overtaken, drops }) {
                         break;
@@ -166,7 +173,7 @@ fn a_fault_in_an_ingest_is_told_and_leaves_nothing_in_doubt() {
         }
     }
     println!("{runs} runs with a fault");
-    assert!(runs > 300, "{runs}");
+    assert!(runs > by_tier(10, 300), "{runs}");
 }
 
 /// A key in the middle of the input was lost to a failing disk. A caller that continues anyway

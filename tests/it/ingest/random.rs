@@ -12,12 +12,13 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Event, Listener, Snapshot, Strategy, WriteBatch};
 
 use crate::history::{Content, DIR, content_of, content_of_snapshot, tiny};
+use crate::support::by_tier;
 
 /// Number of keys.
 const KEYS: u64 = 60;
 
 /// Number of runs, and steps in each.
-const RUNS: u64 = 150;
+const RUNS: u64 = by_tier(3, 150);
 const STEPS: u64 = 80;
 
 const STRATEGIES: [Strategy; 3] = [Strategy::Hybrid, Strategy::Leveled, Strategy::SizeTiered];

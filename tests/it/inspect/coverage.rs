@@ -10,6 +10,7 @@ use beachdb::inspect::coverage::{Bytes, coverage};
 
 use super::stores::{BEACH, Beach};
 use crate::history::{DIR, tiny};
+use crate::support::by_tier;
 
 /// All bytes of the store in `DIR`, and those of its files.
 fn covered(vfs: &SimVfs) -> (Bytes, u64) {
@@ -93,7 +94,7 @@ fn no_byte_is_unexplained_after_a_crash() {
             }
             ingest.commit().expect("commit");
         }
-        for plan in CrashPlan::all(n).step_by(11) {
+        for plan in CrashPlan::all(n).step_by(11).filter(|_| n % by_tier(13, 1) == 0) {
             let image = vfs.crash(&plan);
             let (sum, files) = covered(&image);
             assert_eq!((sum.total(), sum.unexplained), (files, 0), "after {n}: {sum:?}");

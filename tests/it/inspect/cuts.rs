@@ -13,6 +13,7 @@ use beachdb::{Db, Error, Options};
 use super::histories::Pairs;
 use super::stores::{BEACH, Beach, SST};
 use crate::history::{DIR, content_of};
+use crate::support::by_tier;
 
 /// Where the repaired store goes.
 const NEW: &str = "/beach/new";
@@ -50,7 +51,9 @@ fn what_the_dump_shows_of_a_cut_table_is_saved() {
     let table = vfs.dump().into_keys().find(is_table).expect("a table");
     let size = vfs.read_file(&table).expect("the table").len();
     let (mut parts, mut none, mut in_first_block) = (0, 0, 0);
-    for left in (0..size).step_by(499).chain((size - 200..size).step_by(7)) {
+    for left in
+        (0..size).step_by(by_tier(1999, 499)).chain((size - 200..size).step_by(by_tier(67, 7)))
+    {
         for has_manifest in [true, false] {
             let disk = vfs.kill();
             disk.corrupt(&table, |bytes| bytes.truncate(left)).expect("the table");
@@ -82,6 +85,7 @@ fn what_the_dump_shows_of_a_cut_table_is_saved() {
 
 /// The same at the command line: the loss is what was cut off, with its place and its keys. The other tools read as much.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn only_what_was_cut_off_is_lost() {
     let beach = Beach::log_of(3000);
     Db::open(beach.store()).expect("open").flush().expect("flush");

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::histories::{History, Pairs, bytes};
 use super::stores::{BEACH, Beach, Ran};
 use crate::history::Dice;
+use crate::support::by_tier;
 
 /// The expected differences: a key, and its values on both sides.
 type Differences = BTreeMap<Vec<u8>, (Option<Vec<u8>>, Option<Vec<u8>>)>;
@@ -39,7 +40,7 @@ fn told(ran: &Ran) -> Differences {
 /// with the difference of the two models; a range selects a part of it.
 #[test]
 fn a_store_and_its_checkpoint_differ_as_their_models_do() {
-    for seed in 40..46 {
+    for seed in 40..by_tier(41, 46) {
         let history = History::of(seed);
         let run = |words: &[&str]| {
             let ran =

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::histories::{History, bytes, size_of};
 use super::stores::{BEACH, Beach, Ran};
+use crate::support::by_tier;
 
 fn du(beach: &Beach, words: &[&str]) -> Ran {
     let ran = beach.run(BEACH, &[&["--db", "sand", "--json", "du"], words].concat());
@@ -28,7 +29,7 @@ fn number(object: &Value, field: &str) -> u64 {
 /// and the versions of each kind to what `find` shows.
 #[test]
 fn the_reasons_add_up_to_the_directory() {
-    for seed in 20..26 {
+    for seed in 20..by_tier(21, 26) {
         let history = History::of(seed);
         let beach = &history.beach;
         let versions = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);

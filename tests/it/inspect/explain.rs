@@ -3,7 +3,8 @@
 use beachdb::{Db, SeqNo, TraceOutcome, TraceStep, ValueKind};
 
 use super::histories::{History, KEYS, key};
-use super::stores::{BEACH, Beach};
+use super::stores::{BEACH, Beach, SST};
+use crate::support::by_tier;
 
 /// Every code has its own page, and both outputs are as documented.
 #[test]
@@ -29,7 +30,7 @@ fn every_code_is_explained() {
 #[test]
 fn a_traced_get_is_the_get() {
     let (mut positives, mut negatives, mut cached) = (0, 0, 0);
-    for seed in 60..66 {
+    for seed in 60..by_tier(62, 66) {
         let history = History::of(seed);
         let db = Db::open_read_only(history.beach.store()).expect("open");
         for n in (0..KEYS + 20).chain(0..KEYS) {
@@ -107,9 +108,36 @@ fn each_step_has_its_reason() {
     assert!(value.is_err() && trace.steps.is_empty());
 }
 
+/// Checks both outputs for a key in the oldest of three SSTables. The steps must name the tables from the newest to
+/// the oldest, and `beach-sstDump` must find the reported version in the last one only.
+fn assert_steps_name_their_tables() {
+    let beach = Beach::new();
+    let db = Db::open(beach.store()).expect("open");
+    for keys in [["a", "m"], ["b", "y"], ["p", "q"]] {
+        for key in keys {
+            db.put(key, "sand").expect("put");
+        }
+        db.flush().expect("flush");
+    }
+    let json = beach.run(BEACH, &["--db", "sand", "explain", "get", "m", "--json"]);
+    let text = beach.run(BEACH, &["--db", "sand", "explain", "get", "m"]);
+    let (steps, tables) = (json.of_kind("step"), beach.names(".sst"));
+    let outcomes: Vec<_> = steps.iter().map(|step| &step["outcome"]).collect();
+    assert_eq!(outcomes, ["absent", "out_of_range", "filter_negative", "found"]);
+    assert_eq!(tables.len(), 3);
+    let lines = text.out.lines().skip(2);
+    for ((step, line), table) in steps[1..].iter().zip(lines).zip(tables.iter().rev()) {
+        let path = format!("sand/{table}");
+        assert!(step["path"] == path && line.contains(table), "{table}: {step}, {line}");
+        let versions = beach.run(SST, &["get", &path, "m", "--json"]).of_kind("version");
+        assert_eq!(versions.first().map(|it| &it["seqno"]), step.get("seqno"), "{step}");
+    }
+}
+
 /// The command: both outputs, for an existing key, an absent one, and an unreadable one.
 #[test]
 fn a_get_is_explained() {
+    assert_steps_name_their_tables();
     let beach = Beach::busy();
     for (key, code) in [("tide", 0), ("key001", 0), ("nothing", 1), ("key005", 1)] {
         let ran = beach.run(BEACH, &["--db", "sand", "explain", "get", key, "--json"]);

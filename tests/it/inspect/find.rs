@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::histories::{History, KEYS, bytes, key};
 use super::stores::{BEACH, Beach};
+use crate::support::by_tier;
 
 /// Every version in a directory's files, read file by file: key, sequence number, file. Of old logs, those
 /// that no table has.
@@ -55,7 +56,7 @@ fn file_name(found: &Value) -> String {
 #[test]
 fn every_version_is_found_where_it_lies() {
     let mut shadowed = 0;
-    for seed in 0..6 {
+    for seed in 0..by_tier(2, 6) {
         let history = History::of(seed);
         let ran = history.beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
         assert_eq!(ran.code, 0, "{}", ran.err);
@@ -282,6 +283,7 @@ fn what_lies_behind_a_torn_tail_is_dead() {
 /// A writer flushes and compacts all the time: none of it is mistaken for damage, and an existing
 /// key is always found.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_writer_disturbs_nobody() {
     let beach = Beach::new();
     let options = Options::new().memtable_size(8 << 10).log_size(4 << 10).table_size(4 << 10);

@@ -21,11 +21,12 @@ use beachdb::{Db, Durability, Error, Options, WriteBatch};
 
 use super::stores::{BEACH, Beach, MANIFEST, SST, WAL};
 use crate::history::Dice;
+use crate::support::by_tier;
 
 /// How many times to open the store while the writer is active.
 fn openings() -> u64 {
     let wanted = std::env::var("BEACH_INSPECT_OPENINGS").ok();
-    wanted.map_or(1500, |count| count.parse().expect("a number"))
+    wanted.map_or(by_tier(60, 1500), |count| count.parse().expect("a number"))
 }
 
 /// Everything that an open store does to its files, on a small scale: logs rotate and grow,
@@ -312,6 +313,7 @@ fn look_with_everything(beach: &Beach) -> usize {
 /// read-only directory: no content, size or time of a file or of the directory changes, and no lock
 /// is waited for.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn looking_changes_nothing_and_needs_no_lock() {
     let beach = Beach::busy();
     let writer = Db::open(beach.store()).expect("a writer");

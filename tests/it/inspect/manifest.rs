@@ -71,6 +71,7 @@ fn on_disk(vfs: &SimVfs) -> Beach {
 /// With several rollovers, `lsm` after the last edit shows the same version as the dump, and after
 /// any other edit the sum of all edits up to it, read from all manifests.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
     let beach = on_disk(&sea(30, 4 << 10));
     assert!(beach.names("MANIFEST").len() >= 3, "{:?}", beach.names("MANIFEST"));

@@ -5,6 +5,7 @@ use beachdb::{Db, Durability, Options, WriteBatch};
 use super::histories::{Pairs, bytes};
 use super::stores::{BEACH, Beach};
 use crate::history::{Dice, content_of};
+use crate::support::by_tier;
 
 /// Random puts, deletes and range deletes of keys close to each other; they are only in the log, or in tables too.
 fn written(beach: &Beach, seed: u64) -> Pairs {
@@ -38,7 +39,7 @@ fn written(beach: &Beach, seed: u64) -> Pairs {
 /// `du` counts as many as live.
 #[test]
 fn no_key_that_reads_return_counts_as_deleted() {
-    for seed in 0..24 {
+    for seed in 0..by_tier(3, 24) {
         let beach = Beach::new();
         let pairs = written(&beach, seed);
         let db = Db::open(beach.home().join("copy")).expect("open");

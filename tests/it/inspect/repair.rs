@@ -317,6 +317,7 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
 /// A damaged block in a table: keys in other blocks are there with their latest values, and missing
 /// ones are within the reported range.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_damaged_table_costs_its_bad_block() {
     let beach = Beach::log_of(3000);
     Db::open(beach.store()).expect("open").flush().expect("flush");
@@ -448,6 +449,7 @@ fn a_repair_replaces_nothing() {
 /// deleted, and the tables' properties and the logs alone give exactly the original content.
 /// Deleted keys and older values are still in tables, and must not reappear.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_tree_is_put_together_from_its_tables() {
     let (mut merged, mut levels) = (0, 0);
     for seed in 1..=16u64 {

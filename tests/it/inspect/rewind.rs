@@ -15,6 +15,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Attributes, Db, Durability, Error, Options, SeqNo, Snapshot, Strategy, WriteBatch};
 
 use crate::history::{Dice, STRATEGIES, tiny};
+use crate::support::by_tier;
 
 const KEYS: u64 = 40;
 
@@ -214,6 +215,7 @@ fn all() -> KeyRange {
 /// Random histories with everything that drops or confuses versions: snapshots, expiry, ingests, power failures, restores,
 /// checkpoints of abandoned histories. Nothing that is said is wrong; and the more the files have, the more is said.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn what_is_not_listed_as_unknown_is_as_it_was() {
     let seeds = std::env::var("REWIND_SEEDS").map_or(18, |it| it.parse().expect("a number"));
     // Without old logs, with a few, with all; without and with checkpoints.
@@ -284,7 +286,7 @@ fn a_doubt_outlives_the_table_that_raised_it() {
 #[test]
 fn damage_makes_keys_unknown_and_none_wrong() {
     let mut damaged = 0;
-    for seed in 0..20 {
+    for seed in 0..by_tier(2, 20) {
         let mut store = Remembered::new(seed, Strategy::Hybrid, 20 << 10);
         (0..150).for_each(|_| store.step(&mut false));
         let files = store.names(if seed % 2 == 0 { ".sst" } else { ".wal.old" });
@@ -299,7 +301,7 @@ fn damage_makes_keys_unknown_and_none_wrong() {
             damaged += store.rewind(all(), (at, at), &[]).totals.damaged;
         }
     }
-    assert!(damaged > 50, "{damaged}");
+    assert!(damaged > by_tier(0, 50), "{damaged}");
 }
 
 /// Such a store loses values without any operation: it must not be taken for one that never had them.

@@ -1,6 +1,7 @@
 //! `beach-walDump salvage`.
 
 use super::stores::{BEACH, Beach, Ran, WAL};
+use crate::support::by_tier;
 
 /// The only log of a store.
 fn log(beach: &Beach) -> String {
@@ -41,7 +42,7 @@ fn one_bad_byte_costs_at_most_one_record() {
             places.push((frames[index] + region, Some(index)));
         }
     }
-    for (at, index) in places {
+    for (at, index) in places.into_iter().skip(by_tier(30, 0)).take(by_tier(1, usize::MAX)) {
         let flip = |bytes: &mut Vec<u8>| bytes[at as usize] ^= 0xa5;
         beach.damage(&log, flip);
         let (ran, dump) = salvaged(&beach);
@@ -75,6 +76,7 @@ fn one_bad_byte_costs_at_most_one_record() {
 /// Frames move when something of another size comes before them: every checksum in the new log is
 /// right for its offset, and any later harm to it is damage, not a torn tail.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_salvaged_log_protects_itself() {
     let beach = Beach::log_of(20);
     beach.damage(&log(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));

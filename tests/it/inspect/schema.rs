@@ -4,10 +4,13 @@
 //! `"t"`; those that several commands print are in `common.schema.json`. The schemas allow
 //! additional fields, but these tests do not: a field without a schema is undocumented.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
+use jsonschema::Validator;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 fn folder() -> std::path::PathBuf {
@@ -40,12 +43,22 @@ fn definition(name: &str, kind: &str) -> (Value, Value) {
     panic!("docs/json/{name}.schema.json does not define {kind}");
 }
 
+/// The definition of a kind and its validator. Compiling a validator is slow, so each is compiled once.
+fn compiled(name: &str, kind: &str) -> Arc<(Value, Validator)> {
+    type Cache = BTreeMap<(String, String), Arc<(Value, Validator)>>;
+    static CACHE: Mutex<Cache> = Mutex::new(Cache::new());
+    let compile = || {
+        let (definition, whole) = definition(name, kind);
+        let schema = json!({"$defs": whole["$defs"], "$ref": format!("#/$defs/{kind}")});
+        Arc::new((definition, jsonschema::validator_for(&schema).expect("a schema")))
+    };
+    Arc::clone(CACHE.lock().entry((name.to_owned(), kind.to_owned())).or_insert_with(compile))
+}
+
 /// Checks one object against the schema of a command; returns what is wrong.
 fn wrong(name: &str, object: &Value) -> Option<String> {
     let kind = object["t"].as_str().expect("a kind");
-    let (definition, whole) = definition(name, kind);
-    let schema = json!({"$defs": whole["$defs"], "$ref": format!("#/$defs/{kind}")});
-    let validator = jsonschema::validator_for(&schema).expect("a schema");
+    let (definition, validator) = &*compiled(name, kind);
     if let Err(error) = validator.validate(object) {
         return Some(format!("{kind}: {error} at {}", error.instance_path()));
     }

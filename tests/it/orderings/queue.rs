@@ -7,18 +7,21 @@
 //! what dropping the lead does. `loom` fails a model in which a thread waits forever.
 
 use std::collections::VecDeque;
-use std::process::Command;
+use std::path::Path;
 
 use loom::model::Builder;
 use loom::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use loom::sync::{Arc, Condvar, Mutex};
 use loom::thread;
 
+use crate::support::by_tier;
+use crate::support::child;
+
 /// Number of writers; with three, one can lead while another waits behind a third.
 const WRITERS: u64 = 3;
 
 /// How often a running writer may be preempted. The flaws below show up with one or two preemptions.
-const PREEMPTIONS_MAX: usize = 4;
+const PREEMPTIONS_MAX: usize = by_tier(2, 4);
 
 /// The batch's number, or none if it was not committed.
 type Outcome = Option<u64>;
@@ -229,9 +232,6 @@ const FLAWS: [(Flaw, End, &str); 5] = [
     (Flaw::HidesFailure, End::IsRefused, "the answers are not what the log has"),
 ];
 
-/// Selects the flaw for a process, by its index in the list.
-const FLAW_VARIABLE: &str = "BEACH_QUEUE_FLAW";
-
 /// All concurrent writers get an answer, the log has each batch once in order of arrival, and an
 /// answer comes only when the batch is visible: in every order, the numbers match the log.
 #[test]
@@ -251,24 +251,18 @@ fn a_panic_gives_the_lead_on() {
     run_model(End::Panics, Flaw::None);
 }
 
-/// One flawed model, for the test below.
-#[test]
-#[ignore = "fails on purpose, in a process of its own"]
-fn a_flawed_queue() {
-    let Ok(place) = std::env::var(FLAW_VARIABLE) else { return };
-    let (flaw, end, _) = FLAWS[place.parse::<usize>().expect("a place in the list")];
-    run_model(end, flaw);
-}
-
 /// With one step changed, a thread waits forever, there are two leaders, or an answer is wrong, and the model
 /// fails with exactly that. Each runs in its own process, because `loom` cannot unwind from a deadlock.
 #[test]
 fn a_flaw_in_the_queue_is_found() {
-    for (place, (flaw, _, message)) in FLAWS.iter().enumerate() {
-        let mut child = Command::new(std::env::current_exe().expect("this program"));
-        child.args(["--ignored", "--exact", "--nocapture", "orderings::queue::a_flawed_queue"]);
-        let child = child.env(FLAW_VARIABLE, place.to_string()).env("RUST_BACKTRACE", "0");
-        let output = child.output().expect("the flawed model");
+    if let Some(name) = child::argument() {
+        let chosen = FLAWS.into_iter().find(|(flaw, ..)| name == Path::new(&format!("{flaw:?}")));
+        let (flaw, end, _) = chosen.expect("the name of a flaw");
+        return run_model(end, flaw);
+    }
+    for (flaw, _, message) in FLAWS {
+        let mut child = child::command(format!("{flaw:?}"));
+        let output = child.env("RUST_BACKTRACE", "0").output().expect("the flawed model");
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && said.contains(message), "{flaw:?}: {said}");
     }

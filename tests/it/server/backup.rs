@@ -13,6 +13,7 @@ use beachdb::server::{Answer, Caller};
 
 use super::service::beach;
 use super::{NOBODY, give_away, served};
+use crate::support::skips::{Need, skip};
 
 /// A store with one table, and one pair that is only in its log, in its own directory.
 fn store() -> (tempfile::TempDir, PathBuf) {
@@ -120,7 +121,7 @@ fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
 fn a_backup_takes_the_space_of_what_is_new() {
     let (home, dir) = store();
     let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
-        return eprintln!("skipped: there is no other file system here");
+        return skip(Need::Linux);
     };
     let file = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino())).expect("a file");
     for (backups, is_linked) in
@@ -239,7 +240,7 @@ fn a_backup_is_made_beside_what_others_left() {
     let (old, left) = (back_up(&dir, &backups, &[]), backups.join("unfinished"));
     assert_eq!(beach(&dir, &["checkpoint", text(&left)]).0, 0);
     if !give_away(home.path()) {
-        return eprintln!("skipped: only root can be another user");
+        return;
     }
     for path in [&old, &left, &backups.join("LOCK")] {
         chown(path, Some(0), Some(0)).expect("root's again");
@@ -268,7 +269,7 @@ fn a_backup_is_made_beside_what_others_left() {
 fn a_backup_on_the_disk_of_its_store_says_so() {
     let (home, dir) = store();
     let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
-        return eprintln!("skipped: there is no other file system here");
+        return skip(Need::Linux);
     };
     for (backups, is_near) in [(home.path(), true), (elsewhere.path(), false)] {
         let backups = backups.join("backups");

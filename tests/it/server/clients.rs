@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use super::{Companion, ServerProcess, free_port, served};
+use crate::support::skips::{Need, has, require};
 
 /// Makes Go use the libraries that Debian installs.
 pub(super) const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/usr/share/gocode")];
@@ -47,8 +48,9 @@ fn a_client_in_rust_finds_nothing_missing() -> redis::RedisResult<()> {
 
 /// What people type to look at a server, to fill it and to measure it.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_modes_of_redis_cli_work() {
-    if !crate::tools::has("redis-cli", &["--version"]) {
+    if !has(Need::Redis, "redis-cli --version") {
         return;
     }
     let (home, server) = served(&[]);
@@ -75,6 +77,7 @@ fn the_modes_of_redis_cli_work() {
 /// Each part reports that it ran. If an interpreter or its packages are missing, that is reported
 /// instead; `docs/testing.md` says how to get them.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn applications_find_nothing_missing() {
     let (_home, server) = served(&[]);
     let port = server.port.to_string();
@@ -91,8 +94,8 @@ fn applications_find_nothing_missing() {
     ] {
         let run =
             |args: &[&str]| Command::new(interpreter).args(args).envs(GO).current_dir(dir).output();
-        if !run(probe).is_ok_and(|output| output.status.success()) {
-            eprintln!("skipped: {interpreter} or its packages are not there for {script}");
+        if !require(clients_of(interpreter), run(probe).is_ok_and(|output| output.status.success()))
+        {
             continue;
         }
         let output = run(&script.split(' ').chain([&*port]).collect::<Vec<_>>()).expect("it runs");
@@ -106,6 +109,7 @@ fn applications_find_nothing_missing() {
 /// redis-py's `Lock`, `limits`, Redlock, rate-limit-redis and rate-limiter-flexible, as they are installed. Each job asks for the
 /// server to be killed while its workers are busy, and checks that the lock was kept, or the limit.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn locks_and_rate_limits_hold_through_a_kill() {
     let (home, port) = (tempfile::tempdir().expect("a directory"), free_port());
     let start = || {
@@ -124,8 +128,10 @@ fn locks_and_rate_limits_hold_through_a_kill() {
             command.args(args).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients"));
             command
         };
-        if !command(probe).output().is_ok_and(|output| output.status.success()) {
-            eprintln!("skipped: {script}, for lack of {interpreter} {probe:?}");
+        if !require(
+            clients_of(interpreter),
+            command(probe).output().is_ok_and(|it| it.status.success()),
+        ) {
             continue;
         }
         let mut job = command(&[script, &port.to_string()]);
@@ -141,5 +147,15 @@ fn locks_and_rate_limits_hold_through_a_kill() {
         }
         assert!(job.0.wait().expect("it ends").success(), "{script}: {said}");
         assert_eq!((said.matches("ok:").count(), said.matches("kill").count()), (parts, 3));
+    }
+}
+
+/// The need that stands for an interpreter together with its client libraries.
+pub(super) fn clients_of(interpreter: &str) -> Need {
+    match interpreter {
+        "python3" => Need::PythonClients,
+        "node" => Need::NodeClients,
+        "go" => Need::GoClients,
+        other => panic!("no clients are written for {other}"),
     }
 }

@@ -6,12 +6,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use super::clients::GO;
+use super::clients::{GO, clients_of};
 use super::doors::{HTTP, ask};
 use super::served;
 use super::service::beach;
 use crate::inspect::schema::assert_valid;
-use crate::tools::has;
+use crate::support::skips::{Need, has, require};
 
 /// Lines of JSON from a shorter notation: `put key=a value=1; commit`.
 fn operations(short: &str) -> String {
@@ -175,6 +175,7 @@ fn lossy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
 /// Each client adds up the numbers from 1 to 12, with the retries that it has by default, in each way that it has: those in
 /// Python are the manual's. Without a condition, the same losses make it count too much.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn nothing_is_counted_twice_when_answers_are_lost() {
     let (_home, server) = served(HTTP);
     let commits = Arc::new(AtomicUsize::new(0));
@@ -201,8 +202,8 @@ fn nothing_is_counted_twice_when_answers_are_lost() {
     ] {
         let run =
             |args: &[&str]| Command::new(interpreter).args(args).envs(GO).current_dir(dir).output();
-        if !run(probe).is_ok_and(|output| output.status.success()) {
-            eprintln!("skipped: {interpreter} or its packages are not there for {script}");
+        if !require(clients_of(interpreter), run(probe).is_ok_and(|output| output.status.success()))
+        {
             continue;
         }
         for way in exact.split(' ').chain(too_much.split_whitespace()) {
@@ -221,7 +222,7 @@ fn nothing_is_counted_twice_when_answers_are_lost() {
 /// The commands in the manual's sections print what the comments under them say.
 #[test]
 fn the_manual_counts_and_appends_as_it_says() {
-    if !has("curl", &["--version"]) {
+    if !has(Need::Curl, "curl --version") {
         return;
     }
     let (home, server) = served(HTTP);

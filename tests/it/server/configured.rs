@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{NOBODY, ServerProcess, give_away, request, served};
+use crate::support::skips::{Need, skip};
 
 fn beach(words: &[&str], dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
@@ -114,7 +115,7 @@ fn a_configuration_is_good_only_if_the_server_starts() {
     assert_eq!(ran(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
     fs::create_dir_all(home.join("volume/lost+found")).expect("a directory");
     if !give_away(home) {
-        return eprintln!("skipped: only root can be another user");
+        return;
     }
     chown(home.join("sand/000001.wal"), Some(0), Some(0)).expect("root's again");
     for (store, what) in [("sand", "000001.wal: permission denied"), ("volume", "lost+found")] {
@@ -231,6 +232,7 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
 /// Plays the role of systemd, with a socket path and with an abstract name.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn systemd_is_told_that_a_server_is_ready_lives_reloads_and_ends() {
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -292,7 +294,7 @@ fn the_unit_for_systemd_is_sound() {
     let file = home.path().join("beachdb.service");
     fs::write(&file, installed).expect("written");
     let Ok(verified) = Command::new("systemd-analyze").arg("verify").arg(&file).output() else {
-        return eprintln!("skipped: there is no systemd-analyze here");
+        return skip(Need::Systemd);
     };
     assert_eq!(String::from_utf8_lossy(&verified.stderr), "");
     assert!(verified.status.success());

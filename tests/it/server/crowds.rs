@@ -6,9 +6,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{Connection, ServerProcess, request, served};
+use crate::support::skips::{Need, require};
 
 /// A thousand clients of one user come at once, as after a restart, and each gives up after a few seconds.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_thousand_clients_log_in_at_once() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
@@ -46,6 +48,7 @@ fn a_thousand_clients_log_in_at_once() {
 
 /// More searches than there are threads for them, and each takes minutes.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_login_does_not_wait_for_long_commands() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt").display().to_string();
@@ -75,6 +78,7 @@ fn a_login_does_not_wait_for_long_commands() {
 
 /// Some libraries send a whole pipeline before they read the first reply.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_pipeline_is_answered_however_long_it_is() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
@@ -122,14 +126,19 @@ fn hundreds_connect_at_the_same_moment() {
 fn idle_connections_are_kept_alive() {
     let (_home, server) = served(&["--http", "127.0.0.1:0"]);
     let (client, web) = (server.connect(), Connection::to(server.http.expect("HTTP")));
-    std::thread::sleep(Duration::from_millis(200));
-    let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the system's sockets");
+    if !require(Need::Linux, cfg!(target_os = "linux")) {
+        return;
+    }
     for port in [server.port, server.http.expect("HTTP")] {
         let here = format!("0100007F:{port:04X}");
-        let mut open = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        // An established connection, and its timer: 2 is keepalive.
-        let found = open.find(|it| it.get(1) == Some(&&*here) && it[3] == "01").expect("it");
-        assert!(found[5].starts_with("02:"), "{found:?}");
+        // The server sets the option when it accepts the connection.
+        super::until("an established connection has a keepalive timer", || {
+            let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the system's sockets");
+            let mut open = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+            // State 01 is established, and timer 02 is keepalive.
+            let found = open.find(|it| it.get(1) == Some(&&*here) && it[3] == "01")?;
+            found[5].starts_with("02:").then_some(())
+        });
     }
     drop((client, web));
 }

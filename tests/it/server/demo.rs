@@ -61,6 +61,7 @@ fn leader(state: &Value) -> Option<(u64, u64)> {
 
 /// Three ways to lose the leader. Each time another takes over, writes continue, and the old one catches up.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_cluster_goes_on_without_its_leader() {
     let home = tempfile::tempdir().expect("a directory");
     let mut demo = WatchedDemo::start(home.path());
@@ -112,6 +113,7 @@ fn nothing_runs_on_when_a_demo_is_killed() {
 
 /// In a browser: a write in slow motion, the leader, and an explanation of what happens when it is killed.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_cluster_is_shown_and_explained() {
     let home = tempfile::tempdir().expect("a directory");
     let demo = PageProcess::start(&["cluster", "demo"], home.path());

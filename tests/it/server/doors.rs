@@ -298,6 +298,7 @@ fn small_requests_pass_large_ones_that_wait() {
 
 /// Together they are larger than the memory for them, and none is complete before the others have begun.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn batches_that_arrive_together_take_turns() {
     let (_home, server) = served(&["--http", "127.0.0.1:0", "--memory", "64M"]);
     let (port, piece) = (server.http.expect("HTTP"), vec![b' '; 100_000]);
@@ -340,12 +341,18 @@ fn too_many_clients_are_told_over_tls() {
     let refused = std::panic::catch_unwind(|| secured(server.port, &certificate).map(drop));
     assert!(!matches!(refused, Ok(Ok(()))), "one more than {most}");
     clients.pop();
-    std::thread::sleep(std::time::Duration::from_millis(300));
+    super::until("the server notices the closed connection", || {
+        clients[0].write_all(&request(&["INFO", "clients"])).expect("sent");
+        let info = read_answer(&mut std::io::BufReader::new(&mut clients[0]));
+        let fewer = format!("connected_clients:{}\r\n", most - 1);
+        String::from_utf8_lossy(&info).contains(&fewer).then_some(())
+    });
     secured(server.port, &certificate).expect("a place");
 }
 
 /// After a minute, or sooner with a `timeout`; its socket goes as well.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_client_that_reads_nothing_is_disconnected_over_tls() {
     let home = tempfile::tempdir().expect("a directory");
     let [certificate, key] = made_certificate(home.path(), "tls");
@@ -407,7 +414,7 @@ fn other_peoples_pages_have_no_business_here() {
 
 #[test]
 fn health_and_figures_are_true() {
-    let (home, server) = served(HTTP);
+    let (home, mut server) = served(HTTP);
     assert_eq!(ask(&server, "GET /health/live", "").status, 200);
     assert_eq!(ask(&server, "GET /health/ready", "").status, 200);
     let mut client = server.connect();
@@ -425,7 +432,13 @@ fn health_and_figures_are_true() {
     std::fs::remove_dir_all(home.path().join("gone")).expect("removed");
     std::thread::sleep(std::time::Duration::from_millis(1100));
     let ready = std::panic::catch_unwind(|| ask(&server, "GET /health/ready", "").status);
-    assert!(ready.is_err() || ready.is_ok_and(|status| status == 503));
+    match ready {
+        Ok(status) => assert_eq!(status, 503),
+        // The request may fail only because the server has exited.
+        Err(_) => {
+            super::until("the server exits", || server.process.try_wait().expect("a status"));
+        }
+    }
 }
 
 fn made_certificate(home: &Path, name: &str) -> [String; 2] {

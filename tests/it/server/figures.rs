@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::doors::{ask, ask_anybody};
 use super::service::beach;
 use super::{Companion, Connection, ServerProcess, free_port, until};
+use crate::support::skips::{Need, skip};
 
 /// A server whose store has a table to read.
 fn watched() -> (tempfile::TempDir, ServerProcess) {
@@ -37,7 +38,7 @@ fn prometheus_has_nothing_to_complain_about() {
     let mut command = Command::new("promtool");
     command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
     let Ok(mut promtool) = command.spawn() else {
-        return eprintln!("skipped: there is no promtool here");
+        return skip(Need::Prometheus);
     };
     let mut input = promtool.stdin.take().expect("its input");
     input.write_all(page.as_bytes()).expect("sent");
@@ -113,7 +114,7 @@ impl Prometheus {
         command.arg(format!("--config.file={}", config.display()));
         command.arg(format!("--storage.tsdb.path={}", home.join("figures").display()));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        Some(Prometheus { _process: Companion::start(&mut command, port)?, port })
+        Some(Prometheus { _process: Companion::start(Need::Prometheus, &mut command, port)?, port })
     }
 
     /// The current result of a query, if it is not empty.
@@ -131,6 +132,7 @@ impl Prometheus {
 
 /// Each query is repeated until it has a result, which takes a few seconds.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_panel_of_the_dashboard_shows_something() {
     let (home, server) = watched();
     let Some(prometheus) = Prometheus::start(home.path(), server.http.expect("HTTP")) else {
@@ -152,6 +154,7 @@ fn every_panel_of_the_dashboard_shows_something() {
 
 /// The usual dashboards for Redis get their figures from `redis_exporter`.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_exporter_for_redis_feeds_prometheus() {
     let (home, server) = watched();
     let mut client = server.connect();
@@ -161,7 +164,7 @@ fn the_exporter_for_redis_feeds_prometheus() {
     command.arg(format!("-redis.addr=127.0.0.1:{}", server.port));
     command.arg(format!("-web.listen-address=127.0.0.1:{port}"));
     command.args(["-count-keys=db0=job:*", "-check-keys-batch-size=50"]);
-    let Some(_exporter) = Companion::start(&mut command, port) else { return };
+    let Some(_exporter) = Companion::start(Need::Prometheus, &mut command, port) else { return };
     let Some(prometheus) = Prometheus::start(home.path(), port) else { return };
     for question in [
         "redis_up == 1",

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::doors::ask;
 use super::{Connection, ServerProcess, request, served};
+use crate::support::skips::{Need, require};
 
 /// Memory of the server's process in bytes.
 fn memory(server: &ServerProcess) -> u64 {
@@ -17,7 +18,10 @@ fn memory(server: &ServerProcess) -> u64 {
 /// A figure about the server's memory from the system.
 fn status(server: &ServerProcess, name: &str) -> u64 {
     let path = format!("/proc/{}/status", server.process.id());
-    let Ok(status) = std::fs::read_to_string(path) else { return 0 };
+    if !require(Need::Linux, cfg!(target_os = "linux")) {
+        return 0;
+    }
+    let status = std::fs::read_to_string(path).expect("the status of the server");
     let line = status.lines().find_map(|line| line.strip_prefix(name)).expect("its size");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
@@ -69,6 +73,7 @@ fn pieces_of_requests_hold_up_nobody() {
 /// A hundred thousand requests are sent before the first reply is read. The replies for the second
 /// client would take far more memory than a client may use.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn whoever_reads_late_gets_everything_and_takes_little_memory() {
     let (_home, server) = served(&["--durability", "none"]);
     let count = 100_000;
@@ -91,6 +96,7 @@ fn whoever_reads_late_gets_everything_and_takes_little_memory() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn thousands_of_idle_connections_cost_little() {
     beachdb::runtime::limits::raise_open_files();
     let (_home, server) = served(&[]);
@@ -149,6 +155,7 @@ fn without_the_password_there_is_nothing() {
 
 /// A hundred clients request a gigabyte each and read nothing: they wait, and get everything once they read.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn stuck_clients_are_no_ones_problem() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut stuck: Vec<Connection> = (0..100).map(|_| server.connect()).collect();
@@ -168,6 +175,7 @@ fn stuck_clients_are_no_ones_problem() {
 
 /// Forty clients send half of a large transaction and stop. Together that exceeds the server's memory for clients.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn who_takes_too_much_memory_is_sent_away() {
     let (_home, server) = served(&["--durability", "none", "--memory", "64M"]);
     let mut kept = server.connect();
@@ -226,6 +234,7 @@ fn flood(port: u16, clients: usize, is_enough: &AtomicBool) {
 /// Far more requests arrive than can be answered. A client that sends one request at a time waits for a round of short turns, not for
 /// everything that others have pipelined; memory stays within its limits, and after the flood everything is as before.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_flood_is_survived() {
     let (_home, server) = served(&["--memory", "64M"]);
     let (port, is_enough) = (server.port, AtomicBool::new(false));
@@ -238,12 +247,17 @@ fn a_flood_is_survived() {
     };
     std::thread::scope(|scope| {
         scope.spawn(|| flood(port, 200, &is_enough));
+        let has_begun = (0..600).any(|_| {
+            std::thread::sleep(Duration::from_millis(100));
+            server.connect().ask(&["EXISTS", "key:1"]) == ":1\r\n"
+        });
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(3) {
             waits.push(ask());
             most = most.max(memory(&server));
         }
         is_enough.store(true, Ordering::Release);
+        assert!(has_begun, "no request of the flood was served");
     });
     let after = ask();
     waits.sort();
@@ -274,6 +288,7 @@ fn idle_browsers_leave_descriptors_to_others() {
 
 /// Each requests a large value and reads none of it, gigabytes in all: they wait for each other, others are served.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn browsers_that_do_not_read_take_little_memory() {
     let (_home, server) =
         served(&["--durability", "none", "--memory", "64M", "--http", "127.0.0.1:0"]);
@@ -317,6 +332,7 @@ fn browsers_that_do_not_read_take_little_memory() {
 
 /// Keys and a pattern for which matching takes minutes.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_long_search_does_not_hold_up_the_end() {
     let (_home, mut server) = served(&["--durability", "none"]);
     let mut client = server.connect();

@@ -51,6 +51,7 @@ fn served_from_disk(store: &Path, value: &[u8]) -> beachdb::Result<ServerProcess
 
 /// Also if the value is small on disk, and whichever command reads it.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
     for value in [noise(30 * MIB), vec![7; 30 * MIB]] {
         let home = tempfile::tempdir().expect("a directory");
@@ -67,6 +68,7 @@ fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
 
 /// Over HTTP, a page of pairs with a large value counts like the value alone.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn pages_that_nobody_reads_wait_for_memory() {
     let (_home, server) = served(&[MEMORY, &["--http", "127.0.0.1:0"]].concat());
     assert_eq!(server.connect().ask(&["SET", "large", &"x".repeat(8 * MIB)]), "+OK\r\n");
@@ -82,6 +84,7 @@ fn pages_that_nobody_reads_wait_for_memory() {
 
 /// A write first fetches what it will look at.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
     let (home, value) = (tempfile::tempdir().expect("a directory"), vec![7; 40 * MIB]);
     let server = served_from_disk(home.path(), &value)?;
@@ -95,6 +98,7 @@ fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
 
 /// Through log, memtables, flushes and merges, and back.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_of_large_values_wait_for_memory() {
     let ((_home, server), value) = (served(MEMORY), noise(8 * MIB));
     at_once(&server, 16, |name, mut client| {
@@ -111,6 +115,7 @@ fn writers_of_large_values_wait_for_memory() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_request_that_stops_half_way_gives_way() {
     let (_home, server) = served(MEMORY);
     let whole = request(&[&b"SET"[..], b"k", &vec![7; 40 * MIB]]);
@@ -124,6 +129,7 @@ fn a_request_that_stops_half_way_gives_way() {
 
 /// Twelve tables that overlap, each with a value of 16 MiB in front: scanned in both directions, and merged.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn scans_and_merges_hold_one_huge_value_at_a_time() -> beachdb::Result<()> {
     let home = tempfile::tempdir().expect("a directory");
     let value = |key: u8| vec![key; 16 * MIB];

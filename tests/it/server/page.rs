@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::service::beach;
 use super::{ServerProcess, request, served};
+use crate::support::skips::{Need, require};
 
 /// The report of `tests/clients/page.mjs`; none if there is no browser, or nothing to control it.
 pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
@@ -17,8 +18,10 @@ pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
     let env = [("BEACH", Path::new(env!("CARGO_BIN_EXE_beach"))), ("BEACH_STORES", home)];
     let node = |args: &[&str]| Command::new("node").args(args).envs(env).current_dir(dir).output();
     let probe = "import 'puppeteer-core'; import fs from 'fs'; fs.statSync(process.env.CHROMIUM ?? '/usr/bin/chromium')";
-    if !node(&["--input-type=module", "-e", probe]).is_ok_and(|it| it.status.success()) {
-        eprintln!("skipped: there is no chromium, no node, or no puppeteer-core in {dir}");
+    if !require(
+        Need::Browser,
+        node(&["--input-type=module", "-e", probe]).is_ok_and(|it| it.status.success()),
+    ) {
         return None;
     }
     let kept = std::env::var_os("BEACH_SCREENSHOTS").map_or_else(|| home.to_owned(), Into::into);
@@ -69,6 +72,7 @@ impl Drop for PageProcess {
 
 /// `beach play`: put, get, delete, a flush, a compaction, a kill, time, the lessons, panels with bytes.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_practice_store_does_all_that_the_page_shows() {
     let home = tempfile::tempdir().expect("a directory");
     let play = PageProcess::start(&["play"], home.path());
@@ -83,6 +87,7 @@ fn a_practice_store_does_all_that_the_page_shows() {
 /// What is pressed is shown in the frame after the store has done it; what the page shows is what `beach lsm`,
 /// `beach-walDump` and `beach explain get` say; the recording of it all plays without the server.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_page_is_prompt_and_true_and_can_be_kept() {
     let home = tempfile::tempdir().expect("a directory");
     let play = PageProcess::start(&["play"], home.path());
@@ -145,6 +150,7 @@ fn many_tables(dir: &Path, keys: u32) {
 
 /// A store in use: its tables as a profile, the slowest get with its cause, and in the end the figures of `beach stats`.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_store_under_load_is_shown_as_it_is() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("users");

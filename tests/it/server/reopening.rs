@@ -15,6 +15,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Error, Options, Result};
 
 use super::{Connection, ServerProcess};
+use crate::support::skips::{Need, skip};
 
 /// A server in this process.
 struct LocalServer {
@@ -88,8 +89,13 @@ fn a_server_opens_its_store_again_after_a_failed_sync() {
             vfs.add(failing_log(if round % 15 == 0 { Times::Always } else { Times::Once }));
         }
         if round % 15 == 0 {
-            let vfs = vfs.clone();
-            std::thread::spawn(move || (sleep(Duration::from_millis(100)), vfs.clear()));
+            // The disk works again 100 ms after its first failure.
+            let (vfs, before) = (vfs.clone(), vfs.injected());
+            std::thread::spawn(move || {
+                super::until("an fsync fails", || (vfs.injected() > before).then_some(()));
+                sleep(Duration::from_millis(100));
+                vfs.clear();
+            });
         }
         let value = round.to_string();
         let answer = ask_patiently(&mut client, &["MSET", "left", &value, "right", &value]);
@@ -179,7 +185,7 @@ fn keys_can_be_read_while_the_disk_fails() {
     let mut client = server.connect();
     assert_eq!(client.ask(&["SET", "a", "1"]), "+OK\r\n");
     let Some(mut failing) = FailingSyncs::of(&server.process) else {
-        return eprintln!("skipped: there is no strace here");
+        return skip(Need::Strace);
     };
     let answer = loop {
         let answer = client.ask(&["SET", "b", "1"]);
@@ -187,7 +193,7 @@ fn keys_can_be_read_while_the_disk_fails() {
             break answer;
         }
         if failing.0.try_wait().expect("a status").is_some() {
-            return eprintln!("skipped: strace may not follow processes here");
+            return skip(Need::Strace);
         }
     };
     assert!(answer.starts_with(UNKNOWN), "{answer}");

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::doors::ask;
 use super::{Connection, ServerProcess, request};
+use crate::support::by_tier;
 
 /// Creates a user and returns the password.
 pub(super) fn user(file: &Path, words: &[&str]) -> String {
@@ -82,7 +83,7 @@ fn nobody_gets_round_their_rights() {
             {
                 continue;
             }
-            let tries: Vec<Vec<&str>> = (0..300)
+            let tries: Vec<Vec<&str>> = (0..by_tier(30, 300))
                 .map(|_| {
                     let words = (0..draw(6)).map(|_| WORDS[draw(WORDS.len())]).collect::<Vec<_>>();
                     command.iter().map(|it| &**it).chain(words).collect()

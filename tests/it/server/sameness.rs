@@ -14,6 +14,8 @@ use beachdb::runtime::inline::SplitMix64;
 use beachdb::runtime::threads::ThreadRuntime;
 
 use super::{Companion, Connection, ServerProcess, free_port, read_answer, request};
+use crate::support::by_tier;
+use crate::support::skips::{Need, skip};
 
 /// A Redis without persistence, and its port.
 fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
@@ -30,7 +32,7 @@ fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
         "no",
     ]);
     command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
-    let process = Companion::start(&mut command, port)?;
+    let process = Companion::start(Need::Redis, &mut command, port)?;
     // Redis removes expired keys at any time, and may notify watchers only then.
     Connection::to(port).ask(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     Some((process, port))
@@ -401,17 +403,20 @@ fn shown(words: &Words) -> String {
 /// Three clients send the same to both servers, several commands at a time, and compare the replies.
 #[test]
 fn answers_are_those_of_redis() {
-    compare(Talker::words, 100_000);
+    compare(Talker::words, by_tier(5000, 100_000));
 }
 
 /// The same with random scripts, and other commands between them that see what they have written.
 #[test]
 fn scripts_do_what_they_do_in_redis() {
-    compare(Talker::script, 10_000);
+    compare(Talker::script, by_tier(500, 10_000));
 }
 
 fn compare(talk: fn(&mut Talker) -> Words, count: u64) {
     let further = std::env::var_os("BEACH_MODELS");
+    if further.is_none() {
+        skip(Need::OtherRedisVersions);
+    }
     let further = further.iter().flat_map(std::env::split_paths);
     compare_with(Path::new("redis-server"), false, talk, count);
     further.for_each(|program| compare_with(&program, true, talk, count));

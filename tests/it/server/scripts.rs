@@ -46,6 +46,7 @@ const GREEDY: &[&str] = &[
 
 /// Each script writes first, in several databases. Afterwards nothing shows that it ran: no key, no keyspace, no watcher.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_script_that_exceeds_a_limit_is_undone() {
     let (_home, server) = served(&[]);
     let (mut client, mut watcher) = (server.connect(), server.connect());
@@ -235,6 +236,7 @@ fn a_script_stays_in_its_sandbox() {
 
 /// A program that puts its data into the text of its scripts fills no memory, and does not push out what was loaded.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_scripts_that_are_kept_are_bounded() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();

@@ -9,6 +9,8 @@ use std::time::Duration;
 use beachdb::{Db, Options, Strategy};
 
 use super::{ServerProcess, request, served};
+use crate::support::by_tier;
+use crate::support::skips::{Need, has, skip};
 
 pub(super) fn beach(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
@@ -46,7 +48,7 @@ fn several_keys_are_read_as_of_one_moment() {
     let port = server.port;
     let writer = std::thread::spawn(move || {
         let mut client = super::Connection::to(port);
-        for number in 0..60 {
+        for number in 0..by_tier(12, 60) {
             let value = format!("{number:03}{}", "x".repeat(700_000));
             assert_eq!(client.ask(&["MSET", "a", &value, "b", &value]), "+OK\r\n");
         }
@@ -55,7 +57,9 @@ fn several_keys_are_read_as_of_one_moment() {
     while !writer.is_finished() {
         let both = client.ask(&["MGET", "a", "b"]);
         let halves: Vec<&str> = both.split("$700003\r\n").skip(1).map(|half| &half[..3]).collect();
-        assert!(halves.windows(2).all(|pair| pair[0] == pair[1]), "{halves:?}");
+        let is_before_first_write = seen.is_empty() && both == "*2\r\n$-1\r\n$-1\r\n";
+        let is_one_write = matches!(halves[..], [a, b] if a == b);
+        assert!(is_before_first_write || is_one_write, "{halves:?} in {} bytes", both.len());
         seen.extend(halves.first().map(|half| (*half).to_owned()));
     }
     writer.join().expect("the writer");
@@ -64,6 +68,7 @@ fn several_keys_are_read_as_of_one_moment() {
 
 /// A field that does not fit is not written, but the string still grows up to it: that counts as written, too.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_transaction_cannot_fill_the_memory_with_zeros() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
@@ -83,6 +88,7 @@ fn a_transaction_cannot_fill_the_memory_with_zeros() {
 
 /// Nor can a reply, whatever the command.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn an_answer_cannot_fill_the_memory() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
@@ -142,6 +148,7 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
 /// The store refuses to write before anything has run: all clients get the error, and writes resume by themselves. The log has a
 /// line for each.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_refused_commit_is_told() {
     let home = tempfile::tempdir().expect("a directory");
     let log = home.path().join("log");
@@ -158,7 +165,7 @@ fn a_refused_commit_is_told() {
     };
     let open = std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
     if !allow(open).is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: there is no prlimit here");
+        return skip(Need::UtilLinux);
     }
     let value = "x".repeat(1 << 20);
     let mut set = || client.ask(&["SET", "k", &value]);
@@ -233,8 +240,8 @@ fn a_command_that_cannot_reach_the_server_says_where_it_is() {
     command.args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=bind"]);
     command.args(["-e", "inject=bind:error=EOPNOTSUPP:when=2", env!("CARGO_BIN_EXE_beach")]);
     command.arg("--db").arg(&dir).args(["serve", "--listen", "127.0.0.1:0"]);
-    if Command::new("strace").arg("-V").output().is_err() {
-        return eprintln!("skipped: there is no strace here");
+    if !has(Need::Strace, "strace -f -o /dev/null true") {
+        return;
     }
     command.stderr(Stdio::piped());
     let mut server = ServerProcess::run(command, false);
@@ -250,6 +257,7 @@ fn a_command_that_cannot_reach_the_server_says_where_it_is() {
 
 /// Each of these requests rewrites 5 MB. A client with a small write waits for one or two of them, not for all.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn large_writes_take_turns_with_others() {
     let (_home, server) = served(&[]);
     let (mut heavy, mut light) = (server.connect(), server.connect());
@@ -329,7 +337,7 @@ fn point_operations_are_the_same_beside_a_server() {
 
 /// The store is on a 64 MiB file system, which the shell creates in its own namespace.
 const FULL_DISK: &str = r#"
-mount -t tmpfs -o size=64m none "$DIR" || exit 77
+mount -t tmpfs -o size=64m none "$DIR" || exit
 "$BEACH" --db "$DIR/db" -q put first 0; "$BEACH" --db "$DIR/db" -q flush >/dev/null
 "$BEACH" --db "$DIR/db" -q serve --listen 127.0.0.1:0 >"$DIR/address" &
 while ! [ -s "$DIR/address" ]; do sleep 0.05; done
@@ -353,19 +361,17 @@ run get late
 /// A disk fills up while the server runs: old logs go, writes are refused, reads and deletes still work, and
 /// once there is space again, so do writes, without intervention.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_full_disk_is_survived() {
+    if !has(Need::Mount, "unshare --mount --pid --fork mount -t tmpfs none /mnt") {
+        return;
+    }
     let mut command = Command::new("unshare");
     command.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", FULL_DISK]);
     let home = tempfile::tempdir().expect("a directory");
     command.env("BEACH", env!("CARGO_BIN_EXE_beach")).env("DIR", home.path()).stdin(Stdio::null());
-    let output = command.output();
-    let Some(output) = output.ok().filter(|output| output.status.code() != Some(77)) else {
-        return eprintln!("skipped: nothing can be mounted here");
-    };
+    let output = command.output().expect("the shell runs");
     let said = String::from_utf8_lossy(&output.stdout);
-    if said.is_empty() {
-        return eprintln!("skipped: {}", String::from_utf8_lossy(&output.stderr));
-    }
     let wanted = "0 put early\n1\n5 put late\nand why\n0\n0 get early\n0 del early\n1 get early\n0 put late\n0 get late\n";
     assert_eq!(said, wanted, "{}", String::from_utf8_lossy(&output.stderr));
 }
@@ -385,13 +391,7 @@ fn a_server_merges_what_was_left() {
     db.close().expect("closed");
     let server = ServerProcess::start(&dir, &[]);
     let is_merged = || beach(&dir, &["stats", "--json"]).1.contains("\"tables\":1,");
-    let is_merged_soon = (0..100).any(|_| {
-        is_merged() || {
-            std::thread::sleep(Duration::from_millis(100));
-            false
-        }
-    });
-    assert!(is_merged_soon, "{}", beach(&dir, &["stats"]).1);
+    super::until("the server compacts the store", || is_merged().then_some(()));
     drop(server);
 }
 

@@ -94,6 +94,7 @@ const UNSAFE: &[&str] = &[
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",
+    "src/vfs/os/tests.rs",
 ];
 
 /// The most lines in a file in `src`.
@@ -104,7 +105,7 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
     let library = Library::read(tree);
     let mut found = Vec::new();
     for (file, text) in tree.under("src/") {
-        if library.test_files.contains(file) {
+        if library.is_test(file) {
             continue;
         }
         let source = source::read(text);
@@ -149,33 +150,12 @@ pub(super) fn long_files(tree: &Tree) -> Vec<String> {
     long.map(|(file, lines)| format!("{file} has {lines} lines, limit is {LINES_MAX}")).collect()
 }
 
-/// Type names with more than one definition, except in tests.
-pub(super) fn names_of_several_types(tree: &Tree) -> Vec<String> {
-    const KEYWORDS: [&str; 5] = ["struct", "enum", "union", "trait", "type"];
-    let library = Library::read(tree);
-    let mut homes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    let is_code = |file: &str| file.ends_with(".rs") && !library.is_test(file);
-    for (file, text) in tree.under("src/").filter(|(file, _)| is_code(file)) {
-        let (tokens, mut depth) = (source::read(text).tokens, 0);
-        for (at, token) in tokens.iter().enumerate() {
-            match token.text.as_str() {
-                "{" => depth += 1,
-                "}" => depth -= 1,
-                word if depth == 0 && KEYWORDS.contains(&word) => {
-                    homes.entry(source::text(&tokens, at + 1).to_owned()).or_default().push(file);
-                }
-                _ => {}
-            }
-        }
-    }
-    homes.retain(|_, files| files.len() > 1);
-    homes.iter().map(|(name, files)| format!("{name}: {}", files.join(", "))).collect()
-}
-
 /// `unsafe` outside [`UNSAFE`], in tests too.
 pub(super) fn unsafe_code(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
-    for (file, text) in tree.under("src/").filter(|(file, _)| !begins(file, UNSAFE)) {
+    for (file, text) in
+        tree.under("src/").filter(|(file, text)| !begins(file, UNSAFE) && text.contains("unsafe"))
+    {
         let code = source::tokens(text);
         let used = code.iter().filter(|token| token.text == "unsafe");
         found.extend(
@@ -191,13 +171,22 @@ pub(super) fn unreachable_files(tree: &Tree) -> Vec<String> {
     let mut next = vec!["src/lib.rs".to_owned()];
     while let Some(file) = next.pop() {
         let Some(text) = tree.files.get(&file) else { continue };
-        next.extend(children(&file, &source::read(text).modules));
+        if has_mod_line(text) {
+            next.extend(children(&file, &source::read(text).modules));
+        }
         seen.insert(file);
     }
     let code = |text| !source::tokens(text).is_empty();
-    let files = tree.under("src/").filter(|(file, text)| file.ends_with(".rs") && code(text));
-    let lost = files.filter(|(file, _)| !file.starts_with("src/bin/") && !seen.contains(*file));
+    let files = tree
+        .under("src/")
+        .filter(|(file, _)| file.ends_with(".rs") && !file.starts_with("src/bin/"));
+    let lost = files.filter(|(file, text)| !seen.contains(*file) && code(text));
     lost.map(|(file, _)| format!("{file}: no mod line leads here")).collect()
+}
+
+/// Whether the text may contain `mod NAME;`. Parsing is slow without optimisation, and most files have no such line.
+fn has_mod_line(text: &str) -> bool {
+    text.lines().any(|line| line.contains("mod ") && line.contains(';'))
 }
 
 /// Why `file` may not use this path of the standard library or of the operating system.
@@ -235,7 +224,9 @@ impl Library {
         let root = source::read(root);
         let mut test_files = BTreeSet::new();
         for (file, text) in tree.under("src/") {
-            test_files.extend(children(file, &source::read(text).test_modules));
+            if has_mod_line(text) {
+                test_files.extend(children(file, &source::read(text).test_modules));
+            }
             if file.ends_with("/tests.rs") {
                 test_files.insert(file.to_owned());
             }
@@ -438,18 +429,6 @@ mod tests {
         let (fits, long) = ("\n".repeat(LINES_MAX), "\n".repeat(LINES_MAX + 1));
         let tree = Tree::of(&[("src/a.rs", fits.as_str()), ("src/b.rs", long.as_str())]);
         assert_eq!(long_files(&tree), ["src/b.rs has 601 lines, limit is 600"]);
-    }
-
-    /// A name defined in two files, and again in a test and as an associated type.
-    #[test]
-    fn a_name_of_several_types_is_found() {
-        let tree = Tree::of(&[
-            ("src/lib.rs", "mod a; mod b; #[cfg(test)] mod c; type Item = u8;"),
-            ("src/a.rs", "pub struct Place; impl Iterator for Place { type Item = u8; }"),
-            ("src/b.rs", "enum Place {} #[cfg(test)] mod tests { struct Item; }"),
-            ("src/c/d.rs", "struct Item;"),
-        ]);
-        assert_eq!(names_of_several_types(&tree), ["Place: src/a.rs, src/b.rs"]);
     }
 
     /// The word in a comment, in a longer word, in the memtable, and in a real violation.

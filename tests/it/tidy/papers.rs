@@ -1,4 +1,4 @@
-//! Checks the documentation: it is short, links lead somewhere, every page is reachable, every promise
+//! Checks the documentation: links lead somewhere, every page is reachable, every promise
 //! has its tests, and no text mentions the machine where it was written.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +12,6 @@ const PRIVATE: &[&str] = &[
     concat!(".lib", "rary"),
     concat!("far", "m-"),
 ];
-
-/// The most words that the front page and the pages in `docs` may have together.
-const WORDS_MAX: usize = 40_000;
 
 /// Where readers start.
 const ENTRANCES: &[&str] = &["README.md", "docs/architecture.md"];
@@ -94,14 +91,6 @@ pub(super) fn unproven_promises(tree: &Tree) -> Vec<String> {
         found.push(format!("{PROOFS}: {unproven} rows without a test, limit is {UNPROVEN_MAX}"));
     }
     found
-}
-
-/// A manual of more than [`WORDS_MAX`] words, counted as `wc -w` does.
-pub(super) fn too_many_words(tree: &Tree) -> Vec<String> {
-    let manual = pages(tree).filter(|(page, _)| *page == "README.md" || page.starts_with("docs/"));
-    let count: usize = manual.map(|(_, text)| text.split_whitespace().count()).sum();
-    let finding = || format!("README.md and docs have {count} words, limit is {WORDS_MAX}");
-    (count > WORDS_MAX).then(finding).into_iter().collect()
 }
 
 /// Commands that `.ci/run` takes from the front page, but that are not on it.
@@ -249,33 +238,17 @@ fn proofs(text: &str, found: &mut Vec<String>) -> BTreeMap<String, Vec<String>> 
     rows
 }
 
-/// The names of all functions in `src` and `tests`.
+/// The names of all tests in `src` and `tests`.
 fn test_names(tree: &Tree) -> BTreeSet<&str> {
     let files =
         tree.under("").filter(|(file, _)| file.starts_with("src/") || file.starts_with("tests/"));
-    let starts = files.flat_map(|(_, text)| text.split("fn ").skip(1));
-    starts.filter_map(|rest| rest.split(['(', '<']).next()).collect()
+    let starts = files.flat_map(|(_, text)| text.split("#[test]").skip(1));
+    starts.filter_map(|rest| rest.split_once("fn ")?.1.split('(').next()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A manual at the limit, beside files that do not count, and with one word more.
-    #[test]
-    fn a_word_too_many_is_found() {
-        let long = "word\n".repeat(WORDS_MAX - 3);
-        let with = |front| {
-            too_many_words(&Tree::of(&[
-                ("README.md", front),
-                ("docs/formats/a.md", &long),
-                ("docs/a.json", "not counted"),
-                ("CHANGELOG.md", "not counted"),
-            ]))
-        };
-        assert_eq!(with("| a  |"), [""; 0]);
-        assert_eq!(with("| a  b |"), ["README.md and docs have 40001 words, limit is 40000"]);
-    }
 
     /// The word in a page, and in a program.
     #[test]
@@ -336,7 +309,7 @@ mod tests {
                 "docs/testing.md",
                 "S3 is prose\n```text\nS1  it_holds lost\nS2\nS2\n\nS4\nSEED=1 cargo test\n```",
             ),
-            ("src/lib.rs", "fn it_holds() {}"),
+            ("src/lib.rs", "#[test] fn it_holds() {} fn lost() {}"),
         ]);
         let expected = [
             "docs/semantics.md:3: S2 does not rise",

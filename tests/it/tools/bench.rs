@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{Place, Ran, bare};
+use crate::support::by_tier;
 
 /// Runs `beach bench` with these arguments, without a store.
 fn bench(place: &Place, words: &[&str]) -> Ran {
@@ -35,7 +36,7 @@ fn every_workload_runs_and_leaves_nothing() {
     let names = "A,B,C,fillseq,overwrite,readrandom,readmissing,readseq,readreverse,seekrandom,\
                  readwhilewriting,flush,compact,waitcompact,stats,deleterandom,filluniquerandom,\
                  fillrandom,fillsync";
-    let words = [names, "--num", "2000", "--memtable", "64KiB"];
+    let words = [names, "--num", by_tier("300", "2000"), "--memtable", "64KiB"];
     let ran = bench(&place, &[&words[..], &["--json"]].concat()).expect(0);
     let ran = ran.says("working in ").says("removed afterwards");
     let objects = ran.objects();
@@ -64,6 +65,7 @@ fn every_workload_runs_and_leaves_nothing() {
 /// Found keys are counted: all after a sequential fill, none of those in between, and at most a
 /// tenth after a fill with other keys.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn reads_find_what_is_there_and_nothing_else() {
     let place = Place::new();
     let run = |words: &str| {

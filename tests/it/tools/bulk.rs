@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::Place;
 use super::scan::after_a_wrong_clock;
+use crate::support::by_tier;
 
 const FORMATS: [&str; 3] = ["ndjson", "tsv", "csv"];
 
@@ -49,6 +50,7 @@ fn path<'a>(place: &Place, name: &str, text: &'a str) -> (String, &'a str) {
 /// Real data is loaded, dumped in each format, loaded again, and dumped again: the bytes are the
 /// same, and a scan of the copy gives the original file.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn real_data_goes_around_byte_for_byte_in_every_format() {
     let (source, text) = (Place::new(), unicode());
     source.feed(&["load", "-"], &text).expect(0).prints("").says("loaded 34924 records, skipped 0");
@@ -94,7 +96,8 @@ fn a_cut_dump_is_noticed_wherever_it_is_cut() {
     let source = Place::with(&[("a", "1"), ("b", "two\nlines"), ("c", "3")]);
     for format in FORMATS {
         let whole = dump(&source, format);
-        for cut in (1..whole.len()).filter(|at| whole.is_char_boundary(*at)) {
+        for cut in (1..whole.len()).filter(|at| whole.is_char_boundary(*at)).step_by(by_tier(29, 1))
+        {
             // Only the last line end is missing, which loses nothing.
             let lossless = whole[cut..].trim().is_empty();
             let ran = Place::new().feed(&["load", "--format", format, "-"], &whole[..cut]);

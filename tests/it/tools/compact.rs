@@ -117,6 +117,7 @@ fn what_is_dropped_is_counted_and_what_is_read_stays_the_same() {
 /// Garbage of every kind, each in a store of its own: what `du` says that a compaction would free is freed by one, and
 /// then there is nothing left to free.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_compaction_frees_what_du_says() {
     let fill = |db: &Db, round: u64, attributes: Attributes| {
         let mut batch = WriteBatch::new();
@@ -267,6 +268,7 @@ fn a_damaged_table_is_named_and_left_alone() {
 /// SIGINT and SIGTERM in the middle of a compaction, recognised by its output file: the status is
 /// that of the signal, flushed data and the inputs stay, and no files are left over.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_signal_ends_a_compaction_and_leaves_the_tree_whole() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
         let place = Place::new();
@@ -301,6 +303,7 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_whole() {
 /// A process flushes and compacts without a pause, while at least 300 others get and scan: each
 /// ends with status 0 and no messages, and finds every pair as one of the writer's rounds left it.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn readers_beside_a_compacting_writer_never_fail() {
     let place = Place::new();
     let keys = 200;

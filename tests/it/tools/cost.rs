@@ -2,7 +2,9 @@
 
 use std::process::Command;
 
-use super::{BEACH, Place, has};
+use super::{BEACH, Place};
+use crate::support::by_tier;
+use crate::support::skips::{Need, has};
 
 fn bytes(place: &Place) -> usize {
     place.picture().values().map(|(bytes, ..)| bytes.len()).sum()
@@ -18,18 +20,20 @@ fn tables(place: &Place) -> usize {
 #[test]
 fn a_loop_of_puts_makes_no_table_and_stays_small() {
     let place = Place::new();
-    for n in 0..300 {
+    let count = by_tier(30, 300);
+    for n in 0..count {
         place.run(["put", &format!("key{n:04}"), &"v".repeat(800)]).expect(0);
         assert_eq!(tables(&place), 0, "after {n} puts");
     }
     assert!(bytes(&place) < 1 << 20, "{} bytes", bytes(&place));
-    place.run(["scan", "--count"]).expect(0).prints("300\n");
+    place.run(["scan", "--count"]).expect(0).prints(format!("{count}\n"));
     let stats = place.run(["stats", "--json"]).expect(0).objects();
     assert_eq!((&stats[0]["logs"], &stats[0]["tables"]), (&1.into(), &0.into()));
 }
 
 /// Without syncs too, the log is flushed before the next process would have much to replay.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loop_of_unsynced_puts_does_not_grow_its_log_forever() {
     let place = Place::new();
     for n in 0..30 {
@@ -43,7 +47,7 @@ fn a_loop_of_unsynced_puts_does_not_grow_its_log_forever() {
 /// reader neither syncs nor writes.
 #[test]
 fn a_put_is_one_sync() {
-    if !has("strace", &["-f", "-o", "/dev/null", "true"]) {
+    if !has(Need::Strace, "strace -f -o /dev/null true") {
         return;
     }
     let place = Place::with(&[("a", "1")]);

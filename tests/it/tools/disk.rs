@@ -2,13 +2,14 @@
 
 use std::process::Command;
 
-use super::{BEACH, Place, Ran, has};
+use super::{BEACH, Place, Ran};
+use crate::support::skips::{Need, probe, require, skip};
 
 /// Every command that prints, with output to a device that accepts nothing: it fails with a message.
 #[test]
 fn output_that_cannot_be_written_is_trouble() {
-    if !std::path::Path::new("/dev/full").exists() {
-        return eprintln!("skipped: there is no /dev/full here");
+    if !require(Need::Linux, std::path::Path::new("/dev/full").exists()) {
+        return;
     }
     let place = Place::with(&[("a", "1"), ("b", "2")]);
     for words in [
@@ -51,14 +52,15 @@ run put late 3
 run scan --keys-only
 "#;
 
-/// Runs a script that mounts something, in a namespace of its own, if that is possible here.
-pub(super) fn with_mounts(place: &Place, script: &str) -> Option<Ran> {
+/// Runs a script that mounts something, in a namespace of its own, if that is possible here. The script exits
+/// with 77 if the machine lacks `need`.
+pub(super) fn with_mounts(place: &Place, need: Need, script: &str) -> Option<Ran> {
     let namespace: &[&str] = match rustix::process::getuid().is_root() {
         true => &["--mount"],
         false => &["--user", "--map-root-user", "--mount"],
     };
-    let probe = [namespace, &["sh", "-c", "mount -t tmpfs -o size=1m none /mnt"]].concat();
-    if !has("unshare", &probe) {
+    let mount = ["mount", "-t", "tmpfs", "-o", "size=1m", "none", "/mnt"];
+    if !probe(Need::Mount, Command::new("unshare").args(namespace).args(mount)) {
         return None;
     }
     let mut command = Command::new("unshare");
@@ -68,11 +70,7 @@ pub(super) fn with_mounts(place: &Place, script: &str) -> Option<Ran> {
         .env("BEACH", BEACH)
         .env("DIR", place.0.path());
     let ran = Ran::from(command.output().expect("the shell runs"));
-    if ran.code == 77 {
-        eprintln!("skipped: {}", ran.err);
-        return None;
-    }
-    Some(ran)
+    require(need, ran.code != 77).then_some(ran)
 }
 
 /// The disk fills up, a put that needs more space fails with a clear message, and existing data can
@@ -80,7 +78,7 @@ pub(super) fn with_mounts(place: &Place, script: &str) -> Option<Ran> {
 #[test]
 fn a_full_disk_refuses_a_write_and_harms_nothing() {
     let place = Place::new();
-    let Some(ran) = with_mounts(&place, SCENES) else { return };
+    let Some(ran) = with_mounts(&place, Need::Mount, SCENES) else { return };
     let ran = ran.expect(0);
     let expected = "0 put early\n0 put second\n5 large\n1\n0 get early\n2\n0 get second\n\
                     1 get large\n2\n0 scan --count\n0 again\n0 put late\n\
@@ -114,9 +112,10 @@ rm filler
 /// Small buffered writes are copied into a mapping of the log where that is safe. There it is not: the system ends a process
 /// that writes into a mapping for which it has no block.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_full_disk_ends_nobody_who_shares_blocks() {
     let place = Place::new();
-    let Some(ran) = with_mounts(&place, SHARED_BLOCKS) else { return };
+    let Some(ran) = with_mounts(&place, Need::DiskImages, SHARED_BLOCKS) else { return };
     let ran = ran.expect(0);
     assert_eq!(ran.text(), "status 5\n1000\nstatus 0\n", "{}", ran.err);
     ran.says("no space left on device");
@@ -126,7 +125,7 @@ fn a_full_disk_ends_nobody_who_shares_blocks() {
 fn where_fails(place: &Place, call: &str, error: &str, words: &[&str]) -> Option<Ran> {
     let (traced, failing) = (format!("trace={call}"), format!("inject={call}:error={error}"));
     let strace = ["-f", "-qq", "-o", "/dev/null", "-e", &traced, "-e", &failing];
-    if !has("strace", &[&strace[..], &["true"]].concat()) {
+    if !probe(Need::Strace, Command::new("strace").args(strace).arg("true")) {
         return None;
     }
     let mut command = Command::new("strace");
@@ -161,7 +160,7 @@ fn what_root_makes_of_a_store_belongs_to_its_owner() {
 
     let place = Place::with(&[("a", "1")]);
     if chown(place.db(), Some(1234), Some(5678)).is_err() {
-        return eprintln!("skipped: only root can give a directory away");
+        return skip(Need::Root);
     }
     let path = |name| place.path(name).display().to_string();
     let [copy, restored, repaired] = ["copy", "restored", "repaired"].map(path);

@@ -15,14 +15,9 @@ use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::{BEACH, MINUTE, Place, Ran, has, terminal};
+use super::{BEACH, MINUTE, Place, Ran, terminal};
 use crate::server::free_port;
-
-/// Whether a line is left out.
-fn is_exception(line: &str) -> bool {
-    // Small systems have no `man`.
-    line.starts_with("man ") && !has("man", &["-w"])
-}
+use crate::support::skips::{Need, has};
 
 /// What a line that does not return shows once it is at work, by a part of the line; the first that fits.
 const SIGNS_OF_LIFE: &[(&str, &str)] = &[
@@ -189,7 +184,7 @@ impl Drop for Shell {
 /// Runs a block; afterwards no server of it may be running, and nothing but a prompt's history be in `~`.
 fn run_block(lines: &[String]) -> Result<(), String> {
     let mut shell = Shell::start();
-    let lines = lines.iter().map(|line| line.trim_start()).filter(|line| !is_exception(line));
+    let lines = lines.iter().map(|line| line.trim_start());
     for line in lines.chain(["wait", r#"! find ~ -type f | grep -v history || false"#]) {
         if let Err(why) = shell.run(line) {
             let start = shell.shown.floor_char_boundary(shell.shown.len().saturating_sub(1000));
@@ -200,14 +195,20 @@ fn run_block(lines: &[String]) -> Result<(), String> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_example_in_the_help_works_in_an_empty_directory() {
-    if !has("bash", &["--version"]) {
+    if !has(Need::Bash, "bash --version") {
         return;
     }
     let all = ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"];
-    let blocks: Vec<_> = all.iter().flat_map(|program| blocks(&[program])).collect();
+    let mut blocks: Vec<_> = all.iter().flat_map(|program| blocks(&[program])).collect();
     let written = include_str!("../../../src/cli/examples.txt");
     assert_eq!(blocks.len(), written.lines().filter(|line| line.starts_with("# ")).count());
+    if !has(Need::Man, "man -w") {
+        for (_, lines) in &mut blocks {
+            lines.retain(|line| !line.trim_start().starts_with("man "));
+        }
+    }
     // From the end, where the slow ones are.
     let (blocks, failures) = (Mutex::new(blocks), Mutex::new(Vec::new()));
     let next = || blocks.lock().expect("no panic").pop();
@@ -226,7 +227,7 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
 /// Also a command in the middle of a line or of a pipe, and a server that does not start.
 #[test]
 fn an_example_that_does_something_else_is_found() {
-    if !has("bash", &["--version"]) {
+    if !has(Need::Bash, "bash --version") {
         return;
     }
     for (line, why) in [

@@ -5,7 +5,8 @@ use std::os::unix::ffi::OsStringExt as _;
 
 use assert_cmd::Command;
 
-use super::{BEACH, Place, Ran, has};
+use super::{BEACH, Place, Ran};
+use crate::support::skips::{Need, has};
 
 /// Every possible byte, then some that are not UTF-8, and finally a line end.
 fn all_bytes() -> Vec<u8> {
@@ -262,7 +263,7 @@ fn no_sync_is_seen_by_the_next_process() {
 /// not, and with `--raw` nothing is.
 #[test]
 fn a_terminal_gets_binary_values_escaped() {
-    if !has("script", &["-qec", "true", "/dev/null"]) {
+    if !has(Need::UtilLinux, "script -qec true /dev/null") {
         return;
     }
     let place = Place::with(&[("text", "1\\2"), ("binary", "\u{1b}[2J")]);

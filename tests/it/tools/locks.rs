@@ -6,6 +6,8 @@ use rustix::process::Signal;
 
 use super::disk::with_mounts;
 use super::{Place, Running, operation};
+use crate::support::by_tier;
+use crate::support::skips::Need;
 
 /// A process that holds the lock until its input ends.
 fn holder(place: &Place) -> Running {
@@ -18,12 +20,13 @@ fn holder(place: &Place) -> Running {
 /// Eight at once, one process per put: none is refused, and every pair is there.
 #[test]
 fn eight_parallel_writers_all_get_through() {
+    let count = by_tier(3, 25);
     let place = Place::with(&[("before", "v")]);
     std::thread::scope(|scope| {
         for writer in 0..8 {
             let place = &place;
             scope.spawn(move || {
-                for n in 0..25 {
+                for n in 0..count {
                     let key = format!("{writer}-{n:02}");
                     // Long enough for a machine that is also busy with other things.
                     place.run(["put", "--wait", "60", &key, "v"]).expect(0).prints("").quietly();
@@ -32,7 +35,7 @@ fn eight_parallel_writers_all_get_through() {
         }
     });
     let keys: Vec<String> =
-        (0..8).flat_map(|w| (0..25).map(move |n| format!("{w}-{n:02}\n"))).collect();
+        (0..8).flat_map(|w| (0..count).map(move |n| format!("{w}-{n:02}\n"))).collect();
     place.run(["scan", "--to", "a", "--keys-only"]).expect(0).prints(keys.concat()).quietly();
 }
 
@@ -93,11 +96,14 @@ fn a_killed_holder_leaves_the_lock_free() {
 /// writes, and none gets an error.
 #[test]
 fn readers_work_while_another_process_writes() {
+    let rounds = by_tier(3, 15);
     let place = Place::with(&[("k0000", "v")]);
     std::thread::scope(|scope| {
-        let writer = scope.spawn(|| {
+        let ((has_read, reads), place) = (std::sync::mpsc::sync_channel(0), &place);
+        let writer = scope.spawn(move || {
             let value = "x".repeat(20_000);
-            for round in 0..15 {
+            for round in 0..rounds {
+                reads.recv().expect("a read between two rounds");
                 let lines: String =
                     (0..20).map(|n| operation(&format!("k{round:02}{n:02}"), &value)).collect();
                 place.feed(&["apply", "--wait", "60"], lines).expect(0);
@@ -110,9 +116,11 @@ fn readers_work_while_another_process_writes() {
             let count: u64 = ran.text().trim().parse().expect("a number");
             assert!(count >= seen, "{count} keys after {seen}");
             seen = count;
+            // This fails while the writer is in the middle of a round.
+            let _ = has_read.try_send(());
         }
     });
-    place.run(["scan", "--count"]).expect(0).prints("300\n");
+    place.run(["scan", "--count"]).expect(0).prints(format!("{}\n", 20 * rounds));
 }
 
 /// `a` and `b` are mounts of one directory that pass on locks on files, but not on directories, as NFS and SMB do.
@@ -138,7 +146,7 @@ wait "$writer"; echo "status $?"
 #[test]
 fn two_machines_do_not_write_one_store() {
     let place = Place::new();
-    let Some(ran) = with_mounts(&place, TWO_MACHINES) else { return };
+    let Some(ran) = with_mounts(&place, Need::Fuse, TWO_MACHINES) else { return };
     let ran = ran.expect(0);
     assert_eq!(ran.text(), "status 4\nstatus 0\nstatus 0\na1\na2\nb2\nfirst\n", "{}", ran.err);
     ran.says("locked by ").says("may be on another machine");

@@ -1,6 +1,7 @@
 //! Version, completions and manual pages; wrong usage.
 
-use super::{Ran, bare, has};
+use super::{Ran, bare};
+use crate::support::skips::{Need, has};
 
 fn run(words: &[&str]) -> Ran {
     Ran::of(bare().args(words))
@@ -22,7 +23,7 @@ fn completions_and_manual_pages_are_there() {
         let ran = run(&["completions", shell]).expect(0).quietly();
         assert!(["put", "scan", "tour"].iter().all(|verb| ran.text().contains(verb)), "{shell}");
     }
-    if has("bash", &["--version"]) {
+    if has(Need::Bash, "bash --version") {
         let script = run(&["completions", "bash"]).out;
         let mut shell = assert_cmd::Command::new("bash");
         Ran::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();

@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
@@ -15,7 +16,9 @@ pub(super) fn open() -> (File, File) {
     let main = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     grantpt(&main).and_then(|()| unlockpt(&main)).expect("a terminal");
     let name = ptsname(&main, Vec::new()).expect("its name").into_string().expect("plain");
-    let terminal = File::options().read(true).write(true).open(name).expect("the terminal");
+    // Without NOCTTY, it would become the controlling terminal of a test program that leads its own session.
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let terminal = File::from(rustix::fs::open(name, flags, Mode::empty()).expect("the terminal"));
     let size = Winsize { ws_row: 50, ws_col: 200, ws_xpixel: 0, ws_ypixel: 0 };
     tcsetwinsize(&terminal, size).expect("a size");
     (File::from(main), terminal)
@@ -92,6 +95,7 @@ fn text_is_as_wide_as_one_prefers() {
     let help = shown(&["get", "--help"], &[("COLUMNS", "60"), ("TERM", "dumb")]);
     // Examples are not wrapped, so that they can be copied.
     let mut lines = help.lines().skip_while(|line| !line.trim_end().is_empty());
+    assert!(lines.clone().count() > 5, "{help}");
     assert!(lines.all(|line| line.trim_end().chars().count() <= 60), "{help}");
 }
 

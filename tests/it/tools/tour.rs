@@ -12,7 +12,10 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     let mut command = bare();
     command.arg("tour").current_dir(place.0.path()).env("TMPDIR", place.0.path());
     let ran = Ran::of(&mut command).expect(0).quietly();
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    // The limit is meant for optimised code.
+    if cfg!(feature = "full-tests") {
+        assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    }
     for text in [
         "1. Load the Unicode character database",
         "34924 pairs",
@@ -38,6 +41,7 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
 
 /// The same with JSON output; the store stays in the requested place, intact, and a place in use is refused.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
     let place = Place::new();
     let db = place.db();

@@ -62,6 +62,7 @@ fn simulate(row: &Row) -> (Simulator, f64) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn simulated_trees_stay_within_their_figures() {
     println!(
         "name                                 WA  settled  raw space  peak  runs p95 max end  jobs moves MB/job max k/s"

@@ -8,6 +8,7 @@ use super::super::range::Wanted;
 use super::super::{Action, Job, Limits, Strategy as Keeps, TreeShape, pick};
 use super::model::{Tree, UNIT};
 use super::rules;
+use crate::support::by_tier;
 use crate::types::{Level, SeqNo};
 
 /// One step of a history.
@@ -194,7 +195,7 @@ impl History {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_tier(4, 96), ..ProptestConfig::default() })]
 
     /// Flushes, concurrent jobs, changes of strategy, manual compactions and snapshots in any order:
     /// every job follows the rules and makes progress, each key reads as it was written, at the

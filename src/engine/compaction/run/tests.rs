@@ -8,6 +8,7 @@ use proptest::test_runner::{Config, TestRunner};
 use super::*;
 use crate::format::names;
 use crate::format::table::Origin;
+use crate::support::by_tier;
 use crate::table::{Compression, TableIter, TableOrigin, WriterOptions};
 use crate::types::ValueKind;
 use crate::types::{FileId, FileNumber, Level, StoreId};
@@ -262,7 +263,7 @@ fn check_tables(dir: &Dir, tables: &[TableMeta], entries: &[Entry]) {
 #[test]
 fn a_merge_leaves_exactly_what_readers_need() {
     let totals = Cell::new([0u64; 5]);
-    let cases = if cfg!(debug_assertions) { 400 } else { 4_000 };
+    let cases = if cfg!(debug_assertions) { by_tier(15, 400) } else { 4_000 };
     let mut runner =
         TestRunner::new(Config { failure_persistence: None, ..Config::with_cases(cases) });
     let done = runner.run(&case(), |case| {
@@ -457,6 +458,7 @@ fn outputs_end_where_tables_below_end() {
 /// Keys of 4 KB that differ only at their ends, and compress to next to nothing: an output ends when its
 /// index grows large, not only when its data does.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn outputs_end_before_their_index_is_large() {
     let lz4 = options(4096, Compression::Lz4);
     let key = |i: u64| format!("{:04}{:x>4000}{i:08}", i / 100, "").into_bytes();
@@ -474,6 +476,7 @@ fn outputs_end_before_their_index_is_large() {
 
 /// Each read and write of a merge is made to fail in turn, and the merge must end with that error.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn any_failure_ends_the_merge() {
     let mut failures = BTreeMap::new();
     for kind in [OpKind::Read, OpKind::Write, OpKind::Sync, OpKind::Create] {

@@ -128,6 +128,7 @@ proptest! {
 /// machine, and of several runs the fastest.
 #[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_time_for_an_edit_does_not_grow_with_the_tree() {
     let processor_ns = || -> u64 {
         // Brings the figure up to date, which otherwise happens at each tick only.

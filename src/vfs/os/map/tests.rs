@@ -1,6 +1,7 @@
 use std::os::unix::fs::{FileExt, MetadataExt};
 
 use super::*;
+use crate::support::skips::{Need, require};
 
 /// An open file of `size` zeros in a directory that goes with the guard.
 fn file(size: u64) -> (tempfile::TempDir, fs::File) {
@@ -17,11 +18,7 @@ fn file(size: u64) -> (tempfile::TempDir, fs::File) {
 /// Whether files in the temporary directory can be mapped at all; most tests here need it.
 fn mappable() -> bool {
     let (_dir, file) = file(WINDOW_ALIGN);
-    let window = MappedRange::open(&file, 1, 0);
-    if window.is_err() {
-        eprintln!("skipped: this file system does not overwrite in place");
-    }
-    window.is_ok()
+    require(Need::FileSystem, overwrites_in_place(&file).expect("the type of its file system"))
 }
 
 /// A mapping that takes the next small write for part of a stream.

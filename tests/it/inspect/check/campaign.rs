@@ -12,6 +12,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
 use super::{busy_store, damage, files, is_log, is_manifest, is_table};
+use crate::support::by_tier;
 
 /// What a dump shows of a file (frames, edits or entries), and the place of each frame or block.
 struct Shown {
@@ -81,6 +82,7 @@ fn at_most_lost(sound: &Shown, offset: usize) -> u64 {
 /// block or header that contains it. That includes the zeros after the closed end of the log.
 #[test]
 fn every_flipped_bit_is_found_where_it_is() {
+    const STRIDE: usize = by_tier(997, 1);
     let vfs = busy_store(1, |_| ());
     assert_eq!(damage(&vfs), []);
     let all = files(&vfs);
@@ -91,7 +93,7 @@ fn every_flipped_bit_is_found_where_it_is() {
             true => Shown { count: 0, places: Vec::new() },
             false => shown(&vfs, path),
         };
-        for offset in 0..content.len() {
+        for offset in (0..content.len()).step_by(STRIDE) {
             bytes += 1;
             for bit in bits(path, content.len(), &sound, offset) {
                 let flip = |vfs: &SimVfs| {
@@ -126,5 +128,5 @@ fn every_flipped_bit_is_found_where_it_is() {
     assert_eq!(damage(&vfs), []);
     assert_eq!(files(&vfs), all);
     println!("{flips} flipped bits in {bytes} bytes of {} files, all found", all.len());
-    assert!(bytes > 20_000 && all.len() >= 8, "{bytes} bytes of {} files", all.len());
+    assert!(bytes > 20_000 / STRIDE && all.len() >= 8, "{bytes} bytes of {} files", all.len());
 }

@@ -18,6 +18,7 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Options};
 
 use super::super::stores::MANIFEST;
+use crate::support::by_tier;
 
 type Files = Vec<(String, Vec<u8>)>;
 
@@ -73,7 +74,7 @@ fn every_flipped_bit_is_named_and_hides_no_other_edit() {
     assert_eq!((edits.len(), findings.as_slice()), (5, &[][..]));
     assert_eq!(edits.last().map(|(offset, size, _)| offset + size), Some(bytes.len() as u64));
     let mut flips = 0;
-    for bit in 0..bytes.len() * 8 {
+    for bit in (0..bytes.len() * 8).step_by(by_tier(23, 1)) {
         let mut damaged = bytes.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
         let at = (bit / 8) as u64;

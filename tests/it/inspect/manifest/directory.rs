@@ -127,6 +127,7 @@ fn files_that_are_not_as_the_manifest_says_are_named() {
 
 /// A writer flushes and compacts while the directory is checked repeatedly: no damage is reported.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_writer_at_work_is_no_damage() {
     let beach = Beach::new();
     let options = Options::new().memtable_size(4 << 10).table_size(4 << 10).manifest_size(4 << 10);

@@ -8,6 +8,7 @@ use beachdb::inspect::table::{at, layout, part};
 use beachdb::inspect::{Code, Compression};
 
 use super::made::{Memory, read, small, table};
+use crate::support::by_tier;
 
 /// The code for a damaged part.
 fn code(part: &str) -> Code {
@@ -30,7 +31,7 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
         let sound = read(&bytes).expect("a reading");
         assert_eq!(sound.damaged, 0, "{:?}", sound.findings);
         assert!(sound.parts.len() >= 9 && sound.entries.len() == 28, "{:?}", sound.parts);
-        for bit in 0..bytes.len() * 8 {
+        for bit in (0..bytes.len() * 8).step_by(by_tier(67, 1)) {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             let place = (bit / 8) as u64;
@@ -71,7 +72,7 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
 fn the_layout_has_no_gap_whatever_bit_is_flipped() {
     for compression in [Compression::None, Compression::Lz4] {
         let bytes = small(compression);
-        for bit in (0..bytes.len() * 8).step_by(3) {
+        for bit in (0..bytes.len() * 8).step_by(by_tier(101, 3)) {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             let mut end = 0;

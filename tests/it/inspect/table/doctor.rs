@@ -8,6 +8,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
 use super::made::{Memory, Part, read, small, table};
+use crate::support::by_tier;
 
 /// A table with blocks of 4 KiB and more, without repeated bytes.
 fn large(id: u64, first: u64) -> Vec<u8> {
@@ -83,7 +84,7 @@ fn a_cut_table_is_told_and_shown_as_far_as_it_goes() {
         let sound = read(&bytes).expect("a reading");
         let properties = part(&bytes, "properties").end;
         let first = part(&bytes, "data block 0").end;
-        for size in first..bytes.len() as u64 {
+        for size in (first..bytes.len() as u64).step_by(by_tier(47, 1)) {
             let cut = &bytes[..size as usize];
             let seen = read(cut).expect("a reading");
             assert_eq!(seen.findings[0].code, Code::TableCut, "{size}: {:?}", seen.findings);

@@ -8,6 +8,7 @@ use beachdb::inspect::Compression;
 
 use super::made::{read, small};
 use crate::inspect::stores::{Beach, Ran, SST};
+use crate::support::by_tier;
 
 /// A table file, `t.sst`, in its own directory.
 fn home(bytes: &[u8]) -> Beach {
@@ -40,7 +41,7 @@ fn get_says_what_the_filter_and_the_blocks_say() {
     assert!(text.code == 0 && text.out.contains("#104,DEL"), "{}", text.out);
 
     let (mut negatives, mut passes) = (0, 0);
-    for n in 100..400 {
+    for n in 100..by_tier(112, 400) {
         let key = format!("shore:{n}");
         let absent = json(&beach, &["get", "t.sst", &key], "sstDump-get");
         assert_eq!(absent.code, 1, "{}", absent.err);
@@ -107,7 +108,7 @@ fn layout_and_hex_show_every_byte() {
             end += region["size"].as_u64().expect("a size");
         }
         assert_eq!(end, bytes.len() as u64);
-        for part in read(&bytes).expect("a reading").parts {
+        for part in read(&bytes).expect("a reading").parts.into_iter().step_by(by_tier(4, 1)) {
             let name = part.name.trim_start_matches("data block ");
             let shown = json(&beach, &["--block", name, "--hex", "t.sst"], "sstDump-block");
             assert_eq!(shown.code, 0, "{}", shown.err);
@@ -197,6 +198,7 @@ fn the_dump_is_as_its_schema_says() {
     assert_eq!(findings.len(), 2 * beach.names(".sst").len());
     assert!(findings.iter().all(|found| found["level"].is_number()));
     let of_data = findings.iter().filter(|found| found["code"] == "BT005");
+    assert!(of_data.clone().count() > 0, "{findings:?}");
     assert!(
         of_data.into_iter().all(|found| found["first"].is_string() && found["last"].is_string())
     );

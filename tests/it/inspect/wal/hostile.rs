@@ -96,6 +96,7 @@ fn batch(seqno: u64) -> Vec<u8> {
 /// Noise, the start of a frame repeated, good and bad frames in turn, frames of another file that
 /// claim all the rest: the time to read each grows with the file's size, not with its square.
 #[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn no_log_takes_long() -> Result<()> {
     let mut noise = header();
     let mut state = 1u64;

@@ -10,6 +10,7 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Error, Result};
 
 use crate::inspect::stores::Beach;
+use crate::support::by_tier;
 
 fn regions(path: &Path, kind: FileKind) -> Result<Vec<Region>> {
     let file = OsVfs.open(path, Access::Read)?;
@@ -61,7 +62,7 @@ fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
     let sound = regions(&beach.path(&log), FileKind::Wal)?;
     let used = sound.iter().filter(|region| region.part != "unused");
     let end = used.map(|region| region.offset + region.size).max().expect("frames");
-    for at in 0..end {
+    for at in (0..end).step_by(by_tier(13, 1)) {
         beach.damage(&log, |bytes| bytes[at as usize] ^= 0x11);
         let damaged = regions(&beach.path(&log), FileKind::Wal)?;
         let lost = bytes_of(&damaged, Purpose::Unexplained) + bytes_of(&damaged, Purpose::Torn);

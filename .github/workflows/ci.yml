@@ -1,0 +1,42 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    name: Everything, on Linux
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # The script installs Debian's packages, and the tests mount file systems and need ext4 for their temporary files.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --volume /dev:/dev --volume /mnt:/tmp
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          chmod 1777 /tmp
+          rustup component add clippy rustfmt
+      - run: .ci/run
+
+  macos:
+    name: Quick tier, on macOS
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo test
