@@ -681,3 +681,16 @@ fn whatever_is_done_to_servers_clients_see_one_store() {
     assert!(output.status.success() && summary["violations"] == 0, "{out}{why}");
     assert!(summary["actions"].as_u64() > Some(100), "{out}");
 }
+
+/// With this seed, the campaign's first fault is a disk that stays full for three seconds, which stops that server.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_disk_that_the_campaign_fills_is_not_reported_as_an_error() {
+    let home = tempfile::tempdir().expect("a directory");
+    let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
+    command.args(["cluster", "--seed", "37", "--duration", "1", "--json", "--dir"]);
+    let output = command.arg(home.path().join("c")).output().expect("it runs");
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    let summary: Value = serde_json::from_slice(&output.stdout).expect("a summary");
+    assert_eq!((&summary["full_disks"], &summary["violations"]), (&1.into(), &0.into()));
+}

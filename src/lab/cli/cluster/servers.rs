@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::Complaint;
@@ -64,8 +65,8 @@ pub(super) fn trouble_disk(dir: &Path, trouble: Option<DiskTrouble>) -> io::Resu
     std::fs::write(trouble_file(dir), trouble.map(|it| format!("{it:?}")).unwrap_or_default())
 }
 
-/// The disk of a server, which reads from that file what is wrong with it.
-fn troubled_disk(dir: &Path) -> Arc<dyn Vfs> {
+/// The disk of a server, which reads from that file what is wrong with it. It sets `was_full` when it refuses a call.
+fn troubled_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
     let file = trouble_file(dir);
     Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
         if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
@@ -74,6 +75,7 @@ fn troubled_disk(dir: &Path) -> Arc<dyn Vfs> {
         match (std::fs::read_to_string(&file).as_deref(), call) {
             (Ok("Slow"), OpKind::Sync) => waiting::pause(Duration::from_millis(150)),
             (Ok("Full"), OpKind::Create | OpKind::Allocate) => {
+                was_full.store(true, Ordering::Release);
                 return Err(Error::io("extend", path, io::ErrorKind::StorageFull.into()));
             }
             _ => {}
@@ -89,7 +91,8 @@ pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
         None if wanted.bootstrap => NodeStart::Bootstrap,
         None => NodeStart::Again,
     };
-    let store_options = tiny_options().vfs(troubled_disk(&wanted.dir));
+    let was_full = Arc::new(AtomicBool::new(false));
+    let store_options = tiny_options().vfs(troubled_disk(&wanted.dir, Arc::clone(&was_full)));
     let cluster = NodeOptions {
         number: Some(wanted.node),
         // So small that a server that was away for a while gets the whole store.
@@ -104,8 +107,11 @@ pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
     end_with_input(server.control()).map_err(CommandError::trying("start a thread"))?;
     let _orderly = Orderly::begin();
     println!("{}", server.address());
-    server.run()?;
-    Ok(Status::Done)
+    match server.run() {
+        // The campaign filled the disk on purpose and restarts this server. A message would look like a finding.
+        Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Trouble),
+        stopped => Ok(stopped.map(|()| Status::Done)?),
+    }
 }
 
 /// Starts a cluster of `count` servers, each in its own network if there are any.
