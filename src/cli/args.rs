@@ -6,6 +6,7 @@
 
 #[cfg(feature = "server")]
 pub(crate) mod config;
+mod hyphens;
 mod verbs;
 
 use std::ffi::{OsStr, OsString};
@@ -42,9 +43,9 @@ pub(crate) struct Args {
     /// If absent, commands are read from a prompt or from standard input.
     #[command(subcommand)]
     pub verb: Option<Verb>,
-    /// A hint about a surprising interpretation of the command line.
+    /// A warning about a surprising interpretation of the command line.
     #[arg(skip)]
-    pub hint: Option<String>,
+    pub warning: Option<String>,
     /// The words that this was parsed from, including those from a configuration file.
     #[arg(skip)]
     pub words: Vec<OsString>,
@@ -206,9 +207,13 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     let words = config::with_file(words)?;
     let parsed = match cfg!(unix).then(|| parse_quickly(&words)).flatten() {
         Some(args) => Ok(args),
-        None => parse(&words).or_else(|error| parse_value_like_option(&words).ok_or(error)),
+        None => {
+            parse(&words).or_else(|error| hyphens::parse_put_value(&words).unwrap_or(Err(error)))
+        }
     };
-    parsed.map(|args: Args| Args { words, ..args })
+    let args: Args = parsed?;
+    hyphens::check_option_values(&words)?;
+    Ok(Args { words, ..args })
 }
 
 /// Parses the commands that scripts run in loops. Defining all the others and their help takes longer than a `put`.
@@ -228,27 +233,6 @@ fn parse_quickly(words: &[OsString]) -> Option<Args> {
     let given = whole.try_get_matches_from(words).ok()?;
     given.subcommand()?;
     Args::from_arg_matches(&given).ok()
-}
-
-/// Parses `put KEY --json`, where the value looks like an existing option.
-///
-/// A script that stores arbitrary input must not get a help page and status 0 because the value was
-/// `-h`. So when a command line does not parse, each word with a hyphen is tried as the value: it is
-/// replaced by a placeholder that no argument can equal.
-fn parse_value_like_option(words: &[OsString]) -> Option<Args> {
-    let hyphened = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
-    (1..words.len()).filter(|index| hyphened(&words[*index])).find_map(|index| {
-        let mut tried = words.to_vec();
-        tried[index] = OsString::from("\0");
-        // Not with `parse`: without this word, it might choose other colors for the error.
-        let given = definition::<Args>().try_get_matches_from(&tried).ok()?;
-        let mut args = Args::from_arg_matches(&given).ok()?;
-        let Some(Verb::Put(put)) = &mut args.verb else { return None };
-        let value = put.value.as_mut().filter(|value| **value == tried[index])?;
-        value.clone_from(&words[index]);
-        args.hint = Some(format!("took {} as the value", words[index].display()));
-        Some(args)
-    })
 }
 
 /// The version of the program and the format versions it supports.
@@ -321,10 +305,10 @@ mod tests {
         assert_eq!(args.common.decode("KEY", &put.key).unwrap(), [0xff, b'\\', 0x80]);
     }
 
-    /// The same where an option of that name exists, wherever the value stands.
+    /// The same where a global option of that name exists, wherever the value stands.
     #[test]
     fn values_that_look_like_known_options_are_values() {
-        for value in ["-q", "-h", "--help", "--json", "--no-sync", "--db", "--value-file"] {
+        for value in ["-q", "-h", "--help", "--json", "--db"] {
             for line in [
                 &["put", "k", value][..],
                 &["--db", "d", "put", "k", value],
@@ -334,7 +318,7 @@ mod tests {
                 let args = parsed(line);
                 let Some(Verb::Put(put)) = args.verb else { panic!("not put") };
                 assert_eq!((put.key, put.value), ("k".into(), Some(value.into())), "{line:?}");
-                assert!(args.hint.is_some());
+                assert!(args.warning.is_some());
             }
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
             assert_eq!(scan.range.from.unwrap(), value);
@@ -343,7 +327,7 @@ mod tests {
         assert_eq!(refused(&["put", "k", "v", "--help"]), 0);
         assert_eq!(refused(&["put", "-q", "k"]), 2);
         assert_eq!(refused(&["put", "k", "--db", "d"]), 2);
-        assert!(parsed(&["put", "k", "v", "-q"]).hint.is_none());
+        assert!(parsed(&["put", "k", "v", "-q"]).warning.is_none());
     }
 
     /// Both parsers give the same result.

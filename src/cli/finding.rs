@@ -59,7 +59,7 @@ pub(crate) fn print(out: &mut Output, found: &Finding) -> Outcome<()> {
     let line = line(out, found);
     let head = format!("{} {}", found.code, found.severity());
     let color = if found.is_damage() { RED } else { YELLOW };
-    out.line(out.painted(color, &head) + &line[head.len()..])
+    out.colored_line(color, &head, &line[head.len()..])
 }
 
 /// The exit status that a finding leads to.

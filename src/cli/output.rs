@@ -5,6 +5,7 @@
 //! ([`Output::line`], [`Output::table`]) and JSON ([`Output::report`], [`Output::summary`]), and only one of
 //! the two is printed. JSON output is one object per line, each with its kind in `"t"`; the last is a
 //! summary with `"complete":true`, and output without one was truncated.
+//! Text never has raw control characters, whichever file name or input it quotes; only [`Output::bytes`] is exact.
 //! Standard output is buffered, so `finish` must be called; errors such as a full disk may only show there.
 
 use std::collections::BTreeMap;
@@ -22,10 +23,11 @@ use crate::cli::{
 };
 use crate::inspect::Op;
 use crate::runtime::streams::{self, is_deserted};
+use crate::text::encode::printable;
 use crate::text::json;
 use crate::{Attributes, Keyspace, Level, LevelStats};
 
-/// Colors for [`Output::painted`].
+/// Colors for [`Output::colored_line`].
 pub(crate) const BOLD: &str = "1";
 pub(crate) const RED: &str = "31";
 pub(crate) const GREEN: &str = "32";
@@ -34,6 +36,9 @@ const CYAN: &str = "36";
 
 /// Text is wrapped at this width, even on wider terminals.
 const PAGE_WIDTH: usize = 100;
+
+/// A longer message loses its middle part, in bytes.
+const MESSAGE_SIZE_MAX: usize = 4000;
 
 /// When to color.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -169,13 +174,13 @@ impl Output {
     }
 
     /// Colors text for standard output, if colors are on.
-    pub(crate) fn painted(&self, color: &str, text: impl fmt::Display) -> String {
+    fn painted(&self, color: &str, text: impl fmt::Display) -> String {
         if self.data_color { format!("\x1b[{color}m{text}\x1b[0m") } else { text.to_string() }
     }
 
     /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
     pub(crate) fn page(&mut self, markdown: &str) -> Outcome<()> {
-        let Some(width) = self.width() else { return self.line(markdown) };
+        let Some(width) = self.width() else { return self.lines(markdown) };
         // Parts with an odd index are between two marks.
         let styled = |text: String, mark: &str, color: &str| -> String {
             let paint = |(at, part): (usize, &str)| match at % 2 {
@@ -185,7 +190,7 @@ impl Output {
             text.split(mark).enumerate().map(paint).collect()
         };
         let text = styled(styled(markdown.to_owned(), "**", BOLD), "`", CYAN);
-        self.line(textwrap::fill(&text, width.min(PAGE_WIDTH)))
+        self.styled_line(&textwrap::fill(&text, width.min(PAGE_WIDTH)))
     }
 
     /// Encodes bytes for text output.
@@ -285,12 +290,41 @@ impl Output {
         self.data.write_all(bytes).map_err(CommandError::output)
     }
 
-    /// Writes a line of text, unless output is JSON.
+    /// Writes a line of text, unless output is JSON. Control characters other than tabs are escaped, line feeds too.
     pub(crate) fn line(&mut self, line: impl fmt::Display) -> Outcome<()> {
         if self.options.json {
             return Ok(());
         }
-        writeln!(self.data, "{line}").map_err(CommandError::output)
+        self.styled_line(&printable(&line.to_string()))
+    }
+
+    /// Writes each line of a text like [`Output::line`].
+    pub(crate) fn lines(&mut self, text: impl fmt::Display) -> Outcome<()> {
+        text.to_string().split('\n').try_for_each(|line| self.line(line))
+    }
+
+    /// Like [`Output::line`], for a line that was built in a buffer.
+    pub(crate) fn buffered_line(&mut self, line: &[u8]) -> Outcome<()> {
+        self.styled_line(&printable(&String::from_utf8_lossy(line)))
+    }
+
+    /// Like [`Output::line`], with the start of the line in a color.
+    pub(crate) fn colored_line(&mut self, color: &str, start: &str, rest: &str) -> Outcome<()> {
+        self.styled_line(&(self.painted(color, printable(start)) + &printable(rest)))
+    }
+
+    /// Writes a path or name that a script may pass to another command. It is escaped only on a terminal.
+    pub(crate) fn name_line(&mut self, name: impl fmt::Display) -> Outcome<()> {
+        if self.is_terminal { self.line(name) } else { self.styled_line(&name.to_string()) }
+    }
+
+    /// Writes text whose control characters are all our own, and a line feed, unless output is JSON.
+    fn styled_line(&mut self, text: &str) -> Outcome<()> {
+        if self.options.json {
+            return Ok(());
+        }
+        self.bytes(text.as_bytes())?;
+        self.bytes(b"\n")
     }
 
     /// Writes a text table, unless output is JSON.
@@ -299,7 +333,7 @@ impl Output {
             return Ok(());
         }
         let (text, hidden) = table.render(self.data_color, self.width());
-        self.line(text)?;
+        self.styled_line(&text)?;
         if !hidden.is_empty() {
             self.finish()?;
             self.hint(format_args!("columns hidden to fit the terminal: {}", hidden.join(", ")));
@@ -366,13 +400,18 @@ impl Output {
         self.note("31", "error: ", text);
     }
 
-    /// Errors are ignored: if standard error is closed, there is nowhere to report them.
+    /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
     fn note(&mut self, style: &str, label: &str, text: impl fmt::Display) {
-        let _ = match (self.notes_color, label) {
-            (false, _) => writeln!(self.notes, "{label}{text}"),
-            (true, "") => writeln!(self.notes, "\x1b[{style}m{text}\x1b[0m"),
-            (true, _) => writeln!(self.notes, "\x1b[1;{style}m{label}\x1b[0m{text}"),
+        let text = shortened(text.to_string());
+        // Only an indented line continues a message, so a file name cannot forge a second one.
+        let text = text.split("\n  ").map(printable).collect::<Vec<_>>().join("\n  ");
+        let message = match (self.notes_color, label) {
+            (false, _) => format!("{label}{text}\n"),
+            (true, "") => format!("\x1b[{style}m{text}\x1b[0m\n"),
+            (true, _) => format!("\x1b[1;{style}m{label}\x1b[0m{text}\n"),
         };
+        // If standard error is closed, there is nowhere to report that.
+        let _ = self.notes.write_all(message.as_bytes());
     }
 }
 
@@ -387,19 +426,37 @@ impl Write for Output {
     }
 }
 
+/// Leaves out the middle of a message that quotes a huge input. The place is at its start, and the advice at its end.
+fn shortened(mut message: String) -> String {
+    if message.len() > MESSAGE_SIZE_MAX {
+        let start = message.floor_char_boundary(MESSAGE_SIZE_MAX / 8);
+        let end = message.floor_char_boundary(message.len() - MESSAGE_SIZE_MAX / 8);
+        message.replace_range(start..end, "...");
+    }
+    message
+}
+
 /// Prints the help, the version, or what is wrong with a command line.
 pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
-    match help.use_stderr() {
-        _ if cfg!(unix) => help.print().and_then(|()| io::stdout().flush()),
-        true if help.kind() == clap::error::ErrorKind::InvalidSubcommand => {
-            writeln!(
-                streams::stderr(),
-                "{help}Commands that write or repair need the installed program."
-            )
-        }
-        true => write!(streams::stderr(), "{help}"),
-        false => write!(streams::stdout(), "{help}"),
+    if !help.use_stderr() {
+        return match cfg!(unix) {
+            true => help.print().and_then(|()| io::stdout().flush()),
+            false => write!(streams::stdout(), "{help}"),
+        };
     }
+    // The styles of an error cannot be told from escape sequences in an argument that it quotes.
+    let plain = help.to_string();
+    let lines = plain.split('\n').map(|line| printable(&shortened(line.to_owned())).into_owned());
+    let mut text = lines.collect::<Vec<_>>().join("\n");
+    if AutoStream::choice(&io::stderr()) != ColorChoice::Never
+        && let Some(rest) = text.strip_prefix("error:")
+    {
+        text = format!("\x1b[1;{RED}merror:\x1b[0m{rest}");
+    }
+    if cfg!(not(unix)) && help.kind() == clap::error::ErrorKind::InvalidSubcommand {
+        text += "Commands that write or repair need the installed program.\n";
+    }
+    streams::stderr().write_all(text.as_bytes())
 }
 
 /// The width that `COLUMNS` asks for.

@@ -70,10 +70,15 @@ impl Orderly {
 
     /// Fails with [`CommandError::Signal`] if a signal has arrived.
     pub(crate) fn check(&self) -> Outcome<()> {
-        match CAUGHT.load(SeqCst) {
-            0 => Ok(()),
-            signal => Err(CommandError::Signal(signal as i32)),
-        }
+        check()
+    }
+}
+
+/// Fails with [`CommandError::Signal`] if an [`Orderly`] has deferred a signal.
+pub(crate) fn check() -> Outcome<()> {
+    match CAUGHT.load(SeqCst) {
+        0 => Ok(()),
+        signal => Err(CommandError::Signal(signal as i32)),
     }
 }
 

@@ -4,6 +4,8 @@ use std::fmt;
 
 use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Width, presets};
 
+use crate::text::encode::printable;
+
 /// Text is not wrapped into less than so many columns.
 const WRAPPED_MIN: usize = 16;
 
@@ -97,7 +99,7 @@ impl TextTable {
 }
 
 fn cells(row: &str) -> Vec<String> {
-    row.split('\t').map(str::to_owned).collect()
+    row.split('\t').map(|cell| printable(cell).into_owned()).collect()
 }
 
 /// A number, one with a unit, or the dash that stands for none.

@@ -21,7 +21,9 @@ pub(crate) fn while_locked<T>(wait: Duration, mut open: impl FnMut() -> Result<T
     let began = now();
     loop {
         match open() {
-            Err(Error::Locked { .. }) if began.elapsed() < wait => {
+            Err(Error::Locked { .. })
+                if began.elapsed() < wait && super::signals::check().is_ok() =>
+            {
                 pause(jitter().min(wait.saturating_sub(began.elapsed())));
             }
             other => return other,

@@ -10,8 +10,13 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 /// Whether reading returns at once: there is something, or the stream has ended. If the system cannot tell, it counts as yes.
 #[must_use]
 pub fn is_ready(input: &impl AsFd) -> bool {
+    is_ready_within(input, Duration::ZERO)
+}
+
+/// Like [`is_ready`], but waits up to this long. A signal ends the wait and counts as yes.
+pub(crate) fn is_ready_within(input: &impl AsFd, longest: Duration) -> bool {
     let mut polled = [PollFd::new(input, PollFlags::IN)];
-    poll(&mut polled, Some(&Timespec::default())) != Ok(0)
+    poll(&mut polled, Some(&longest.try_into().unwrap_or_default())) != Ok(0)
 }
 
 /// Whether nobody reads this pipe or terminal any more.

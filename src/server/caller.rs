@@ -115,6 +115,11 @@ impl Caller {
         write_request(&mut self.requests, words);
     }
 
+    /// Queues requests that are encoded already.
+    pub(crate) fn add_encoded(&mut self, requests: &[u8]) {
+        self.requests.extend_from_slice(requests);
+    }
+
     /// Sends the queued requests.
     ///
     /// # Errors

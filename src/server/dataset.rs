@@ -11,6 +11,7 @@ use undo::Effects;
 
 use super::large::MemoryClaim;
 use super::state::{self, DATABASES, Databases, ServerState};
+use crate::cluster::Replica;
 use crate::format::keyspace::Key;
 use crate::live::traced;
 use crate::{
@@ -339,6 +340,24 @@ impl<'a> Dataset<'a> {
         Ok(key)
     }
 
+    /// Makes an append log skip all numbers up to `last`.
+    ///
+    /// # Errors
+    /// As [`Dataset::append`].
+    pub(crate) fn raise_append_counter(
+        &mut self,
+        database: usize,
+        prefix: &[u8],
+        last: u64,
+    ) -> Result<(), Refusal> {
+        if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
+            return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
+        }
+        self.admit(prefix.len(), &[])?;
+        let prefix = self.keyspace_to_fill(database)?.key_ref(prefix);
+        Ok(self.patiently_or_not(|this| this.writer().raise_append_counter(prefix, last))?)
+    }
+
     /// Counts a value that is about to be written, if that may be here, and returns what to write.
     fn admit<'v>(&mut self, key_size: usize, value: &'v [u8]) -> Result<&'v [u8], Refusal> {
         self.check_room(value.len())?;
@@ -469,6 +488,11 @@ impl<'a> Dataset<'a> {
     /// The clock for deadlines, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
         self.frozen_ms.unwrap_or_else(|| self.server.now_ms())
+    }
+
+    /// How far that clock is ahead of the system clock.
+    pub(crate) fn ahead_ms(&self) -> u64 {
+        self.server.node.get().map_or_else(|| self.server.db.ahead_ms(), Replica::ahead_ms)
     }
 
     /// Whether a value in the store has expired all the same. In a cluster the store goes by the committed time, and a leader

@@ -51,7 +51,7 @@ use crate::cluster::{NodeOptions, Replica};
 use crate::live::EventFeed;
 use crate::runtime::sockets::widen;
 use crate::{Db, Error, Options, Result};
-pub(crate) use batch::{QueuedBatch, commands_of};
+pub(crate) use batch::QueuedBatch;
 pub use caller::{Answer, Caller};
 pub use doors::TlsFiles;
 pub(crate) use doors::check_origin;

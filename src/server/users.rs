@@ -15,7 +15,7 @@ use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use blake2::{Blake2s256, Digest as _};
 use parking_lot::RwLock;
 
-use super::commands::{ADMIN, Command, NO_AUTH, READ, SCRIPTED, WRITE, ends_of};
+use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, ends_of};
 use super::protocol::Arguments;
 use crate::format::ranges;
 use crate::runtime::Runtime as _;
@@ -167,6 +167,7 @@ impl User {
             // Each of its calls is checked.
             _ if command.is(SCRIPTED) => true,
             "range" | "delrange" => self.has_range(ends_of(args)),
+            DEL_RANGE => self.has_range((arg(2), arg(3).to_vec())),
             "keys" => self.has_pattern(arg(1)),
             "scan" => {
                 // The last one counts; a request with several may be refused.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{ByteString, deadlines, fields, json};
-use crate::{Attributes, Change, ChangePosition, Changes, Db, Keyspace, Op, Result};
+use crate::{
+    Attributes, Change, ChangePosition, Changes, Db, Keyspace, Op, Result, SeqNo, Transaction,
+};
 
 /// The keyspace for a server's own keys.
 pub(crate) const SERVER_KEYSPACE: &str = "beach server";
@@ -16,8 +18,12 @@ pub(crate) struct ChangeLines {
     pub(crate) kind: Option<&'static str>,
     /// The last position that a line had.
     pub(crate) told: Option<ChangePosition>,
+    /// Whether the last `commit` was marked as partial.
+    is_within_pieces: bool,
     names: BTreeMap<Keyspace, String>,
+    /// How far the store's clock is ahead of the system clock, and the last write before that was determined.
     ahead_ms: u64,
+    ahead_as_of: SeqNo,
 }
 
 impl ChangeLines {
@@ -33,18 +39,31 @@ impl ChangeLines {
             db.refresh()?;
         }
         let names = db.snapshot().keyspace_names()?;
-        Ok(ChangeLines { changes, kind: None, told: None, names, ahead_ms: db.ahead_ms() })
+        let (ahead_as_of, ahead_ms) = (db.snapshot().seqno(), db.ahead_ms());
+        Ok(ChangeLines {
+            changes,
+            kind: None,
+            told: None,
+            is_within_pieces: false,
+            names,
+            ahead_ms,
+            ahead_as_of,
+        })
     }
 
     /// Appends the lines of a change; none if it has only what the store or a server notes for itself.
     pub(crate) fn add(&mut self, change: &Change, lines: &mut Vec<u8>) {
         let (t, size) = (self.kind, lines.len());
+        // The system clock may be set back while the feed runs.
+        if change.position.is_some_and(|it| it.seqno() > self.ahead_as_of) {
+            self.ahead_ms = Db::ahead_ms_written(&change.batch).unwrap_or(self.ahead_ms);
+        }
+        let mut counters = Vec::new();
         for op in change.batch.ops() {
             self.names.extend(Db::keyspace_named(op));
+            counters.extend(Transaction::append_counter(op));
             let (keyspace, key) = Keyspace::split(op.key());
-            let name =
-                || self.names.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string());
-            let name = (keyspace != Keyspace::DEFAULT).then(name);
+            let name = self.name_of(keyspace);
             if keyspace == Keyspace::SYSTEM || name.as_deref() == Some(SERVER_KEYSPACE) {
                 continue;
             }
@@ -62,23 +81,46 @@ impl ChangeLines {
                 }
             });
         }
-        if lines.len() > size {
-            self.commit(change.position, lines);
+        // The last piece of a whole ends it even if that piece is empty.
+        let ends_pieces = self.is_within_pieces && change.position.is_some();
+        if lines.len() > size || !counters.is_empty() || ends_pieces {
+            self.commit(change.position, &counters, lines);
         }
     }
 
     /// Appends a `commit` without operations if the position has moved on since the last one.
     pub(crate) fn add_position(&mut self, lines: &mut Vec<u8>) {
         if let Some(position) = self.changes.reached().filter(|it| self.told != Some(*it)) {
-            self.commit(Some(position), lines);
+            self.commit(Some(position), &[], lines);
         }
     }
 
-    fn commit(&mut self, position: Option<ChangePosition>, lines: &mut Vec<u8>) {
-        self.told = position;
+    /// The name of a keyspace in a line; the default keyspace is not named.
+    fn name_of(&self, keyspace: Keyspace) -> Option<String> {
+        let name = || self.names.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string());
+        (keyspace != Keyspace::DEFAULT).then(name)
+    }
+
+    /// Appends a `commit`. The counters are the stored prefixes of append logs, and their last numbers.
+    fn commit(
+        &mut self,
+        position: Option<ChangePosition>,
+        counters: &[(&[u8], u64)],
+        lines: &mut Vec<u8>,
+    ) {
+        (self.told, self.is_within_pieces) = (position, position.is_none());
+        // Of many appends to one log, only the last counts.
+        let counters: BTreeMap<_, _> = counters.iter().copied().collect();
+        let counters = counters.into_iter().map(|(prefix, last)| {
+            let (keyspace, prefix) = Keyspace::split(prefix);
+            fields!(keyspace: self.name_of(keyspace), prefix: ByteString(prefix), last)
+        });
+        let append_counters = Some(counters.collect::<Vec<_>>()).filter(|it| !it.is_empty());
         let (t, seq) = (self.kind, position.map(ChangePosition::seqno));
-        lines.extend(json::line(
-            &fields!(t, op: "commit", seq, position: position.map(|it| it.to_string())),
-        ));
+        let partial = self.is_within_pieces.then_some(true);
+        // The position stays the last field, because scripts extract it with a greedy pattern.
+        let position = position.map(|it| it.to_string());
+        lines
+            .extend(json::line(&fields!(t, op: "commit", append_counters, partial, seq, position)));
     }
 }

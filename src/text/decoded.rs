@@ -85,7 +85,11 @@ impl ValueDecoder {
         match self.value(bytes) {
             Some(Value::String(text)) => Some(Encoding::Escape.encode(text.as_bytes())),
             // JSON keeps its quotes: a string is not what it spells.
-            _ => self.decode(bytes).map(|json| json.get().to_owned()),
+            _ => {
+                let json = self.decode(bytes)?;
+                let escaped = super::json::with_controls_escaped(json.get().as_bytes());
+                escaped.map_or_else(|| Some(json.get().to_owned()), |it| String::from_utf8(it).ok())
+            }
         }
     }
 }

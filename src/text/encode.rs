@@ -4,6 +4,7 @@
 //! `encode` has no control characters, line ends or tabs, so that it is safe in a line, a column or
 //! a terminal.
 
+use std::borrow::Cow;
 use std::str;
 
 use base64::Engine as _;
@@ -60,6 +61,29 @@ impl Encoding {
 pub fn is_text(bytes: &[u8]) -> bool {
     let shown = |c| matches!(c, '\n' | '\t') || is_printable(c);
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(shown))
+}
+
+/// Escapes the characters of a line that a terminal would act on. Unlike [`Encoding::Escape`], it keeps tabs and
+/// backslashes, so it can be applied to text whose parts are encoded already.
+pub(crate) fn printable(line: &str) -> Cow<'_, str> {
+    let is_kept = |c: char| c == '\t' || is_printable(c);
+    if line.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) || line.chars().all(is_kept) {
+        return Cow::Borrowed(line);
+    }
+    let shown = |c: char| if is_kept(c) { c.to_string() } else { escape(c.to_string().as_bytes()) };
+    Cow::Owned(line.chars().map(shown).collect())
+}
+
+/// The escaped start of some input, short enough to quote in a message.
+pub(crate) fn excerpt(input: impl AsRef<[u8]>) -> String {
+    const SIZE_MAX: usize = 60;
+    let input = input.as_ref();
+    let begins_character = |at: &usize| input[*at] & 0xc0 != 0x80;
+    if input.len() <= SIZE_MAX {
+        return escape(input);
+    }
+    let end = (SIZE_MAX - 3..=SIZE_MAX).rfind(begins_character).unwrap_or(SIZE_MAX);
+    escape(&input[..end]) + "..."
 }
 
 /// Decodes standard base64.
@@ -135,7 +159,7 @@ fn hex_digits(byte: u8) -> [u8; 2] {
 /// Whether a character is safe to print: not a control character, nor an invisible one that affects
 /// how a line is read, such as line and paragraph separators, directional marks, zero-width space
 /// and byte order mark. Joiners are allowed, since some scripts and emoji need them.
-fn is_printable(c: char) -> bool {
+pub(super) fn is_printable(c: char) -> bool {
     !c.is_control()
         && !matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}'
             | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')

@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use super::Encoding;
+use super::encode::is_printable;
 use crate::types;
 
 /// An object's fields, as an anonymous struct. The kind of the line comes first; `..part` includes all
@@ -69,7 +70,27 @@ pub(crate) fn write(line: &mut Vec<u8>, fields: &impl Serialize) -> io::Result<(
     if line.contains(&MARK) {
         *line = without_marks(line);
     }
+    if let Some(escaped) = with_controls_escaped(line) {
+        *line = escaped;
+    }
     Ok(())
+}
+
+/// Escapes the characters that JSON allows in a string, but that a terminal would act on. Returns `None` if there are none.
+pub(crate) fn with_controls_escaped(json: &[u8]) -> Option<Vec<u8>> {
+    if json.iter().fold(true, |is_plain, byte| is_plain & (*byte < 0x7f)) {
+        return None;
+    }
+    let is_unsafe = |c: char| c >= '\x7f' && !is_printable(c);
+    let text = str::from_utf8(json).ok().filter(|text| text.contains(is_unsafe))?;
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match is_unsafe(c) {
+            true => escaped += &format!("\\u{:04x}", u32::from(c)),
+            false => escaped.push(c),
+        }
+    }
+    Some(escaped.into_bytes())
 }
 
 /// An object with these fields.
@@ -98,6 +119,13 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, String>
 
 /// Removes the spaces and line ends between the parts of valid JSON.
 pub(crate) fn compact(text: &[u8]) -> Vec<u8> {
+    let mut compacted = Vec::with_capacity(text.len());
+    compact_into(&mut compacted, text);
+    compacted
+}
+
+/// Appends what [`compact`] returns.
+pub(crate) fn compact_into(out: &mut Vec<u8>, text: &[u8]) {
     let (mut in_string, mut is_escaped) = (false, false);
     let mut is_part = |byte: &u8| {
         let was_escaped = std::mem::take(&mut is_escaped);
@@ -109,12 +137,51 @@ pub(crate) fn compact(text: &[u8]) -> Vec<u8> {
         }
         in_string || !byte.is_ascii_whitespace()
     };
-    text.iter().copied().filter(|byte| is_part(byte)).collect()
+    out.extend(text.iter().copied().filter(|byte| is_part(byte)));
 }
 
 /// The fields of an object, each as it was written. Parsing numbers would change them: they may be longer than any type.
 #[derive(Debug)]
 pub(crate) struct RawFields<'a>(pub(crate) Vec<(String, &'a RawValue)>);
+
+/// The most fields in an object, and the most columns in a row.
+pub(crate) const FIELDS_MAX: usize = 1 << 20;
+
+impl<'a> RawFields<'a> {
+    /// Parses an object.
+    pub(crate) fn parse(text: &'a [u8]) -> Result<RawFields<'a>, String> {
+        // The parser's own message would quote the whole text.
+        match text.trim_ascii_start().starts_with(b"{") {
+            true => parse(text),
+            false => Err("not a JSON object".to_owned()),
+        }
+    }
+
+    /// The value of a field. If the name occurs twice, the last one counts.
+    pub(crate) fn get(&self, name: &str) -> Option<&'a RawValue> {
+        self.0.iter().rfind(|(other, _)| other == name).map(|(_, value)| *value)
+    }
+
+    /// The value of a field, unless it is null.
+    pub(crate) fn non_null(&self, name: &str) -> Option<&'a RawValue> {
+        self.get(name).filter(|value| value.get() != "null")
+    }
+
+    /// Whether a field has the value `true`.
+    pub(crate) fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.get() == "true")
+    }
+
+    /// The text of a field that must be a string if it is present.
+    pub(crate) fn text(&self, name: &str) -> Result<Option<String>, String> {
+        let Some(value) = self.get(name).map(RawValue::get) else { return Ok(None) };
+        match value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(plain) if !plain.contains('\\') => Ok(Some(plain.to_owned())),
+            Some(_) => parse(value.as_bytes()).map_err(|why| format!("\"{name}\": {why}")),
+            None => Err(format!("\"{name}\" is not a string")),
+        }
+    }
+}
 
 impl<'de> Deserialize<'de> for RawFields<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<RawFields<'de>, D::Error> {
@@ -129,6 +196,10 @@ impl<'de> Deserialize<'de> for RawFields<'de> {
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RawFields<'de>, A::Error> {
                 let mut fields = Vec::new();
                 while let Some(field) = map.next_entry()? {
+                    if fields.len() == FIELDS_MAX {
+                        let why = format_args!("an object has more than {FIELDS_MAX} fields");
+                        return Err(serde::de::Error::custom(why));
+                    }
                     fields.push(field);
                 }
                 Ok(RawFields(fields))

@@ -15,23 +15,32 @@ pub(crate) mod saved;
 use std::time::Duration;
 
 pub(crate) use decoded::ValueDecoder;
-pub(crate) use encode::Encoding;
+pub(crate) use encode::{Encoding, excerpt};
 pub(crate) use json::{ByteString, fields};
 
-/// Parses a duration: a number, with a unit unless it is in seconds.
+/// Parses a duration: a number of seconds, or numbers with units, like `90s` or `1h30m`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match &text[digits.len()..] {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" | "min" => 60.0,
-        "h" => 3600.0,
-        "d" => 86_400.0,
-        other => return Err(format!("unknown unit {other:?}; there are ms, s, m, h, d")),
+    const UNITS: [(&str, f64); 6] =
+        [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("min", 60.0), ("h", 3600.0), ("d", 86_400.0)];
+    // An `e` belongs to a number like 1e3.
+    let is_unit = |c: char| c.is_ascii_alphabetic() && !matches!(c, 'e' | 'E');
+    let with_units = || {
+        let (mut rest, mut seconds) = (text, None);
+        while !rest.is_empty() {
+            let (number, after) = rest.split_at(rest.find(is_unit)?);
+            let unit;
+            (unit, rest) = after.split_at(after.find(|c| !is_unit(c)).unwrap_or(after.len()));
+            let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
+            let number = number.parse::<f64>().ok().filter(|number| *number >= 0.0)?;
+            *seconds.get_or_insert(0.0) += number * factor;
+        }
+        seconds
     };
-    let number = digits.parse::<f64>().ok().map(|number| number * unit);
-    let length = number.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    length.ok_or_else(|| format!("{digits:?} is no possible number"))
+    let seconds = text.parse().ok().or_else(with_units);
+    seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).ok_or_else(|| {
+        let text = excerpt(text);
+        format!("invalid duration \"{text}\": use the units ms, s, m, h and d, as in 90s or 1h30m")
+    })
 }
 
 /// Parses a size with an optional unit: `4096`, `64k`, `64KiB`, `1g`.
@@ -83,6 +92,8 @@ mod tests {
         {
             assert_eq!(ms(text), Ok(wanted));
         }
-        assert!(["", "s", "-1s", "1w", "1e99d", "x"].into_iter().all(|text| ms(text).is_err()));
+        assert_eq!(ms("1h30m"), Ok(5_400_000));
+        let invalid = ["", "s", "-1s", "1w", "1e99d", "x", "1h30", "1h-5m", "nan", "inf"];
+        assert!(invalid.into_iter().all(|text| ms(text).is_err()));
     }
 }

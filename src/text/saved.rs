@@ -5,7 +5,7 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16LE};
 
 /// Text is decoded in pieces of this many bytes.
 const TEXT_SIZE: usize = 64 << 10;
@@ -34,25 +34,22 @@ pub(crate) fn utf8(
     let encoding = marked.map(|(it, _)| it).or(charset.map(|it| it.0)).unwrap_or(UTF_8);
     if encoding != UTF_8 {
         let decoder = encoding.new_decoder_without_bom_handling();
-        let (text, at, is_over) = (Vec::new(), 0, false);
-        input = Box::new(Transcoded { input, encoding, decoder, text, at, is_over });
+        let (text, at, is_over, last) = (Vec::new(), 0, false, [0; 4]);
+        input = Box::new(Transcoded { input, encoding, decoder, text, at, is_over, last });
     }
-    if has_bare_returns(input.fill_buf()?) {
-        input = Box::new(BufReader::new(LineFeeds(input)));
-    }
-    Ok(input)
+    let head = input.fill_buf()?;
+    let first_end = head.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
+    Ok(match first_end.map(|end| &head[end..]).unwrap_or_default() {
+        // Python's csv module writes this on Windows, unless the file was opened with `newline=""`.
+        [b'\r', b'\r', b'\n', ..] => Box::new(BufReader::new(WithoutReturns(input))),
+        [b'\r', next, ..] if *next != b'\n' => Box::new(BufReader::new(LineFeeds(input))),
+        _ => input,
+    })
 }
 
 /// Reads a whole text.
 pub(crate) fn read(input: impl Read + 'static) -> io::Result<String> {
     io::read_to_string(utf8(Box::new(BufReader::new(input)), None)?)
-}
-
-/// Whether the first line ends with a carriage return alone.
-fn has_bare_returns(head: &[u8]) -> bool {
-    let end = head.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
-    let ending = end.map(|end| &head[end..]).unwrap_or_default();
-    matches!(ending, [b'\r', next, ..] if *next != b'\n')
 }
 
 /// Decodes to UTF-8, and fails where the input is nothing of its character set.
@@ -64,6 +61,8 @@ struct Transcoded {
     /// How much of the text has been read.
     at: usize,
     is_over: bool,
+    /// The last bytes of the input so far.
+    last: [u8; 4],
 }
 
 impl BufRead for Transcoded {
@@ -74,11 +73,23 @@ impl BufRead for Transcoded {
             self.text.resize(TEXT_SIZE, 0);
             let (result, read, written) =
                 self.decoder.decode_to_utf8_without_replacement(bytes, &mut self.text, is_last);
+            for byte in &bytes[read.saturating_sub(self.last.len())..read] {
+                self.last.rotate_left(1);
+                self.last[3] = *byte;
+            }
             self.input.consume(read);
             self.text.truncate(written);
             self.at = 0;
             if matches!(result, DecoderResult::Malformed(..)) {
                 let what = format!("it is not {}", self.encoding.name());
+                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+            }
+            // A line of UTF-8 would decode to Chinese characters. The only real ones that end in 0x0a are Gurmukhi.
+            if is_last
+                && self.encoding == UTF_16LE
+                && matches!(self.last, [_, 1..=9 | 11.., _, b'\n'])
+            {
+                let what = "it ends with UTF-8 text that was appended to UTF-16";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             self.is_over = is_last && result == DecoderResult::InputEmpty;
@@ -106,6 +117,23 @@ impl Read for LineFeeds {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let size = self.0.read(out)?;
         out[..size].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+        Ok(size)
+    }
+}
+
+/// Leaves out all carriage returns.
+struct WithoutReturns(Box<dyn BufRead>);
+
+impl Read for WithoutReturns {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.0.fill_buf()?.starts_with(b"\r") {
+            self.0.consume(1);
+        }
+        let bytes = self.0.fill_buf()?;
+        let wanted = &bytes[..bytes.len().min(out.len())];
+        let mut before = wanted.split(|byte| *byte == b'\r').next().unwrap_or_default();
+        let size = before.read(out)?;
+        self.0.consume(size);
         Ok(size)
     }
 }
@@ -140,6 +168,7 @@ mod tests {
         assert_eq!(decoded(b"5 \x80 f\xfcr", Some("windows-1252")).as_deref(), Ok("5 € für"));
         assert_eq!(decoded(b"a\rb\r", None).as_deref(), Ok("a\nb\n"));
         assert_eq!(decoded(b"a\nb\rc\n", None).as_deref(), Ok("a\nb\rc\n"));
+        assert_eq!(decoded(b"a\r\r\n\"b\r\nc\"\r\r\n", None).as_deref(), Ok("a\n\"b\nc\"\n"));
         assert_eq!(decoded(b"", Some("utf-16")).as_deref(), Ok(""));
     }
 
@@ -148,6 +177,10 @@ mod tests {
     fn what_is_not_of_its_character_set_is_refused() {
         assert_eq!(decoded(b"\xff\xfea\0b", None), Err("it is not UTF-16LE".to_owned()));
         assert_eq!(decoded(b"\xff\xfe\0\xd8a\0", None), Err("it is not UTF-16LE".to_owned()));
+        assert!(
+            decoded(b"\xff\xfea\0\n\x002,Bob\n", None).is_err_and(|why| why.contains("appended"))
+        );
+        assert_eq!(decoded(b"\xff\xfe,\0\x2a\n\x70\n", None).as_deref(), Ok(",ਪੰ"));
         assert!(Charset::named("klingon").is_err());
     }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and talk to them")]
 
 mod backup;
+mod batches;
 pub(crate) mod changes;
 mod clients;
 mod conditions;

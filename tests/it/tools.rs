@@ -13,10 +13,12 @@ mod cost;
 mod damage;
 mod disk;
 mod examples;
+mod incomplete;
 mod json;
 mod keyspaces;
 mod kv;
 mod locks;
+mod oversized;
 mod package;
 mod pages;
 mod past;
@@ -29,6 +31,7 @@ mod signals;
 mod stores;
 mod terminal;
 mod tour;
+mod user_text;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -103,6 +106,19 @@ impl Place {
         command.arg("--db").arg(self.db()).args(words).env_remove("BEACH_DB");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Running(Some(command.spawn().expect("the program")))
+    }
+
+    /// Starts a process that holds the store's lock until its input ends.
+    fn hold_lock(&self) -> Running {
+        let mut running = self.start(&["load", "--sorted", "--format", "tsv", "-"]);
+        running.write("held\t1\n");
+        let is_open =
+            |lock: String, pid: u32| lock.split_whitespace().any(|it| it == pid.to_string());
+        crate::server::until("the store is locked", || {
+            let lock = std::fs::read_to_string(self.db().join("LOCK")).ok()?;
+            is_open(lock, running.pid()).then_some(())
+        });
+        running
     }
 
     /// A store with these pairs, written by one `apply`.

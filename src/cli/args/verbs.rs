@@ -55,7 +55,9 @@ pub(crate) enum Verb {
         /// The output format
         #[arg(long, default_value = "ndjson")]
         format: Format,
-        /// Begin with a byte order mark, by which Excel knows that the text is UTF-8
+        /// Write the dump for a spreadsheet: add a byte order mark, and escape cells that would run as formulas
+        ///
+        /// In CSV such a cell gets a leading apostrophe, and in TSV a backslash escape. `beach load` removes them again.
         #[arg(long)]
         bom: bool,
     },
@@ -312,9 +314,17 @@ pub(crate) struct ApplyArgs {
     /// A file of NDJSON operations; `-` is standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// Commit every N operations as one batch; 0 commits only at `commit` operations, as after a condition
+    /// Commit every N operations as one batch; with 0, only a `commit` operation or the end of the input ends a batch
+    ///
+    /// The end of the input commits the last batch, even if the program that wrote the input has died. Use
+    /// --require-commit to prevent that.
     #[arg(long, value_name = "N", default_value = "1")]
     pub batch: u64,
+    /// Commit only at `commit` operations; if operations follow the last one, drop them and exit with 3
+    ///
+    /// This overrides --batch. It also takes effect by itself after the first `commit` of a change feed.
+    #[arg(long)]
+    pub require_commit: bool,
     /// Print a line for each batch once it is durable; with --no-sync, once it is written
     #[arg(long)]
     pub ack: bool,

@@ -9,13 +9,17 @@ use std::str;
 
 use super::rows::{self, Quotes, Row};
 use super::sheet::NOT_UTF8;
-use super::{DumpItem, Lines, Problem, Record, Total};
+use super::{DumpItem, DumpStyle, Lines, Problem, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
-use crate::cli::encode::decode_base64;
+use crate::cli::encode::{decode_base64, excerpt, is_text, printable};
 
 /// The header line. The column `t` distinguishes a dump from other CSV files.
 pub(super) const HEADER: &str = "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag";
+
+/// The last column of a dump for spreadsheets. Its cells are empty. It shows that a leading apostrophe in any other cell is
+/// an escape, and programs that do not know this refuse the dump.
+pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
 
 /// The next item; the first line names the columns.
 pub(super) fn next(
@@ -23,7 +27,9 @@ pub(super) fn next(
     columns: &mut Option<Vec<&'static str>>,
 ) -> Option<Result<DumpItem, Problem>> {
     loop {
-        let cells = match rows::next(lines, b',', Quotes::Strict).transpose()? {
+        // In one of our dumps, a quote is never a mistake: the lines after it are part of a value.
+        let may_reread = columns.as_ref().is_some_and(|it| !it.contains(&"t"));
+        let cells = match rows::next(lines, b',', Quotes::Strict, may_reread).transpose()? {
             Ok(cells) => cells,
             Err(problem) => return Some(Err(problem)),
         };
@@ -47,8 +53,8 @@ pub(super) fn next(
 fn name_columns(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
     let mut columns = Vec::new();
     for cell in cells {
-        let shown = cell.escape_ascii();
-        match HEADER.split(',').find(|name| name.as_bytes() == cell) {
+        let shown = excerpt(cell);
+        match HEADER.split(',').chain([APOSTROPHE_COLUMN]).find(|name| name.as_bytes() == cell) {
             None => return Err(format!("unknown column \"{shown}\"; {WANTED}")),
             Some(name) if columns.contains(&name) => {
                 return Err(format!("the column \"{shown}\" occurs twice"));
@@ -68,15 +74,23 @@ const WANTED: &str = "a dump has the columns key and value, or key_b64, value_b6
 
 pub(super) fn is_header(line: &[u8]) -> bool {
     let mut row = Row::new(b',', Quotes::Strict);
-    row.add(line).is_ok() && !row.is_open() && name_columns(&row.cells).is_ok()
+    line.len() < 1000 && row.add(line).is_ok() && !row.is_open() && name_columns(&row.cells).is_ok()
 }
 
 fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, String> {
+    if !columns.contains(&"t") {
+        rows::check_not_utf16(cells.iter().map(Vec::as_slice))?;
+    }
     if cells.len() != columns.len() {
         return Err(format!("{} cells, but {} columns", cells.len(), columns.len()));
     }
     if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
         return Err(NOT_UTF8.to_owned());
+    }
+    if columns.contains(&APOSTROPHE_COLUMN) {
+        for cell in cells.iter_mut().filter(|cell| cell.starts_with(b"'")) {
+            cell.remove(0);
+        }
     }
     let mut cell = |name: &str| {
         let index = columns.iter().position(|column| *column == name)?;
@@ -108,7 +122,7 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
             let total = text("key").zip(text("value")).and_then(|(a, b)| Total::parse(&a, &b));
             Ok(DumpItem::End(total.ok_or("the end line is not readable")?))
         }
-        Some(other) => Err(format!("unknown kind \"{}\" in column t", other.escape_ascii())),
+        Some(other) => Err(format!("unknown kind \"{}\" in column t", excerpt(other))),
     }
 }
 
@@ -126,21 +140,45 @@ fn either(name: &str, plain: Option<Vec<u8>>, base64: Option<Vec<u8>>) -> Result
     }
 }
 
-pub(super) fn write_record(out: &mut dyn Write, record: &Record) -> io::Result<()> {
-    let (key, key_b64) = cells(&record.key);
-    let (value, value_b64) = cells(&record.value);
+/// Writes a record, and returns how many of its cells a spreadsheet would run as formulas.
+pub(super) fn write_record(
+    out: &mut dyn Write,
+    record: &Record,
+    style: DumpStyle,
+) -> io::Result<u64> {
+    let [(key, key_b64), (value, value_b64)] =
+        [&record.key, &record.value].map(|bytes| plain_or_base64(bytes, style));
+    let keyspace = record.keyspace.as_deref().unwrap_or_default();
+    // A name has no column for Base64.
+    let keyspace = if style.is_for_terminal { printable(keyspace) } else { keyspace.into() };
+    let mut count = 0;
+    out.write_all(b"entry")?;
+    for cell in [key, value, &key_b64, &value_b64, &keyspace] {
+        let is_formula = formulas::is_formula(cell);
+        if style.is_for_spreadsheet && (is_formula || cell.starts_with('\'')) {
+            write!(out, ",{}", quote(&format!("'{cell}")))?;
+        } else {
+            count += u64::from(is_formula);
+            write!(out, ",{}", quote(cell))?;
+        }
+    }
     let Attributes { expires_ms, tag } = record.attributes;
-    let keyspace = record.keyspace.as_deref().map(quote).unwrap_or_default();
     let expires_ms = expires_ms.map_or(String::new(), |at| at.to_string());
     let tag = if tag == 0 { String::new() } else { tag.to_string() };
-    writeln!(out, "entry,{key},{value},{key_b64},{value_b64},{keyspace},{expires_ms},{tag}")
+    writeln!(out, ",{expires_ms},{tag}{}", last_cell(style))?;
+    Ok(count)
 }
 
-/// The plain and the base64 cell for these bytes; one of them is empty.
-fn cells(bytes: &[u8]) -> (String, String) {
+/// The empty cell of [`APOSTROPHE_COLUMN`], with its separator, if the dump has that column.
+pub(super) fn last_cell(style: DumpStyle) -> &'static str {
+    if style.is_for_spreadsheet { "," } else { "" }
+}
+
+/// The plain and the Base64 cell for these bytes; one of them is empty.
+fn plain_or_base64(bytes: &[u8], style: DumpStyle) -> (&str, String) {
     match str::from_utf8(bytes) {
-        Ok(text) => (quote(text), String::new()),
-        Err(_) => (String::new(), Encoding::Base64.encode(bytes)),
+        Ok(text) if !style.is_for_terminal || is_text(bytes) => (text, String::new()),
+        _ => ("", Encoding::Base64.encode(bytes)),
     }
 }
 

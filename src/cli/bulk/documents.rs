@@ -7,6 +7,8 @@ use super::{Lines, Problem};
 pub(super) struct Documents {
     /// How many arrays around the next object are open.
     arrays: usize,
+    /// The line in which the last object starts.
+    first: u64,
 }
 
 impl Documents {
@@ -15,15 +17,22 @@ impl Documents {
         self.read(lines).transpose()
     }
 
+    /// A problem with the last object.
+    pub(super) fn problem(&self, why: String) -> Problem {
+        Problem::Line { number: self.first, lines: None, why }
+    }
+
     fn read(&mut self, lines: &mut Lines) -> Result<Option<Vec<u8>>, Problem> {
         let mut text = Vec::new();
         loop {
             text.clear();
             let found = lines.read_through(&mut text, |it| !it.is_ascii_whitespace() && it != b',');
+            self.first = lines.number();
             match (found?, text.last()) {
                 (false, _) if self.arrays > 0 => {
                     self.arrays = 0;
-                    return Err(lines.problem("the JSON array is cut off: its end is missing"));
+                    let why = "the JSON array is cut off: its end is missing".to_owned();
+                    return Err(Problem::Line { number: self.first, lines: Some(0), why });
                 }
                 (false, _) => return Ok(None),
                 (true, Some(b'[')) => self.arrays += 1,
@@ -33,7 +42,7 @@ impl Documents {
                     // What follows belongs to it, and would only be the same mistake again.
                     lines.read_through(&mut text, |byte| byte == b'\n')?;
                     let what = "this is no object; the input can be one object a line, as jq -c '.[]' prints them, or an array of objects";
-                    return Err(lines.problem(what));
+                    return Err(Problem::in_line(self.first, what));
                 }
             }
         }
@@ -52,9 +61,13 @@ impl Documents {
             }
             depth == 0
         })?;
-        match is_whole {
-            true => Ok(Some(text)),
-            false => Err(lines.problem("the JSON object is cut off: its end is missing")),
+        if is_whole {
+            return Ok(Some(text));
         }
+        // After a stray quote or brace, this object has swallowed the rest of the input.
+        let lines = text.split_inclusive(|byte| *byte == b'\n').count() as u64;
+        let why = "the JSON object is cut off: its end is missing".to_owned();
+        self.arrays = 0;
+        Err(Problem::Line { number: self.first, lines: Some(lines), why })
     }
 }

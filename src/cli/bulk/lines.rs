@@ -1,13 +1,19 @@
 //! Reads numbered lines from an input, and can peek at the first one.
 
-use std::io::{BufRead, Cursor, Read};
+use std::io::{self, BufRead, Cursor, Read};
 
 use super::Problem;
 use crate::inspect::recognise;
 use crate::text::saved::{self, Charset};
 
-/// The longest line, in bytes: the largest value fits, even if each byte is written as `\u0000`.
-const LINE_SIZE_MAX: u64 = 2 << 30;
+/// The longest line or row, in bytes. The largest value fits, also in Base64.
+pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
+
+/// Escape sequences count as one byte towards that limit, but a line never has more bytes than this. The largest value
+/// fits even if each of its bytes is written as `\u0000`.
+const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
+
+const UTF_32: &str = "it looks like UTF-32 text; convert it with: iconv -f UTF-32 -t UTF-8";
 
 const UNMARKED: &str =
     "UTF-16 text without a byte order mark; `load` reads it with --charset utf-16le or utf-16be";
@@ -15,22 +21,47 @@ const UNMARKED: &str =
 /// Reads lines and counts them; skips blank ones.
 pub(crate) struct Lines {
     input: Box<dyn BufRead>,
+    /// Text that was read and given back. It comes before the rest of the input.
+    given_back: Cursor<Vec<u8>>,
     line: Vec<u8>,
     ending: &'static [u8],
     peeked: bool,
+    /// Whether the rest of an overlong line has yet to be skipped.
+    is_within_line: bool,
+    /// Whether the input ended in the middle of the current line or row.
+    is_unterminated: bool,
     number: u64,
+    /// The line in which the current row starts.
+    first: u64,
+    /// Lines below this number were first read as part of a quoted cell.
+    reread_below: u64,
     position: u64,
 }
 
 impl Lines {
     /// Starts at the beginning of the input, whatever saved it. Waits for its first bytes.
     pub(crate) fn open(
-        input: Box<dyn BufRead>,
+        mut input: Box<dyn BufRead>,
         charset: Option<Charset>,
     ) -> Result<Lines, Problem> {
-        let input = saved::utf8(input, charset).map_err(Problem::Io)?;
-        let line = Vec::new();
-        Ok(Lines { input, line, ending: b"", peeked: false, number: 0, position: 0 })
+        if let [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] =
+            input.fill_buf().map_err(Problem::Io)?
+        {
+            return Err(Problem::in_line(1, UTF_32));
+        }
+        Ok(Lines {
+            input: saved::utf8(input, charset).map_err(Problem::Io)?,
+            given_back: Cursor::default(),
+            line: Vec::new(),
+            ending: b"",
+            peeked: false,
+            is_within_line: false,
+            is_unterminated: false,
+            number: 0,
+            first: 0,
+            reread_below: 0,
+            position: 0,
+        })
     }
 
     /// The number of the last line read, starting at 1.
@@ -48,9 +79,25 @@ impl Lines {
         self.ending.starts_with(b"\r")
     }
 
-    /// A problem with the last line read.
+    /// Whether the input ended in the middle of the last line or row.
+    pub(super) fn is_unterminated(&self) -> bool {
+        self.is_unterminated
+    }
+
+    /// Whether the current row starts in a line that was first read as part of a quoted cell.
+    pub(super) fn is_rereading(&self) -> bool {
+        self.first < self.reread_below
+    }
+
+    /// A problem with the last line read, or with the row that ends there.
     pub(crate) fn problem(&self, why: impl Into<String>) -> Problem {
-        Problem::Line { number: self.number, why: why.into() }
+        self.problem_since(self.first, why)
+    }
+
+    /// A problem with all lines from this one to the last one read.
+    pub(super) fn problem_since(&self, number: u64, why: impl Into<String>) -> Problem {
+        let lines = Some(self.number.saturating_sub(number) + 1);
+        Problem::Line { number, lines, why: why.into() }
     }
 
     /// Fails if the first bytes are recognizably not text.
@@ -65,10 +112,14 @@ impl Lines {
         })
     }
 
+    /// The bytes that have arrived and are not read yet.
+    pub(super) fn buffered(&mut self) -> Result<&[u8], Problem> {
+        self.input.fill_buf().map_err(Problem::Io)
+    }
+
     /// The first line that is not blank, or as much of it as has arrived.
     pub(super) fn head(&mut self) -> Result<&[u8], Problem> {
-        let head = self.input.fill_buf().map_err(Problem::Io)?;
-        let mut lines = head.split(|byte| *byte == b'\n');
+        let mut lines = self.buffered()?.split(|byte| *byte == b'\n');
         Ok(lines.find(|line| line.iter().any(|byte| !b" \r".contains(byte))).unwrap_or_default())
     }
 
@@ -86,12 +137,28 @@ impl Lines {
 
     /// Goes back to before the line that was just read.
     pub(super) fn step_back(&mut self) {
-        let line = [&std::mem::take(&mut self.line), self.ending].concat();
-        self.number -= 1;
-        self.position -= line.len() as u64;
-        self.peeked = false;
-        let rest = std::mem::replace(&mut self.input, Box::new(Cursor::new(Vec::new())));
-        self.input = Box::new(Cursor::new(line).chain(rest));
+        let line = std::mem::take(&mut self.line);
+        self.give_back(line, self.number - 1);
+    }
+
+    /// Goes back to the second line of a row whose quote turned out to be a mistake. `continuations` are the results of
+    /// all calls of [`Lines::continue_line`] for that row.
+    pub(super) fn reread_row(&mut self, mut continuations: Vec<u8>) {
+        let Some(first_end) = continuations.iter().position(|byte| *byte == b'\n') else { return };
+        continuations.drain(..=first_end);
+        // The quote in the last line may really open a cell, unless the input ended first.
+        self.reread_below = self.number + u64::from(self.is_unterminated);
+        self.give_back(continuations, self.first);
+    }
+
+    /// Gives back the lines after line `number`. The text lacks only the last line's ending.
+    fn give_back(&mut self, mut text: Vec<u8>, number: u64) {
+        text.extend_from_slice(self.ending);
+        self.position -= text.len() as u64;
+        // Reading from memory does not fail.
+        let _ = self.given_back.read_to_end(&mut text);
+        self.given_back = Cursor::new(text);
+        (self.number, self.peeked, self.is_unterminated) = (number, false, false);
     }
 
     /// Appends to `text` all up to and including the first byte that `is_last`; false if the input ends before it.
@@ -100,25 +167,17 @@ impl Lines {
         text: &mut Vec<u8>,
         mut is_last: impl FnMut(u8) -> bool,
     ) -> Result<bool, Problem> {
-        // Here it is the line that is being read.
+        // Here the number is that of the line that is being read.
         self.number = self.number.max(1);
-        loop {
-            let bytes = self.input.fill_buf().map_err(Problem::Io)?;
-            if bytes.is_empty() {
-                return Ok(false);
-            }
-            let end = bytes.iter().position(|byte| is_last(*byte));
-            let taken = &bytes[..end.map_or(bytes.len(), |end| end + 1)];
-            text.extend_from_slice(taken);
-            let size = taken.len();
-            self.number += taken.iter().filter(|byte| **byte == b'\n').count() as u64;
-            self.position += size as u64;
-            self.input.consume(size);
-            if end.is_some() {
-                return Ok(true);
-            }
-            if text.len() as u64 > LINE_SIZE_MAX {
-                return Err(self.problem("a value is longer than 2 GiB"));
+        let (start, first) = (text.len(), self.number);
+        let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
+        self.number += text[start..].iter().filter(|byte| **byte == b'\n').count() as u64;
+        match found.map_err(Problem::Io)? {
+            Ok(is_found) => Ok(is_found),
+            // Nothing shows where the next object would start, so the input cannot be read on.
+            Err(why) => {
+                let why = format!("the object in line {first} {why}");
+                Err(Problem::Io(io::Error::new(io::ErrorKind::InvalidData, why)))
             }
         }
     }
@@ -130,14 +189,14 @@ impl Lines {
         Ok(found.then_some(&self.line[..]))
     }
 
-    /// The next line that is not blank, without its line ending. After a line that is too long, reading
-    /// continues in the middle of it.
+    /// The next line that is not blank, without its line ending.
     pub(crate) fn next_line(&mut self) -> Result<Option<&[u8]>, Problem> {
         if std::mem::take(&mut self.peeked) {
             return Ok(Some(&self.line));
         }
         loop {
             self.line.clear();
+            self.first = self.number + 1;
             if !self.append_line()? {
                 return Ok(None);
             }
@@ -172,18 +231,72 @@ impl Lines {
     }
 
     fn append_line(&mut self) -> Result<bool, Problem> {
-        let mut limited = Read::take(&mut self.input, LINE_SIZE_MAX);
-        let size = limited.read_until(b'\n', &mut self.line).map_err(Problem::Io)? as u64;
-        if size == 0 {
-            return Ok(false);
+        if std::mem::take(&mut self.is_within_line) {
+            self.position += self.source().skip_until(b'\n').map_err(Problem::Io)? as u64;
         }
-        self.number += 1;
-        self.position += size;
-        if size == LINE_SIZE_MAX && !self.line.ends_with(b"\n") {
-            return Err(self.problem("the line is longer than 2 GiB"));
-        }
-        Ok(true)
+        let (mut line, start) = (std::mem::take(&mut self.line), self.position);
+        // `skip_until` searches many bytes at a time.
+        let line_end = |bytes: &[u8]| {
+            let last = { bytes }.skip_until(b'\n').ok()?.checked_sub(1)?;
+            (bytes[last] == b'\n').then_some(last)
+        };
+        let found = self.read_until(&mut line, line_end).map_err(Problem::Io)?;
+        self.line = line;
+        self.is_unterminated = found == Ok(false);
+        self.is_within_line = found.is_err();
+        let has_line = self.position > start || found.is_err();
+        self.number += u64::from(has_line);
+        found.map(|_| has_line).map_err(|why| self.problem(format!("the line {why}")))
     }
+
+    /// Appends to `text` all up to and including the byte that `find` returns the index of; false if the input ends before
+    /// it. The inner error completes a sentence about text that is too long.
+    fn read_until(
+        &mut self,
+        text: &mut Vec<u8>,
+        mut find: impl FnMut(&[u8]) -> Option<usize>,
+    ) -> io::Result<Result<bool, String>> {
+        let (mut size_max, mut counted) = (LINE_SIZE_MAX, 0);
+        loop {
+            let source = self.source();
+            let bytes = source.fill_buf()?;
+            if bytes.is_empty() {
+                return Ok(Ok(false));
+            }
+            let end = find(bytes);
+            let size = end.map_or(bytes.len(), |end| end + 1);
+            if text.len() + size > size_max {
+                size_max = ESCAPED_SIZE_MAX.min(size_max + escape_overhead(&text[counted..]));
+                counted = text.len();
+            }
+            if text.len() + size > size_max {
+                return Ok(Err(format!("is longer than {} MiB", LINE_SIZE_MAX >> 20)));
+            }
+            if text.try_reserve(size).is_err() {
+                return Ok(Err("does not fit into memory".to_owned()));
+            }
+            text.extend_from_slice(&bytes[..size]);
+            source.consume(size);
+            self.position += size as u64;
+            if end.is_some() {
+                return Ok(Ok(true));
+            }
+        }
+    }
+
+    fn source(&mut self) -> &mut dyn BufRead {
+        match self.given_back.position() < self.given_back.get_ref().len() as u64 {
+            true => &mut self.given_back,
+            false => &mut self.input,
+        }
+    }
+}
+
+/// The most bytes by which this text can be longer than the data that it encodes, in any of our formats.
+fn escape_overhead(text: &[u8]) -> usize {
+    let count = |wanted: u8| text.iter().filter(|byte| **byte == wanted).count();
+    // JSON writes a control character as `\u0000`, and CSV doubles a quote.
+    5 * count(b'\\') + count(b'"') / 2
 }
 
 /// Removes and returns the line ending.

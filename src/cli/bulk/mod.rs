@@ -20,22 +20,26 @@
 
 mod csv;
 mod documents;
+mod formulas;
 mod lines;
 mod ndjson;
 mod rows;
 mod sheet;
 mod tsv;
+mod writer;
 
 use std::collections::HashSet;
 use std::fmt;
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead};
 
-use crate::cli::{ByteString, Encoding, fields, plural};
+use crate::cli::plural;
+use crate::text::excerpt;
 use crate::text::json::RawFields;
 
 pub(crate) use crate::text::operation::{Operation, Record, check_sizes, parse_operation};
 pub(crate) use lines::Lines;
 pub(crate) use sheet::SheetArgs;
+pub(crate) use writer::{DumpStyle, DumpWriter};
 
 use documents::Documents;
 use sheet::{NOT_UTF8, Sheet};
@@ -115,10 +119,12 @@ pub(crate) enum Problem {
     #[error("could not read the input: {0}")]
     Io(io::Error),
     /// A line that does not follow the format; reading can continue after it.
-    #[error("line {number}: {why}")]
+    #[error("{}: {why}", place(*number, *lines))]
     Line {
         /// Its number, starting at 1.
         number: u64,
+        /// How many lines from there on are affected; `None` for an object that does not have lines of its own.
+        lines: Option<u64>,
         /// What is wrong with it.
         why: String,
     },
@@ -133,6 +139,28 @@ pub(crate) enum Problem {
         /// What it looks like instead.
         detail: String,
     },
+}
+
+impl Problem {
+    /// A problem with a single line.
+    pub(crate) fn in_line(number: u64, why: impl Into<String>) -> Problem {
+        Problem::Line { number, lines: Some(1), why: why.into() }
+    }
+}
+
+fn place(number: u64, lines: Option<u64>) -> String {
+    match lines {
+        Some(count @ 2..) => format!("lines {number} to {}", number + count - 1),
+        _ => format!("line {number}"),
+    }
+}
+
+/// Lists the first few of these names for a message.
+fn some_of(names: &[impl AsRef<str>]) -> String {
+    const SHOWN_MAX: usize = 20;
+    let shown = names.iter().take(SHOWN_MAX).map(|name| excerpt(name.as_ref()));
+    let more = names.len().checked_sub(SHOWN_MAX).filter(|more| *more > 0);
+    shown.chain(more.map(|more| format!("and {more} more"))).collect::<Vec<_>>().join(", ")
 }
 
 /// An item of a dump, in any format.
@@ -194,7 +222,16 @@ impl DumpReader {
     ) -> Result<DumpReader, Problem> {
         let mut lines = Lines::open(input, wanted.charset)?;
         lines.expect(DUMP)?;
-        let form = InputForm::of(&mut lines, format, &wanted)?;
+        let wrapped = line_of_wrapped_json(lines.buffered()?);
+        let form = InputForm::of(&mut lines, format, &wanted).map_err(|problem| match wrapped {
+            Some(line) => {
+                let why = format!(
+                    "JSON starts in line {line}; remove the comments or Markdown fences around it"
+                );
+                Problem::in_line(1, why)
+            }
+            None => problem,
+        })?;
         let (tally, promised, ended) = (RecordSum::default(), false, false);
         let (skipped, ends, is_strange, is_told) = (0, None, false, format.is_some());
         Ok(DumpReader {
@@ -217,7 +254,7 @@ impl DumpReader {
     /// How the file was read, if another program wrote it and may have meant something else.
     pub(crate) fn doubt(&self) -> Option<String> {
         if let Some((count, first)) = &self.repeated {
-            let (rows, first) = (plural(*count, "row"), Encoding::Escape.encode(first));
+            let (rows, first) = (plural(*count, "row"), excerpt(first));
             let least = if self.seen.len() == SEEN_MAX { "at least " } else { "" };
             return Some(format!(
                 "{least}{rows} replaced an earlier one with the same key; the first was {first}"
@@ -226,14 +263,22 @@ impl DumpReader {
         let [first, _] = self.ends.as_ref().filter(|_| self.is_strange)?;
         Some(format!(
             "each line was read as key, tab and value with backslash escapes, the first one ({}) too, and quotes as text; see --key and --escapes",
-            Encoding::Escape.encode(first)
+            excerpt(first)
         ))
+    }
+
+    /// A problem with the last record read.
+    pub(crate) fn problem(&self, why: String) -> Problem {
+        match &self.form {
+            InputForm::Json(documents) => documents.problem(why),
+            _ => self.lines.problem(why),
+        }
     }
 
     fn accept(&mut self, item: DumpItem) -> Result<Option<Record>, Problem> {
         match item {
             DumpItem::Record(record) => {
-                check_sizes(&record.key, &record.value).map_err(|why| self.lines.problem(why))?;
+                check_sizes(&record.key, &record.value).map_err(|why| self.problem(why))?;
                 if matches!(self.form, InputForm::Tsv) && !self.promised {
                     self.note_order(&record)?;
                 }
@@ -249,7 +294,7 @@ impl DumpReader {
                 Ok(Some(record))
             }
             DumpItem::Header if self.promised || self.tally.total().records > 0 => {
-                Err(self.lines.problem("a second dump starts here"))
+                Err(self.problem("a second dump starts here".to_owned()))
             }
             DumpItem::Header => {
                 self.promised = true;
@@ -323,7 +368,7 @@ impl Iterator for DumpReader {
             let item = match &mut self.form {
                 InputForm::Ndjson => lines.next_parsed(json),
                 InputForm::Json(documents) => documents.next(lines).map(|text| {
-                    text.and_then(|text| json(&text).map_err(|why| lines.problem(why)))
+                    text.and_then(|text| json(&text).map_err(|why| documents.problem(why)))
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
                     // `scan` escapes such bytes.
@@ -331,6 +376,9 @@ impl Iterator for DumpReader {
                         return Err(format!(
                             "{NOT_UTF8}; --format tsv stores the bytes as they are"
                         ));
+                    }
+                    if !self.promised && !self.is_told {
+                        rows::check_not_utf16(line.split(|byte| *byte == b'\t'))?;
                     }
                     let has_escapes = wanted.escapes != Some(false);
                     self.is_strange |= wanted.escapes.is_none() && line.contains(&b'\\');
@@ -340,8 +388,13 @@ impl Iterator for DumpReader {
                 InputForm::Sheet(table) => table.next(lines).map(|row| row.map(DumpItem::Record)),
             };
             let Some(item) = item else { return self.end() };
+            // We end every line of a dump, so a line without an ending is a part of one, however valid it looks.
+            let is_cut = matches!(item, Ok(DumpItem::Record(_)) | Err(Problem::Line { .. }));
+            if is_cut && self.promised && !self.ended && self.lines.is_unterminated() {
+                return self.end();
+            }
             let accepted = match self.ended {
-                true => Err(self.lines.problem("there is more after the dump's end line")),
+                true => Err(self.problem("there is more after the dump's end line".to_owned())),
                 false => item.and_then(|item| self.accept(item)),
             };
             match accepted {
@@ -353,53 +406,6 @@ impl Iterator for DumpReader {
                 }
             }
         }
-    }
-}
-
-/// Writes a dump.
-pub(crate) struct DumpWriter<W> {
-    format: Format,
-    pub(crate) out: W,
-    tally: RecordSum,
-}
-
-impl<W: Write> DumpWriter<W> {
-    /// Writes the header.
-    pub(crate) fn new(format: Format, mut out: W) -> io::Result<DumpWriter<W>> {
-        match format {
-            Format::Ndjson => ndjson::write(&mut out, fields!("dump", version: DUMP_VERSION))?,
-            Format::Tsv => writeln!(out, "#beach-dump version={DUMP_VERSION}")?,
-            Format::Csv => writeln!(out, "{}", csv::HEADER)?,
-        }
-        Ok(DumpWriter { format, out, tally: RecordSum::default() })
-    }
-
-    /// Writes one record.
-    pub(crate) fn record(&mut self, record: &Record) -> io::Result<()> {
-        self.tally.add(record);
-        match self.format {
-            Format::Ndjson => {
-                let Record { keyspace, key, value, attributes } = record;
-                let (key, value) = (ByteString(key), ByteString(value));
-                ndjson::write(&mut self.out, fields!("entry", keyspace, key, value, ..attributes))
-            }
-            Format::Tsv => tsv::write_record(&mut self.out, record),
-            Format::Csv => csv::write_record(&mut self.out, record),
-        }
-    }
-
-    /// Writes the end line. Without it, the dump counts as truncated.
-    pub(crate) fn finish(&mut self) -> io::Result<Total> {
-        let total = self.tally.total();
-        let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
-        match self.format {
-            Format::Ndjson => {
-                ndjson::write(&mut self.out, fields!("summary", records, crc32, complete: true))?;
-            }
-            Format::Tsv => writeln!(self.out, "#end records={records} crc32={crc32}")?,
-            Format::Csv => writeln!(self.out, "summary,{records},{crc32},,,,,")?,
-        }
-        Ok(total)
     }
 }
 
@@ -451,7 +457,7 @@ impl InputForm {
 /// Detects the format from the first line.
 fn detect(line: &[u8]) -> Option<Format> {
     let has_tab = line.contains(&b'\t') && !line.contains(&0);
-    let is_json = serde_json::from_slice::<RawFields<'_>>(line).is_ok();
+    let is_json = RawFields::parse(line).is_ok();
     if is_json || (line.starts_with(b"{") && !has_tab) {
         Some(Format::Ndjson)
     } else if csv::is_header(line) {
@@ -465,8 +471,18 @@ fn detect(line: &[u8]) -> Option<Format> {
 
 /// Whether this is the beginning of a JSON object that goes on after the line.
 fn is_cut_off(line: &[u8]) -> bool {
-    let parsed = serde_json::from_slice::<RawFields<'_>>(line);
-    parsed.is_err_and(|error| error.is_eof())
+    // A string cannot span lines, so a line that ends within one is simply broken.
+    let is_unfinished = |why: String| why.contains("EOF while") && !why.ends_with("a string");
+    RawFields::parse(line).is_err_and(is_unfinished)
+}
+
+/// If the input starts with a comment or a Markdown fence, and JSON follows, returns the line of that.
+fn line_of_wrapped_json(start: &[u8]) -> Option<u64> {
+    let mut lines = (1..).zip(start.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii));
+    let (_, first) = lines.find(|(_, line)| !line.is_empty())?;
+    let is_wrapped = ["```", "//", "/*", "#"].iter().any(|it| first.starts_with(it.as_bytes()));
+    let json = lines.take(20).find(|(_, line)| matches!(line, [b'{' | b'[', ..]));
+    json.filter(|_| is_wrapped).map(|(number, _)| number)
 }
 
 #[cfg(test)]

@@ -3,18 +3,18 @@
 use std::io::{self, Write};
 
 use serde::Serialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total};
+use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total, some_of};
+use crate::text::excerpt;
 use crate::text::json::{self, RawFields};
-use crate::text::operation::{parse_object, record, text};
+use crate::text::operation::{record, whole_number};
 
 pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
-    let fields = parse_object(line)?;
-    let number = |name| fields.get(name).and_then(Value::as_u64);
-    match text(&fields, "t")?.unwrap_or("entry") {
-        "entry" if fields.contains_key("op") => {
+    let fields = RawFields::parse(line)?;
+    let number = |name| whole_number(&fields, name).ok().flatten();
+    match fields.text("t")?.as_deref().unwrap_or("entry") {
+        "entry" if fields.get("op").is_some() => {
             Err("this is an operation, not an entry; run: beach apply FILE".to_owned())
         }
         "entry" => Ok(DumpItem::Record(record(&fields)?)),
@@ -22,40 +22,65 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
         "dump" => Err(format!("unsupported dump version; this program reads {DUMP_VERSION}")),
         "summary" => {
             let records = number("records").map(|count| count.to_string()).unwrap_or_default();
-            let crc32 = text(&fields, "crc32")?.unwrap_or_default();
-            let total = Total::parse(&records, crc32).ok_or("the end line is not readable")?;
+            let crc32 = fields.text("crc32")?.unwrap_or_default();
+            let total = Total::parse(&records, &crc32).ok_or("the end line is not readable")?;
             Ok(DumpItem::End(total))
         }
-        other => Err(format!("unknown kind of object {other:?}")),
+        other => Err(format!("unknown kind of object \"{}\"", excerpt(other))),
     }
 }
 
 /// A record from an object of another program. Numbers stay as they are written there.
 pub(super) fn parse_keyed(text: &[u8], wanted: &SheetArgs) -> Result<Record, String> {
-    let RawFields(mut fields) = json::parse(text)?;
+    let RawFields(mut fields) = RawFields::parse(text)?;
     let mut take = |wanted: &Option<String>| {
         let Some(wanted) = wanted else { return Ok(None) };
         let place = fields.iter().position(|(name, _)| name == wanted);
-        let place = place.ok_or_else(|| format!("no field {wanted:?}"))?;
+        let place = place.ok_or_else(|| {
+            let names: Vec<&str> = fields.iter().map(|(name, _)| &**name).collect();
+            let advice = fields.iter().find(|(_, value)| is_nested(value)).map_or("", |_| NESTED);
+            format!("no field {wanted:?}; there are: {}{advice}", some_of(&names))
+        })?;
         Ok::<_, String>(Some(fields.remove(place).1))
     };
     let (key, value) = (take(&wanted.key)?, take(&wanted.value)?);
     let is_key =
         |key: &&RawValue| !matches!(key.get().as_bytes(), [b'{' | b'[' | b'n', ..] | b"\"\"");
+    let advice = key.filter(|key| is_nested(key)).map_or("", |_| NESTED);
     let key = key.filter(is_key).map(plain).ok_or_else(|| {
-        format!(
-            "no key: {:?} is neither text nor a number",
-            wanted.key.as_deref().unwrap_or_default()
-        )
+        let name = wanted.key.as_deref().unwrap_or_default();
+        format!("no key: {name:?} is neither text nor a number{advice}")
     })?;
-    let value = value.map_or_else(|| json::compact(&json::object(&RawFields(fields))), plain);
+    let value = value.map_or_else(|| compact_object(&fields, text.len()), plain);
     Ok(Record { key, value, ..Record::default() })
+}
+
+const NESTED: &str = "; each record must be an object of its own, so extract nested ones with jq, or use orient=\"records\" in pandas";
+
+fn is_nested(value: &RawValue) -> bool {
+    value.get().starts_with(['{', '['])
+}
+
+/// An object with these fields and without spaces. `size` is an estimate.
+fn compact_object(fields: &[(String, &RawValue)], size: usize) -> Vec<u8> {
+    let mut object = Vec::with_capacity(size);
+    object.push(b'{');
+    for (index, (name, value)) in fields.iter().enumerate() {
+        object.extend((index > 0).then_some(b','));
+        // Writing to memory does not fail.
+        let _ = serde_json::to_writer(&mut object, name);
+        object.push(b':');
+        json::compact_into(&mut object, value.get().as_bytes());
+    }
+    object.push(b'}');
+    object
 }
 
 /// The text of a string, and the JSON of everything else.
 fn plain(value: &RawValue) -> Vec<u8> {
-    let text = serde_json::from_str::<String>(value.get());
-    text.map_or_else(|_| json::compact(value.get().as_bytes()), String::into_bytes)
+    let is_string = value.get().starts_with('"');
+    let text = is_string.then(|| serde_json::from_str::<String>(value.get()).ok()).flatten();
+    text.map_or_else(|| json::compact(value.get().as_bytes()), String::into_bytes)
 }
 
 /// Writes an object and a newline.

@@ -3,8 +3,10 @@
 //! Libraries accept a quote that is never closed, and then the rest of the file is one cell. Here it is an error, and so is
 //! everything else that can be read in two ways.
 
+use super::lines::LINE_SIZE_MAX;
 use super::{Lines, Problem};
 use crate::VALUE_SIZE_MAX;
+use crate::text::json::FIELDS_MAX;
 
 /// The cells of a row.
 pub(super) type Cells = Vec<Vec<u8>>;
@@ -28,47 +30,86 @@ pub(super) struct Row {
     pub(super) cells: Cells,
     /// The content so far of a quoted cell whose closing quote has not come yet.
     open: Option<Vec<u8>>,
+    /// The size of all finished cells, in bytes.
+    size: usize,
 }
 
 pub(super) const NEVER_CLOSED: &str = "a quote that opens here is never closed";
 const CLOSED_EARLY: &str = "a closing quote must be followed by a comma";
 const CLOSED_EARLY_IN_TABLE: &str =
     "text follows a closing quote; if quotes are ordinary characters in this file, add --no-quotes";
+const CLOSED_TOO_LATE: &str =
+    "a quote that opens here is not closed: text follows the next quote, in a later line";
+pub(super) const TOO_MANY_CELLS: &str = "the row has more than 1,048,576 columns";
+const CELL_TOO_LONG: &str = "a cell is longer than 256 MiB";
+const ROW_TOO_LONG: &str = "the row is longer than 384 MiB";
 const WITHIN: &str = "a quote within a cell that is not quoted";
 const AFTER_SPACE: &str = "a space before an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
 
+const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above it";
+
 /// The next row; `None` at the end of the input.
+///
+/// If a quoted cell spans lines and turns out to be malformed, `may_reread` takes its quote for a mistake and continues
+/// with the row's second line. Otherwise all of those lines are part of the problem.
 pub(super) fn next(
     lines: &mut Lines,
     separator: u8,
     quotes: Quotes,
+    may_reread: bool,
 ) -> Result<Option<Cells>, Problem> {
     let mut row = Row::new(separator, quotes);
-    let mut line = match lines.next_line()? {
-        Some(line) => line,
-        None => return Ok(None),
-    };
+    let Some(line) = lines.next_line()? else { return Ok(None) };
     let mut added = row.add(line);
-    let number = lines.number();
+    // No line is read more than twice, so the cost stays linear.
+    if added.is_ok() && row.is_open() && lines.is_rereading() {
+        added = Err(UNCLOSED_ABOVE);
+    }
+    let mut continuations = Vec::new();
     while added.is_ok() && row.is_open() {
-        line = match lines.continue_line()? {
-            Some(line) => line,
-            None => {
-                added = Err(NEVER_CLOSED);
-                break;
+        added = match lines.continue_line()? {
+            Some(line) => {
+                if may_reread {
+                    continuations.extend_from_slice(line);
+                }
+                row.add(line).map_err(|why| match why {
+                    CLOSED_EARLY | CLOSED_EARLY_IN_TABLE => CLOSED_TOO_LATE,
+                    why => why,
+                })
             }
+            None => Err(NEVER_CLOSED),
         };
-        added = row.add(line);
     }
     match added {
         Ok(()) => Ok(Some(row.cells)),
-        Err(why) => Err(Problem::Line { number, why: why.to_owned() }),
+        Err(why) => {
+            lines.reread_row(continuations);
+            Err(lines.problem(why))
+        }
+    }
+}
+
+/// Checks that a row of a table with this many columns can be trusted, although it was read a second time.
+pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Result<(), String> {
+    match lines.is_rereading() && cells != columns {
+        true => Err(UNCLOSED_ABOVE.to_owned()),
+        false => Ok(()),
+    }
+}
+
+/// Text files have no NUL bytes, but UTF-16 that is read as UTF-8 has one beside each separator and line end.
+pub(super) fn check_not_utf16<'c>(cells: impl IntoIterator<Item = &'c [u8]>) -> Result<(), String> {
+    match cells.into_iter().any(|cell| cell.starts_with(b"\0") || cell.ends_with(b"\0")) {
+        true => {
+            Err("it has NUL bytes, like UTF-16 text that was appended to a UTF-8 file".to_owned())
+        }
+        false => Ok(()),
     }
 }
 
 impl Row {
     pub(super) fn new(separator: u8, quotes: Quotes) -> Row {
-        Row { separator, quotes, cells: Vec::new(), open: None }
+        Row { separator, quotes, cells: Vec::new(), open: None, size: 0 }
     }
 
     /// Whether the row continues on the next line.
@@ -103,11 +144,12 @@ impl Row {
         mut rest: &'l [u8],
     ) -> Result<Option<&'l [u8]>, &'static str> {
         loop {
-            let Some(end) = rest.iter().position(|byte| *byte == b'"') else {
+            let end = rest.iter().position(|byte| *byte == b'"');
+            if cell.len() + end.unwrap_or(rest.len()) > VALUE_SIZE_MAX {
+                return Err(if end.is_some() { CELL_TOO_LONG } else { NEVER_CLOSED });
+            }
+            let Some(end) = end else {
                 cell.extend_from_slice(rest);
-                if cell.len() > VALUE_SIZE_MAX {
-                    return Err(NEVER_CLOSED);
-                }
                 self.open = Some(cell);
                 return Ok(None);
             };
@@ -119,6 +161,7 @@ impl Row {
                     rest = behind;
                 }
                 None => {
+                    self.admit(cell.len())?;
                     self.cells.push(cell);
                     return Ok(Some(rest));
                 }
@@ -134,7 +177,18 @@ impl Row {
             Quotes::Usual if cell.trim_ascii_start().starts_with(b"\"") => return Err(AFTER_SPACE),
             _ => {}
         }
+        self.admit(cell.len())?;
         self.cells.push(cell.to_vec());
         Ok(Some(behind))
+    }
+
+    /// Checks that the row has room for one more cell of this size.
+    fn admit(&mut self, size: usize) -> Result<(), &'static str> {
+        self.size += size;
+        match (self.cells.len(), self.size) {
+            (FIELDS_MAX.., _) => Err(TOO_MANY_CELLS),
+            (_, total) if total > LINE_SIZE_MAX => Err(ROW_TOO_LONG),
+            _ => Ok(()),
+        }
     }
 }

@@ -1,10 +1,14 @@
 //! Tables from other programs: a line names the columns, and one column holds the keys.
 
+use std::collections::HashMap;
+use std::hash::Hash;
+
 use clap::builder::BoolishValueParser;
 
 use super::rows::{self, Cells, Quotes, Row};
-use super::{Format, Lines, Problem, Record};
-use crate::text::encode::Encoding;
+use super::{Format, Lines, Problem, Record, some_of};
+use crate::VALUE_SIZE_MAX;
+use crate::text::encode::{Encoding, excerpt};
 use crate::text::saved::Charset;
 
 /// What separates cells, if nothing says so: whichever makes the wanted names whole cells.
@@ -12,6 +16,9 @@ const SEPARATORS: &[u8] = b",;\t|";
 
 /// The header is looked for in this many lines, since titles may stand above it.
 const HEADER_LINES_MAX: usize = 50;
+
+/// The longest header, in bytes. It is read with each separator at once.
+const HEADER_SIZE_MAX: usize = 64 << 20;
 
 pub(super) const NOT_UTF8: &str = "it is not UTF-8; if it was saved on Windows, add --charset windows-1252 or that of its country";
 
@@ -112,12 +119,12 @@ impl Sheet {
         let (separator, names, is_padded) = find_header(lines, wanted, &separators, quotes)?;
         let key = wanted.key.as_ref().and_then(|key| find(&names, key)).unwrap_or_default();
         let value = wanted.value.as_ref().and_then(|value| find(&names, value));
-        let twice = names.iter().enumerate().find(|(at, name)| {
-            let is_used = value.is_none() || *at == key || Some(*at) == value;
-            is_used && !name.is_empty() && names.iter().filter(|it| it == name).count() > 1
-        });
-        if let Some((_, name)) = twice {
-            return Err(lines.problem(format!("two columns are called {name:?}")));
+        let is_used = |at: usize| value.is_none() || at == key || Some(at) == value;
+        let twice = repeated(&names).find(|at| is_used(*at) && !names[*at].is_empty());
+        if let Some(at) = twice {
+            return Err(
+                lines.problem(format!("two columns are called \"{}\"", excerpt(&names[at])))
+            );
         }
         let columns = names.into_iter().map(|name| {
             let field = [&serde_json::to_vec(&name).unwrap_or_default(), &b":"[..]].concat();
@@ -137,18 +144,21 @@ impl Sheet {
     /// The next record; rows without any text are none.
     pub(super) fn next(&self, lines: &mut Lines) -> Option<Result<Record, Problem>> {
         loop {
-            let row = match rows::next(lines, self.separator, self.quotes).transpose()? {
+            let row = match rows::next(lines, self.separator, self.quotes, true).transpose()? {
                 Ok(row) => row,
                 Err(problem) => return Some(Err(problem)),
             };
             if row.iter().any(|cell| !is_blank(cell)) {
-                return Some(self.record(row).map_err(|why| lines.problem(why)));
+                let trusted = rows::check_reread(lines, row.len(), self.columns.len());
+                let record = trusted.and_then(|()| self.record(row));
+                return Some(record.map_err(|why| lines.problem(why)));
             }
         }
     }
 
     fn record(&self, mut row: Cells) -> Result<Record, String> {
         let (cells, columns) = (row.len(), self.columns.len());
+        rows::check_not_utf16(row.iter().map(Vec::as_slice))?;
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
             return Err(format!("{cells} cells, but {columns} columns"));
         }
@@ -162,8 +172,7 @@ impl Sheet {
         if self.repeats_header(&row) {
             return Err("the names of the columns again; --lenient skips such lines".to_owned());
         }
-        // Some programs leave out the separators of empty cells at the end.
-        row.resize(columns, Vec::new());
+        row.truncate(columns);
         for cell in &mut row {
             if self.is_padded {
                 *cell = cell.trim_ascii().to_vec();
@@ -175,10 +184,16 @@ impl Sheet {
                 return Err(NOT_UTF8.to_owned());
             }
         }
-        let value = self.value.map_or_else(|| self.object(&row), |at| Ok(row[at].clone()))?;
-        let key = std::mem::take(&mut row[self.key]);
+        // Some programs leave out the separators of empty cells at the end.
+        let key = row.get_mut(self.key).map(std::mem::take).unwrap_or_default();
+        let value = match self.value {
+            Some(at) if at == self.key => key.clone(),
+            Some(at) => row.get_mut(at).map(std::mem::take).unwrap_or_default(),
+            None => self.object(&row)?,
+        };
         if is_blank(&key) {
-            return Err(format!("no key: {:?} is empty in this row", self.columns[self.key].name));
+            let name = excerpt(&self.columns[self.key].name);
+            return Err(format!("no key: \"{name}\" is empty in this row"));
         }
         Ok(Record { key, value, ..Record::default() })
     }
@@ -194,7 +209,8 @@ impl Sheet {
     /// The row as a JSON object of strings, without the key and without empty cells of columns that have no name.
     fn object(&self, row: &Cells) -> Result<Vec<u8>, String> {
         let (mut object, mut is_nameless) = (vec![b'{'], false);
-        for (at, (column, cell)) in self.columns.iter().zip(row).enumerate() {
+        for (at, column) in self.columns.iter().enumerate() {
+            let cell = row.get(at).map(Vec::as_slice).unwrap_or_default();
             if at == self.key || (column.name.is_empty() && cell.is_empty()) {
                 continue;
             }
@@ -204,6 +220,9 @@ impl Sheet {
             if object.len() > 1 {
                 object.push(b',');
             }
+            if object.len() + json_size(cell) > VALUE_SIZE_MAX {
+                return Err(format!("as JSON, the row has more than {VALUE_SIZE_MAX} bytes"));
+            }
             object.extend_from_slice(&column.field);
             let text = str::from_utf8(cell).map_err(|_| "a cell is not UTF-8".to_owned())?;
             serde_json::to_writer(&mut object, text).map_err(|error| error.to_string())?;
@@ -211,6 +230,23 @@ impl Sheet {
         object.push(b'}');
         Ok(object)
     }
+}
+
+/// The size of a cell's text in a JSON string. Only a cell that might exceed the limit for values is examined.
+fn json_size(cell: &[u8]) -> usize {
+    let size = |byte: &u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
+        ..0x20 => 6,
+        _ => 1,
+    };
+    if cell.len() < VALUE_SIZE_MAX / 64 { cell.len() } else { cell.iter().map(size).sum() }
+}
+
+/// The indexes of all names that occur more than once.
+fn repeated<N: Hash + Eq>(names: &[N]) -> impl Iterator<Item = usize> {
+    let mut counts = HashMap::new();
+    names.iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
+    (0..names.len()).filter(move |at| counts[&names[*at]] > 1)
 }
 
 fn is_blank(cell: &[u8]) -> bool {
@@ -282,14 +318,14 @@ fn find_header(
     }
     let (number, names) = above;
     if number == 0 {
-        return Err(Problem::Line { number: 1, why: "there is no text in it".to_owned() });
+        return Err(Problem::in_line(1, "there is no text in it"));
     }
-    let (missing, names) = (missing(&names).unwrap_or_default(), names.join(", "));
+    let (missing, names) = (missing(&names).unwrap_or_default(), some_of(&names));
     let advice = later.map_or(String::new(), |line| {
         format!("; if line {line} names the columns, add --skip {}", line - 1)
     });
     let why = format!("no column {missing:?}; there are: {names}{advice}");
-    Err(Problem::Line { number, why })
+    Err(Problem::in_line(number, why))
 }
 
 /// The cells of the next line with each separator. A quoted name may span lines.
@@ -300,13 +336,18 @@ fn read_header(
     is_header: impl Fn(&[String]) -> bool,
 ) -> Result<Option<Vec<ColumnNames>>, Problem> {
     let mut rows: Vec<Row> = separators.iter().map(|it| Row::new(*it, quotes)).collect();
-    let (mut wrong, mut number) = (None, 0);
+    let (mut wrong, mut number, mut size) = (None, 0, 0);
     for _ in 0..HEADER_LINES_MAX {
         let line = match number {
             0 => lines.next_line()?,
             _ => lines.continue_line()?,
         };
         let Some(line) = line else { break };
+        size += line.len();
+        if size > HEADER_SIZE_MAX {
+            let limit = HEADER_SIZE_MAX >> 20;
+            return Err(lines.problem(format!("the header is longer than {limit} MiB")));
+        }
         if str::from_utf8(line).is_err() {
             return Err(lines.problem(NOT_UTF8));
         }
@@ -318,6 +359,9 @@ fn read_header(
             let added = if number == 0 || row.is_open() { row.add(line) } else { Ok(()) };
             added.map_err(|why| wrong = Some(why)).is_ok()
         });
+        if let Some(why @ rows::TOO_MANY_CELLS) = wrong {
+            return Err(lines.problem(why));
+        }
         if number == 0 {
             number = lines.number();
         }
@@ -330,7 +374,7 @@ fn read_header(
     match rows.is_empty() && number > 0 {
         true => {
             let why = wrong.unwrap_or(rows::NEVER_CLOSED).to_owned();
-            Err(Problem::Line { number, why })
+            Err(Problem::in_line(number, why))
         }
         false => {
             let readings =
@@ -348,4 +392,44 @@ fn names(row: &Row) -> Vec<String> {
 fn is_padded(header: &Row) -> bool {
     let mut later = header.cells.iter().skip(1).filter(|cell| !is_blank(cell)).peekable();
     later.peek().is_some() && later.all(|cell| cell.starts_with(b" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::hash::Hasher;
+
+    use super::*;
+
+    /// A name that counts how often it is compared or hashed.
+    struct Counted<'a>(usize, &'a Cell<usize>);
+
+    impl Hash for Counted<'_> {
+        fn hash<H: Hasher>(&self, hasher: &mut H) {
+            self.1.set(self.1.get() + 1);
+            self.0.hash(hasher);
+        }
+    }
+
+    impl PartialEq for Counted<'_> {
+        fn eq(&self, other: &Self) -> bool {
+            self.1.set(self.1.get() + 1);
+            self.0 == other.0
+        }
+    }
+
+    impl Eq for Counted<'_> {}
+
+    /// Comparing each name with each other one would take a hundred times the work.
+    #[test]
+    fn ten_times_the_columns_take_about_ten_times_the_work() {
+        let work = |columns: usize| {
+            let calls = Cell::new(0);
+            let names: Vec<_> = (0..columns).chain([7]).map(|n| Counted(n, &calls)).collect();
+            assert_eq!(repeated(&names).collect::<Vec<_>>(), [7, columns]);
+            calls.get()
+        };
+        let (few, many) = (work(1000), work(10_000));
+        assert!(many < 15 * few, "{few} and {many}");
+    }
 }

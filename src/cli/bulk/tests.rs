@@ -13,12 +13,16 @@ fn pair(key: &[u8], value: &[u8]) -> Record {
 }
 
 fn dump(format: Format, records: &[Record]) -> Vec<u8> {
+    dump_in(DumpStyle::default(), format, records)
+}
+
+fn dump_in(style: DumpStyle, format: Format, records: &[Record]) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut writer = DumpWriter::new(format, &mut out).unwrap();
+    let mut writer = DumpWriter::start(format, style, &mut out).unwrap();
     for record in records {
-        writer.record(record).unwrap();
+        writer.record(record, &mut out).unwrap();
     }
-    writer.finish().unwrap();
+    writer.finish(&mut out).unwrap();
     out
 }
 
@@ -82,21 +86,57 @@ proptest! {
         }
     }
 
+    #[test]
+    fn escaped_formulas_load_byte_for_byte(cells in prop::collection::vec("['=+@\"1a\t＝ -]{1,4}", 3)) {
+        let keyspace = Some(cells[2].replace('\t', "x"));
+        let records = [Record { keyspace, ..pair(cells[0].as_bytes(), cells[1].as_bytes()) }];
+        for (format, is_for_spreadsheet) in ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+            let bytes = dump_in(DumpStyle { is_for_spreadsheet, is_for_terminal: false }, format, &records);
+            let loaded = open(&bytes, None).unwrap().collect::<Result<Vec<_>, _>>().unwrap();
+            prop_assert_eq!(&loaded, &records);
+        }
+    }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(by_tier(6, 40)))]
 
-    /// Cuts a dump everywhere after its header's text.
+    /// Truncates a dump at every byte. Reading goes on after each problem, as it does with `--lenient`.
     #[test]
-    fn a_dump_that_was_cut_is_noticed(pairs in pairs()) {
+    fn a_truncated_dump_yields_only_whole_records(pairs in pairs()) {
         for format in ALL {
             let bytes = dump(format, &pairs);
             let header = bytes.iter().position(|byte| *byte == b'\n').unwrap();
-            for cut in header..bytes.len() - 1 {
-                let found: Result<Vec<Record>, _> = open(&bytes[..cut], Some(format)).unwrap().collect();
-                prop_assert!(found.is_err(), "{:?} cut at {} is accepted", format, cut);
+            for cut in 0..bytes.len() - 1 {
+                let items: Vec<_> = open(&bytes[..cut], Some(format)).into_iter().flatten().collect();
+                let is_noticed = items.iter().any(|it| matches!(it, Err(Problem::Damaged(_))));
+                prop_assert!(is_noticed || cut < header, "{:?} cut at {}: {:?}", format, cut, items);
+                let records: Vec<Record> = items.into_iter().flatten().collect();
+                prop_assert!(pairs.starts_with(&records), "{:?} cut at {}: {:?}", format, cut, records);
             }
+        }
+    }
+}
+
+#[test]
+fn truncated_json_yields_only_whole_objects() {
+    let objects =
+        [r#"{"id":"a","n":123}"#, r#"{"id":"b}","n":[4,{"x":56}]}"#, r#"{"n":"\"}","id":789}"#];
+    let read = |text: &str| -> Vec<Result<Record, Problem>> {
+        let wanted = SheetArgs { key: Some("id".to_owned()), ..SheetArgs::default() };
+        let input = Box::new(io::Cursor::new(text.as_bytes().to_vec()));
+        DumpReader::open(input, None, wanted).map_or_else(|why| vec![Err(why)], Iterator::collect)
+    };
+    let array = format!("[{}]", objects.join(","));
+    for text in [objects.join("\n"), array.replace(',', ",\n  "), array] {
+        let whole: Vec<Record> = read(&text).into_iter().collect::<Result<_, _>>().unwrap();
+        assert_eq!(whole.len(), 3);
+        for part in (1..text.len()).map(|cut| &text[..cut]) {
+            let items = read(part);
+            let is_between_lines = objects.iter().any(|it| part.trim_end().ends_with(it));
+            let may_pass = is_between_lines && !text.starts_with('[');
+            assert!(may_pass || items.iter().any(Result::is_err), "{part}");
+            assert!(whole.starts_with(&items.into_iter().flatten().collect::<Vec<_>>()), "{part}");
         }
     }
 }
@@ -224,7 +264,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
 #[test]
 fn a_quote_that_is_never_closed_is_told_where_it_opens() {
     let (found, problems) = read(b"key,value\na,\"1\nb,2\nc,3\n");
-    assert_eq!(found, []);
+    assert_eq!(found, entries(&[("b", "2"), ("c", "3")]));
     assert_eq!(problems, ["line 2: a quote that opens here is never closed"]);
 }
 
@@ -238,7 +278,7 @@ fn operations_are_parsed_strictly() {
         Ok(Operation::Put(record, None))
     );
     assert_eq!(parse(r#"{"op":"del","key":"a"}"#), Ok(Operation::Delete(None, b"a".to_vec())));
-    assert_eq!(parse(r#"{"op":"commit"}"#), Ok(Operation::Commit));
+    assert_eq!(parse(r#"{"op":"commit"}"#), Ok(Operation::Commit(Default::default())));
     // As Python writes a time, and many programs none.
     let ending =
         |at: &str| parse(&format!(r#"{{"op":"put","key":"a","value":"","expires_ms":{at}}}"#));

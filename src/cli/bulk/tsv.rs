@@ -3,9 +3,10 @@
 use std::io::{self, Write};
 use std::str;
 
-use super::{DUMP_VERSION, DumpItem, Record, Total};
+use super::{DUMP_VERSION, DumpItem, DumpStyle, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
+use crate::text::excerpt;
 
 /// A record has a tab, header and end line have none, so no key can be mistaken for one of those. Without escapes, key and
 /// value are what stands there.
@@ -51,8 +52,12 @@ fn parse_more(record: &mut Record, cell: &[u8]) -> Option<()> {
     Some(())
 }
 
-pub(super) fn write_record(out: &mut dyn Write, record: &Record) -> io::Result<()> {
-    let [key, value] = [&record.key, &record.value].map(|bytes| Encoding::Escape.encode(bytes));
+pub(super) fn write_record(
+    out: &mut dyn Write,
+    record: &Record,
+    style: DumpStyle,
+) -> io::Result<()> {
+    let [key, value] = [&record.key, &record.value].map(|bytes| cell(bytes, style));
     write!(out, "{key}\t{value}")?;
     let Attributes { expires_ms, tag } = record.attributes;
     let more = [
@@ -68,12 +73,24 @@ pub(super) fn write_record(out: &mut dyn Write, record: &Record) -> io::Result<(
     writeln!(out)
 }
 
+/// Encodes a key or value. A spreadsheet would remove the quotes around a cell, so a formula may be inside them.
+fn cell(bytes: &[u8], style: DumpStyle) -> String {
+    let text = Encoding::Escape.encode(bytes);
+    if !style.is_for_spreadsheet || !(formulas::is_formula(&text) || text.starts_with('"')) {
+        return text;
+    }
+    let (first, rest) = text.split_at(text.ceil_char_boundary(1));
+    first.bytes().map(|byte| format!("\\x{byte:02x}")).collect::<String>() + rest
+}
+
 fn parse_mark(line: &[u8]) -> Result<DumpItem, String> {
-    let words: Vec<&str> = str::from_utf8(line).unwrap_or_default().split(' ').collect();
+    let words: Vec<&str> = str::from_utf8(line).unwrap_or_default().splitn(4, ' ').collect();
     match words[..] {
         ["#beach-dump", version] => match version.strip_prefix("version=") {
             Some(number) if number == DUMP_VERSION.to_string() => Ok(DumpItem::Header),
-            _ => Err(format!("a dump with {version}; this program reads {DUMP_VERSION}")),
+            _ => {
+                Err(format!("a dump with {}; this program reads {DUMP_VERSION}", excerpt(version)))
+            }
         },
         ["#end", records, crc32] => {
             let records = records.strip_prefix("records=").unwrap_or_default();

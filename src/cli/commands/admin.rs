@@ -36,6 +36,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
 
 /// Writes a snapshot of the store to a new directory. It uses a read-only handle, so it works beside a writer.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcome {
+    session::warn_of_missing_parent(target, out);
     let made = session::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);

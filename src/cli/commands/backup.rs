@@ -15,6 +15,7 @@ use crate::vfs::os::OsVfs;
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Outcome {
     let store = args.store.dir()?;
+    session::warn_of_missing_parent(&wanted.dir, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::watched(bar, |options| {
         session::read(args, out, |db| {
@@ -25,7 +26,7 @@ pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Out
         })
     })?;
     // Printed first: the backup exists even if removing the old ones fails.
-    out.line(made.path.display())?;
+    out.name_line(made.path.display())?;
     out.finish()?;
     let remove_old = |count| backups.remove_old(count as usize);
     let (removed, old) = wanted.keep.map_or(Ok((0, Vec::new())), remove_old)?;
@@ -58,6 +59,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
     for newer in backup::passed_over(from, &backup)? {
         out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT", newer.display()));
     }
+    session::warn_of_missing_parent(target, out);
     let restored = check::watched(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });

@@ -1,26 +1,234 @@
-//! What writing records needs, whether this process has the store open or a server does.
+//! Commits the batches of `apply` and `load`, in this process or through the server that has the store open.
+//!
+//! The store is opened when the first batch is complete. It stays open while input keeps coming, and is released whenever
+//! the input pauses (see `input`). So each batch may find a server that has started meanwhile.
 
-use crate::SeqNo;
-use crate::cli::Outcome;
-use crate::text::operation::{BatchEnd, Operation};
+use std::ops::Bound;
 
-/// The prefix for the new name of a keyspace that has lost its name and is known only by its number.
-const LOST: &str = "lost ";
+#[cfg(feature = "server")]
+use super::served::ServedStore;
+use super::session;
+use crate::cli::{Args, Outcome, Output};
+use crate::text::operation::{
+    BatchEnd, BatchTransaction, Executed, OperationResult, PendingBatch, check_sizes, execute,
+};
+use crate::{
+    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, Result, SeqNo, Transaction, Value,
+};
 
-/// The name of the keyspace for records that name this one. Numbers are only valid within their own store, so a number
-/// becomes a name.
-pub(super) fn stored_name(name: &str) -> String {
-    name.replacen('#', LOST, 1)
+/// The store on the command line, as the destination of batches.
+pub(super) struct BatchWriter<'a> {
+    args: &'a Args,
+    durability: Durability,
+    #[cfg(feature = "server")]
+    server: Option<ServedStore>,
+    /// The last sequence number in the store, once this process has had it open.
+    seqno: Option<SeqNo>,
+    had_directory: bool,
+    has_written: bool,
 }
 
-/// Where `apply` writes.
-pub(super) trait BatchTarget {
-    /// Adds an operation other than a commit to the batch, with its line in the input.
-    fn add(&mut self, line: u64, operation: Operation) -> Outcome<()>;
-    /// The operations in the batch.
-    fn count(&self) -> u64;
-    /// Writes the batch, which is not empty.
-    fn commit(&mut self) -> Outcome<BatchEnd>;
-    /// A sequence number up to which all batches so far were written.
-    fn seqno(&mut self) -> Outcome<SeqNo>;
+impl<'a> BatchWriter<'a> {
+    pub(super) fn new(args: &'a Args, durability: Durability) -> Outcome<BatchWriter<'a>> {
+        Ok(BatchWriter {
+            args,
+            durability,
+            #[cfg(feature = "server")]
+            server: None,
+            seqno: None,
+            had_directory: args.store.dir()?.exists(),
+            has_written: false,
+        })
+    }
+
+    /// An empty batch for the keyspace of `--in`.
+    pub(super) fn new_batch(&self) -> PendingBatch {
+        PendingBatch::new(self.args.store.keyspace.as_deref().unwrap_or("default"))
+    }
+
+    /// Writes a batch atomically, unless one of its conditions or operations fails.
+    pub(super) fn commit(&mut self, batch: PendingBatch, out: &mut Output) -> Outcome<BatchEnd> {
+        if batch.is_empty() {
+            return Ok(BatchEnd::Written(Vec::new()));
+        }
+        let durability = self.durability;
+        #[cfg(feature = "server")]
+        if let Some(server) = self.server(out)? {
+            return server.commit(&batch);
+        }
+        let (end, seqno) = commit(&*session::keep_open(self.args, out)?, batch, durability)?;
+        self.seqno = Some(seqno);
+        self.has_written |= matches!(end, BatchEnd::Written(_));
+        Ok(end)
+    }
+
+    /// A sequence number up to which all batches so far were written. Creates the store if no batch has done that.
+    pub(super) fn seqno(&mut self, out: &mut Output) -> Outcome<SeqNo> {
+        #[cfg(feature = "server")]
+        if (self.server.is_some() || self.seqno.is_none())
+            && let Some(server) = self.server(out)?
+        {
+            return server.last_seqno().map(SeqNo);
+        }
+        let seqno = match self.seqno {
+            Some(seqno) => seqno,
+            None => session::keep_open(self.args, out)?.snapshot().seqno(),
+        };
+        Ok(*self.seqno.insert(seqno))
+    }
+
+    /// Whether the next batch goes through a server.
+    pub(super) fn is_served(&mut self, _out: &mut Output) -> Outcome<bool> {
+        #[cfg(feature = "server")]
+        return Ok(self.server(_out)?.is_some());
+        #[cfg(not(feature = "server"))]
+        Ok(false)
+    }
+
+    /// Closes the store. If the command has failed, a store that it created and never wrote to is removed again.
+    pub(super) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> Outcome<()> {
+        match session::stop_keeping(self.args)? {
+            Some(db) if has_failed && !self.has_written && db.recovery().created => {
+                session::unmake(self.args, db, self.had_directory, out)
+            }
+            Some(db) => session::close(db, no_sync),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the server that has the store open. If there is none, this process has opened the store.
+    #[cfg(feature = "server")]
+    fn server(&mut self, out: &mut Output) -> Outcome<Option<&mut ServedStore>> {
+        if self.server.is_none() && session::kept(self.args.store.dir()?).is_none() {
+            self.server = ServedStore::of(self.args)?;
+            if self.server.is_none() {
+                match session::keep_open(self.args, out) {
+                    // A server has started while this process waited for the lock.
+                    Err(error @ crate::cli::CommandError::Served(_)) => {
+                        self.server = Some(ServedStore::of(self.args)?.ok_or(error)?);
+                    }
+                    opened => drop(opened?),
+                }
+            }
+        }
+        Ok(self.server.as_mut())
+    }
+}
+
+/// Commits a batch to a store that this process has open, and returns the store's last sequence number too.
+fn commit(db: &Db, batch: PendingBatch, durability: Durability) -> Result<(BatchEnd, SeqNo)> {
+    let snapshot = db.snapshot();
+    let known = batch.keyspaces().iter().map(|name| snapshot.keyspace(name));
+    let (known, before) = (known.collect::<Result<Vec<_>>>()?, snapshot.seqno());
+    drop(snapshot);
+    let (last_line, clock) = (batch.last_line(), (db.now_ms(), db.ahead_ms()));
+    let committed = db.transact_with(durability, move |tx| {
+        let start = tx.mark();
+        // No other thread writes, so disk reads keep nobody waiting.
+        let end = tx.without_giving_way(|tx| execute_all(tx, &batch, known.clone(), clock))?;
+        if !matches!(end, BatchEnd::Written(_)) {
+            tx.undo_to(start);
+        }
+        Ok((end, tx.last_seqno()))
+    });
+    match committed {
+        Err(Error::InvalidArgument(why)) => Ok((BatchEnd::Refused(last_line, why), before)),
+        committed => committed,
+    }
+}
+
+/// Executes the operations until one fails. `keyspaces` has a number for each name in the batch.
+fn execute_all(
+    tx: &mut Transaction,
+    batch: &PendingBatch,
+    mut keyspaces: Vec<Keyspace>,
+    (now_ms, ahead_ms): (u64, u64),
+) -> Result<BatchEnd> {
+    let mut results = Vec::new();
+    for operation in batch.operations() {
+        let (line, index) = (operation.line, operation.keyspace);
+        let (name, keyspace) = (&batch.keyspaces()[index], &mut keyspaces[index]);
+        let mut tx = OwnTransaction { tx, name, keyspace, now_ms, ahead_ms };
+        let (key, sum) = match execute(&mut tx, operation.words[0], &operation.words[1..]) {
+            Ok(Executed::Done) => continue,
+            Ok(Executed::Unmet) => return Ok(BatchEnd::Unmet(line)),
+            Ok(Executed::Key(key)) => (Some(key), None),
+            Ok(Executed::Sum(sum)) => (None, Some(sum)),
+            Err(Error::InvalidArgument(why)) => return Ok(BatchEnd::Refused(line, why)),
+            Err(other) => return Err(other),
+        };
+        results.push(OperationResult { line, key, sum });
+    }
+    Ok(BatchEnd::Written(results))
+}
+
+/// A keyspace in a transaction of this process.
+struct OwnTransaction<'a> {
+    tx: &'a mut Transaction,
+    name: &'a str,
+    /// [`Keyspace::NOWHERE`] until the first write creates it.
+    keyspace: &'a mut Keyspace,
+    now_ms: u64,
+    ahead_ms: u64,
+}
+
+impl OwnTransaction<'_> {
+    /// The key for a write. Its keyspace is created if necessary, and counts towards the size limit.
+    fn key_to_write<'k>(&mut self, key: &'k [u8]) -> Result<KeyRef<'k>> {
+        if *self.keyspace == Keyspace::NOWHERE {
+            *self.keyspace = self.tx.keyspace(self.name)?;
+        }
+        let key = self.keyspace.key_ref(key);
+        check_sizes(&key.stored(), &[]).map_err(Error::InvalidArgument)?;
+        Ok(key)
+    }
+}
+
+impl BatchTransaction for OwnTransaction<'_> {
+    type Error = Error;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {
+        self.tx.get(self.keyspace.key_ref(key))
+    }
+
+    fn put(&mut self, key: &[u8], value: &[u8], attributes: Attributes) -> Result<()> {
+        let key = self.key_to_write(key)?;
+        self.tx.put_with(key, value, attributes);
+        Ok(())
+    }
+
+    fn delete(&mut self, key: &[u8]) -> Result<()> {
+        if *self.keyspace != Keyspace::NOWHERE {
+            let key = self.key_to_write(key)?;
+            self.tx.delete(key);
+        }
+        Ok(())
+    }
+
+    fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<()> {
+        let keyspace = *self.keyspace;
+        if keyspace != Keyspace::NOWHERE {
+            let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
+            self.tx.delete_range((Bound::Included(keyspace.key(from)), to));
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, prefix: &[u8], value: &[u8], attributes: Attributes) -> Result<Vec<u8>> {
+        let prefix = self.key_to_write(prefix)?;
+        self.tx.append(prefix, value, attributes)
+    }
+
+    fn raise_append_counter(&mut self, prefix: &[u8], last: u64) -> Result<()> {
+        let prefix = self.key_to_write(prefix)?;
+        self.tx.raise_append_counter(prefix, last)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    fn ahead_ms(&self) -> u64 {
+        self.ahead_ms
+    }
 }

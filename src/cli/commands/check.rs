@@ -84,7 +84,7 @@ fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output)
         out.error(error);
         status = status.combine(Status::of(error));
     }
-    out.line(out.painted(if report.is_sound() { GREEN } else { RED }, line(report)))?;
+    out.colored_line(if report.is_sound() { GREEN } else { RED }, &line(report), "")?;
     // If some files could not be read, the output is incomplete and has no summary.
     if report.failed.is_empty() {
         let covered = covered.map(|bytes| fields!(size: bytes.total(), ..bytes));

@@ -29,8 +29,9 @@ fn unknown(why: String) -> CommandError {
 }
 
 fn page(code: Code, out: &mut Output) -> Outcome {
-    let title = format!("{code} · {} ({})\n", code.title(), code.severity());
-    out.line(out.painted(BOLD, out.drawn(&title)))?;
+    let title = format!("{code} · {} ({})", code.title(), code.severity());
+    out.colored_line(BOLD, &out.drawn(&title), "")?;
+    out.line("")?;
     out.page(code.page())?;
     out.report(fields!("code", ..code, page: code.page()))?;
     out.end(Status::Done, fields!(codes: 1))

@@ -12,7 +12,7 @@ pub(super) fn list(args: &Args, out: &mut Output) -> Outcome {
     };
     for (name, keyspace) in &found {
         out.report(fields!("keyspace", name, number: keyspace.0))?;
-        out.line(name)?;
+        out.name_line(name)?;
     }
     tell_nameless(&found, out);
     out.end(status, fields!(keyspaces: found.len()))

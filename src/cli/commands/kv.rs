@@ -6,7 +6,7 @@ use std::path::Path;
 use super::foreign::PairReader;
 #[cfg(feature = "server")]
 use super::served::ServedStore;
-use super::{range, session};
+use super::{input, range, session};
 use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
 #[cfg(feature = "server")]
 use crate::cli::raft_log;
@@ -23,8 +23,8 @@ use crate::{Attributes, Db, Keyspace, Options, Result, VALUE_SIZE_MAX, Value, Wr
 pub(super) fn put(args: &Args, wanted: &PutArgs, out: &mut Output) -> Outcome {
     let key = args.common.decode("KEY", &wanted.key)?;
     let value = match (&wanted.value, &wanted.value_file) {
-        (_, Some(file)) => session::read_input(file, VALUE_SIZE_MAX)?,
-        (Some(dash), _) if dash == "-" => session::read_input(Path::new("-"), VALUE_SIZE_MAX)?,
+        (_, Some(file)) => input::read(file, VALUE_SIZE_MAX)?,
+        (Some(dash), _) if dash == "-" => input::read(Path::new("-"), VALUE_SIZE_MAX)?,
         (Some(value), _) => args.common.decode("VALUE", value)?,
         (None, None) => return Err(CommandError::Usage("no value given".to_owned())),
     };

@@ -6,7 +6,6 @@ mod backup;
 mod batches;
 #[cfg(unix)]
 mod bench;
-mod bulk;
 #[cfg(feature = "server")]
 pub(crate) mod cert;
 mod changes;
@@ -14,9 +13,12 @@ mod check;
 #[cfg(feature = "server")]
 pub(crate) mod cluster;
 mod explain;
+mod export;
 mod foreign;
+mod input;
 mod keyspaces;
 mod kv;
+mod load;
 #[cfg(unix)]
 mod meta;
 #[cfg(feature = "server")]
@@ -44,8 +46,8 @@ use crate::cli::{Args, CommandError, Outcome, Output};
 
 /// Runs one command.
 pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
-    if let Some(hint) = &args.hint {
-        out.hint(hint);
+    if let Some(warning) = &args.warning {
+        out.warn(warning);
     }
     let Some(verb) = &args.verb else {
         #[cfg(unix)]
@@ -70,10 +72,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
 
 /// Whether this command of a script uses the store that earlier ones have open.
 fn shares_store(verb: &Verb) -> bool {
-    goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Load(_))
+    goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Apply(_) | Verb::Load(_))
 }
 
-/// Whether a server that has the store open runs this command on a client's behalf.
+/// Whether a server that has the store open runs this command as a whole. `apply` and `load` decide that for each batch.
 fn goes_through_server(verb: &Verb) -> bool {
     matches!(
         verb,
@@ -83,7 +85,6 @@ fn goes_through_server(verb: &Verb) -> bool {
             | Verb::Exists { .. }
             | Verb::Ttl { .. }
             | Verb::Del(_)
-            | Verb::Apply(_)
     )
 }
 
@@ -93,7 +94,7 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::Exists { keys } => kv::exists(args, keys, out),
         Verb::Ttl { key } => kv::ttl(args, key, out),
         Verb::Scan(wanted) => kv::scan(args, wanted, out),
-        Verb::Dump { format, bom } => bulk::dump(args, *format, *bom, out),
+        Verb::Dump { format, bom } => export::dump(args, *format, *bom, out),
         Verb::Keyspaces { drop: None } => keyspaces::list(args, out),
         Verb::Lsm(wanted) => admin::lsm(args, wanted, out),
         Verb::Stats(wanted) => admin::stats(args, wanted, out),
@@ -107,7 +108,7 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
         Verb::Incr { key, by } => kv::incr(args, key, *by, out),
         Verb::Del(wanted) => kv::del(args, wanted, out),
         Verb::Apply(wanted) => apply::apply(args, wanted, out),
-        Verb::Load(wanted) => bulk::load(args, wanted, out),
+        Verb::Load(wanted) => load::load(args, wanted, out),
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),
         Verb::Changes { since, follow } => changes::changes(args, since.as_deref(), *follow, out),
         Verb::Flush => admin::flush(args, out),

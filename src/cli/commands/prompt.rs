@@ -6,7 +6,7 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,16 +20,18 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use signal_hook::consts::SIGINT;
 
-use super::{range, session};
+use super::{input, range, session};
 use crate::Db;
 use crate::cli::args::{self, definition};
-use crate::cli::{Args, CommandError, Orderly, Outcome, Output, Status};
+use crate::cli::{Args, CommandError, Orderly, Outcome, Output, Status, encode};
 use crate::inspect::versions::KeyRange;
-use crate::runtime::streams::is_ready;
 use crate::text::saved;
 
 /// The most keys that completion offers.
 const KEYS_MAX: usize = 200;
+
+/// The longest command in a script, in bytes.
+const COMMAND_SIZE_MAX: usize = 64 << 20;
 
 /// Reads and runs commands until the input ends.
 pub(super) fn prompt(args: &Args, out: &mut Output) -> Outcome {
@@ -38,23 +40,11 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> Outcome {
         true => converse(args, out),
         false => {
             session::STDIN_IS_SCRIPT.set(true);
-            let input = saved::utf8(Box::new(BufReader::new(Script(io::stdin()))), None);
+            let input = saved::utf8(input::standard_input(), None);
             let ran = input.map_err(unread).and_then(|input| run_script(args, input, out));
             let released = session::release();
             ran.and_then(|status| released.map(|()| status))
         }
-    }
-}
-
-/// Commands on standard input. Before it waits for more, the store is released to other processes.
-struct Script(io::Stdin);
-
-impl Read for Script {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        if !is_ready(&self.0) {
-            session::release().map_err(io::Error::other)?;
-        }
-        self.0.read(bytes)
     }
 }
 
@@ -81,21 +71,53 @@ fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
     Some(args.words.iter().cloned().chain(words).chain(help).collect())
 }
 
-fn run_script(args: &Args, input: impl BufRead, out: &mut Output) -> Outcome {
+/// Returns what the next line of a command continues, if the command does not end with this text: a quote, or the empty
+/// text after a backslash.
+fn left_open(text: &[u8]) -> Option<&'static str> {
+    let closes = |end: &str| split(&[text, end.as_bytes()].concat()).is_some();
+    if split(text).is_some() {
+        return None;
+    }
+    // The line feed uses up a final backslash.
+    Some(
+        [("\n", ""), ("\n'", "'")].into_iter().find(|(end, _)| closes(end)).map_or("\"", |it| it.1),
+    )
+}
+
+fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome {
     let (mut status, mut has_run) = (Status::Done, false);
-    let (mut text, mut began) = (Vec::new(), 1);
-    for (number, line) in (1..).zip(input.split(b'\n')) {
-        let line = line.map_err(unread)?;
+    let (mut text, mut began, mut open) = (Vec::new(), 1, "");
+    for number in 1.. {
+        let (start, room) = (text.len(), (COMMAND_SIZE_MAX + 1).saturating_sub(text.len()));
+        let size = input.by_ref().take(room as u64).read_until(b'\n', &mut text).map_err(unread)?;
+        if text.len() > COMMAND_SIZE_MAX {
+            let limit = COMMAND_SIZE_MAX >> 20;
+            return Err(CommandError::Usage(format!(
+                "line {began}: the command is longer than {limit} MiB; close its quote, or use --value-file"
+            )));
+        }
+        if size == 0 {
+            break;
+        }
         // Windows ends lines with a carriage return, too: also those within a command.
-        text.extend(line.strip_suffix(b"\r").unwrap_or(&line));
-        let Some(words) = split(&text) else {
+        for ending in [b'\n', b'\r'] {
+            if text[start..].ends_with(&[ending]) {
+                text.pop();
+            }
+        }
+        // Only the new line is examined, so that an unclosed quote does not make the cost quadratic.
+        let unclosed = left_open(&[open.as_bytes(), &text[start..]].concat());
+        let words = if unclosed.is_none() { split(&text) } else { None };
+        let Some(words) = words else {
+            open = unclosed.or_else(|| left_open(&text)).unwrap_or_default();
             // Outside of quotes, a backslash joins the next line; `split` would make an empty word of it.
-            match text.strip_suffix(b"\\").and_then(split) {
-                Some(_) => drop(text.pop()),
-                None => text.push(b'\n'),
+            match open {
+                "" => drop(text.pop()),
+                _ => text.push(b'\n'),
             }
             continue;
         };
+        open = "";
         let at = std::mem::replace(&mut began, number + 1);
         text.clear();
         let Some(words) = whole_line(args, words) else { continue };
@@ -150,8 +172,8 @@ fn converse(args: &Args, out: &mut Output) -> Outcome {
     let _ = history.as_ref().map(|path| editor.load_history(path));
     out.hint("`help` lists the commands, Tab completes commands and keys, Ctrl-D exits");
     let program = env::current_exe().map_err(CommandError::trying("find this program"))?;
-    let name = dir.file_name().unwrap_or(dir.as_os_str()).display();
-    let prompt = format!("{name}> ");
+    let name = dir.file_name().unwrap_or(dir.as_os_str()).to_string_lossy();
+    let prompt = format!("{}> ", encode::printable(&name));
     loop {
         let line = match editor.readline(&prompt) {
             Ok(line) => line,
@@ -206,13 +228,14 @@ impl LineHelper {
         found
     }
 
-    /// Keys with this prefix that are valid UTF-8.
+    /// Keys with this prefix that are safe to show on a terminal.
     fn keys(&self, start: &str) -> Outcome<Vec<String>> {
         let db = Db::open_read_only(self.args.store.dir()?)?;
         let keyspace = session::keyspace(&self.args, &db)?;
         let range = range::in_keyspace(keyspace, KeyRange::prefix(start.as_bytes()));
         let pairs = db.range(range::bounds(&range)).take(KEYS_MAX).map_while(Result::ok);
-        Ok(pairs.filter_map(|(key, _)| String::from_utf8(key.to_vec()).ok()).collect())
+        let keys = pairs.filter_map(|(key, _)| String::from_utf8(key).ok());
+        Ok(keys.filter(|key| encode::printable(key) == **key).collect())
     }
 }
 

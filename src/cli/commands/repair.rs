@@ -22,6 +22,9 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
     drop(progress);
     print(&plan, out)?;
     let target = wanted.out.as_deref().filter(|_| !wanted.dry_run && plan.is_needed());
+    if let Some(target) = target {
+        super::session::warn_of_missing_parent(target, out);
+    }
     out.finish()?;
     let (runtime, leaves_out) = (ThreadRuntime::default(), wanted.leave_out_older);
     let mut older = 0;

@@ -4,12 +4,11 @@
 use std::io;
 use std::time::Duration;
 
-use super::batches::{BatchTarget, stored_name};
 use super::session;
+use crate::Attributes;
 use crate::cli::{Args, CommandError, Outcome, Output};
-use crate::server::{Answer, Caller, QueuedBatch, commands_of};
-use crate::text::operation::{BatchEnd, Operation};
-use crate::{Attributes, Keyspace, SeqNo};
+use crate::server::{Answer, Caller, QueuedBatch};
+use crate::text::operation::{BatchEnd, PendingBatch};
 
 /// A connection to the server that has the store open.
 pub(super) struct ServedStore(Caller);
@@ -121,6 +120,29 @@ impl ServedStore {
         self.transact(&requests.collect::<Vec<_>>()).map(drop)
     }
 
+    /// Commits a batch of operations as one transaction.
+    pub(super) fn commit(&mut self, batch: &PendingBatch) -> Outcome<BatchEnd> {
+        let mut queued = match QueuedBatch::new(batch) {
+            Ok(queued) => queued,
+            Err(refused) => return Ok(refused),
+        };
+        let mut pieces = queued.pieces(batch).peekable();
+        while let Some(piece) = pieces.next() {
+            self.0.add_encoded(&piece.requests);
+            if pieces.peek().is_none() {
+                // This saves a round trip. If a command was refused, the server executes none.
+                self.0.add(&["EXEC"]);
+            }
+            self.0.send().map_err(lost())?;
+            for _ in 0..piece.count {
+                accepted(self.0.answer().map_err(lost())?)?;
+            }
+        }
+        drop(pieces);
+        let end = queued.end(self.0.answer().map_err(lost())?);
+        end.or_else(|answer| Err(strange(&accepted(answer)?)))
+    }
+
     /// Runs several requests as one transaction, in one round trip, and returns their replies; any error reply fails.
     fn transact(&mut self, requests: &[&[&[u8]]]) -> Outcome<Vec<Answer>> {
         self.0.add(&[b"MULTI"]);
@@ -159,84 +181,6 @@ impl ServedStore {
 
     fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Outcome<Answer> {
         accepted(self.0.ask(words).map_err(lost())?)
-    }
-}
-
-/// The batches of `apply`, each a transaction of the server.
-pub(super) struct ServedBatches {
-    server: ServedStore,
-    /// The keyspace of operations that name none, and the one that is chosen.
-    here: String,
-    chosen: String,
-    /// The operations in the transaction, and how many of its requests are not answered yet.
-    count: u64,
-    unanswered: usize,
-    queued: QueuedBatch,
-}
-
-impl ServedBatches {
-    /// Requests that are sent at once.
-    const PIECE: usize = 256;
-
-    pub(super) fn new(server: ServedStore, args: &Args) -> ServedBatches {
-        let here = args.store.keyspace.clone().unwrap_or_else(|| "default".to_owned());
-        let (chosen, queued) = (here.clone(), QueuedBatch::default());
-        ServedBatches { server, chosen, here, count: 0, unanswered: 0, queued }
-    }
-
-    fn queue<W: AsRef<[u8]>>(&mut self, line: u64, words: &[W]) {
-        self.server.0.add(self.queued.note(line, words));
-        self.unanswered += 1;
-    }
-
-    fn send(&mut self) -> Outcome<()> {
-        self.server.0.send().map_err(lost())?;
-        for _ in 0..std::mem::take(&mut self.unanswered) {
-            accepted(self.server.0.answer().map_err(lost())?)?;
-        }
-        Ok(())
-    }
-}
-
-impl BatchTarget for ServedBatches {
-    fn add(&mut self, line: u64, operation: Operation) -> Outcome<()> {
-        let refused = |why| CommandError::Usage(format!("a server has the store open: {why}"));
-        let (keyspace, words) = commands_of(operation).map_err(refused)?;
-        self.count += 1;
-        if self.count == 1 {
-            self.server.0.add(&["MULTI"]);
-            self.unanswered += 1;
-            self.queue(line, &["ATOMIC"]);
-        }
-        let keyspace = keyspace.map_or_else(|| self.here.clone(), |name| stored_name(&name));
-        if keyspace != self.chosen {
-            // Within the transaction it would be noticed too late.
-            Keyspace::check_name(&keyspace).map_err(CommandError::Usage)?;
-            self.queue(line, &["KEYSPACE", &keyspace]);
-            self.chosen = keyspace;
-        }
-        self.queue(line, &words);
-        if self.unanswered >= Self::PIECE { self.send() } else { Ok(()) }
-    }
-
-    fn count(&self) -> u64 {
-        self.count
-    }
-
-    fn commit(&mut self) -> Outcome<BatchEnd> {
-        self.count = 0;
-        self.server.0.add(&["EXEC"]);
-        self.send()?;
-        let end = std::mem::take(&mut self.queued).end(self.server.0.answer().map_err(lost())?);
-        if !matches!(end, Ok(BatchEnd::Written(_))) {
-            // Its choices of keyspaces were undone too.
-            self.chosen.clear();
-        }
-        end.or_else(|answer| Err(strange(&accepted(answer)?)))
-    }
-
-    fn seqno(&mut self) -> Outcome<SeqNo> {
-        self.server.last_seqno().map(SeqNo)
     }
 }
 

@@ -3,8 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -202,9 +201,7 @@ pub(super) fn open_writer_with(
 ) -> Outcome<Db> {
     let dir = args.store.dir()?;
     let create = create && !args.store.no_create;
-    if create
-        && let Some(parent) = dir.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
-    {
+    if create && let Some(parent) = missing_parent(dir) {
         // The engine would create the parent too, so a misspelt path would become a new store.
         let why = format!("there is no directory {}", parent.display());
         let why = io::Error::new(io::ErrorKind::NotFound, why);
@@ -260,6 +257,18 @@ fn by_server(dir: &Path, locked: &Error) -> Option<CommandError> {
 #[cfg(not(feature = "server"))]
 fn by_server(_: &Path, _: &Error) -> Option<CommandError> {
     None
+}
+
+fn missing_parent(dir: &Path) -> Option<&Path> {
+    dir.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
+}
+
+/// Warns if a copy needs a new parent directory, because that may be a disk that is not mounted.
+pub(super) fn warn_of_missing_parent(target: &Path, out: &mut Output) {
+    if let Some(parent) = missing_parent(target) {
+        let parent = parent.display();
+        out.warn(format_args!("creating {parent}, which did not exist; is a disk not mounted?"));
+    }
 }
 
 fn report_dropped(recovery: &Recovery, mut report: impl FnMut(String)) {
@@ -329,44 +338,38 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
 thread_local! {
     /// Whether commands are read from standard input; they cannot read their own input from there then.
     pub(super) static STDIN_IS_SCRIPT: Cell<bool> = const { Cell::new(false) };
-    /// The store that the commands of a script have open, and its directory.
+    /// The store that stays open between the commands of a script, or the batches of a command, and its directory.
     static KEPT: RefCell<Option<(PathBuf, Rc<Db>)>> = const { RefCell::new(None) };
 }
 
-/// The store in this directory, if an earlier command of the script has opened it for writing.
-fn kept(dir: &Path) -> Option<Rc<Db>> {
+/// Opens or creates the store for writing, and keeps it open until [`release`] or [`stop_keeping`].
+pub(super) fn keep_open(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
+    let dir = args.store.dir()?;
+    if let Some(db) = kept(dir) {
+        return Ok(db);
+    }
+    let db = open_writer(args, true, out)?;
+    KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
+    Ok(db)
+}
+
+/// Returns the store that is kept open, for [`close`]. A script goes on keeping it.
+pub(super) fn stop_keeping(args: &Args) -> Outcome<Option<Rc<Db>>> {
+    let db = kept(args.store.dir()?);
+    if !STDIN_IS_SCRIPT.get() {
+        KEPT.take();
+    }
+    Ok(db)
+}
+
+/// The store in this directory, if it is kept open for writing.
+pub(super) fn kept(dir: &Path) -> Option<Rc<Db>> {
     KEPT.with_borrow(|kept| kept.as_ref().filter(|(at, _)| at == dir).map(|(_, db)| Rc::clone(db)))
 }
 
-/// Closes the store that the commands of a script have open, so that others can write to it.
+/// Closes the store that is kept open, so that others can write to it.
 pub(super) fn release() -> Outcome<()> {
     KEPT.take().map_or(Ok(()), |(_, db)| close(db, false))
-}
-
-/// Opens an input file, or standard input for `-`; also returns the size if it is known.
-#[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
-pub(super) fn open_input(path: &Path) -> Outcome<(Box<dyn BufRead>, Option<u64>)> {
-    if path == Path::new("-") {
-        if STDIN_IS_SCRIPT.get() {
-            let what = "standard input is the script itself; name a file instead of -";
-            return Err(CommandError::Usage(what.to_owned()));
-        }
-        return Ok((Box::new(BufReader::new(io::stdin())), None));
-    }
-    let file = File::open(path).map_err(CommandError::file("open", path))?;
-    let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-    Ok((Box::new(BufReader::with_capacity(256 << 10, file)), size))
-}
-
-/// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
-pub(super) fn read_input(path: &Path, size_max: usize) -> Outcome<Vec<u8>> {
-    let (input, _) = open_input(path)?;
-    let mut bytes = Vec::new();
-    input
-        .take(size_max as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(CommandError::file("read", path))?;
-    Ok(bytes)
 }
 
 /// A view of a store's files; retries if files moved.

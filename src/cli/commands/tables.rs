@@ -133,7 +133,7 @@ fn show_difference(
             out.report(fields!("changed", ..changed, ..after, old_expires_ms, old_tag))?;
             let shown = format!("~ {}\t{} -> {}", out.key(key), out.value(old), out.value(new));
             let more = if old == new { ", other attributes" } else { "" };
-            out.line(out.painted(YELLOW, shown + more))
+            out.colored_line(YELLOW, &(shown + more), "")
         }
         DiffItem::Key { key, old, new } => {
             let (kind, sign, color) =
@@ -142,7 +142,7 @@ fn show_difference(
             let pair = fields!(..key: out.key_fields(key), value: ByteString(value), ..attributes);
             out.report(fields!(t: kind, ..pair))?;
             let shown = format!("{sign} {}\t{}", out.key(key), out.value(value));
-            out.line(out.painted(color, shown))
+            out.colored_line(color, &shown, "")
         }
     }
 }
@@ -447,7 +447,7 @@ fn print_uses(total: &Du, out: &mut Output) -> Outcome<()> {
         return Ok(());
     }
     let percent = (frees * 100).div_ceil(all.max(1));
-    out.line(format_args!("\n`beach compact` would free about {}, {percent} %", size(frees)))
+    out.lines(format_args!("\n`beach compact` would free about {}, {percent} %", size(frees)))
 }
 
 fn print_prefix(sum: &PrefixSum, out: &mut Output) -> Outcome<()> {

@@ -96,7 +96,7 @@ impl Guide<'_> {
         }
         self.step += 1;
         let gap = if self.step == 1 { "" } else { "\n" };
-        self.out.line(format_args!("{gap}{}. {text}", self.step))?;
+        self.out.lines(format_args!("{gap}{}. {text}", self.step))?;
         self.out.report(fields!("step", step: self.step, text))?;
         self.out.finish()
     }

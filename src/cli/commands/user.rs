@@ -6,7 +6,7 @@ use std::io::{Cursor, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use super::session;
+use super::input;
 use crate::cli::{Args, CommandError, Outcome, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -71,7 +71,7 @@ pub(super) fn user(args: &Args, wanted: &UserArgs, out: &mut Output) -> Outcome 
 
 /// The password in the first line of a file.
 pub(super) fn first_line(file: &Path) -> Outcome<String> {
-    let bytes = session::read_input(file, 4096)?;
+    let bytes = input::read(file, 4096)?;
     let text = saved::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
     let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
     let why = match &*text {

@@ -253,7 +253,7 @@ impl<'o> Dump<'o> {
         ))?;
         let path = header.path.display();
         let size = header.size;
-        let mut line = match &header.header {
+        let line = match &header.header {
             Some(header) => format!(
                 "{path}: {} {}, format {}, id {}, store {}, made {}, {size} bytes",
                 header.kind,
@@ -265,10 +265,9 @@ impl<'o> Dump<'o> {
             ),
             None => format!("{path}: {}, {size} bytes", header.kind),
         };
-        if let Some(damage) = &header.damage {
-            line += &format!("\n0x00000000       64 header  {}", verdict(damage));
-        }
-        self.out.line(line)
+        self.out.line(line)?;
+        let Some(damage) = &header.damage else { return Ok(()) };
+        self.out.line(format_args!("0x00000000       64 header  {}", verdict(damage)))
     }
 
     fn hole(&mut self, hole: &Hole) -> Outcome<()> {

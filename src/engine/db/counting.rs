@@ -44,8 +44,7 @@ impl Transaction {
         let stored = prefix.stored();
         let (keyspace, prefix) = Keyspace::split(&stored);
         let key = |number: u64| [prefix, format!("{number:020}").as_bytes()].concat();
-        let number_in = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u64>().ok();
-        let counter = Keyspace::SYSTEM.key([LAST, &stored].concat());
+        let counter = counter_key(&stored);
         let mut last = self.get(&counter)?.and_then(|it| number_in(&it)).unwrap_or(0);
         // Entries may also have come another way, as from a dump.
         for pair in self.range(keyspace.key(key(last + 1))..keyspace.key(key(NUMBER_END))).rev() {
@@ -60,24 +59,56 @@ impl Transaction {
         Ok(next)
     }
 
+    /// Makes an append log skip all numbers up to `last`, because the store that this one copies has given them out.
+    #[cfg(feature = "cli")]
+    pub(crate) fn raise_append_counter(&mut self, prefix: impl Key, last: u64) -> Result<()> {
+        if last >= NUMBER_END {
+            return Err(Error::InvalidArgument(format!("no append log reaches the number {last}")));
+        }
+        let counter = counter_key(&prefix.stored());
+        if self.get(&counter)?.and_then(|it| number_in(&it)).unwrap_or(0) < last {
+            self.put(&counter, last.to_string());
+        }
+        Ok(())
+    }
+
+    /// If an operation stores the last number of an append log, returns the log's stored prefix and that number.
+    #[cfg(feature = "cli")]
+    pub(crate) fn append_counter(op: crate::Op<'_>) -> Option<(&[u8], u64)> {
+        let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };
+        Some((key.strip_prefix(LAST)?, number_in(op.value())?))
+    }
+
     /// As [`crate::Db::increment`].
     pub(crate) fn increment(&mut self, key: &StoredKey, by: i64) -> Result<i64> {
         let found = self.get(key)?;
-        let attributes = found.as_ref().map(Value::attributes).unwrap_or_default();
+        let sum = Transaction::sum(Keyspace::split(&key.stored()).1, found.as_deref(), by)?;
+        self.put_with(
+            key,
+            sum.to_string(),
+            found.as_ref().map(Value::attributes).unwrap_or_default(),
+        );
+        Ok(sum)
+    }
+
+    /// Adds to the integer that is the old value of a user key; an absent key counts as 0.
+    pub(crate) fn sum(key: &[u8], old: Option<&[u8]>, by: i64) -> Result<i64> {
         // Canonical form only: `007` is an identifier, or a mistake.
         let number = |old: &[u8]| {
             let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
             (number.to_string().as_bytes() == old).then_some(number)
         };
-        let old = found.as_deref().map_or(Some(0), number);
-        let wrong = |what: &str| {
-            let stored = key.stored();
-            let key = Keyspace::split(&stored).1.escape_ascii();
-            Error::InvalidArgument(format!("{what} \"{key}\""))
-        };
-        let old: i64 = old.ok_or_else(|| wrong("there is no integer under"))?;
-        let sum = old.checked_add(by).ok_or_else(|| wrong("the sum is too large for"))?;
-        self.put_with(key, sum.to_string(), attributes);
-        Ok(sum)
+        let wrong = |what| Error::InvalidArgument(format!("{what} \"{}\"", key.escape_ascii()));
+        let old = old.map_or(Some(0), number).ok_or_else(|| wrong("there is no integer under"))?;
+        old.checked_add(by).ok_or_else(|| wrong("the sum is too large for"))
     }
+}
+
+/// The key that holds the last number of the append log with this stored prefix.
+fn counter_key(stored_prefix: &[u8]) -> StoredKey {
+    Keyspace::SYSTEM.key([LAST, stored_prefix].concat())
+}
+
+fn number_in(digits: &[u8]) -> Option<u64> {
+    str::from_utf8(digits).ok()?.parse().ok()
 }

@@ -130,6 +130,17 @@ impl StoreClock {
     }
 }
 
+#[cfg(feature = "cli")]
+impl crate::Db {
+    /// If a batch writes the store's time, returns how far that time was ahead of the system clock.
+    pub(crate) fn ahead_ms_written(batch: &WriteBatch) -> Option<u64> {
+        batch.time_ms()?;
+        let written = batch.ops().filter(|op| op.key() == AHEAD_KEY).last();
+        let ahead = written.and_then(|op| op.value().split(|byte| *byte == b' ').nth(1));
+        Some(ahead.and_then(read_time).unwrap_or(0))
+    }
+}
+
 fn time_of(view: &SuperVersion, seqno: SeqNo) -> Result<u64> {
     let found = get::get(view, &TIME_KEY, seqno, &mut Unwatched)?;
     Ok(found.and_then(|found| read_time(found.bytes())).unwrap_or(0))

@@ -194,19 +194,6 @@ impl Transaction {
         }
     }
 
-    /// Adds all writes of a batch.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] if the batch exceeds a limit.
-    #[cfg(feature = "cli")]
-    pub(crate) fn write_all(&mut self, batch: &WriteBatch) -> Result<()> {
-        batch.check().map_err(Error::InvalidArgument)?;
-        for op in batch.ops() {
-            self.write(op.key(), op.kind(), op.value());
-        }
-        Ok(())
-    }
-
     /// Marks this moment, so that what is written from now on can be undone.
     ///
     /// ```

@@ -1,7 +1,6 @@
 //! Expiry of values.
 
 use super::*;
-use crate::cluster::Replica;
 
 const DEADLINE: Family = Family { group: "generic", flags: FAST, keys: ONE_KEY };
 
@@ -89,11 +88,7 @@ impl TimeUnit {
 
     /// The origin of such times on the clock for deadlines. Clients mean the system clock, which may be behind it.
     fn origin_ms(self, call: &Call<'_, '_>) -> u64 {
-        if !self.is_absolute {
-            return call.data.now_ms();
-        }
-        let server = call.server();
-        server.node.get().map_or_else(|| server.db.ahead_ms(), Replica::ahead_ms)
+        if self.is_absolute { call.data.ahead_ms() } else { call.data.now_ms() }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The table of commands. It determines what runs, how many arguments there may be, what `COMMAND`
 //! reports, and the list in `docs/server.md`.
 
+mod apply;
 mod bits;
 mod cluster;
 mod connection;
@@ -19,6 +20,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+pub(crate) use apply::DEL_RANGE;
 pub(crate) use connection::REDIS_VERSION;
 pub(crate) use ranges::ends_of;
 pub(crate) use transactions::{EXEC, UNDONE, UNMET};
@@ -190,6 +192,7 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
             deadlines::COMMANDS,
             ranges::COMMANDS,
             transactions::COMMANDS,
+            apply::COMMANDS,
             scripts::COMMANDS,
             connection::COMMANDS,
             operations::COMMANDS,

@@ -535,10 +535,9 @@ fn what_can_be_refused_of_a_batch_is_refused_first() {
     let put = r#"{"op":"put","key":"k","value":"v"}"#;
     assert_eq!(status(put), 200);
     for wrong in [
-        r##"{"op":"del","key":"k","keyspace":"#99"}"##,
         r#"{"op":"del","key":"k","keyspace":""}"#,
-        r#"{"op":"put","key":"x","value":"v","expires_ms":0}"#,
-        r#"{"op":"del_range","from":"","to":""}"#,
+        r#"{"op":"put","key":"x","value":"v","tll":"5s"}"#,
+        r#"{"op":"del_range","from":"a","end":"b"}"#,
     ] {
         assert_eq!(
             status(&format!("{}\n{wrong}", put.replace("\"k\"", "\"astray\""))),

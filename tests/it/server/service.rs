@@ -420,8 +420,8 @@ fn a_deleted_range_is_brought_back_while_the_server_runs() {
 
     let (code, operations, err) = beach(&dir, &["--in", "u", "rewind", "--to-seq", &seqno]);
     assert_eq!((code, operations.lines().count()), (0, 700), "{err}");
-    let tagged = operations.clone() + r#"{"op":"put","key":"a","value":"","tag":1}"#;
-    assert_eq!(apply(&tagged, &["--batch", "0"]).0, 2);
+    let wrong = operations.clone() + r#"{"op":"put","key":"a","value":"","tag":256}"#;
+    assert_eq!(apply(&wrong, &["--batch", "0"]).0, 2);
     assert_eq!(beach(&dir, &["--in", "u", "scan", "--count"]).1, "2\n");
     assert_eq!(apply(&operations, &["--batch", "300"]).2, "applied 700 operations in 3 batches\n");
     assert_eq!(beach(&dir, &["dump"]).1, before);

@@ -31,7 +31,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench", &["types", "error", "vfs", "runtime", "inspect", "text", FACE]),
-    ("text", &["types", "runtime", "inspect", FACE]),
+    ("text", &["types", "format", "runtime", "inspect", FACE]),
     ("page", &[]),
     ("live", &["format", "vfs", "inspect", "text", "page", FACE]),
     ("cluster", &["format", "runtime", "backup", FACE]),

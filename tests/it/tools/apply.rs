@@ -95,7 +95,7 @@ fn a_key_beyond_its_limit_is_a_bad_line() {
     let place = Place::new();
     let input = [put("a"), put(&"k".repeat(65_536))].concat();
     place.feed(&["apply", "--batch", "0"], input).expect(2).says("line 2: the key has 65536 bytes");
-    place.run(["scan", "--count"]).expect(0).prints("0\n");
+    assert!(!place.db().exists(), "a refused apply leaves no store behind");
 }
 
 /// The process is killed right after an acknowledgement, while the next operations are in progress:

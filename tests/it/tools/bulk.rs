@@ -167,7 +167,7 @@ fn what_a_failed_load_says_it_stored_is_what_is_there() {
     let place = Place::new();
     let good: String = (0..2500).map(|n| format!("k{n:05}\tv\n")).collect();
     let ran = place.feed(&["load", "-"], good + "bad\n").expect(2);
-    ran.says("line 2501: ").says("the 2000 records of earlier batches were stored");
+    ran.says("line 2501: ").says("2000 records were stored");
     place.run(["scan", "--count"]).expect(0).prints("2000\n");
 }
 

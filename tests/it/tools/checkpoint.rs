@@ -12,9 +12,8 @@ fn copy(place: &Place, words: &[&str]) -> Ran {
 fn a_checkpoint_is_made_beside_a_writer_and_is_a_store() {
     let place = Place::with(&[("a", "1"), ("b", "2")]);
     place.run(["flush"]).expect(0);
-    let mut writer = place.start(&["apply", "--ack"]);
-    writer.write(&super::operation("c", "3"));
-    assert!(writer.read_line().contains("\"seq\":3"));
+    let writer = beachdb::Db::open(place.db()).expect("the store");
+    writer.put("c", "3").expect("a write");
     let before = place.picture();
     let out = place.path("copy");
     let ran = place.run(["checkpoint", out.to_str().expect("text"), "--json"]).expect(0);
@@ -23,9 +22,8 @@ fn a_checkpoint_is_made_beside_a_writer_and_is_a_store() {
     assert_eq!(place.picture(), before);
     copy(&place, &["scan"]).expect(0).prints("a\t1\nb\t2\nc\t3\n").quietly();
     copy(&place, &["del", "a"]).expect(0).quietly();
-    writer.write(&super::operation("d", "4"));
-    assert!(writer.read_line().contains("\"seq\":4"));
-    writer.wait().expect(0);
+    writer.put("d", "4").expect("a write");
+    writer.close().expect("a closed store");
     place.run(["scan", "--keys-only"]).expect(0).prints("a\nb\nc\nd\n");
     copy(&place, &["scan", "--keys-only"]).expect(0).prints("b\nc\n");
 }

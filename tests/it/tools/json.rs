@@ -154,6 +154,10 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply"], r#"{"op":"del_range","from":"y","to":"z"}"#);
     run(&["apply"], r#"{"op":"del_range","from_b64":"/A==","to_b64":"/Q=="}"#);
     run(&["changes"], "");
+    // A first copy of this size comes in several pieces.
+    let large = Place::with(&[("a", &"v".repeat(1 << 20)), ("b", "")]);
+    large.run(["flush"]).expect(0);
+    run(&["changes", "--db", large.db().to_str().expect("text")], "");
     run(&["lsm", "--from", "b"], "");
     run(&["del", "a"], "");
     run(&["del", "a", "--if-equals", "1"], "");

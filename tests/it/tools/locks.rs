@@ -5,17 +5,9 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::disk::with_mounts;
-use super::{Place, Running, operation};
+use super::{Place, operation};
 use crate::support::by_tier;
 use crate::support::skips::Need;
-
-/// A process that holds the lock until its input ends.
-fn holder(place: &Place) -> Running {
-    let mut running = place.start(&["apply", "--ack"]);
-    running.write(&operation("held", "1"));
-    assert!(running.read_line().contains("\"ack\""));
-    running
-}
 
 /// Eight at once, one process per put: none is refused, and every pair is there.
 #[test]
@@ -43,8 +35,8 @@ fn eight_parallel_writers_all_get_through() {
 /// lock; readers do not wait at all, and see what the holder has written.
 #[test]
 fn a_held_lock_is_waited_for_and_its_holder_named() {
-    let place = Place::new();
-    let mut held = holder(&place);
+    let place = Place::with(&[("held", "1")]);
+    let mut held = place.hold_lock();
     let pid = format!("process {}", held.pid());
     for words in [
         &["put", "k", "v"][..],
@@ -71,8 +63,8 @@ fn a_held_lock_is_waited_for_and_its_holder_named() {
 /// A waiting writer continues when the holder ends.
 #[test]
 fn a_waiting_writer_gets_the_lock_when_it_is_free() {
-    let place = Place::new();
-    let held = holder(&place);
+    let place = Place::with(&[("held", "1")]);
+    let held = place.hold_lock();
     let mut waiting = place.start(&["put", "--wait", "60", "k", "v"]);
     std::thread::sleep(Duration::from_millis(200));
     assert!(waiting.child().try_wait().expect("its state").is_none(), "it did not wait");
@@ -81,11 +73,32 @@ fn a_waiting_writer_gets_the_lock_when_it_is_free() {
     place.run(["scan", "--keys-only"]).expect(0).prints("held\nk\n");
 }
 
+/// The program that feeds `apply` or `load` may itself need the store.
+#[test]
+fn the_lock_is_released_while_the_input_pauses() {
+    let place = Place::new();
+    let mut applying = place.start(&["apply", "--ack"]);
+    for count in ["1", "2"] {
+        applying.write(&operation(count, "v"));
+        applying.read_line();
+        place.run(["incr", "id", "--wait", "30"]).expect(0).prints(format!("{count}\n"));
+    }
+    applying.wait().expect(0);
+    let mut loading = place.start(&["load", "--format", "tsv", "-"]);
+    loading.write(&(0..1001).map(|n| format!("k{n}\tv\n")).collect::<String>());
+    crate::server::until("a batch is loaded", || {
+        (place.run(["get", "k0"]).code == 0).then_some(())
+    });
+    place.run(["incr", "id", "--wait", "30"]).expect(0).prints("3\n");
+    loading.wait().expect(0);
+    place.run(["scan", "--count"]).expect(0).prints("1004\n");
+}
+
 /// A lock is released when its process ends, however that happens, and everything acknowledged is there.
 #[test]
 fn a_killed_holder_leaves_the_lock_free() {
-    let place = Place::new();
-    let mut held = holder(&place);
+    let place = Place::with(&[("held", "1")]);
+    let mut held = place.hold_lock();
     held.signal(Signal::KILL);
     held.child().wait().expect("its end");
     place.run(["put", "--wait", "0", "k", "v"]).expect(0);
@@ -129,11 +142,11 @@ cd "$DIR" && mkdir s a b || exit 77
 trap 'umount a b' EXIT
 for mount in a b; do bindfs --multithreaded --enable-lock-forwarding s "$mount" || exit 77; done
 "$BEACH" -q --db a/db put first 1
-mkfifo f; "$BEACH" --db a/db apply --ack f >acks & writer=$!
+mkfifo f; "$BEACH" --db a/db load --sorted --format tsv f & writer=$!
 exec 3>f
-write() { echo "{\"op\":\"put\",\"key\":\"$1\",\"value\":\"1\"}" >&3; }
+write() { printf '%s\t1\n' "$1" >&3; }
 write a1
-until [ -s acks ]; do sleep .1; done
+until grep -qw "$writer" s/db/LOCK; do sleep .1; done
 "$BEACH" --db b/db --wait 0 put b1 1; echo "status $?"
 write a2
 exec 3>&-

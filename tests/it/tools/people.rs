@@ -191,7 +191,8 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     place.feed(&[], script).expect(2).says("nothing was stored");
     place.run(["scan"]).expect(0).prints("tide\tlow\n");
     let new = Place::new();
-    new.feed(&[], format!("load {}\n", bad.display())).expect(2).says("removed the new store");
+    let script = format!("load --sorted {}\n", bad.display());
+    new.feed(&[], script).expect(2).says("removed the new store");
     assert!(!new.db().exists());
     // Somebody has made the directory for a service.
     let made = Place::new();
@@ -202,7 +203,7 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     for _ in 0..20 {
         let new = Place::new();
         let waiting = new.start(&["put", "tide", "low"]);
-        let loading = new.start(&["load", bad.to_str().expect("a plain path")]);
+        let loading = new.start(&["load", "--sorted", bad.to_str().expect("a plain path")]);
         let (put, load) = (waiting.wait(), loading.wait());
         load.expect(2);
         assert!(put.code == 0, "{}", put.err);

@@ -36,6 +36,20 @@ fn a_signal_ends_a_writer_at_once_and_keeps_what_it_acknowledged() {
     }
 }
 
+#[test]
+fn an_interrupted_load_reports_how_much_it_has_stored() {
+    let place = Place::new();
+    let mut loading = place.start(&["load", "--format", "tsv", "-"]);
+    loading.write(&(0..1500).map(|n| format!("k{n}\tv\n")).collect::<String>());
+    crate::server::until("a batch is loaded", || {
+        (place.run(["get", "k0"]).code == 0).then_some(())
+    });
+    loading.signal(Signal::INT);
+    loading.child().wait().expect("its end");
+    loading.wait().expect(130).says("1000 records were stored");
+    place.run(["scan", "--count"]).expect(0).prints("1000\n");
+}
+
 /// While waiting for a lock, and while writing to a pipe that nobody reads.
 #[test]
 fn a_signal_ends_what_waits() {
@@ -43,9 +57,7 @@ fn a_signal_ends_what_waits() {
     let lines: String = (0..20_000).map(|n| operation(&format!("k{n:06}"), "v")).collect();
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     for (signal, _) in ALL {
-        let mut held = place.start(&["apply", "--ack"]);
-        held.write(&operation("held", "1"));
-        held.read_line();
+        let held = place.hold_lock();
         let waiting = place.start(&["put", "--wait", "60", "k", "v"]);
         let mut scanning = place.start(&["scan"]);
         scanning.read_line();

@@ -104,9 +104,7 @@ fn readers_change_nothing() {
     place.run(["put", "c", "3"]).expect(0);
     for killed in [false, true] {
         if killed {
-            let mut running = place.start(&["apply", "--ack"]);
-            running.write(&super::operation("d", "4"));
-            running.read_line();
+            drop(place.hold_lock());
         }
         let before = place.picture();
         for words in [

@@ -26,19 +26,25 @@ pub(super) fn open() -> (File, File) {
 
 /// What `beach` shows on a terminal with these variables.
 fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
-    let (mut main, terminal) = open();
-    let stream = || Stdio::from(terminal.try_clone().expect("a descriptor"));
     let mut command = Command::new(BEACH);
     command.args(words).env_clear().env("TERM", "xterm").env("LANG", "C.UTF-8");
     command.envs(variables.iter().copied());
+    let (is_success, text) = run(command);
+    assert!(is_success);
+    text
+}
+
+/// Runs a command on a terminal, and returns whether it succeeded and what it showed.
+pub(super) fn run(mut command: Command) -> (bool, String) {
+    let (mut main, terminal) = open();
+    let stream = || Stdio::from(terminal.try_clone().expect("a descriptor"));
     command.stdin(stream()).stdout(stream()).stderr(stream());
     let mut child = command.spawn().expect("the program");
     drop((command, terminal));
     let mut bytes = Vec::new();
     // The terminal ends with an error.
     let _ = main.read_to_end(&mut bytes);
-    assert!(child.wait().expect("its end").success());
-    String::from_utf8(bytes).expect("text")
+    (child.wait().expect("its end").success(), String::from_utf8(bytes).expect("text"))
 }
 
 fn store() -> (Place, String) {

@@ -251,10 +251,11 @@ fn aligned(cells: &str) -> String {
 /// Replaces what the terminal shows; the newest step is first.
 fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> Outcome<()> {
     let (tables, operations) = (size(now.table_bytes), plural(now.last_seq, "operation"));
-    out.line(format_args!("\x1b[H\x1b[J{}: {tables} of tables, {operations}", dir.display()))?;
+    out.bytes(b"\x1b[H\x1b[J")?;
+    out.line(format_args!("{}: {tables} of tables, {operations}", dir.display()))?;
     out.line(now.server.map_or(FILES_ONLY, |_| "as its server tells it"))?;
-    out.line("It keeps up unless the debt keeps rising or writes are stalled. Ctrl-C ends.\n")?;
-    out.line(out.painted(BOLD, aligned(HEADER)))?;
+    out.lines("It keeps up unless the debt keeps rising or writes are stalled. Ctrl-C ends.\n")?;
+    out.colored_line(BOLD, &aligned(HEADER), "")?;
     rows.iter().try_for_each(|row| out.line(row))
 }
 

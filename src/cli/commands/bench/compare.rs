@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::print::{cell, rate};
 use super::{WorkloadRun, measured};
-use crate::cli::commands::session;
+use crate::cli::commands::input;
 use crate::cli::{CommandError, Outcome, Output, TextTable, fields};
 
 /// Fields of the setup that may differ without a warning.
@@ -23,7 +23,7 @@ pub(super) struct Earlier {
 impl Earlier {
     /// Reads the NDJSON that `--json` printed.
     pub(super) fn read(path: &Path) -> Outcome<Earlier> {
-        let (input, _) = session::open_input(path)?;
+        let (input, _) = input::open(path)?;
         let mut earlier = Earlier { setup: None, workloads: Vec::new() };
         let shown = path.display();
         for (number, line) in (1..).zip(input.lines()) {

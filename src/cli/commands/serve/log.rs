@@ -11,6 +11,8 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::text::{encode, json};
+
 /// The most lines that can wait to be written; further ones are dropped.
 const WAITING_MAX: usize = 1000;
 
@@ -49,6 +51,17 @@ pub(super) struct RunningLog {
 }
 
 impl LogFormat {
+    /// Escapes the control characters in a line, which may quote a path or a client's text.
+    fn printable(self, line: Vec<u8>) -> Vec<u8> {
+        match self {
+            LogFormat::Text => {
+                let text = String::from_utf8_lossy(line.trim_ascii_end());
+                format!("{}\n", encode::printable(&text)).into_bytes()
+            }
+            LogFormat::Json => json::with_controls_escaped(&line).unwrap_or(line),
+        }
+    }
+
     pub(super) fn begin(self) -> io::Result<RunningLog> {
         let (lines, waiting) = sync_channel::<Vec<u8>>(WAITING_MAX);
         let (tell, written) = channel();
@@ -57,7 +70,7 @@ impl LogFormat {
                 // If standard error is closed, there is nowhere to report that.
                 let _ = match line.is_empty() {
                     true => tell.send(()).map_err(io::Error::other),
-                    false => io::stderr().write_all(&line),
+                    false => io::stderr().write_all(&self.printable(line)),
                 };
             }
         };

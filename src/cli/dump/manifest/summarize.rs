@@ -37,7 +37,7 @@ fn tables(dump: &mut Dump<'_>, summary: &Summary) -> Outcome<()> {
     }
     rows.row(format_args!("all\t{}", counts(&summary.total)));
     dump.out.table(&rows)?;
-    dump.out.line(format!("\nby time, {} each:", length(summary.width_ms())))?;
+    dump.out.lines(format!("\nby time, {} each:", length(summary.width_ms())))?;
     let mut rows = TextTable::new(
         "from\tedits?\ttables +\ttables -\tmoved?\tread?\twritten\tuser?\tw-amp\ttables\tsize",
     );

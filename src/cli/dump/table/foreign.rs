@@ -259,8 +259,7 @@ fn entry(
         line.push(b'"');
     }
     line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
-    line.push(b'\n');
-    dump.out.bytes(line)
+    dump.out.buffered_line(line)
 }
 
 /// Appends `"bar"#14,DEL`.

@@ -118,6 +118,5 @@ fn version(
     if let Some(offset) = offset {
         line.extend_from_slice(format!(", value at {offset:#x}").as_bytes());
     }
-    line.push(b'\n');
-    dump.out.bytes(&line)
+    dump.out.buffered_line(&line)
 }

@@ -206,8 +206,7 @@ fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> O
     line.clear();
     line.extend_from_slice(b"    ");
     dump.entry_into(line, report);
-    line.push(b'\n');
-    dump.out.bytes(line)
+    dump.out.buffered_line(line)
 }
 
 /// The NDJSON fields of an entry; only a put has a value, and only a range tombstone an end.

@@ -267,8 +267,8 @@ impl ForeignLogDump<'_> {
         }
         line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
         let why = if family.is_some() { " (already flushed)" } else { " (its family is dropped)" };
-        let _ = writeln!(line, "{}", if is_old { why } else { "" });
-        dump.out.bytes(&line)
+        line.extend(if is_old { why } else { "" }.bytes());
+        dump.out.buffered_line(&line)
     }
 }
 

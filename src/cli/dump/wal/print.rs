@@ -65,8 +65,7 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> Outcome<()> {
     }
     let (mut line, trailer) = (b"    ".to_vec(), Trailer::new(seqno, op.kind()));
     dump.entry_into(&mut line, &EntryReport { key: op.key(), trailer, value: op.value() });
-    line.push(b'\n');
-    dump.out.bytes(&line)
+    dump.out.buffered_line(&line)
 }
 
 /// Prints what an entry of a Raft log writes, if this operation stores one.

@@ -231,7 +231,7 @@ impl CommandPipes {
         self.wait(Duration::ZERO);
         match String::from_utf8_lossy(&self.read.lock().1).trim() {
             "" => String::new(),
-            text => format!("; its last words:\n{text}"),
+            text => format!("; its last words:\n  {}", text.replace('\n', "\n  ")),
         }
     }
 }

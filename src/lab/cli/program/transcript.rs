@@ -262,7 +262,7 @@ impl Transcript {
             Operation::DeleteRange(keyspace, it) => {
                 (keyspace, (it.from.unwrap_or_default(), it.to), None)
             }
-            Operation::Commit => {
+            Operation::Commit(_) => {
                 let batch = &open.indexes[open.committed..];
                 batch.iter().for_each(|index| self.operations[*index].batch = line);
                 open.committed = open.indexes.len();

@@ -1,7 +1,5 @@
 //! `/v1/keys/KEY` and `/v1/batch`.
 
-use std::collections::BTreeSet;
-
 use http_body_util::BodyExt;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
@@ -15,18 +13,17 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::answers::{HttpPage, HttpRefusal, empty, object, text};
 use super::{Answer, Asker, HttpClient, Query, accepted, duration_in, find, keyspace_in, query_of};
-use crate::server::batch::{QueuedBatch, commands_of};
+use crate::server::batch::QueuedBatch;
 use crate::server::caller::{AnswerHead, write_request, write_word};
 use crate::server::dataset::STRING_SIZE_MAX;
 use crate::server::doors::{SHARES, SILENCE_MAX};
-use crate::text::operation::{BatchEnd, Conditions, OperationResult, parse_operation};
+use crate::text::operation::{
+    BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
+};
 use crate::text::{ByteString, fields};
 
 /// The largest body without a `Content-Length`, and the largest batch.
 const BODY_SIZE_MAX: usize = 32 << 20;
-
-/// Bytes of a batch to send before reading the replies.
-const PIECE_SIZE: usize = 32 << 10;
 
 /// The deadline of a value, in milliseconds since 1970.
 const EXPIRES_MS: HeaderName = HeaderName::from_static("beach-expires-ms");
@@ -81,6 +78,42 @@ async fn execute(asker: &mut Asker) -> Result<(), HttpRefusal> {
     }
 }
 
+/// Parses the body of a batch. Only its last operation may be a `commit`, as in one batch of the change feed.
+fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions), HttpRefusal> {
+    let (mut batch, mut conditions) = (PendingBatch::new(keyspace), Conditions::default());
+    let mut is_committed = false;
+    for (number, text) in (1..).zip(body.split(|byte| *byte == b'\n')) {
+        if text.trim_ascii().is_empty() {
+            continue;
+        }
+        let wrong = |why| HttpRefusal::wrong(format!("line {number}: {why}"));
+        if is_committed {
+            return Err(wrong("a request is one batch, so nothing may follow a commit".to_owned()));
+        }
+        let operation = parse_operation(text).map_err(wrong)?;
+        is_committed = matches!(operation, Operation::Commit(_));
+        conditions.note(number, &operation).map_err(wrong)?;
+        batch.push(number, operation).map_err(wrong)?;
+    }
+    Ok((batch, conditions))
+}
+
+/// Runs a batch as one transaction.
+async fn commit(asker: &mut Asker, batch: &PendingBatch) -> Result<BatchEnd, HttpRefusal> {
+    let mut queued = match QueuedBatch::new(batch) {
+        Ok(queued) => queued,
+        Err(refused) => return Ok(refused),
+    };
+    for piece in queued.pieces(batch) {
+        asker.send(&piece.requests).await?;
+        // After a refusal the connection is dropped, and with it the queued commands.
+        for _ in 0..piece.count {
+            accepted(asker.answer().await?)?;
+        }
+    }
+    Ok(queued.end(asker.ask(&["EXEC"]).await.map_err(HttpRefusal::unknown)?)?)
+}
+
 impl HttpClient<'_> {
     /// `/v1/keys/KEY`
     pub(super) async fn key(
@@ -110,49 +143,12 @@ impl HttpClient<'_> {
     ) -> Result<HttpPage, HttpRefusal> {
         let query = query_of(request, &["in"])?;
         check_unconditional(request.headers())?;
-        let keyspace = keyspace_in(&query).to_vec();
-        let mut at = self.introduce(request.headers(), Some(&keyspace)).await?;
+        let keyspace = keyspace_in(&query);
+        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
         let (body, _held) = self.collected(request).await?;
-        let (mut count, mut current) = (0, keyspace.clone());
-        let mut others = BTreeSet::new();
-        let (mut queued, mut conditions) = (QueuedBatch::default(), Conditions::default());
-        let mut pieces = vec![BatchPiece::default()];
-        pieces[0].add(queued.note(0, &["ATOMIC"]));
-        for (number, text) in (1..).zip(body.split(|byte| *byte == b'\n')) {
-            if text.trim_ascii().is_empty() {
-                continue;
-            }
-            let wrong = |why| HttpRefusal::wrong(format!("line {number}: {why}"));
-            let operation = parse_operation(text).map_err(wrong)?;
-            conditions.note(number, &operation).map_err(wrong)?;
-            let (named, words) = commands_of(operation).map_err(wrong)?;
-            let wanted = named.map_or_else(|| keyspace.clone(), String::into_bytes);
-            if pieces.last().is_some_and(|piece| piece.requests.len() > PIECE_SIZE) {
-                pieces.push(BatchPiece::default());
-            }
-            let piece = pieces.last_mut().expect("there is one from the beginning");
-            if wanted != current {
-                piece.add(queued.note(number, &[b"KEYSPACE", &wanted[..]]));
-                others.insert(wanted.clone());
-                current = wanted;
-            }
-            piece.add(queued.note(number, &words));
-            count += 1;
-        }
-        // Within the transaction, an invalid keyspace would be noticed too late.
-        for name in others.iter().chain(Some(&keyspace).filter(|_| !others.is_empty())) {
-            accepted(at.asker.ask(&[b"KEYSPACE", &name[..]]).await?)?;
-        }
-        accepted(at.asker.ask(&["MULTI"]).await?)?;
-        for piece in pieces {
-            at.asker.send(&piece.requests).await?;
-            // Each reply says that the command is queued, or why not. Then the connection is dropped, with all that is queued.
-            for _ in 0..piece.count {
-                accepted(at.asker.answer().await?)?;
-            }
-        }
-        let end = queued.end(at.asker.ask(&["EXEC"]).await.map_err(HttpRefusal::unknown)?)?;
-        at.keyspace = Some(if matches!(end, BatchEnd::Written(_)) { current } else { keyspace });
+        let (batch, conditions) = parse_batch(&body, &String::from_utf8_lossy(keyspace))?;
+        drop(body);
+        let (count, end) = (batch.count(), commit(&mut at.asker, &batch).await?);
         self.keep(at).await;
         match end {
             BatchEnd::Written(results) => {
@@ -376,20 +372,6 @@ pub(super) struct HeldValue<T> {
 impl<T> AsRef<[u8]> for HeldValue<T> {
     fn as_ref(&self) -> &[u8] {
         &self.value
-    }
-}
-
-/// Commands of a batch that are sent before their replies are read.
-#[derive(Debug, Default)]
-struct BatchPiece {
-    requests: Vec<u8>,
-    count: usize,
-}
-
-impl BatchPiece {
-    fn add<W: AsRef<[u8]>>(&mut self, words: &[W]) {
-        write_request(&mut self.requests, words);
-        self.count += 1;
     }
 }
 

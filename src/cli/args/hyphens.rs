@@ -1,0 +1,131 @@
+//! Decides whether a word that starts with a hyphen is a value or an option.
+//!
+//! Keys and values may start with a hyphen. But a shell drops an empty variable that is not quoted, and the next option then
+//! moves into its place: `put lock $owner --if-absent` would overwrite the lock. So a command's own options are values only
+//! after `--` or `=`.
+
+use std::ffi::{OsStr, OsString};
+
+use clap::error::ErrorKind;
+use clap::{Arg, Command, FromArgMatches as _};
+
+use super::{Args, ClapResult, Verb, definition};
+
+/// The options whose values may start with a hyphen. With this list, ordinary command lines are not parsed a second time.
+const TAKE_ANY_VALUE: [&str; 5] = ["--from", "--to", "--prefix", "--match", "--if-equals"];
+
+/// Parses `put KEY --json`, where the value looks like an existing option. Returns `None` for any other command line.
+///
+/// A script that stores arbitrary input must not get a help page and status 0 because the value was `-h`. So when a command
+/// line does not parse, each word with a hyphen is tried as the value: it is replaced by a placeholder that no argument can
+/// equal.
+pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
+    (1..words.len()).filter(|index| has_hyphen(&words[*index])).find_map(|index| {
+        let (word, mut tried) = (&words[index], words.to_vec());
+        tried[index] = OsString::from("\0");
+        // Not with `parse`: without this word, it might choose other colors for the error.
+        let given = definition::<Args>().try_get_matches_from(&tried).ok()?;
+        let mut args = Args::from_arg_matches(&given).ok()?;
+        let Some(Verb::Put(put)) = &mut args.verb else { return None };
+        let value = put.value.as_mut().filter(|value| **value == tried[index])?;
+        value.clone_from(word);
+        if option_named(definition::<Args>().find_subcommand("put")?, word).is_some() {
+            let word = word.display();
+            return Some(Err(missing(format!(
+                "put has no value: {word} is one of its options. Is a variable empty? To store that text, write: put KEY -- {word}"
+            ))));
+        }
+        args.warning = Some(format!("took {} as the value", word.display()));
+        Some(Ok(args))
+    })
+}
+
+/// Refuses `del --from --to z`, where an option has taken the next option for its value.
+pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
+    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let is_suspect = |[option, value]: &&[OsString; 2]| {
+        TAKE_ANY_VALUE.iter().any(|it| option == it) && has_hyphen(value)
+    };
+    for [option, value] in words[..end].array_windows().filter(is_suspect) {
+        let whole = definition::<Args>();
+        let Ok(given) = whole.clone().try_get_matches_from(words) else { continue };
+        let Some(verb) = given.subcommand_name().and_then(|it| whole.find_subcommand(it)) else {
+            continue;
+        };
+        let takes_value = option_named(verb, option).is_some_and(Arg::is_allow_hyphen_values_set);
+        // `del --from -q` would delete nearly every key, so global options count there too.
+        let is_global = verb.get_name() == "del" && option_named(&whole, value).is_some();
+        if takes_value && (is_global || option_named(verb, value).is_some()) {
+            let (option, value) = (option.display(), value.display());
+            return Err(missing(format!(
+                "{option} has no value: {value} is another option. Is a variable empty? To use that text, write: {option}={value}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn has_hyphen(word: &OsStr) -> bool {
+    word.as_encoded_bytes().starts_with(b"-")
+}
+
+/// The option that a word like `--ttl`, `--ttl=5s` or `-q` names.
+fn option_named<'c>(command: &'c Command, word: &OsStr) -> Option<&'c Arg> {
+    let name = word.to_str()?.split('=').next()?;
+    command.get_arguments().find(|option| {
+        option.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long))
+            || option.get_short().is_some_and(|short| name == format!("-{short}"))
+    })
+}
+
+fn missing(message: String) -> clap::Error {
+    clap::Error::raw(ErrorKind::MissingRequiredArgument, message + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::args::parse_beach;
+
+    fn parse(line: &str) -> Result<Args, String> {
+        parse_beach(["beach"].into_iter().chain(line.split(' ')).map(OsString::from))
+            .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn an_option_does_not_move_into_the_place_of_an_empty_variable() {
+        for line in [
+            "put lock --if-absent",
+            "-q set lock --if-absent --ttl 10m",
+            "put k --no-sync",
+            "put k --ttl=1h",
+            "put k --if-equals=old",
+            "put k v --if-equals --ttl=1h",
+            "del --from --to z",
+            "del --from --no-sync",
+            "del --from -q",
+            "del --prefix --in=users",
+            "scan --prefix --count",
+            "compact --from --to=z",
+        ] {
+            assert!(parse(line).expect_err(line).contains("Is a variable empty?"), "{line}");
+        }
+        for line in [
+            "put k -- --if-absent",
+            "del --from=--to",
+            "del --prefix -x",
+            "find k --prefix --values",
+        ] {
+            assert!(parse(line).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn all_options_that_take_any_value_are_listed() {
+        let whole = definition::<Args>();
+        let options = whole.get_subcommands().flat_map(Command::get_arguments);
+        for long in options.filter(|it| it.is_allow_hyphen_values_set()).filter_map(Arg::get_long) {
+            assert!(TAKE_ANY_VALUE.contains(&&*format!("--{long}")), "--{long}");
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Writes a dump in one of the three formats.
+
+use std::io::{self, Write};
+
+use super::{DUMP_VERSION, Format, Record, RecordSum, Total, csv, ndjson, tsv};
+use crate::cli::{ByteString, fields};
+
+/// The reader that a dump is meant for. Every style loads to the same records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DumpStyle {
+    /// The dump starts with a byte order mark, and its formulas are escaped.
+    pub is_for_spreadsheet: bool,
+    /// CSV has text with control characters in Base64. The other formats always escape those.
+    pub is_for_terminal: bool,
+}
+
+/// A dump that is being written.
+pub(crate) struct DumpWriter {
+    format: Format,
+    style: DumpStyle,
+    tally: RecordSum,
+    formulas: u64,
+}
+
+impl DumpWriter {
+    /// Writes the header.
+    pub(crate) fn start(
+        format: Format,
+        style: DumpStyle,
+        out: &mut dyn Write,
+    ) -> io::Result<DumpWriter> {
+        if style.is_for_spreadsheet {
+            out.write_all("\u{feff}".as_bytes())?;
+        }
+        match format {
+            Format::Ndjson => ndjson::write(out, fields!("dump", version: DUMP_VERSION))?,
+            Format::Tsv => writeln!(out, "#beach-dump version={DUMP_VERSION}")?,
+            Format::Csv if style.is_for_spreadsheet => {
+                writeln!(out, "{},{}", csv::HEADER, csv::APOSTROPHE_COLUMN)?;
+            }
+            Format::Csv => writeln!(out, "{}", csv::HEADER)?,
+        }
+        Ok(DumpWriter { format, style, tally: RecordSum::default(), formulas: 0 })
+    }
+
+    /// Writes one record.
+    pub(crate) fn record(&mut self, record: &Record, out: &mut dyn Write) -> io::Result<()> {
+        self.tally.add(record);
+        match self.format {
+            Format::Ndjson => {
+                let Record { keyspace, key, value, attributes } = record;
+                let (key, value) = (ByteString(key), ByteString(value));
+                ndjson::write(out, fields!("entry", keyspace, key, value, ..attributes))?;
+            }
+            Format::Tsv => tsv::write_record(out, record, self.style)?,
+            Format::Csv => self.formulas += csv::write_record(out, record, self.style)?,
+        }
+        Ok(())
+    }
+
+    /// The number of CSV cells so far that a spreadsheet would run as formulas.
+    pub(crate) fn formulas(&self) -> u64 {
+        self.formulas
+    }
+
+    /// Writes the end line. Without it, the dump counts as truncated.
+    pub(crate) fn finish(&self, out: &mut dyn Write) -> io::Result<Total> {
+        let total = self.tally.total();
+        let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
+        match self.format {
+            Format::Ndjson => {
+                ndjson::write(out, fields!("summary", records, crc32, complete: true))?
+            }
+            Format::Tsv => writeln!(out, "#end records={records} crc32={crc32}")?,
+            Format::Csv => {
+                writeln!(out, "summary,{records},{crc32},,,,,{}", csv::last_cell(self.style))?;
+            }
+        }
+        Ok(total)
+    }
+}

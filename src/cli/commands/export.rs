@@ -1,0 +1,112 @@
+//! `dump`.
+
+use super::foreign::PairReader;
+use super::session;
+use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
+use crate::cli::{Args, CommandError, Outcome, Output, ProgressBar, Status, plural};
+use crate::inspect::versions::KeyRange;
+use crate::text::deadlines;
+use crate::{Attributes, Keyspace};
+
+/// The progress bar moves after this many records.
+const PROGRESS_STEP: u64 = 1000;
+
+/// Writes the whole store as text.
+pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output) -> Outcome {
+    if args.common.json && format != Format::Ndjson {
+        return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
+    }
+    let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal: out.is_terminal() };
+    if let Some(reader) = PairReader::open(args, out)? {
+        return dump_foreign(args, reader, Exporter::start(format, style, out)?, out);
+    }
+    let db = session::open_reader(args, out)?;
+    let (snapshot, ahead_ms) = (db.snapshot(), db.ahead_ms());
+    let keyspaces = match &args.store.keyspace {
+        // Records without a keyspace can be loaded into any keyspace.
+        Some(name) => vec![(None, snapshot.keyspace(name)?)],
+        None => (snapshot.keyspaces()?.into_iter())
+            .map(|(name, it)| (Some(name).filter(|_| it != Keyspace::DEFAULT), it))
+            .collect(),
+    };
+    let mut exporter = Exporter::start(format, style, out)?;
+    for (name, keyspace) in keyspaces {
+        warn_if_unknown(args, keyspace, out);
+        for pair in snapshot.prefix(keyspace) {
+            let (key, value) = pair?;
+            let attributes = deadlines::told(value.attributes(), ahead_ms);
+            let record = Record { keyspace: name.clone(), key, value: value.to_vec(), attributes };
+            exporter.write(&record, out)?;
+        }
+    }
+    exporter.finish(out).map(|()| Status::Done)
+}
+
+/// Writes what is left of another engine's store. The dump is complete in itself, so that it can be loaded.
+fn dump_foreign(
+    args: &Args,
+    mut reader: PairReader,
+    mut exporter: Exporter,
+    out: &mut Output,
+) -> Outcome {
+    let keyspaces = match args.store.keyspace {
+        Some(_) => vec![(String::new(), reader.keyspace)],
+        None => reader.store.keyspaces(),
+    };
+    for (name, keyspace) in keyspaces {
+        warn_if_unknown(args, keyspace, out);
+        let name = (args.store.keyspace.is_none() && keyspace != Keyspace::DEFAULT).then_some(name);
+        reader.keyspace = keyspace;
+        reader.forwards(KeyRange::default(), out, &mut |key, value, out| {
+            let (key, value, attributes) = (key.to_vec(), value.to_vec(), Attributes::default());
+            let record = Record { keyspace: name.clone(), key, value, attributes };
+            exporter.write(&record, out).map(|()| true)
+        })?;
+    }
+    exporter.finish(out)?;
+    reader.end(out)
+}
+
+/// A misspelt `--in` gives a valid but empty dump, so even `-q` does not silence this.
+fn warn_if_unknown(args: &Args, keyspace: Keyspace, out: &mut Output) {
+    if let Some(name) = args.store.keyspace.as_ref().filter(|_| keyspace == Keyspace::NOWHERE) {
+        out.warn(format_args!("the dump is empty, because the store has no keyspace {name}"));
+    }
+}
+
+/// A dump that is being written to standard output.
+struct Exporter {
+    writer: DumpWriter,
+    progress: ProgressBar,
+    count: u64,
+}
+
+impl Exporter {
+    fn start(format: Format, style: DumpStyle, out: &mut Output) -> Outcome<Exporter> {
+        let progress = out.count_bar("dump", None);
+        let writer = DumpWriter::start(format, style, out).map_err(CommandError::output)?;
+        Ok(Exporter { writer, progress, count: 0 })
+    }
+
+    fn write(&mut self, record: &Record, out: &mut Output) -> Outcome<()> {
+        self.count += 1;
+        if self.count.is_multiple_of(PROGRESS_STEP) {
+            self.progress.set(self.count);
+        }
+        self.writer.record(record, out).map_err(CommandError::output)
+    }
+
+    fn finish(self, out: &mut Output) -> Outcome<()> {
+        let total = self.writer.finish(out).map_err(CommandError::output)?;
+        out.finish()?;
+        drop(self.progress);
+        if let count @ 1.. = self.writer.formulas() {
+            out.warn(format_args!(
+                "a spreadsheet would run {} of this dump as a formula; add --bom for a dump that is safe to open there",
+                plural(count, "cell")
+            ));
+        }
+        out.hint(total);
+        Ok(())
+    }
+}

@@ -1,0 +1,96 @@
+//! Opens the files and pipes that commands read.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+
+use super::session;
+use crate::Error;
+use crate::cli::bulk::Problem;
+use crate::cli::{CommandError, Outcome};
+
+/// The number of bytes that are read at once.
+const BUFFER_SIZE: usize = 256 << 10;
+
+/// Opens an input file, or standard input for `-`; also returns the size if it is known.
+#[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
+pub(super) fn open(path: &Path) -> Outcome<(Box<dyn BufRead>, Option<u64>)> {
+    if path == Path::new("-") {
+        if session::STDIN_IS_SCRIPT.get() {
+            let what = "standard input is the script itself; name a file instead of -";
+            return Err(CommandError::Usage(what.to_owned()));
+        }
+        return Ok((standard_input(), None));
+    }
+    let file = File::open(path).map_err(CommandError::file("open", path))?;
+    let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
+    Ok((Box::new(BufReader::with_capacity(BUFFER_SIZE, Releasing(file))), size))
+}
+
+/// Standard input.
+pub(super) fn standard_input() -> Box<dyn BufRead> {
+    // Reads of this size bypass the buffer of `Stdin`, whose content `poll` would not see.
+    Box::new(BufReader::with_capacity(BUFFER_SIZE, Releasing(io::stdin())))
+}
+
+/// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
+pub(super) fn read(path: &Path, size_max: usize) -> Outcome<Vec<u8>> {
+    let (input, _) = open(path)?;
+    let mut bytes = Vec::new();
+    let read = input.take(size_max as u64 + 1).read_to_end(&mut bytes);
+    read.map_err(|error| refuse(path, Problem::Io(error)))?;
+    Ok(bytes)
+}
+
+/// Maps a problem with an input to an error of the command.
+pub(super) fn refuse(file: &Path, problem: Problem) -> CommandError {
+    let name = match file == Path::new("-") {
+        true => "standard input".to_owned(),
+        false => file.display().to_string(),
+    };
+    let text = format!("{name}: {problem}");
+    match problem {
+        Problem::Io(error) => {
+            error.downcast().unwrap_or_else(CommandError::trying(format!("read {name}")))
+        }
+        Problem::Line { .. } => CommandError::Usage(text),
+        Problem::Foreign { expected, detail } => {
+            Error::NotOurs { path: name.into(), expected, detail }.into()
+        }
+        Problem::Damaged(_) => CommandError::Damaged(text),
+    }
+}
+
+/// A reader that releases the store's lock before it waits, because the program that feeds it may need that lock. Its
+/// errors may wrap a [`CommandError`].
+struct Releasing<R>(R);
+
+#[cfg(unix)]
+impl<R: Read + std::os::fd::AsFd> Read for Releasing<R> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        use std::time::Duration;
+
+        use crate::cli::signals;
+        use crate::runtime::streams::is_ready_within;
+
+        /// A program that answers each acknowledgement at once should not pay for reopening the store.
+        const PAUSE_MAX: Duration = Duration::from_millis(5);
+
+        let mut is_ready = is_ready_within(&self.0, PAUSE_MAX);
+        if !is_ready {
+            session::release().map_err(io::Error::other)?;
+        }
+        // A blocking read would not notice a signal that the command has deferred.
+        while signals::check().map_err(io::Error::other).map(|()| !is_ready)? {
+            is_ready = is_ready_within(&self.0, Duration::from_secs(1));
+        }
+        self.0.read(bytes)
+    }
+}
+
+#[cfg(not(unix))]
+impl<R: Read> Read for Releasing<R> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.0.read(bytes)
+    }
+}

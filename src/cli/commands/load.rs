@@ -1,0 +1,277 @@
+//! `load`.
+
+use std::collections::HashMap;
+
+use super::batches::BatchWriter;
+use super::input::{self, refuse};
+use super::session;
+use crate::cli::args::LoadArgs;
+use crate::cli::bulk::{DumpReader, Operation, Problem, Record, check_sizes};
+use crate::cli::{
+    Args, CommandError, Orderly, Outcome, Output, ProgressBar, Status, fields, plural,
+};
+use crate::text::changes::SERVER_KEYSPACE;
+use crate::text::deadlines;
+use crate::text::operation::{BatchEnd, PendingBatch, stored_name};
+use crate::{Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
+
+/// A batch is written when it has this many records, or [`BATCH_SIZE`] bytes.
+const BATCH_COUNT: u64 = 1000;
+const BATCH_SIZE: usize = 4 << 20;
+
+/// A store may refuse a key above this size, depending on its keyspace and on whether a server is running.
+const SAFE_KEY_SIZE: usize = KEY_SIZE_MAX - 16;
+
+/// The number of bad lines to report one by one; the others are only counted.
+const REPORTED_MAX: u64 = 10;
+
+/// Reads a dump, or another program's file, into the store.
+pub(super) fn load(args: &Args, wanted: &LoadArgs, out: &mut Output) -> Outcome {
+    let (input, size) = input::open(&wanted.file)?;
+    let reader = DumpReader::open(input, wanted.format, wanted.table.clone())
+        .map_err(|why| refuse(&wanted.file, why))?;
+    let (progress, signals) = (out.bytes_bar("load", size), Orderly::begin());
+    let (loaded, skipped) = (0, Skipped::default());
+    let mut loader = Loader { wanted, reader, progress, signals, loaded, skipped };
+    let (ended, closed) = if wanted.sorted {
+        let had_directory = args.store.dir()?.exists();
+        let db = session::open_writer(args, true, out)?;
+        let ended = loader.ingest(args, &db);
+        match ended.is_err() && db.recovery().created {
+            true => (ended, session::unmake(args, db, had_directory, out)),
+            false => (ended, session::close(db, false)),
+        }
+    } else {
+        // Closing the store syncs all batches at once, also those before an error.
+        let mut writer = BatchWriter::new(args, Durability::Buffered)?;
+        let ended = loader.write_batches(&mut writer, out);
+        let closed = writer.close(ended.is_err(), wanted.no_sync, out);
+        (ended, closed)
+    };
+    let Loader { loaded: records, skipped, reader, progress, signals, .. } = loader;
+    drop(progress);
+    let ended = signals.check().and(ended);
+    let status = ended.map_err(|failure| with_stored_count(failure, records, out))?;
+    closed?;
+    out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
+    if let Some(doubt) = reader.doubt() {
+        out.hint(doubt);
+    }
+    out.end(status, fields!(records, skipped: skipped.lines + skipped.objects))
+}
+
+/// Adds to a failure how many records were stored before it.
+fn with_stored_count(failure: CommandError, stored: u64, out: &mut Output) -> CommandError {
+    let end = match stored {
+        0 => "nothing was stored".to_owned(),
+        1 => "1 record was stored".to_owned(),
+        _ => format!("{stored} records were stored"),
+    };
+    match failure {
+        CommandError::Usage(text) => CommandError::Usage(format!("{text}; {end}")),
+        CommandError::Damaged(text) => CommandError::Damaged(format!("{text}; {end}")),
+        other => {
+            if stored > 0 || matches!(other, CommandError::Signal(_)) {
+                out.warn(format_args!("the load was stopped; {end}"));
+            }
+            other
+        }
+    }
+}
+
+/// The input that `--lenient` has skipped.
+#[derive(Debug, Default)]
+struct Skipped {
+    lines: u64,
+    /// Objects in JSON that does not have one object per line.
+    objects: u64,
+    /// The number of problems that caused this.
+    problems: u64,
+}
+
+impl std::fmt::Display for Skipped {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (lines, objects) = (plural(self.lines, "line"), plural(self.objects, "object"));
+        match (self.lines, self.objects) {
+            (_, 0) => f.write_str(&lines),
+            (0, _) => f.write_str(&objects),
+            _ => write!(f, "{objects} and {lines}"),
+        }
+    }
+}
+
+struct Loader<'a> {
+    wanted: &'a LoadArgs,
+    reader: DumpReader,
+    progress: ProgressBar,
+    /// A signal is deferred, so that the command can report how much it has stored.
+    signals: Orderly,
+    loaded: u64,
+    skipped: Skipped,
+}
+
+impl Loader<'_> {
+    /// Writes the records to SSTables, which are added to the store at the end, all or none.
+    fn ingest(&mut self, args: &Args, db: &Db) -> Outcome {
+        let mut keyspaces = HashMap::from([(None, session::keyspace(args, db)?)]);
+        let mut writer = db.ingest_writer()?;
+        let mut records = 0;
+        while let Some(item) = self.reader.next() {
+            self.signals.check()?;
+            let Record { keyspace, key, value, attributes } =
+                item.map_err(|why| refuse(&self.wanted.file, why))?;
+            let refused = |error, advice| match error {
+                Error::InvalidArgument(why) => {
+                    refuse(&self.wanted.file, self.reader.problem(format!("{why}{advice}")))
+                }
+                other => other.into(),
+            };
+            let key =
+                stored_key(db, &mut keyspaces, keyspace, &key).map_err(|it| refused(it, ""))?;
+            let advice = "; sort the lines with LC_ALL=C sort, or leave out --sorted";
+            let put = writer.put_with(&key, &value, deadlines::stored(attributes, db.ahead_ms()));
+            put.map_err(|error| refused(error, advice))?;
+            records += 1;
+            if records % BATCH_COUNT == 0 {
+                self.progress.set(self.reader.lines.position());
+            }
+        }
+        self.signals.check()?;
+        writer.commit()?;
+        self.loaded = records;
+        Ok(Status::Done)
+    }
+
+    fn write_batches(&mut self, writer: &mut BatchWriter<'_>, out: &mut Output) -> Outcome {
+        let (mut batch, mut status) = (writer.new_batch(), Status::Done);
+        while let Some(item) = self.reader.next() {
+            // Ctrl-C also ends the program that feeds this one, perhaps in the middle of a line.
+            self.signals.check()?;
+            let problem = match item {
+                Ok(record) => self.add(record, &mut batch, writer, out)?,
+                Err(problem) => Some(problem),
+            };
+            if let Some(problem) = problem {
+                // The records before the end of a truncated or changed dump are whole.
+                if matches!(problem, Problem::Damaged(_)) {
+                    self.commit_all(&mut batch, writer, out)?;
+                }
+                status = status.combine(self.tolerate(problem, out)?);
+            }
+        }
+        self.commit_all(&mut batch, writer, out)?;
+        // An input without records creates the store too.
+        writer.seqno(out)?;
+        if self.skipped.problems > REPORTED_MAX && !out.is_json() {
+            out.warn(format_args!("{} more bad lines", self.skipped.problems - REPORTED_MAX));
+        }
+        Ok(status)
+    }
+
+    /// Adds a record to the batch, and writes that if it is full. Returns the problem if this record alone is refused.
+    fn add(
+        &mut self,
+        record: Record,
+        batch: &mut PendingBatch,
+        writer: &mut BatchWriter<'_>,
+        out: &mut Output,
+    ) -> Outcome<Option<Problem>> {
+        if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
+            let key = out.user_key(&record.key);
+            out.hint(format_args!(
+                "left out {key} of \"{SERVER_KEYSPACE}\", which the running server manages"
+            ));
+            return Ok(None);
+        }
+        // A record that may be refused for its size gets its own batch, so that `--lenient` skips no other.
+        let is_large = record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE;
+        if is_large {
+            self.commit_all(batch, writer, out)?;
+        }
+        if let Err(why) = batch.push(self.reader.lines.number(), Operation::Put(record, None)) {
+            return Ok(Some(self.reader.problem(why)));
+        }
+        if is_large {
+            return Ok(self.commit(batch, writer, out)?.map(|(_, why)| self.reader.problem(why)));
+        }
+        if batch.count() >= BATCH_COUNT || batch.size_bytes() >= BATCH_SIZE {
+            self.commit_all(batch, writer, out)?;
+        }
+        Ok(None)
+    }
+
+    /// Writes the batch. If the store refuses it, returns the line and the reason.
+    fn commit(
+        &mut self,
+        batch: &mut PendingBatch,
+        writer: &mut BatchWriter<'_>,
+        out: &mut Output,
+    ) -> Outcome<Option<(u64, String)>> {
+        let count = batch.count();
+        if let BatchEnd::Refused(line, why) = writer.commit(batch.take(), out)? {
+            return Ok(Some((line, why)));
+        }
+        self.loaded += count;
+        self.progress.set(self.reader.lines.position());
+        Ok(None)
+    }
+
+    /// Writes the batch, and fails if the store refuses it.
+    fn commit_all(
+        &mut self,
+        batch: &mut PendingBatch,
+        writer: &mut BatchWriter<'_>,
+        out: &mut Output,
+    ) -> Outcome<()> {
+        match self.commit(batch, writer, out)? {
+            Some((line, why)) => Err(refuse(&self.wanted.file, Problem::in_line(line, why))),
+            None => Ok(()),
+        }
+    }
+
+    /// With `--lenient`, reports and skips a bad line or a bad end line; fails otherwise.
+    fn tolerate(&mut self, problem: Problem, out: &mut Output) -> Outcome {
+        let number = match problem {
+            Problem::Line { number, lines, .. } if self.wanted.lenient => {
+                self.skipped.problems += 1;
+                self.skipped.lines += lines.unwrap_or(0);
+                self.skipped.objects += u64::from(lines.is_none());
+                Some(number)
+            }
+            Problem::Damaged(_) if self.wanted.lenient => None,
+            Problem::Line { ref why, .. }
+                if self.wanted.table.key.is_some() && !why.contains("--lenient") =>
+            {
+                let text = refuse(&self.wanted.file, problem);
+                return Err(CommandError::Usage(format!("{text} (--lenient skips such rows)")));
+            }
+            _ => return Err(refuse(&self.wanted.file, problem)),
+        };
+        if out.is_json() {
+            out.report(fields!("skipped", why: problem.to_string(), line: number))?;
+        } else if number.is_none() || self.skipped.problems <= REPORTED_MAX {
+            out.warn(&problem);
+        }
+        Ok(Status::Losses)
+    }
+}
+
+/// The stored key of a record. Its keyspace is created if necessary, and counts towards the size limit.
+fn stored_key(
+    db: &Db,
+    keyspaces: &mut HashMap<Option<String>, Keyspace>,
+    name: Option<String>,
+    key: &[u8],
+) -> Result<StoredKey, Error> {
+    let keyspace = match keyspaces.get(&name) {
+        Some(keyspace) => *keyspace,
+        None => {
+            let stored = stored_name(name.as_deref().unwrap_or_default());
+            let keyspace = db.keyspace(&stored.map_err(Error::InvalidArgument)?)?;
+            *keyspaces.entry(name).or_insert(keyspace)
+        }
+    };
+    let key = keyspace.key(key);
+    check_sizes(&key.stored(), &[]).map_err(Error::InvalidArgument)?;
+    Ok(key)
+}

@@ -1,0 +1,251 @@
+//! The operations of one atomic batch before it is committed, and the result of the commit.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::execute::{self, PX, PXAT, TAG};
+use super::{AppendCounter, Operation, Record};
+use crate::Keyspace;
+use crate::format::batch::BATCH_SIZE_MAX;
+use crate::format::coding::{ByteReader, put_sized, put_varint};
+use crate::inspect::versions::KeyRange;
+use crate::text::{ByteString, excerpt, fields};
+
+/// Operations that do not depend on an open store yet, so the store can stay unlocked while they are read.
+///
+/// Each one is kept as the words that [`execute`](super::execute) takes, in a compact form, because there may be millions.
+#[derive(Debug)]
+pub(crate) struct PendingBatch {
+    encoded: Vec<u8>,
+    /// The names of the keyspaces. The first is used for operations that name none.
+    keyspaces: Vec<String>,
+    indexes: HashMap<String, usize>,
+    count: u64,
+    /// A lower bound for the size of the engine's batch, in bytes.
+    size: usize,
+    last_line: u64,
+}
+
+/// One operation of a [`PendingBatch`].
+#[derive(Debug)]
+pub(crate) struct PendingOperation<'a> {
+    /// Its line in the input.
+    pub line: u64,
+    /// An index into [`PendingBatch::keyspaces`].
+    pub keyspace: usize,
+    /// Its name, its key, and its other arguments.
+    pub words: Vec<&'a [u8]>,
+}
+
+impl PendingBatch {
+    /// Starts a batch whose operations use this keyspace unless they name another.
+    pub(crate) fn new(keyspace: &str) -> PendingBatch {
+        let (encoded, keyspaces) = (Vec::new(), vec![keyspace.to_owned()]);
+        // A number like `#7` selects a keyspace here, but not in an operation.
+        let named = keyspaces.iter().filter(|name| !name.starts_with('#'));
+        let indexes = named.map(|name| (name.clone(), 0)).collect();
+        PendingBatch { encoded, keyspaces, indexes, count: 0, size: 0, last_line: 0 }
+    }
+
+    /// Returns the operations so far, and leaves this batch empty.
+    pub(crate) fn take(&mut self) -> PendingBatch {
+        std::mem::replace(self, PendingBatch::new(&self.keyspaces[0]))
+    }
+
+    /// Adds the operation in a line of the input, or returns why it cannot be added.
+    pub(crate) fn push(&mut self, line: u64, operation: Operation) -> Result<(), String> {
+        match operation {
+            Operation::Put(record, ttl) => self.push_value(line, execute::PUT, record, ttl),
+            Operation::Append(record, ttl) => self.push_value(line, execute::APPEND, record, ttl),
+            Operation::Increment(keyspace, key, by) => {
+                self.push_words(line, keyspace, &[execute::INCR, &key, by.to_string().as_bytes()])
+            }
+            Operation::Expect(keyspace, key, Some(value)) => {
+                self.push_words(line, keyspace, &[execute::EXPECT, &key, &value])
+            }
+            Operation::Expect(keyspace, key, None) => {
+                self.push_words(line, keyspace, &[execute::EXPECT, &key])
+            }
+            Operation::Delete(keyspace, key) => {
+                self.push_words(line, keyspace, &[execute::DEL, &key])
+            }
+            Operation::DeleteRange(keyspace, KeyRange { from, to }) => {
+                let mut words = vec![execute::DEL_RANGE, from.as_deref().unwrap_or_default()];
+                words.extend(to.as_deref());
+                self.push_words(line, keyspace, &words)
+            }
+            Operation::Commit(commit) => {
+                for AppendCounter { keyspace, prefix, last } in commit.append_counters {
+                    let last = last.to_string();
+                    self.push_words(line, keyspace, &[execute::RESERVE, &prefix, last.as_bytes()])?;
+                }
+                // The counters are bookkeeping, which users do not count as operations.
+                return Ok(());
+            }
+        }?;
+        self.count += 1;
+        Ok(())
+    }
+
+    /// The number of operations, without commits.
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Whether there is nothing to execute.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.encoded.is_empty()
+    }
+
+    /// The size of its keys and values, roughly, in bytes.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.size
+    }
+
+    /// The line of its last operation.
+    pub(crate) fn last_line(&self) -> u64 {
+        self.last_line
+    }
+
+    /// The names of the keyspaces that its operations may use.
+    pub(crate) fn keyspaces(&self) -> &[String] {
+        &self.keyspaces
+    }
+
+    /// The operations in the order in which they were added.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = PendingOperation<'_>> {
+        let mut reader = ByteReader::new(&self.encoded);
+        std::iter::from_fn(move || {
+            let (line, keyspace, count) = (reader.varint()?, reader.varint()?, reader.u8()?);
+            let words = (0..count).map(|_| reader.sized(usize::MAX)).collect::<Option<_>>()?;
+            Some(PendingOperation { line, keyspace: keyspace as usize, words })
+        })
+    }
+
+    fn push_value(
+        &mut self,
+        line: u64,
+        name: &[u8],
+        Record { keyspace, key, value, attributes }: Record,
+        ttl: Option<Duration>,
+    ) -> Result<(), String> {
+        let ttl_ms = ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+        let tag = Some(u64::from(attributes.tag)).filter(|tag| *tag > 0);
+        let options = [(TAG, tag), (PX, ttl_ms), (PXAT, attributes.expires_ms)];
+        let options = options.map(|(name, number)| Some((name, number?.to_string())));
+        let mut words = vec![name, &key, &value];
+        words
+            .extend(options.iter().flatten().flat_map(|(name, number)| [*name, number.as_bytes()]));
+        self.push_words(line, keyspace, &words)
+    }
+
+    fn push_words(
+        &mut self,
+        line: u64,
+        keyspace: Option<String>,
+        words: &[&[u8]],
+    ) -> Result<(), String> {
+        /// The engine spends at least this many bytes on an operation besides its key and value.
+        const OVERHEAD_MIN: usize = 2;
+        /// The encoding here spends at most this many.
+        const OVERHEAD_MAX: usize = 256;
+
+        let size = words[1..].iter().take(2).map(|word| word.len()).sum::<usize>() + OVERHEAD_MIN;
+        if self.size + size > BATCH_SIZE_MAX {
+            return Err(format!("the batch is larger than {} MiB", BATCH_SIZE_MAX >> 20));
+        }
+        let keyspace = keyspace.map_or(Ok(0), |name| self.index_of(name))?;
+        let reserved = self.encoded.try_reserve(size + OVERHEAD_MAX);
+        reserved.map_err(|_| "the batch does not fit into memory")?;
+        put_varint(&mut self.encoded, line);
+        put_varint(&mut self.encoded, keyspace as u64);
+        self.encoded.push(words.len() as u8);
+        words.iter().for_each(|word| put_sized(&mut self.encoded, word));
+        (self.size, self.last_line) = (self.size + size, line);
+        Ok(())
+    }
+
+    fn index_of(&mut self, name: String) -> Result<usize, String> {
+        if let Some(index) = self.indexes.get(&name) {
+            return Ok(*index);
+        }
+        // Each keyspace must have a single index, so that an operation sees that an earlier one has created it.
+        let stored = stored_name(&name)?;
+        let index = *self.indexes.entry(stored.clone()).or_insert(self.keyspaces.len());
+        if index == self.keyspaces.len() {
+            self.keyspaces.push(stored);
+        }
+        self.indexes.insert(name, index);
+        Ok(index)
+    }
+}
+
+/// Returns the keyspace for records that name this one, or why the name is invalid.
+///
+/// A keyspace that has lost its name is printed as a number, like `#7`. A number is valid only in its own store, so it
+/// becomes the name `lost 7`.
+pub(crate) fn stored_name(name: &str) -> Result<String, String> {
+    if name.len() > 1000 {
+        return Err(format!("the keyspace name \"{}\" is too long", excerpt(name)));
+    }
+    let name = name.strip_prefix('#').map_or_else(|| name.to_owned(), |it| format!("lost {it}"));
+    Keyspace::check_name(&name).map(|()| name)
+}
+
+/// The conditions of a batch: their lines and keys.
+#[derive(Debug, Default)]
+pub(crate) struct Conditions {
+    keys: Vec<(u64, Vec<u8>)>,
+    /// Whether a write has come. A condition after it might be meant to see it, or come too late to stop it.
+    has_writes: bool,
+}
+
+impl Conditions {
+    /// Notes the next operation, or returns why it cannot stand there.
+    pub(crate) fn note(&mut self, line: u64, operation: &Operation) -> Result<(), String> {
+        match operation {
+            Operation::Expect(..) if self.has_writes => {
+                return Err("a condition must come before the writes of its batch".to_owned());
+            }
+            Operation::Expect(_, key, _) => self.keys.push((line, key.clone())),
+            _ => self.has_writes = true,
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// The key of the condition in this line.
+    pub(crate) fn key(&self, line: u64) -> &[u8] {
+        self.keys.iter().find(|(at, _)| *at == line).map_or(&[], |(_, key)| key)
+    }
+}
+
+/// The result of committing a batch.
+#[derive(Debug)]
+pub(crate) enum BatchEnd {
+    /// The batch was written, and these operations have a result.
+    Written(Vec<OperationResult>),
+    /// Nothing was written, because the condition in this line does not hold.
+    Unmet(u64),
+    /// Nothing was written, because the operation in this line is invalid for this reason.
+    Refused(u64, String),
+}
+
+/// The key that the `append` in a line has got, or the sum of an `incr`.
+#[derive(Debug)]
+pub(crate) struct OperationResult {
+    pub line: u64,
+    pub key: Option<Vec<u8>>,
+    pub sum: Option<i64>,
+}
+
+impl OperationResult {
+    pub(crate) fn fields(&self) -> impl Serialize {
+        fields!("result", line: self.line, key: self.key.as_deref().map(ByteString), value: self.sum)
+    }
+}

@@ -1,0 +1,120 @@
+//! The meaning of each operation. `beach apply` and `beach load` call this directly. With a server, they and
+//! `POST /v1/batch` send each operation as an `APPLY` command, which calls it there.
+
+use std::str::FromStr;
+
+use crate::text::deadlines;
+use crate::{Attributes, Error, Transaction, Value};
+
+// The names of the operations.
+pub(super) const PUT: &[u8] = b"put";
+pub(super) const APPEND: &[u8] = b"append";
+pub(super) const INCR: &[u8] = b"incr";
+pub(super) const EXPECT: &[u8] = b"expect";
+pub(super) const DEL: &[u8] = b"del";
+pub(super) const DEL_RANGE: &[u8] = b"del_range";
+pub(super) const RESERVE: &[u8] = b"reserve";
+
+// The options of a value: its tag, its TTL in milliseconds, and its expiry time by the system clock.
+pub(super) const TAG: &[u8] = b"TAG";
+pub(super) const PX: &[u8] = b"PX";
+pub(super) const PXAT: &[u8] = b"PXAT";
+
+/// One keyspace within a transaction. The methods work like those of [`Transaction`].
+pub(crate) trait BatchTransaction {
+    type Error: From<Error>;
+
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Self::Error>;
+    fn put(&mut self, key: &[u8], value: &[u8], attributes: Attributes) -> Result<(), Self::Error>;
+    fn delete(&mut self, key: &[u8]) -> Result<(), Self::Error>;
+    /// Deletes a range that is not empty. Without `to`, it ends with the keyspace.
+    fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<(), Self::Error>;
+    fn append(
+        &mut self,
+        prefix: &[u8],
+        value: &[u8],
+        attributes: Attributes,
+    ) -> Result<Vec<u8>, Self::Error>;
+    fn raise_append_counter(&mut self, prefix: &[u8], last: u64) -> Result<(), Self::Error>;
+    /// The store's time, in milliseconds since 1970.
+    fn now_ms(&self) -> u64;
+    /// How far the store's time is ahead of the system clock.
+    fn ahead_ms(&self) -> u64;
+}
+
+/// The result of one operation.
+#[derive(Debug)]
+pub(crate) enum Executed {
+    /// The operation succeeded and has no result.
+    Done,
+    /// The condition of an `expect` does not hold.
+    Unmet,
+    /// An `append` used this key.
+    Key(Vec<u8>),
+    /// An `incr` stored this sum.
+    Sum(i64),
+}
+
+/// Executes the operation with this name and these arguments.
+///
+/// # Errors
+/// [`Error::InvalidArgument`] if the operation is invalid, and the errors of the transaction.
+pub(crate) fn execute<T: BatchTransaction>(
+    tx: &mut T,
+    name: &[u8],
+    arguments: &[&[u8]],
+) -> Result<Executed, T::Error> {
+    match (name, arguments) {
+        (PUT, [key, value, options @ ..]) => tx.put(key, value, attributes(tx, options)?)?,
+        (APPEND, [prefix, value, options @ ..]) => {
+            return tx.append(prefix, value, attributes(tx, options)?).map(Executed::Key);
+        }
+        (INCR, [key, by]) => {
+            let old = tx.get(key)?;
+            let sum = Transaction::sum(key, old.as_deref(), number(by)?)?;
+            let attributes = old.as_ref().map(Value::attributes).unwrap_or_default();
+            tx.put(key, sum.to_string().as_bytes(), attributes)?;
+            return Ok(Executed::Sum(sum));
+        }
+        (EXPECT, [key, value @ ..]) if value.len() < 2 => {
+            if tx.get(key)?.as_deref() != value.first().copied() {
+                return Ok(Executed::Unmet);
+            }
+        }
+        (DEL, [key]) => tx.delete(key)?,
+        (DEL_RANGE, [from]) => tx.delete_range(from, None)?,
+        (DEL_RANGE, [from, to]) if from < to => tx.delete_range(from, Some(to))?,
+        // This range is empty. An unset variable in `"to":"$end"` must not delete the rest of the keyspace.
+        (DEL_RANGE, [_, _]) => {}
+        (RESERVE, [prefix, last]) => tx.raise_append_counter(prefix, number(last)?)?,
+        _ => return Err(syntax_error().into()),
+    }
+    Ok(Executed::Done)
+}
+
+fn attributes(tx: &impl BatchTransaction, options: &[&[u8]]) -> Result<Attributes, Error> {
+    let mut attributes = Attributes::default();
+    for option in options.chunks(2) {
+        let [name, digits] = option else { return Err(syntax_error()) };
+        if name.eq_ignore_ascii_case(TAG) {
+            attributes.tag = number(digits)?;
+        } else if name.eq_ignore_ascii_case(PX) {
+            attributes.expires_ms = Some(tx.now_ms().saturating_add(number(digits)?));
+        } else if name.eq_ignore_ascii_case(PXAT) {
+            let by_system_clock = Attributes { expires_ms: Some(number(digits)?), ..attributes };
+            attributes = deadlines::stored(by_system_clock, tx.ahead_ms());
+        } else {
+            return Err(syntax_error());
+        }
+    }
+    Ok(attributes)
+}
+
+fn number<N: FromStr>(digits: &[u8]) -> Result<N, Error> {
+    let number = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
+    number.ok_or_else(|| Error::InvalidArgument("value is not an integer or out of range".into()))
+}
+
+fn syntax_error() -> Error {
+    Error::InvalidArgument("syntax error".to_owned())
+}

@@ -1,0 +1,109 @@
+//! Input that is truncated or malformed never becomes data, and the reported counts are true.
+
+use super::{Place, operation};
+
+const COMMIT: &str = "{\"op\":\"commit\"}\n";
+
+#[test]
+fn only_require_commit_drops_the_operations_after_the_last_commit() {
+    let input = [&operation("a", "1"), COMMIT, &operation("b", "2")].concat();
+    let (strict, usual) = (Place::new(), Place::new());
+    let ran = strict.feed(&["apply", "--require-commit"], &input).expect(3);
+    ran.says("the unfinished batch of 1 operation was not written");
+    strict.run(["scan"]).expect(0).prints("a\t1\n");
+    usual.feed(&["apply", "--batch", "0"], &input).expect(0);
+    usual.run(["scan"]).expect(0).prints("a\t1\nb\t2\n");
+}
+
+/// Each batch of the source moves money between two accounts, and the pipe breaks after any line or within it.
+#[test]
+fn a_broken_change_feed_leaves_whole_batches() {
+    let source = Place::with(&[("ada", "100"), ("bob", "0")]);
+    let first = source.run(["changes"]).expect(0).text().to_owned();
+    let commit: serde_json::Value =
+        serde_json::from_str(first.lines().last().expect("a commit")).expect("JSON");
+    let transfer = operation("ada", "0") + &operation("bob", "100");
+    source.feed(&["apply", "--batch", "0"], transfer).expect(0);
+    let since = commit["position"].as_str().expect("a position");
+    let second = source.run(["changes", "--since", since]).expect(0).text().to_owned();
+    let line_ends = second.match_indices('\n').map(|(at, _)| at).take(2);
+    for cut in line_ends.flat_map(|at| [at - 3, at, at + 1]) {
+        let copy = Place::new();
+        let ran = copy.feed(&["apply", "--batch", "0"], first.clone() + &second[..cut]);
+        assert!(matches!(ran.code, 2 | 3), "{}", ran.err);
+        copy.run(["scan"]).expect(0).prints("ada\t100\nbob\t0\n");
+    }
+}
+
+#[test]
+fn a_first_copy_that_lacks_its_last_piece_is_reported() {
+    let value = "v".repeat(700_000);
+    let source = Place::with(&[("a", &value), ("b", &value), ("c", &value)]);
+    source.run(["flush"]).expect(0);
+    let feed = source.run(["changes"]).expect(0).text().to_owned();
+    let first_piece = feed.find("\"partial\":true}\n").expect("several pieces") + 16;
+    Place::new().feed(&["apply"], &feed[..first_piece]).expect(3).says("only a part");
+    Place::new().feed(&["apply"], &feed).expect(0);
+}
+
+#[test]
+fn a_dump_that_ends_within_a_value_does_not_store_it() {
+    let source = Place::with(&[("a", "1"), ("b", "123456")]);
+    for format in ["tsv", "csv", "ndjson"] {
+        let dump = source.run(["dump", "--format", format]).expect(0).text().to_owned();
+        let copy = Place::new();
+        let ran = copy.feed(&["load", "-"], &dump[..dump.find("456").expect("the value")]);
+        ran.expect(3).says("cut off").says("1 record was stored");
+        copy.run(["scan"]).expect(0).prints("a\t1\n");
+    }
+    Place::new().feed(&["load", "-"], "a\t1\nb\t123").expect(0).says("loaded 2 records");
+}
+
+#[test]
+fn an_unclosed_quote_costs_only_its_own_line() {
+    // A later quoted cell would seem to close the quote.
+    for later in ["plain", "\"quoted, with a comma\""] {
+        let name = |id| match id {
+            2 => "\"open",
+            700 => later,
+            _ => "name",
+        };
+        let rows: String = (1..=1000).map(|id| format!("{id},{}\n", name(id))).collect();
+        let place = Place::new();
+        let ran =
+            place.feed(&["load", "--key", "id", "--lenient", "-"], format!("id,name\n{rows}"));
+        ran.expect(6).says("line 3: ").says("loaded 999 records, skipped 1 line");
+        place.run(["scan", "--count"]).expect(0).prints("999\n");
+    }
+}
+
+#[test]
+fn text_that_was_appended_in_another_encoding_is_refused() {
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let by_key = ["load", "--key", "id", "-"];
+    for (words, input) in [
+        (&by_key[..], [b"id,name\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
+        (
+            &by_key,
+            [utf16("\u{feff}id,name\r\n1,Ada\r\n"), b"2,Bob\r\n3,Cy\r\n4,Di\r\n5,Eve\r\n".to_vec()],
+        ),
+        (&["load", "-"], [b"key,value\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
+        (&["load", "-"], [b"1\tAda\r\n".to_vec(), utf16("2\tBob\r\n")]),
+    ] {
+        let place = Place::new();
+        let ran = place.feed(words, input.concat());
+        assert!(ran.code != 0 && ran.err.contains("UTF-"), "{input:?}: {}", ran.err);
+        assert!(!place.db().exists());
+    }
+}
+
+#[test]
+fn a_likely_typo_in_a_keyspace_or_a_path_gets_a_warning() {
+    let place = Place::with(&[("a", "1")]);
+    place.run(["-q", "--in", "typo", "dump"]).expect(0).says("warning: ").says("typo");
+    for command in ["backup", "checkpoint"] {
+        let target = place.path(command).join("usb/copy");
+        let ran = place.run(["-q", command, target.to_str().expect("text")]);
+        ran.expect(0).says("is a disk not mounted?");
+    }
+}
