@@ -8,8 +8,11 @@
 //!   because that belongs to somebody else, it goes on beside it, as `unfinished-2`.
 //! - Only the process that holds the lock changes the directory.
 //! - Names sort in the order in which the backups were made, even if the clock was changed.
-//! - A directory is removed only if it has no files other than those of a store.
+//! - A directory is removed only if it has no files other than those of a store, and the metadata of file managers.
+//! - Only the backups of the newest backup's store are rotated away; see `series`.
 #![allow(clippy::disallowed_methods, reason = "a backup that is removed is no open store")]
+
+mod series;
 
 use std::fmt;
 use std::fs;
@@ -29,6 +32,9 @@ use crate::types::utc;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Lock, Vfs};
 use crate::{Checkpoint, Corruption, Db, Error, Result, record};
+use series::Source;
+
+use crate::vfs::is_desktop_metadata;
 
 pub use crate::inspect::check::CheckOptions;
 
@@ -77,7 +83,8 @@ impl BackupDir {
             return refused("it is in the store itself");
         }
         if !OsVfs.exists(dir)? {
-            create_dir(&OsVfs, dir)?;
+            let private = OsVfs.with_permissions_of(&store.join(names::CURRENT));
+            create_dir(private.as_deref().unwrap_or(&OsVfs), dir)?;
         } else if !dir.is_dir() {
             return refused("it is a file");
         } else if record::read_current(&OsVfs, dir)?.is_some() {
@@ -116,10 +123,12 @@ impl BackupDir {
         let last = named(&self.dir)?.pop().map(|(name, _)| name);
         let path =
             self.dir.join(BackupName::after(last, ThreadRuntime::default().now_ms()).to_string());
-        let earlier = complete(&self.dir)?.pop();
+        let mut backups = complete(&self.dir)?;
+        let (origin, earlier) = (Source::of(db, &backups), backups.pop());
         let made = (|| {
             let source = TableSource::Links { earlier: earlier.as_deref() };
             let checkpoint = db.checkpoint_from(&unfinished, source)?;
+            origin.write(&unfinished)?;
             let shared_tables = shared(&unfinished, &self.store)?.len() as u64;
             let known = earlier.map_or(Ok(Vec::new()), |earlier| shared(&unfinished, &earlier))?;
             if let Some(options) = verify_by {
@@ -137,28 +146,38 @@ impl BackupDir {
         made
     }
 
-    /// Removes the oldest backups, keeping `count`, and returns how many were removed.
+    /// Removes the oldest backups, keeping `count`, and returns how many were removed. The backups of an earlier store
+    /// at the same path, and those with files that are no part of a store, are neither counted nor removed.
     ///
     /// # Errors
     /// [`Error::Io`] if one cannot be removed; the others are.
     pub fn keep(&self, count: usize) -> Result<usize> {
         let (removed, remains) = self.remove_old(count)?;
-        remains.into_iter().next().map_or(Ok(removed), Err)
+        remains.into_iter().find(|why| why.io_kind().is_some()).map_or(Ok(removed), Err)
     }
 
-    /// The same, but also returns why some could not be removed. Those are still complete.
+    /// The same, but also returns why it has left some in place. Those are still complete.
     ///
     /// # Errors
     /// [`Error::Io`] if the directory cannot be read or changed.
     pub fn remove_old(&self, count: usize) -> Result<(usize, Vec<Error>)> {
-        let mut backups = complete(&self.dir)?;
-        backups.retain(|backup| check_removable(backup).is_ok());
-        backups.truncate(backups.len().saturating_sub(count));
+        let all = complete(&self.dir)?;
+        let newest = all.last().and_then(|backup| Source::read(backup));
+        let is_own = |backup: &PathBuf| newest.is_none_or(|it| it.continues(backup, &self.store));
+        let (mut backups, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
+        let mut kept = 0;
+        while kept < count
+            && let Some(backup) = backups.pop()
+        {
+            kept += usize::from(check_removable(&backup).is_ok());
+        }
         let (unfinished, _) = self.clear()?;
-        let (mut removed, mut remains) = (0, Vec::new());
+        let (mut removed, mut remains) = (0, Vec::from_iter(of_another_store(&others)));
         for backup in backups {
             // Somebody else's stays whole.
-            if let Err(error) = OsVfs::check_writable(&backup) {
+            if let Err(error) =
+                check_removable(&backup).and_then(|()| OsVfs::check_writable(&backup))
+            {
                 remains.push(error);
                 continue;
             }
@@ -198,6 +217,18 @@ impl BackupDir {
             other => other,
         }
     }
+}
+
+/// Explains why these backups stay.
+fn of_another_store(backups: &[PathBuf]) -> Option<Error> {
+    let (first, last) = (backups.first()?.display(), backups.last()?.display());
+    let which = match backups.len() {
+        1 => format!("the backup {last}, which is"),
+        count => format!("{count} backups from {first} to {last}, which are"),
+    };
+    Some(Error::InvalidArgument(format!(
+        "kept {which} of a store that has since been replaced or put back; remove old backups by hand when you no longer need them"
+    )))
 }
 
 /// A store that was restored from a backup.
@@ -363,7 +394,9 @@ pub(crate) fn check_removable(dir: &Path) -> Result<()> {
         for file in fs::read_dir(dir)? {
             let file = file?;
             let name = file.file_name();
-            let is_known = name.to_str().is_some_and(|it| names::parse(it) != FileName::Other);
+            let is_known = name
+                .to_str()
+                .is_some_and(|it| names::parse(it) != FileName::Other || is_desktop_metadata(it));
             if !is_known || !file.file_type()?.is_file() {
                 return Ok(Some(file.path()));
             }

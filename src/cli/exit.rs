@@ -308,7 +308,9 @@ pub(crate) fn quoted(word: &str) -> String {
 #[allow(clippy::disallowed_methods, reason = "looks around, to give the right advice")]
 pub(crate) fn is_vacant(dir: &Path) -> bool {
     match std::fs::read_dir(dir) {
-        Ok(mut entries) => entries.next().is_none(),
+        Ok(mut entries) => entries.all(|entry| {
+            entry.is_ok_and(|it| crate::vfs::is_desktop_metadata(&it.file_name().to_string_lossy()))
+        }),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     }
 }

@@ -28,5 +28,5 @@ impl Drop for ScratchDir {
 
 /// Whether there is something in a directory.
 pub(crate) fn is_taken(dir: &Path) -> bool {
-    fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())
+    fs::read_dir(dir).is_ok() && !super::exit::is_vacant(dir)
 }

@@ -172,7 +172,9 @@ pub(super) fn own_log(
     runtime: &Runtime,
 ) -> Result<(RaftLog, NodeIdentity)> {
     let place = log_dir(dir);
-    let open = |create| RaftLog::open(&place, options.log_options.clone().create(create));
+    let open = |create| {
+        RaftLog::open(&place, options.log_options.clone().create(create).permissions_of(dir))
+    };
     let log = if_there(open(false), dir, options)?;
     let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
     // Before the log is created, which makes this the store of a cluster.

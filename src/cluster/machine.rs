@@ -140,7 +140,7 @@ impl StateMachine {
         batch.put(Keyspace::SYSTEM.key(APPLIED), to_json(&applied)?);
         let may_wait = self.db.may_wait(batch.size_bytes());
         // No sync: if it is lost here, it is applied again from the log.
-        let write = || self.db.write(batch, Durability::Buffered);
+        let write = || self.db.write_replicated(batch);
         let written = if may_wait { block_in_place(write) } else { write() };
         written.map_err(failed)?;
         self.applied = Some(applied);
@@ -255,7 +255,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         if let Some(time_ms) = time.and_then(|it| read_time(&it)) {
             let mut batch = WriteBatch::new();
             batch.set_time(time_ms);
-            self.db.write(batch, Durability::Buffered).map_err(failed)?;
+            self.db.write_replicated(batch).map_err(failed)?;
         }
         self.applied = moment.applied()?;
         self.upto.store(self.applied.map_or(0, |it| it.last.index), Ordering::Release);

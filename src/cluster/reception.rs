@@ -136,6 +136,7 @@ async fn take_store(
     let receive = move || {
         remove(&place).map_err(failed)?;
         let options = Options::new().create(true).clock(Clock::Written);
+        let options = options.permissions_of(place.parent().unwrap_or(&place));
         let db = options.open(&place).map_err(failed)?;
         let mut incoming = db.ingest_writer().map_err(failed)?.with_own();
         loop {

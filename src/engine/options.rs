@@ -107,7 +107,8 @@ impl Options {
         self
     }
 
-    /// Maximum number of tables whose files are open. Default 1000; at least 16.
+    /// Maximum number of tables whose files are open. Default 1000; at least 16. A store never uses more than a quarter of
+    /// the process's limit (`ulimit -n`) for them.
     ///
     /// Beyond that, the least recently read files are closed, and reopened when needed; what a table has in memory
     /// stays. A read-only handle keeps the files open as far as the system's limit allows, since the writer may remove
@@ -201,6 +202,14 @@ impl Options {
     #[must_use]
     pub fn vfs(mut self, vfs: Arc<dyn Vfs>) -> Options {
         self.vfs = vfs;
+        self
+    }
+
+    /// Makes a new store as private as the store in `dir`.
+    #[cfg(feature = "server")]
+    pub(crate) fn permissions_of(mut self, dir: &std::path::Path) -> Options {
+        let current = dir.join(crate::format::names::CURRENT);
+        self.vfs = self.vfs.with_permissions_of(&current).unwrap_or(self.vfs);
         self
     }
 

@@ -27,6 +27,9 @@ const BATCH_VERSION: u8 = 1;
 /// since 1970, in decimal.
 pub const TIME_KEY: [u8; 7] = *b"\xff\xff\x01time";
 
+/// The start of the stored keys that hold the names of keyspaces.
+pub(crate) const KEYSPACE_NAME_PREFIX: &[u8] = b"\xff\xff\x01keyspace ";
+
 /// Parses the value stored under [`TIME_KEY`].
 #[must_use]
 pub fn read_time(value: &[u8]) -> Option<u64> {
@@ -60,6 +63,8 @@ pub struct WriteBatch {
     count: u32,
     /// The store's time after this batch, if the batch sets it.
     time_ms: Option<u64>,
+    /// Whether it writes the name of a keyspace.
+    names_keyspace: bool,
     /// The first limit that was exceeded.
     refused: Option<String>,
 }
@@ -142,7 +147,7 @@ impl WriteBatch {
         // Enough for a typical pair, so that it costs only one allocation.
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(&[BATCH_VERSION, 0, 0, 0, 0]);
-        WriteBatch { bytes, count: 0, time_ms: None, refused: None }
+        WriteBatch { bytes, count: 0, time_ms: None, names_keyspace: false, refused: None }
     }
 
     /// Sets a key's value. Key at most 65,535 bytes, value at most 256 MiB.
@@ -228,6 +233,7 @@ impl WriteBatch {
             if key == TIME_KEY {
                 self.time_ms = read_time(value).filter(|_| head.is_empty());
             }
+            self.names_keyspace |= key.starts_with(KEYSPACE_NAME_PREFIX);
             self.counted();
         }
         self
@@ -256,7 +262,7 @@ impl WriteBatch {
         self.bytes.truncate(1);
         self.bytes.extend_from_slice(&[0; 4]);
         self.count = 0;
-        self.time_ms = None;
+        (self.time_ms, self.names_keyspace) = (None, false);
         self.refused = None;
     }
 
@@ -284,11 +290,21 @@ impl WriteBatch {
         self.bytes[1..BATCH_HEADER_SIZE].copy_from_slice(&count.to_le_bytes());
         self.count = count;
         self.time_ms = self.time_ms.and_then(|_| self.last_time());
+        self.names_keyspace = self.names_keyspace && self.has_keyspace_name();
     }
 
     /// Forgets the operations that were left out for exceeding a limit.
     pub(crate) fn pardon(&mut self) {
         self.refused = None;
+    }
+
+    /// Whether it writes the name of a keyspace, as a batch from another store's change feed may.
+    pub(crate) fn names_keyspace(&self) -> bool {
+        self.names_keyspace
+    }
+
+    fn has_keyspace_name(&self) -> bool {
+        self.ops().any(|op| op.key().starts_with(KEYSPACE_NAME_PREFIX))
     }
 
     fn last_time(&self) -> Option<u64> {
@@ -335,7 +351,8 @@ impl WriteBatch {
     pub(crate) fn take_memory(&mut self, size_max: usize) -> Option<WriteBatch> {
         (1..=size_max).contains(&self.bytes.capacity()).then(|| {
             let bytes = std::mem::take(&mut self.bytes);
-            let mut batch = WriteBatch { bytes, count: 0, time_ms: None, refused: None };
+            let mut batch =
+                WriteBatch { bytes, count: 0, time_ms: None, names_keyspace: false, refused: None };
             batch.clear();
             batch
         })
@@ -347,8 +364,14 @@ impl WriteBatch {
     /// Why the bytes are not a valid batch.
     pub fn from_bytes(bytes: &[u8]) -> Result<WriteBatch, String> {
         let count = validate(bytes)?;
-        let mut batch = WriteBatch { bytes: bytes.to_vec(), count, time_ms: None, refused: None };
-        batch.time_ms = batch.last_time();
+        let mut batch = WriteBatch {
+            bytes: bytes.to_vec(),
+            count,
+            time_ms: None,
+            names_keyspace: false,
+            refused: None,
+        };
+        (batch.time_ms, batch.names_keyspace) = (batch.last_time(), batch.has_keyspace_name());
         Ok(batch)
     }
 

@@ -84,14 +84,17 @@ impl ByteSums {
         self.0.iter().map(|sum| sum.bytes).sum()
     }
 
-    /// About how many bytes a full compaction frees: entries that no reader needs, and their share of indexes and filters.
+    /// About how many bytes a full compaction frees: entries that no reader needs, their share of indexes and filters,
+    /// and the retained WALs.
     #[must_use]
     pub fn compaction_frees(&self) -> u64 {
         let sum = |uses: &[ByteUse]| uses.iter().map(|it| self.of(*it).bytes).sum::<u64>();
         let obsolete = sum(&[ByteUse::Shadowed, ByteUse::Tombstones]);
         let entries = (obsolete + self.of(ByteUse::Live).bytes).max(1);
         let around = sum(&[ByteUse::Index, ByteUse::Filter, ByteUse::Trailers]);
-        obsolete + (around as f64 * obsolete as f64 / entries as f64) as u64
+        self.of(ByteUse::OldLogs).bytes
+            + obsolete
+            + (around as f64 * obsolete as f64 / entries as f64) as u64
     }
 
     pub(super) fn add(&mut self, what: ByteUse, bytes: u64, count: u64) {

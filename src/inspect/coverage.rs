@@ -208,7 +208,9 @@ fn purpose_of(name: FileName, bytes: &[u8]) -> Option<Purpose> {
         FileName::Lock => {
             // The last writer's process id. It is never synced, so a crash can leave anything.
             let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
-            if bytes.get(digits..) == Some(b"\n") { Purpose::Field } else { Purpose::Torn }
+            // A backup names its source in a second line.
+            let is_whole = bytes[digits..] == *b"\n" || bytes[digits..].starts_with(b"\nsource ");
+            if is_whole { Purpose::Field } else { Purpose::Torn }
         }
         // Leftovers that no writer reads.
         FileName::TableAside(_) | FileName::CurrentTemp | FileName::CheckpointTemp => Purpose::Torn,

@@ -30,6 +30,7 @@ pub mod frames;
 pub mod manifest;
 pub mod past;
 pub mod region;
+mod reopened;
 pub mod repair;
 pub mod rewind;
 pub mod salvage;

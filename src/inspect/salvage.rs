@@ -83,19 +83,22 @@ pub fn salvage<E: From<Error>>(
         salvage.end(found).map_err(E::from)
     };
     match good {
-        Some((vfs, path)) => write_new(vfs, path, |file| save(Some(file))),
+        Some((vfs, path)) => write_new(vfs, (path, bad.path()), |file| save(Some(file))),
         None => save(None),
     }
 }
 
 /// Creates a file with the content that `fill` writes; it is durable on return.
 ///
-/// The file gets its name last, so a crash never leaves half of it, and no existing file is replaced.
+/// The file gets its name last, so a crash never leaves half of it, and no existing file is replaced. It is as private
+/// as its `source`.
 pub(super) fn write_new<T, E: From<Error>>(
     vfs: &dyn Vfs,
-    path: &Path,
+    (path, source): (&Path, &Path),
     fill: impl FnOnce(&Arc<dyn File>) -> Result<T, E>,
 ) -> Result<T, E> {
+    let private = vfs.with_permissions_of(source);
+    let vfs = private.as_deref().unwrap_or(vfs);
     refuse_existing(vfs, path)?;
     let temp = path.with_added_extension("tmp");
     let file = vfs.create(&temp).map_err(|error| match vfs.exists(&temp) {

@@ -1,6 +1,7 @@
 //! A consistent view of a store: its manifest's state, with every file that counts open.
 //!
-//! Open files stay readable after a writer removes them, so nothing read through a view can change.
+//! Open files stay readable after a writer removes them, so nothing read through a view can change. The exception is a store
+//! with more SSTables than a third of the limit of open files: the rest of them are opened for each read.
 //! If a file is gone although the manifest, read again, still names it, it is missing; otherwise
 //! the view is outdated and taken again.
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use super::finding::{Code, Finding};
 use super::follow::has_frame;
 use super::frames::{self, Expect};
+use super::reopened::ReopenedFile;
 use super::store::{self, Live, number_of};
 use crate::error::Result;
 use crate::format::header::FileKind;
@@ -18,6 +20,7 @@ use crate::format::named;
 use crate::format::names::{self, FileName};
 use crate::format::state::State;
 use crate::format::table::{Footer, TableMeta};
+use crate::runtime::limits;
 use crate::types::{FileNumber, Level};
 use crate::vfs::{File, Vfs, open_if_there};
 
@@ -172,12 +175,17 @@ impl View {
                 None => missing.push(Finding::new(Code::LogMissing, path, what)),
             }
         }
+        let open_max = usize::try_from(limits::open_files_max() / 3).unwrap_or(usize::MAX);
+        let held = (tables.len() > open_max).then(|| vfs.hold_dir(dir)).transpose()?;
         for (position, (path, level)) in tables.into_iter().enumerate() {
             let number = number_of(&path);
             let meta = state.as_ref().and_then(|state| state.tree.table(number));
             let meta = meta.map(|(_, meta)| meta.clone());
             match open_if_there(vfs, &path)? {
-                Some(file) => {
+                Some(mut file) => {
+                    if let Some(held) = held.as_ref().filter(|_| position >= open_max) {
+                        file = Arc::new(ReopenedFile::of(held, file)?);
+                    }
                     let table = StoreTable::new(number, file);
                     view.tables.push(StoreTable { level, meta, position, ..table });
                 }
@@ -195,6 +203,14 @@ impl View {
         }
         view.state = state;
         Ok((view, missing))
+    }
+
+    /// A file that shows the store's permissions, even if `CURRENT` is lost.
+    pub(super) fn any_file(&self) -> PathBuf {
+        let is_ours =
+            |name: &&String| !matches!(names::parse(name), FileName::Other | FileName::Lock);
+        let name = self.names.iter().filter(is_ours).min_by_key(|name| *name != names::CURRENT);
+        self.dir.join(name.map_or(names::CURRENT, String::as_str))
     }
 
     pub(super) fn manifest_number(&self) -> Option<FileNumber> {

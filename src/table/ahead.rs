@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::cache::CachedBlock;
 use super::leaf::Leaf;
-use super::memory::{TablePart, from_memory, is_from_memory, may_hold, reading};
+use super::memory::{from_memory, is_from_memory, may_hold};
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
@@ -38,8 +38,7 @@ impl ReadAhead {
         position: usize,
         keep: bool,
     ) -> Result<Arc<CachedBlock>> {
-        let read = || self.read(table, leaf, position);
-        let block = reading(table.meta().id, TablePart::Data(position), read)?;
+        let block = table.reading_block(position, || self.read(table, leaf, position))?;
         self.next = position + 1;
         Ok(table.keep_block(leaf, position, keep, block))
     }

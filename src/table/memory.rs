@@ -37,25 +37,42 @@ pub enum TablePart {
 thread_local! {
     /// What is missing so far, while this thread reads from memory only.
     static MISSING: RefCell<Option<Vec<MissingPart>>> = const { RefCell::new(None) };
+    /// Whether this thread may read the blocks from disk that the cache has no room for.
+    static READS_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };
     /// The largest data block that this thread may read now, in bytes, and the size of one that it was refused.
     static LARGEST: Cell<(u64, Option<u64>)> = const { Cell::new((u64::MAX, None)) };
 }
 
 /// Restores the state of the enclosing call when dropped, even after a panic.
-struct Outer(Option<Vec<MissingPart>>);
+struct Outer(Option<Vec<MissingPart>>, bool);
 
 impl Drop for Outer {
     fn drop(&mut self) {
         MISSING.set(self.0.take());
+        READS_UNCACHEABLE.set(self.1);
     }
 }
 
 /// Runs `read` with tables read from memory only. Reads that need the disk fail with [`Error::NotInMemory`], and
 /// what is missing is returned.
 pub fn from_memory<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
-    let _outer = Outer(MISSING.replace(Some(Vec::new())));
+    let _outer = Outer(MISSING.replace(Some(Vec::new())), READS_UNCACHEABLE.replace(false));
     let done = read();
     (done, MISSING.take().unwrap_or_default())
+}
+
+/// Like [`from_memory`], but it reads a block from disk if that is too large for the cache, since no earlier read could
+/// bring it into memory.
+pub(crate) fn from_memory_if_cacheable<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
+    from_memory(|| {
+        READS_UNCACHEABLE.set(true);
+        read()
+    })
+}
+
+/// Whether this thread is in [`from_memory_if_cacheable`].
+pub(super) fn reads_uncacheable() -> bool {
+    READS_UNCACHEABLE.get()
 }
 
 /// Runs `read`, which may read no data block from a file that is larger than this. If it needs one, it fails with
@@ -90,7 +107,7 @@ pub fn may_hold(size: u64) -> Result<()> {
 
 /// Runs `read` with file reads allowed, within a [`from_memory`] call.
 pub fn from_disk<T>(read: impl FnOnce() -> T) -> T {
-    let _outer = Outer(MISSING.take());
+    let _outer = Outer(MISSING.take(), READS_UNCACHEABLE.get());
     read()
 }
 

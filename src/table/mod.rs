@@ -40,6 +40,7 @@ pub use index::Index;
 pub use index::verified_index;
 pub use iter::TableIter;
 pub use leaf::Leaf;
+pub(crate) use memory::from_memory_if_cacheable;
 pub use memory::{
     MissingPart, TablePart, from_disk, from_memory, is_from_memory, may_hold, may_read,
     without_larger_blocks,

@@ -1,10 +1,15 @@
 //! Opens a table and looks up single keys.
 
+mod loading;
+
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Deref, Range};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
 
 use super::cache::{BlockCache, BlockGuard, CacheGuard, Cached, CachedBlock, TableBlocks};
 use super::entry::BlockEntry;
@@ -47,6 +52,8 @@ pub struct Table {
     /// How many leaves were read so far.
     leaf_reads: AtomicU32,
     cache: Option<Arc<BlockCache>>,
+    /// The data blocks that were too large for the cache: their positions, and the memory that each takes.
+    oversized: Mutex<BTreeMap<usize, u64>>,
     /// Counts this open table, its memory and its reads.
     holding: Holding,
 }
@@ -172,8 +179,8 @@ impl Table {
         let slots = leaves.as_ref().map_or(0, TableBlocks::size);
         let size = slots + root.as_ref().map_or(0, TableRoot::size) + filter.size();
         holding.hold(HeldPart::Index, size, true);
-        let leaf_reads = AtomicU32::new(0);
-        Ok(Table { file, meta, filter, index, root, leaves, leaf_reads, cache, holding })
+        let (leaf_reads, oversized) = Default::default();
+        Ok(Table { file, meta, filter, index, root, leaves, leaf_reads, cache, oversized, holding })
     }
 
     /// Makes the table count into `stats`.
@@ -425,37 +432,6 @@ impl Table {
         let block = BlockGuard::into_inner(blocks.get(leaf.slot(position)))?;
         self.stats().count(Count::CacheHit);
         Some(block)
-    }
-
-    /// Reads a block that was not in the cache.
-    #[cold]
-    pub(super) fn load_block(
-        &self,
-        leaf: &Leaf,
-        position: usize,
-        keep: bool,
-    ) -> Result<Arc<CachedBlock>> {
-        let read = || self.read_data_block(leaf, position);
-        let block = reading(self.meta.id, TablePart::Data(position), read)?;
-        Ok(self.keep_block(leaf, position, keep, block))
-    }
-
-    /// Wraps a block that was not in the cache, and caches it if asked to.
-    pub(super) fn keep_block(
-        &self,
-        leaf: &Leaf,
-        position: usize,
-        keep: bool,
-        block: Block,
-    ) -> Arc<CachedBlock> {
-        let block = Arc::new(CachedBlock::new(block));
-        if let Some(blocks) = &leaf.blocks {
-            self.stats().count(Count::CacheMiss);
-            if keep {
-                blocks.insert(leaf.slot(position), &block);
-            }
-        }
-        block
     }
 
     pub(super) fn stats(&self) -> &TableStats {

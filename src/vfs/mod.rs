@@ -140,6 +140,14 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// even if the process changes its current directory or the directory is renamed. Other paths work as before.
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>>;
 
+    /// This file system, but no new file is more accessible than `file`, and [`Vfs::create_dir_all`] makes its directory
+    /// no more accessible than that of `file`, even if it exists. If it has such a file already, that one stays in force.
+    ///
+    /// Returns `None` if the file system has no permissions.
+    fn with_permissions_of(&self, _file: &Path) -> Option<Arc<dyn Vfs>> {
+        None
+    }
+
     /// Creates a new, empty file for reading and writing; it must not exist.
     fn create(&self, path: &Path) -> Result<Arc<dyn File>>;
 
@@ -219,6 +227,13 @@ pub fn cannot_link(error: &Error) -> bool {
     kind.is_some_and(|kind| {
         matches!(kind, CrossesDevices | PermissionDenied | TooManyLinks | Unsupported)
     })
+}
+
+/// Whether this is a file that Finder or Explorer leaves in the directories that it shows. Such a file never keeps a
+/// directory from counting as empty, or a backup from being removed.
+pub(crate) fn is_desktop_metadata(name: &str) -> bool {
+    let is_known = |known: &&str| name.eq_ignore_ascii_case(known);
+    name.starts_with("._") || [".DS_Store", "Thumbs.db", "desktop.ini"].iter().any(is_known)
 }
 
 /// Opens a file for reading; none if it does not exist, say because a writer has just removed it.

@@ -13,6 +13,8 @@ mod fork;
 mod lock;
 #[cfg(target_os = "linux")]
 mod map;
+mod network;
+mod permissions;
 #[cfg(target_os = "linux")]
 mod shrink;
 
@@ -32,37 +34,23 @@ use rustix::io::Errno;
 use crate::error::{Error, Result};
 use crate::vfs::{Access, File, Fill, Lock, Vfs, unfinished};
 use fork::Process;
+use network::network;
+use permissions::Template;
 
 /// The size and alignment of a write of zeros.
 ///
 /// Not larger: that would leave large folios in the page cache, which slow down later small writes.
 const ZEROS_SIZE: u64 = 4096;
 
-/// The magic numbers of file systems that are, or may be, on another machine: see `statfs(2)`.
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const NETWORKS: [(u32, &str); 13] = [
-    (0x0000_6969, "nfs"),
-    (0x0000_517b, "smb"),
-    (0xff53_4d42, "cifs"),
-    (0xfe53_4d42, "smb2"),
-    (0x0102_1997, "9p"),
-    (0x5346_414f, "afs"),
-    (0x6b41_4653, "afs"),
-    (0x7375_7245, "coda"),
-    (0x00c3_6400, "ceph"),
-    (0x0bd0_0bd0, "lustre"),
-    (0x4750_4653, "gpfs"),
-    (0x786f_4256, "vboxsf"),
-    (0x6573_5546, "fuse"),
-];
-
-/// Stands for the name of a file system that is not in [`NETWORKS`], but cannot sync directories.
+/// Stands for the name of a file system that is not a network's, but cannot sync directories.
 const CANNOT_SYNC: &str = "without syncs of directories";
 
 /// The operating system's file system, with the held directories.
 #[derive(Clone, Debug, Default)]
 pub struct OsVfs {
     held: Option<Arc<HeldDir>>,
+    /// See [`Vfs::with_permissions_of`].
+    template: Option<Arc<Template>>,
 }
 
 /// The operating system's file system, without held directories.
@@ -70,7 +58,7 @@ pub struct OsVfs {
     non_upper_case_globals,
     reason = "a value that is written like its type, as a unit struct is"
 )]
-pub const OsVfs: OsVfs = OsVfs { held: None };
+pub const OsVfs: OsVfs = OsVfs { held: None, template: None };
 
 #[derive(Debug)]
 struct HeldDir {
@@ -112,12 +100,17 @@ impl OsVfs {
 
     fn open_at(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
         let (dir, name) = self.place(path);
-        Ok(rustix::fs::openat(dir, name, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666))?)
+        Ok(rustix::fs::openat(dir, name, flags | OFlags::CLOEXEC, Mode::empty())?)
     }
 
     fn create_at(&self, path: &Path) -> io::Result<OwnedFd> {
-        let created = self.open_at(path, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
+        let allowed = self.template.as_ref().and_then(|template| template.for_file(path));
+        let mode = allowed.map_or(Mode::from_raw_mode(0o666), |allowed| allowed.mode);
+        let (dir, name) = self.place(path);
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let created = rustix::fs::openat(dir, name, flags, mode)?;
         self.hand_over(path, &created);
+        allowed.into_iter().for_each(|allowed| allowed.impose_on(&created));
         Ok(created)
     }
 
@@ -214,7 +207,13 @@ impl Vfs for OsVfs {
             cannot_sync: AtomicBool::new(false),
             others: self.clone(),
         };
-        Ok(Arc::new(OsVfs { held: Some(Arc::new(held)) }))
+        Ok(Arc::new(OsVfs { held: Some(Arc::new(held)), template: self.template.clone() }))
+    }
+
+    fn with_permissions_of(&self, file: &Path) -> Option<Arc<dyn Vfs>> {
+        let new = || Arc::new(Template { vfs: self.clone(), file: file.to_owned() });
+        let template = Some(self.template.clone().unwrap_or_else(new));
+        Some(Arc::new(OsVfs { held: self.held.clone(), template }))
     }
 
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
@@ -279,9 +278,7 @@ impl Vfs for OsVfs {
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<bool> {
-        if or_here(path).is_dir() {
-            return Ok(false);
-        }
+        let is_new = !or_here(path).is_dir();
         let missing = path.ancestors().take_while(|dir| !or_here(dir).exists());
         let missing: Vec<&Path> = missing.collect();
         fs::create_dir_all(path).map_err(|error| Error::io("create", path, error))?;
@@ -292,7 +289,12 @@ impl Vfs for OsVfs {
                 OsVfs.hand_over(dir, &new);
             }
         }
-        Ok(true)
+        if let Some(allowed) = self.template.as_ref().and_then(|template| template.for_dir())
+            && let Ok(dir) = OsVfs.open_dir(path)
+        {
+            allowed.impose_on(&dir);
+        }
+        Ok(is_new)
     }
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
@@ -364,25 +366,6 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
         }
     }
     Ok(())
-}
-
-/// The name of the network file system that a file is, or may be, on.
-#[cfg(any(target_os = "linux", target_os = "android"))]
-fn network(file: impl AsFd) -> Option<&'static str> {
-    let kind = rustix::fs::fstatfs(file).ok()?.f_type;
-    // The magic numbers have 32 bits, whatever the type.
-    NETWORKS.iter().find(|(magic, _)| *magic == kind as u32).map(|(_, name)| *name)
-}
-
-#[cfg(target_vendor = "apple")]
-fn network(file: impl AsFd) -> Option<&'static str> {
-    let is_local = rustix::fs::fstatfs(file).ok()?.f_flags & libc::MNT_LOCAL as u32 != 0;
-    (!is_local).then_some("mounted from elsewhere")
-}
-
-#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
-fn network(_: impl AsFd) -> Option<&'static str> {
-    Some("unknown")
 }
 
 /// Syncs a file. On macOS, `sync_data` asks to empty the drive's cache, which SMB and some other file systems do not know.

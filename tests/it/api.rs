@@ -7,6 +7,7 @@ mod directories;
 mod examples;
 mod expired;
 mod figures;
+mod limits;
 mod memory;
 mod readers;
 mod vanishing;

@@ -434,3 +434,57 @@ fn followers_keep_up_with_writers() -> Result<()> {
         Ok(())
     })
 }
+
+/// The flush ends while a transaction that writes nothing holds the WAL.
+#[test]
+#[allow(clippy::disallowed_methods, reason = "the race needs real threads")]
+fn a_flush_during_a_transaction_reaches_consumers_in_other_processes() -> Result<()> {
+    use std::sync::Barrier;
+
+    use beachdb::{Event, Listener};
+
+    #[derive(Debug)]
+    struct Pauses(Barrier);
+    impl Listener for Pauses {
+        fn event(&self, event: &Event) {
+            if matches!(event, Event::FlushBegun { .. }) {
+                self.0.wait();
+                self.0.wait();
+            }
+        }
+    }
+    let (dir, pauses) =
+        (tempfile::tempdir().expect("a directory"), Arc::new(Pauses(Barrier::new(2))));
+    let db = Options::new().listener(pauses.clone()).open(dir.path())?;
+    let mut changes = Db::open_read_only(dir.path())?.changes_since(db.position()?)?;
+    buffered(&db, "tide")?;
+    std::thread::scope(|scope| {
+        scope.spawn(|| db.flush().expect("a flush"));
+        pauses.0.wait();
+        let store = db.clone();
+        db.transact_with(Durability::Buffered, move |_| -> Result<()> {
+            pauses.0.wait();
+            crate::server::until("the flush ends", || (store.stats().flushes > 0).then_some(()));
+            std::thread::sleep(Duration::from_millis(20));
+            Ok(())
+        })
+    })?;
+    assert!(changes.wait(Duration::from_secs(20))?.is_some());
+    Ok(())
+}
+
+#[test]
+fn a_copy_refuses_a_keyspace_whose_number_or_name_it_has_used() -> Result<()> {
+    for own in [&["orders"][..], &["other", "users"]] {
+        let ((.., db), (.., copy)) = (fresh()?, fresh()?);
+        own.iter().try_for_each(|name| copy.keyspace(name).map(drop))?;
+        db.put(db.keyspace("users")?.key("ada"), "her password")?;
+        let copied =
+            db.changes()?.try_for_each(|it| copy.write(it?.batch, Durability::Sync).map(drop));
+        assert!(
+            matches!(copied, Err(Error::InvalidArgument(why)) if why.contains("keyspaces of its own"))
+        );
+        assert_eq!(copy.keyspaces()?, []);
+    }
+    Ok(())
+}

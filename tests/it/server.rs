@@ -19,6 +19,7 @@ pub(crate) mod page;
 mod ranges;
 mod reopening;
 mod rights;
+mod rotation;
 mod sameness;
 mod scripts;
 mod service;

@@ -24,6 +24,7 @@ mod pages;
 mod past;
 mod people;
 mod ports;
+mod private;
 mod prompt;
 mod rewind;
 mod scan;

@@ -6,6 +6,7 @@ use std::str;
 use super::{DUMP_VERSION, DumpItem, DumpStyle, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
+use crate::text::encode::printable;
 use crate::text::excerpt;
 
 /// A record has a tab, header and end line have none, so no key can be mistaken for one of those. Without escapes, key and
@@ -63,8 +64,11 @@ pub(super) fn write_record(
     let more = [
         expires_ms.map(|at| format!("expires_ms={at}")),
         (tag > 0).then(|| format!("tag={tag}")),
-        // A name contains no control characters, so no tab.
-        record.keyspace.as_ref().map(|name| format!("keyspace={name}")),
+        // A name has no tab, but it may reverse the writing direction.
+        record.keyspace.as_ref().map(|name| match style.is_for_terminal {
+            true => format!("keyspace={}", printable(name)),
+            false => format!("keyspace={name}"),
+        }),
     ];
     let more: Vec<String> = more.into_iter().flatten().collect();
     if !more.is_empty() {

@@ -10,7 +10,7 @@ use crate::cli::{ByteString, fields};
 pub(crate) struct DumpStyle {
     /// The dump starts with a byte order mark, and its formulas are escaped.
     pub is_for_spreadsheet: bool,
-    /// CSV has text with control characters in Base64. The other formats always escape those.
+    /// CSV has text with control characters in Base64, and the names of keyspaces are escaped.
     pub is_for_terminal: bool,
 }
 

@@ -30,7 +30,12 @@ pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Out
     out.finish()?;
     let remove_old = |count| backups.remove_old(count as usize);
     let (removed, old) = wanted.keep.map_or(Ok((0, Vec::new())), remove_old)?;
-    made.remains.iter().chain(&old).for_each(|error| out.warn(error));
+    for why in made.remains.iter().chain(&old) {
+        match why {
+            Error::InvalidArgument(why) => out.warn(why),
+            other => out.warn(other),
+        }
+    }
     let is_shared = made.shared_tables > 0;
     let (made, path, new) = (made.checkpoint, ByteString::of(&made.path), made.new_tables);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);

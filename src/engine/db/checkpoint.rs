@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use super::Db;
 use crate::engine::counters::HandleCounters;
+use crate::engine::memtable::Memtable;
 use crate::engine::open;
 use crate::engine::open::image::{self, Vacancy};
 use crate::engine::read::reader::{ReadPin, StoreReader};
@@ -28,6 +29,7 @@ use crate::engine::write::manifest::Manifest;
 use crate::engine::write::wal::Wal;
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
+use crate::format::batch::WriteBatch;
 use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::keyspace::STORE_ORDER;
 use crate::format::names::{self, FileName};
@@ -94,6 +96,11 @@ impl Db {
         self.checkpoint_from(dir.as_ref(), TableSource::Links { earlier: None })
     }
 
+    /// The store's random id, which no checkpoint shares.
+    pub(crate) fn store_id(&self) -> StoreId {
+        self.reader.files.store
+    }
+
     /// Like [`Db::checkpoint`], with a choice of where the tables come from.
     pub(crate) fn checkpoint_from(
         &self,
@@ -103,16 +110,22 @@ impl Db {
         self.reader.check_turn()?;
         let dir = or_here(dir);
         make_room(&*self.reader.options.vfs, dir)?;
+        let own = &self.reader.files;
+        let private = own.vfs.with_permissions_of(&own.path(names::CURRENT));
+        // A hard link has the permissions of its original, so the directory must be as private as the store's.
+        private.iter().try_for_each(|vfs| vfs.create_dir_all(dir).map(drop))?;
         // Held together with the store's own directory, to link from one into the other.
-        let vfs = self.reader.files.vfs.hold_dir(dir)?;
+        let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
         let _lock = claim(&*vfs, dir)?;
+        // Before the view is taken: a time that is written in between is then in the view.
+        let time = self.reader.unwritten_time();
         let (view, seqno, _pin) = self.moment();
         let store = StoreId(self.reader.files.runtime.random_u64());
         let next = self.reader.files.next_number();
         let files = Arc::new(Files::new(&self.reader.options, (&vfs, dir), store, next));
         let made = Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() };
         let made =
-            CheckpointBuilder { reader: &self.reader, source, view, seqno, files, made }.run();
+            CheckpointBuilder { reader: &self.reader, source, view, seqno, files, made }.run(time);
         if made.is_err() {
             // Whatever cannot be removed is still covered by the marker.
             let _ = abandon(&*vfs, dir);
@@ -132,10 +145,14 @@ impl Db {
 }
 
 impl CheckpointBuilder<'_> {
-    fn run(mut self) -> Result<Checkpoint> {
+    /// `time` is the store's time, if reads have relied on it and the view may not have it yet.
+    fn run(mut self, time: Option<WriteBatch>) -> Result<Checkpoint> {
         mark(&*self.files.vfs, &self.files.dir)?;
         let mut tables = self.share_tables()?;
         tables.extend(self.write_memtables()?);
+        if let Some(batch) = time {
+            tables.extend(self.write_last_batch(&batch)?.map(|table| (Level(0), table)));
+        }
         self.made.tables = tables.len() as u64;
         self.made.table_bytes = tables.iter().map(|(_, table)| table.size).sum();
         self.begin_store(tables)?;
@@ -194,6 +211,15 @@ impl CheckpointBuilder<'_> {
         tables.map(|table| table.map(|table| (Level(0), table))).collect()
     }
 
+    /// Writes a batch to an SSTable of its own, as the next write after the view.
+    fn write_last_batch(&mut self, batch: &WriteBatch) -> Result<Option<TableMeta>> {
+        let (memtable, mut writer) = Memtable::new();
+        let count = writer.insert_batch(self.seqno.plus(1), batch.as_bytes());
+        self.made.last_seqno = self.seqno.plus(count.map_err(Error::InvalidArgument)?);
+        let compression = self.reader.options.compression;
+        self.files.write_memtable(&memtable, &[self.made.last_seqno], (0, &[]), compression)
+    }
+
     /// Writes an empty log, a manifest with everything, and CURRENT, as for a new store, and closes it at once.
     fn begin_store(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
         let files = &self.files;
@@ -211,7 +237,7 @@ impl CheckpointBuilder<'_> {
                 comparator: order.to_owned(),
                 format_version: FORMAT_VERSION,
             }),
-            last_seqno: Some(self.seqno),
+            last_seqno: Some(self.made.last_seqno),
             logs_added: vec![log.0],
             tables_added: tables,
             ..Edit::default()

@@ -8,16 +8,22 @@
 //! remembers the highest number from then on: only transactions assign numbers, one transaction at a time. If one of them
 //! fails, its number is left out. The exception is a cluster, where names that another server assigned arrive as plain
 //! pairs: a new leader reads all names ([`Snapshot::keyspace_names`]) before it assigns any.
+//!
+//! A copy gets names in the batches of a change feed. Such a batch is refused if it contradicts a name in the copy.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::Db;
+use crate::engine::read::iter::Iter;
 use crate::engine::read::snapshot::Snapshot;
+use crate::engine::read::value::Value;
 use crate::engine::write::queue::Durability;
 use crate::engine::write::transaction::Transaction;
 use crate::error::{Error, Result};
+use crate::format::batch::WriteBatch;
 use crate::format::keyspace::{DEFAULT_NAME, KeyBounds, Keyspace, StoredKey};
+use crate::types::SeqNo;
 
 /// The prefix of the keys that hold names; the values are the numbers, in decimal.
 const NAME: &str = "keyspace ";
@@ -42,8 +48,26 @@ impl Db {
         self.transact_with(Durability::Buffered, move |tx| number_of(tx, &name))
     }
 
+    /// Writes a batch with names that another store has assigned, unless this store uses them or their numbers differently.
+    pub(super) fn write_with_names(
+        &self,
+        batch: WriteBatch,
+        durability: Durability,
+    ) -> Result<SeqNo> {
+        batch.check().map_err(Error::InvalidArgument)?;
+        self.transact_with(durability, move |tx| {
+            let mut known = None;
+            for op in batch.ops() {
+                if let Some((keyspace, name)) = Db::keyspace_named(op) {
+                    adopt_name(tx, keyspace, name, &mut known)?;
+                }
+                tx.write(op.key(), op.kind(), op.value());
+            }
+            Ok(tx.last_seqno())
+        })
+    }
+
     /// The keyspace that an operation gives a name to, if it does.
-    #[cfg(feature = "cli")]
     pub(crate) fn keyspace_named(op: crate::Op<'_>) -> Option<(Keyspace, String)> {
         let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };
         let name = String::from_utf8_lossy(key.strip_prefix(NAME.as_bytes())?).into_owned();
@@ -125,12 +149,8 @@ impl Snapshot {
         if self.reader.has_plain_keys {
             return Err(Error::Outdated { path: self.reader.files.dir.clone() });
         }
-        let mut names = BTreeMap::from([(Keyspace::DEFAULT, DEFAULT_NAME.to_owned())]);
-        for pair in self.prefix(Keyspace::SYSTEM.key(NAME)) {
-            let (key, number) = pair?;
-            let name = String::from_utf8_lossy(&key[NAME.len()..]).into_owned();
-            names.insert(read_number(&name, &number)?, name);
-        }
+        let mut names = names_in(self.prefix(name_key("")))?;
+        names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
         // Until the first new name, a snapshot may be too old to tell.
         if self.reader.last_keyspace.load(Ordering::Relaxed) > 0 {
@@ -149,14 +169,7 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if let Some(number) = tx.get(name_key(name))? {
         return read_number(name, &number);
     }
-    let mut last = Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed));
-    if last == Keyspace::DEFAULT {
-        last = Keyspace::SYSTEM;
-        for pair in tx.prefix(Keyspace::SYSTEM.key(NAME)) {
-            last = last.max(read_number(name, &pair?.1)?);
-        }
-    }
-    let mut next = Keyspace(last.0 + 1);
+    let mut next = Keyspace(last_number(tx)?.0 + 1);
     // A number whose name was lost to damage is not reused.
     while next < Keyspace::NOWHERE && tx.prefix(next).next().transpose()?.is_some() {
         next.0 += 1;
@@ -169,6 +182,55 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     }
     tx.put(name_key(name), next.0.to_string());
     Ok(next)
+}
+
+/// The highest number that was assigned.
+fn last_number(tx: &mut Transaction) -> Result<Keyspace> {
+    match Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed)) {
+        Keyspace::DEFAULT => {
+            Ok(names_in(tx.prefix(name_key("")))?.into_keys().fold(Keyspace::SYSTEM, Ord::max))
+        }
+        last => Ok(last),
+    }
+}
+
+/// Reads the pairs that hold the names.
+fn names_in(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
+    let read = |pair: Result<(Vec<u8>, Value)>| {
+        let (key, number) = pair?;
+        let name = String::from_utf8_lossy(&key[NAME.len()..]).into_owned();
+        Ok((read_number(&name, &number)?, name))
+    };
+    pairs.map(read).collect()
+}
+
+/// Checks that this store can give a name the number that it has in another store, and reserves that number. `known` caches
+/// all names for the rest of the transaction.
+fn adopt_name(
+    tx: &mut Transaction,
+    keyspace: Keyspace,
+    name: String,
+    known: &mut Option<BTreeMap<Keyspace, String>>,
+) -> Result<()> {
+    let conflict = |own_name: &str, own: Keyspace| {
+        Err(Error::InvalidArgument(format!(
+            "the batch makes {name:?} keyspace {keyspace}, but in this store {own_name:?} is {own}; a copy must not create keyspaces of its own"
+        )))
+    };
+    if let Some(number) = tx.get(name_key(&name))? {
+        let own = read_number(&name, &number)?;
+        return if own == keyspace { Ok(()) } else { conflict(&name, own) };
+    }
+    let last = last_number(tx)?;
+    // A number above all others is free, and that is the usual case.
+    if keyspace <= last && known.is_none() {
+        *known = Some(names_in(tx.prefix(name_key("")))?);
+    }
+    if let Some(other) = known.as_mut().and_then(|known| known.insert(keyspace, name.clone())) {
+        return conflict(&other, keyspace);
+    }
+    tx.reader.last_keyspace.fetch_max(last.max(keyspace).0, Ordering::Relaxed);
+    Ok(())
 }
 
 fn read_number(name: &str, digits: &[u8]) -> Result<Keyspace> {

@@ -18,6 +18,11 @@ impl Db {
         self.reader.superversion.load().memtables().for_each(|memtable| memtable.prefetch(keys));
     }
 
+    /// Writes a batch that a cluster has agreed on, without a sync. Unlike [`Db::write`], it does not check keyspace names.
+    pub(crate) fn write_replicated(&self, batch: crate::WriteBatch) -> crate::Result<SeqNo> {
+        self.writer()?.write(batch, crate::Durability::Buffered)
+    }
+
     /// Runs a transaction outside the queue and drops its writes: what it has read from disk is then in memory. It sees what
     /// others write meanwhile, even half of a batch, so nothing may depend on what it finds.
     pub(crate) fn rehearse<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> T {

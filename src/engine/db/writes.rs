@@ -88,6 +88,9 @@ impl Db {
     /// one fails with [`crate::Error::Poisoned`] until the store is reopened. A failed background
     /// flush is reported by the next write, which then writes nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
+        if batch.names_keyspace() {
+            return self.write_with_names(batch, durability);
+        }
         self.writer()?.write(batch, durability)
     }
 
@@ -268,7 +271,7 @@ impl Db {
         self.writer()?.compact(from, to)
     }
 
-    /// Merges the whole store, as [`Db::compact`] does with a range.
+    /// Merges the whole store, as [`Db::compact`] does with a range. It also removes the retained WALs.
     ///
     /// # Errors
     /// As [`Db::compact`].

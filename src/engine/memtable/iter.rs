@@ -115,6 +115,11 @@ impl MemtableIter {
         self.position = None;
     }
 
+    /// Whether it iterates over this memtable.
+    pub(crate) fn is_over(&self, memtable: &Arc<Memtable>) -> bool {
+        Arc::ptr_eq(&self.memtable, memtable)
+    }
+
     /// Whether all entries in the range of a tombstone are older than it.
     #[must_use]
     pub fn is_older(&self, range: &RangeTombstone) -> bool {

@@ -12,6 +12,7 @@
 //! is running; `get` leaves them out, but users of the iterator must do that themselves.
 
 mod arena;
+mod dead_runs;
 mod entry;
 mod newest;
 mod node;
@@ -37,6 +38,7 @@ use entry::SearchKey;
 use newest::{Newest, NewestEntries};
 use tree::{ABREAST, BPlusTree, TreeWriter};
 
+pub(crate) use dead_runs::DeadRuns;
 pub use iter::MemtableIter;
 pub use value::MemValue;
 
@@ -48,6 +50,8 @@ pub struct Memtable {
     counters: MemtableCounters,
     /// Range tombstones, which are kept outside the tree; set with the first one.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
+    /// Set once it has many tombstones; see [`MemtableWriter::allow_dead_runs`].
+    dead_runs: OnceLock<DeadRuns>,
     /// The marks of the time in its logs.
     pub(crate) times: Mutex<Timeline>,
 }
@@ -79,14 +83,17 @@ struct MemtableCounters {
 /// Memory used by a range tombstone besides its keys, in bytes.
 const RANGE_SIZE: u64 = 160;
 
+/// With this many tombstones, a memtable keeps [`DeadRuns`].
+const DEAD_RUNS_FROM: u64 = 32;
+
 impl Memtable {
     /// Creates an empty memtable and its only writer.
     #[must_use]
     pub fn new() -> (Arc<Memtable>, MemtableWriter) {
         let (tree, writer) = BPlusTree::new();
         let (counters, ranges) = (MemtableCounters::default(), OnceLock::new());
-        let (newest, times) = Default::default();
-        let memtable = Arc::new(Memtable { tree, newest, counters, ranges, times });
+        let (newest, dead_runs, times) = Default::default();
+        let memtable = Arc::new(Memtable { tree, newest, counters, ranges, dead_runs, times });
         memtable.counters.size.store(writer.used(), Ordering::Relaxed);
         let unseen = RangeTombstones::default();
         (memtable.clone(), MemtableWriter { memtable, tree: writer, unseen, hashed_from: None })
@@ -129,6 +136,12 @@ impl Memtable {
     #[inline]
     pub fn ranges(&self) -> Option<&RwLock<Arc<RangeTombstones>>> {
         self.ranges.get()
+    }
+
+    /// The runs of deleted keys that scans can skip, if it keeps any.
+    #[inline]
+    pub(crate) fn dead_runs(&self) -> Option<&DeadRuns> {
+        self.dead_runs.get()
     }
 
     /// The highest sequence number in it; 0 if it is empty.
@@ -226,7 +239,19 @@ impl MemtableWriter {
         if !self.unseen.is_empty() {
             self.unseen.wrote(user_key);
         }
+        if let Some(runs) = self.memtable.dead_runs().filter(|_| !trailer.is_tombstone()) {
+            runs.revive(user_key);
+        }
         self.count(user_key, trailer, value);
+    }
+
+    /// Lets scans record runs of deleted keys once there are many tombstones; from then on each put has to check them.
+    /// Only the store's active memtable may do this, since the runs describe committed writes.
+    #[inline]
+    pub(crate) fn allow_dead_runs(&mut self) {
+        if self.memtable.tombstones() >= DEAD_RUNS_FROM {
+            self.memtable.dead_runs.get_or_init(|| DeadRuns::new(self.memtable.max_seqno()));
+        }
     }
 
     /// Says before a write how large the memtable will become, and that sequence numbers ascend from now on. Once a small part

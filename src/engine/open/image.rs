@@ -4,12 +4,13 @@
 mod catch_up;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::judge::{self, LogFacts, LogVerdict};
 use crate::engine::memtable::{Memtable, MemtableWriter};
 use crate::engine::stats::{DroppedTail, Recovery};
 use crate::engine::tree::files::FIRST_FRAME;
+use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, LogMeta, StoreInfo};
 use crate::format::frame::{self, BatchPayload, FrameKind, TimePayload};
@@ -21,6 +22,7 @@ use crate::format::table::COMPARATOR;
 use crate::format::{FORMAT_VERSION, batch, named};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
+use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, File, Vfs, open_if_there};
 
 pub(super) use catch_up::CaughtUp;
@@ -49,6 +51,8 @@ pub(crate) struct Image {
     pub(super) names: Vec<String>,
     /// What identifies the files and what was read of them; empty until [`Image::remembered`].
     traces: Vec<u32>,
+    /// The views of a read-only handle that share this memtable, oldest first. Nobody else reads it.
+    pub(super) shown: Vec<Weak<SuperVersion>>,
 }
 
 /// A log the manifest names.
@@ -140,6 +144,7 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
                 return Err(missing(&name));
             }
             FileName::Log(_) if is_used_log(vfs, &dir.join(&name))? => return Err(missing(&name)),
+            FileName::Other if is_desktop_metadata(&name) => {}
             FileName::Other => taken = Some(name),
             FileName::Log(_)
             | FileName::Manifest(_)
@@ -261,6 +266,7 @@ fn load_state(
         memtable_writer: replay.memtable_writer,
         names,
         traces: Vec::new(),
+        shown: Vec::new(),
     })
 }
 

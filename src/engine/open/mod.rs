@@ -99,6 +99,7 @@ fn lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock
     let attempt = || {
         prepare_dir(&*options.vfs, dir, options.create)?;
         let vfs = options.vfs.hold_dir(dir)?;
+        let vfs = vfs.with_permissions_of(&dir.join(names::CURRENT)).unwrap_or(vfs);
         let pid = format!("{}\n", crate::runtime::process_id());
         let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
         Ok((vfs, lock))

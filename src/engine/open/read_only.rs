@@ -88,12 +88,12 @@ impl StoreReader {
         if last.is_some() {
             return Ok(());
         }
-        *last = read_until_sound(&*self.files.vfs, &*self.files.runtime, dir, |image| {
+        *last = read_until_sound(&*self.files.vfs, &*self.files.runtime, dir, |mut image| {
             if image.store.id != self.files.store {
                 let detail = "another store has taken its place".to_owned();
                 return Err(Error::NoStore { path: dir.clone(), detail });
             }
-            self.show(&image)?;
+            self.show(&mut image)?;
             Ok(image.remembered())
         })?;
         Ok(())
@@ -108,7 +108,7 @@ impl StoreReader {
             }
             match image.catch_up(&*self.files.vfs, &self.files.dir) {
                 Ok(CaughtUp::Fully) => {
-                    let is_shown = image.read_upto() == shown || self.show(&image).is_ok();
+                    let is_shown = image.read_upto() == shown || self.show(&mut image).is_ok();
                     return is_shown.then_some(image);
                 }
                 Ok(CaughtUp::Partly) => {}
@@ -119,7 +119,7 @@ impl StoreReader {
     }
 
     /// Replaces the view of a read-only handle by what was read.
-    fn show(&self, image: &Image) -> Result<()> {
+    fn show(&self, image: &mut Image) -> Result<()> {
         let previous = Arc::clone(&self.superversion.load().version);
         let version = Arc::new(Version::from_state(&image.state, &previous, &self.tables)?);
         // A checkpoint of this handle needs numbers above those of its tables.
@@ -130,6 +130,7 @@ impl StoreReader {
         let _held = self.clock.hold();
         self.clock.read(&view, image.last_seqno, false)?;
         self.replace_view(|_| view);
+        image.shown.push(Arc::downgrade(&self.superversion.load()));
         Ok(())
     }
 }

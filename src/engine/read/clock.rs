@@ -64,6 +64,8 @@ pub(crate) struct StoreClock {
     seen_ms: AtomicU64,
     /// The latest deadline that a read has found passed: the time written must be at least this.
     pub(crate) relied_ms: AtomicU64,
+    /// The same, but without the effect of a clock that was set back, and also on a read-only handle.
+    expired_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
     behind_ms: AtomicU64,
     /// For values that expired by then no time has to be written: one is on stable storage, or the store is closed.
@@ -116,6 +118,7 @@ impl StoreClock {
             // Only a caller who corrects a clock that ran ahead goes back; reads never do.
             self.seen_ms.store(time_ms, Ordering::Release);
             self.relied_ms.store(time_ms, Ordering::Release);
+            self.expired_ms.store(time_ms, Ordering::Release);
             self.settled_ms.store(time_ms, Ordering::Release);
             self.behind_ms.store(0, Ordering::Release);
         } else if is_durable {
@@ -190,6 +193,16 @@ impl StoreReader {
                 format!("{now_ms} {ahead_ms} {started_ms}"),
             );
         }
+    }
+
+    /// The write that a copy of the store needs so that expired keys stay expired; `None` if the store has it already.
+    pub(crate) fn unwritten_time(&self) -> Option<WriteBatch> {
+        let written_ms = self.clock.written_ms.load(Ordering::Acquire);
+        (self.clock.expired_ms.load(Ordering::Acquire) > written_ms).then(|| {
+            let mut batch = WriteBatch::new();
+            self.note_time(&mut batch, self.now_ms());
+            batch
+        })
     }
 
     /// Keeps the store's time as far ahead as it was when it was written, if the system clock has run evenly since.
@@ -316,6 +329,7 @@ impl StoreReader {
             return;
         }
         clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
+        clock.expired_ms.fetch_max(expires_ms, Ordering::AcqRel);
         // A transaction commits the time with its own writes.
         rely_in_transaction(self, now_ms);
         // A read-only handle has no worker: there it holds for this handle only.

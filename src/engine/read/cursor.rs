@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::clock::{ReadPoint, UNKNOWN_MS};
 use super::merge::MergeIter;
 use super::reader::{ReadPin, StoreReader};
+use super::streak::DeletedStreak;
 use super::value::{Value, known_kind};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::Result;
@@ -55,6 +56,7 @@ pub struct Cursor {
     /// Whether the merge's current value is preceded by attributes.
     has_attributes: bool,
     ranges: Option<Box<RangeWalk>>,
+    streak: Option<Box<DeletedStreak>>,
     _pin: Option<ReadPin<Arc<StoreReader>>>,
 }
 
@@ -139,6 +141,7 @@ impl Cursor {
                 let (view, last) = (Arc::clone(view), RangeTombstone::default());
                 Box::new(RangeWalk { view, last, met: 0 })
             }),
+            streak: DeletedStreak::of(view, at.seqno),
             _pin: ReadPin::of(reader, view, at.seqno),
         }
     }
@@ -283,7 +286,34 @@ impl Cursor {
     /// Moves from the merge's current entry to the first visible pair; `done` means that versions
     /// of `key` are to be skipped.
     #[inline]
-    fn skip_to_visible(&mut self, mut done: bool) -> Result<()> {
+    fn skip_to_visible(&mut self, done: bool) -> Result<()> {
+        let found = self.find_visible(done);
+        self.end_streak();
+        found
+    }
+
+    #[inline(always)]
+    fn end_streak(&mut self) {
+        if let Some(streak) = &mut self.streak {
+            streak.end();
+        }
+    }
+
+    /// Passes the current key, which has no value, together with the keys after it that are known to be deleted. Returns
+    /// false if none are, and then the merge has not moved.
+    fn skip_deleted(&mut self, newest: Trailer) -> Result<bool> {
+        if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.long()) {
+            self.merge.skip(range)?;
+            self.end_streak();
+            return Ok(true);
+        }
+        self.streak
+            .as_mut()
+            .map_or(Ok(false), |streak| streak.pass(&self.key, newest, &mut self.merge))
+    }
+
+    #[inline(always)]
+    fn find_visible(&mut self, mut done: bool) -> Result<()> {
         let mut passed = 0;
         while let Some((user, trailer)) = self.merge.key() {
             let is_too_new = trailer.seqno() > self.read_point.seqno;
@@ -317,10 +347,10 @@ impl Cursor {
                 return Ok(());
             }
             done = true;
-            match self.ranges.as_mut().and_then(|ranges| ranges.long()) {
-                Some(range) => self.merge.skip(range)?,
-                None if self.has_attributes => self.pass_expired()?,
-                None => self.merge.next()?,
+            match self.skip_deleted(trailer)? {
+                true => {}
+                false if self.has_attributes => self.pass_expired()?,
+                false => self.merge.next()?,
             }
         }
         Ok(())
@@ -361,6 +391,12 @@ impl Cursor {
     /// Moves from the merge's current entry, the oldest version of its key, back to the last pair
     /// whose newest visible version is not a tombstone.
     fn skip_back_to_visible(&mut self) -> Result<()> {
+        let found = self.find_visible_back();
+        self.end_streak();
+        found
+    }
+
+    fn find_visible_back(&mut self) -> Result<()> {
         loop {
             let Some((user, _)) = self.merge.key() else { return Ok(()) };
             if !self.bounds.begins_before(user) {
@@ -368,14 +404,13 @@ impl Cursor {
             }
             self.key.clear();
             self.key.extend_from_slice(user);
-            if self.take_newest()? {
+            let newest = self.take_newest()?;
+            if self.is_live(newest)? {
                 self.prefix_size = self.bounds.prefix_size(&self.key);
                 self.at = At::Backward;
                 return Ok(());
             }
-            if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.long()) {
-                self.merge.skip(range)?;
-            }
+            self.skip_deleted(newest)?;
         }
     }
 
@@ -388,8 +423,8 @@ impl Cursor {
     }
 
     /// Goes back over the versions of `key`, oldest first, and keeps the value of the newest
-    /// visible one; `false` if there is none, or a tombstone.
-    fn take_newest(&mut self) -> Result<bool> {
+    /// visible one. Returns that version, or [`Trailer::LAST`] if there is none.
+    fn take_newest(&mut self) -> Result<Trailer> {
         self.value = None;
         let mut newest = Trailer::LAST;
         let mut passed = 0;
@@ -412,6 +447,11 @@ impl Cursor {
             }
             self.merge.prev()?;
         }
+        Ok(newest)
+    }
+
+    /// Whether the version that [`Cursor::take_newest`] has kept is a value that is neither deleted nor expired.
+    fn is_live(&mut self, newest: Trailer) -> Result<bool> {
         if let Some(ranges) = &mut self.ranges
             && ranges.deletes(&self.key, newest, self.read_point.seqno)
         {

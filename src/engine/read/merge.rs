@@ -5,10 +5,11 @@
 //! Only the source that comes first holds a huge value, so that memory does not grow with the number of sources.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::value::Value;
-use crate::engine::memtable::MemtableIter;
+use crate::engine::memtable::{Memtable, MemtableIter};
 use crate::engine::tournament::{self, Contender, Tournament};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::tables::TableFile;
@@ -392,6 +393,27 @@ impl MergeIter {
     pub(super) fn skip(&mut self, range: &RangeTombstone) -> Result<()> {
         let forward = self.forward;
         self.move_all(|_, source| source.skip(range, forward))
+    }
+
+    /// Moves this memtable and all older sources out of a run of deleted keys that the merge has reached. Newer memtables
+    /// stay, since the run says nothing about them.
+    pub(super) fn skip_dead(
+        &mut self,
+        memtable: &Arc<Memtable>,
+        run: &Range<Vec<u8>>,
+    ) -> Result<()> {
+        let is_it = |source: &SortedSource| matches!(&source.place, SourceIter::Memtable(it) if it.is_over(memtable));
+        let first = self.sources.iter().position(is_it).unwrap_or(self.sources.len());
+        let target = match self.forward {
+            true => SeekTarget::From(&run.end, Trailer::FIRST),
+            false => SeekTarget::Before(&run.start, Trailer::FIRST),
+        };
+        let is_inside =
+            |(key, _): (&[u8], Trailer)| run.start.as_slice() <= key && key < run.end.as_slice();
+        self.move_all(|index, source| match index >= first && source.key().is_some_and(is_inside) {
+            true => source.go(target),
+            false => Ok(()),
+        })
     }
 
     fn go(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {

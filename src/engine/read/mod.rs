@@ -7,5 +7,6 @@ pub(super) mod iter;
 mod merge;
 pub(super) mod reader;
 pub(super) mod snapshot;
+mod streak;
 pub(super) mod trace;
 pub(super) mod value;

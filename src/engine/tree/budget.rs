@@ -38,9 +38,9 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(options: &Options, read_only: bool) -> Budget {
-        // A read-only handle shares the system's limit with the files that it keeps, and with the program.
-        let files_max = usize::try_from(limits::open_files_max() / 8).unwrap_or(usize::MAX);
-        let files_max = if read_only { files_max } else { usize::MAX };
+        // The system's limit is shared with the program, and with the files that read-only handles keep open.
+        let share = limits::open_files_max() / if read_only { 8 } else { 4 };
+        let files_max = usize::try_from(share).unwrap_or(usize::MAX);
         Budget {
             memory_size: options.memory_size,
             memtable_size: if read_only { 0 } else { options.memtable_size },

@@ -235,6 +235,7 @@ impl StoreWriter {
         if writing.memtable.publish_ranges(Some(&|newer| self.reader_before(newer))) {
             self.look_at_ranges_soon(true);
         }
+        writing.memtable.allow_dead_runs();
         writing.last_seqno = SeqNo(next.0 - 1);
         let time_ms = group.iter().rev().find_map(|request| request.batch.time_ms());
         let _held = time_ms.map(|time_ms| {

@@ -400,7 +400,7 @@ impl StoreWriter {
                 return Ok(());
             }
             if closing() {
-                return Err(stopped());
+                return Err(if self.queue.is_shut() { Error::Closed } else { stopped() });
             }
             self.report_background_error()?;
             self.poison.check()?;

@@ -31,6 +31,9 @@ const LARGE_SIZE: u64 = 1 << 10;
 /// A store is at rest this long after a flush.
 const REST_US: u64 = 60_000_000;
 
+/// The pause between two attempts to write the mark after a flush.
+const MARK_RETRY_US: u64 = 2000;
+
 /// The edit of a flush tells this many times apart.
 const STRETCHES_MAX: usize = 128;
 
@@ -44,7 +47,7 @@ impl StoreWriter {
         let view = self.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = view.immutables.last().cloned() else {
-            return self.old_logs.shrink();
+            return self.owed_mark_step().unwrap_or_else(|| self.old_logs.shrink());
         };
         drop(view);
         let alarm = PoisonOnPanic(self);
@@ -157,8 +160,11 @@ impl StoreWriter {
     /// Counts a flush, and writes the mark that records the edit in the log.
     fn after_flush(&self, immutable: &Immutable) -> Result<(), Failure> {
         self.counters.flushes.add(1);
-        // If a writer holds `writing`, perhaps waiting for this very flush, it writes the mark itself.
-        let Some(mut writing) = self.writing.try_lock() else { return Ok(()) };
+        // A writer that holds `writing` may be waiting for this very flush.
+        let Some(mut writing) = self.writing.try_lock() else {
+            self.owes_mark.store(true, Ordering::Relaxed);
+            return Ok(());
+        };
         if let Some(last) = immutable.logs.last() {
             writing.wal.forget_before(FileNumber(last.0.saturating_add(1)));
         }
@@ -166,6 +172,23 @@ impl StoreWriter {
             return Ok(());
         }
         writing.wal.mark().map_err(Failure::Poison)
+    }
+
+    /// Writes the mark that a flush had to leave to a writer, if that writer has appended nothing. Consumers of the change
+    /// feed in other processes wait for it. Returns `None` if no mark is owed.
+    fn owed_mark_step(&self) -> Option<Step> {
+        let is_due = self.files.promises.mark_due.load(Ordering::Acquire);
+        if !(self.owes_mark.swap(false, Ordering::Relaxed) && is_due) {
+            return None;
+        }
+        let Some(mut writing) = self.writing.try_lock() else {
+            self.owes_mark.store(true, Ordering::Relaxed);
+            return Some(Step::After(MARK_RETRY_US));
+        };
+        let marked = if self.poison.is_set() { Ok(()) } else { writing.wal.mark() };
+        drop(writing);
+        marked.unwrap_or_else(|error| self.background_failed(Failure::Poison(error)));
+        Some(Step::Worked)
     }
 
     /// Flushes everything written so far, and returns when it is in tables.

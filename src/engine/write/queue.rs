@@ -147,6 +147,11 @@ impl CommitQueue {
         !state.led
     }
 
+    /// Whether the store is being closed.
+    pub(super) fn is_shut(&self) -> bool {
+        self.state.lock().is_shut
+    }
+
     /// The request whose lead the worker takes over, if there is one.
     pub(super) fn take_handed(&self) -> Option<Arc<Ticket>> {
         self.state.lock().handed.take()

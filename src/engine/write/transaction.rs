@@ -9,7 +9,8 @@
 //! the top one; what it keeps of that moves to a second one below, which later undos leave alone.
 //!
 //! No writer waits for another's disk reads: in its turn, a transaction reads from memory only. If a block is
-//! missing, it gives up its turn, fetches the block, and queues again.
+//! missing, it gives up its turn, fetches the block, and queues again. Only a block that is too large for the cache is read
+//! within the turn.
 
 use std::any::Any;
 use std::ops::RangeBounds;
@@ -260,7 +261,7 @@ impl Transaction {
     }
 
     /// Adds an operation. After one that exceeds a limit, the batch is refused.
-    fn write(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> &mut Transaction {
+    pub(crate) fn write(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> &mut Transaction {
         self.batch.push(kind, key, value);
         self
     }
@@ -424,8 +425,11 @@ impl StoreWriter {
                     Ok(done)
                 }))
             };
-            let (done, missing) =
-                if from_memory { table::from_memory(run) } else { (run(), Vec::new()) };
+            let (done, missing) = if from_memory {
+                table::from_memory_if_cacheable(run)
+            } else {
+                (run(), Vec::new())
+            };
             if !missing.is_empty() {
                 // Its result does not count, whatever it is.
                 *end.lock() = Some((TurnEnd::Missing(missing), work));

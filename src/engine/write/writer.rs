@@ -42,6 +42,8 @@ pub(crate) struct StoreWriter {
     pub(crate) background_error: Mutex<Option<Error>>,
     /// Consecutive failed flushes.
     pub(super) failed_flushes: AtomicU32,
+    /// Whether the last flush found the WAL busy, and could not write its mark.
+    pub(super) owes_mark: AtomicBool,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
     pub(crate) old_logs: OldLogs,
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
@@ -146,6 +148,7 @@ impl StoreWriter {
             poison: Poison::default(),
             background_error: Mutex::new(None),
             failed_flushes: AtomicU32::new(0),
+            owes_mark: AtomicBool::new(false),
             flusher: OnceLock::new(),
             old_logs: OldLogs::new(options.old_logs_size.unwrap_or(options.memtable_size)),
             compactor: OnceLock::new(),

@@ -27,6 +27,7 @@ use crate::inspect::view::StoreTable;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions};
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
+use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, Fill, Vfs};
 
 /// The table size at which a merge starts the next one.
@@ -42,6 +43,8 @@ pub(super) fn build<E: From<Error>>(
     leaves_out: bool,
     visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
 ) -> Result<Repaired, E> {
+    let private = recipe.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
+    let vfs = private.as_deref().unwrap_or(vfs);
     claim(vfs, out)?;
     let store = StoreId(runtime.random_u64());
     let mut build =
@@ -71,13 +74,12 @@ pub(super) fn build<E: From<Error>>(
 
 /// Claims an empty directory by writing the marker.
 fn claim(vfs: &dyn Vfs, out: &Path) -> Result<()> {
-    if vfs.exists(out)? {
-        if let Some(name) = vfs.list(out)?.first() {
-            let what = format!("{} holds {name}; a repair needs a new directory", out.display());
-            return Err(Error::InvalidArgument(what));
-        }
-    } else {
-        vfs.create_dir_all(out)?;
+    let listed = if vfs.exists(out)? { vfs.list(out)? } else { Vec::new() };
+    if let Some(name) = listed.iter().find(|name| !is_desktop_metadata(name)) {
+        let what = format!("{} holds {name}; a repair needs a new directory", out.display());
+        return Err(Error::InvalidArgument(what));
+    }
+    if vfs.create_dir_all(out)? {
         vfs.sync_dir(out.parent().unwrap_or(Path::new("")))?;
     }
     vfs.create(&out.join(names::CHECKPOINT_TEMP))?;

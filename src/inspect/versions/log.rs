@@ -1,5 +1,5 @@
 //! The logs of a store as a single sorted source of versions. They are read whole for each [`SortWindow`]; for logs of the usual
-//! size one is enough.
+//! size one is enough. For larger logs the window grows, so that the time stays proportional to their size.
 
 use std::cmp::Reverse;
 
@@ -27,6 +27,9 @@ use crate::vfs::File;
 /// Size in bytes of the operations kept in memory.
 pub(super) const BUDGET: u64 = 24 << 20;
 
+/// After the first pass, the logs are read about this many times at most.
+const PASSES_MAX: u64 = 12;
+
 /// Overhead of an operation beyond its key and value.
 const OP_SIZE: u64 = 160;
 
@@ -38,6 +41,8 @@ pub(super) struct Logs {
     /// Operations up to this one are in tables, so recovery skips them.
     in_tables: SeqNo,
     window: SortWindow<OpKey, OpAt>,
+    /// The memory that all operations of this pass would take, in bytes.
+    offered: u64,
 }
 
 /// An operation's sort key: user key, newest version first, then position.
@@ -74,7 +79,7 @@ impl Logs {
         in_tables: SeqNo,
         budget: u64,
     ) -> Logs {
-        Logs { logs, range, with_values, in_tables, window: SortWindow::new(budget) }
+        Logs { logs, range, with_values, in_tables, window: SortWindow::new(budget), offered: 0 }
     }
 
     /// Adds the logs that are not among them yet, before the first is read.
@@ -117,6 +122,7 @@ impl Logs {
             }
         }
         self.logs = logs;
+        self.window.raise_budget(std::mem::take(&mut self.offered) / PASSES_MAX);
         Ok(())
     }
 
@@ -233,9 +239,6 @@ impl Logs {
             if !self.range.contains(content.key()) {
                 continue;
             }
-            let user = content.key().to_vec();
-            let trailer = Reverse(Trailer::new(seqno, content.kind()));
-            let key = OpKey { user, trailer, log, offset, op };
             let flushed = (seqno <= self.in_tables).then_some(Dead::Flushed);
             let value = match content.kind() {
                 _ if self.with_values => content.value(),
@@ -244,7 +247,18 @@ impl Logs {
                 ValueKind::PutWith => &content.value()[..ATTRIBUTES_SIZE],
                 ValueKind::Put | ValueKind::Delete => &[],
             };
-            let (dead, size) = (dead.or(flushed), (key.user.len() + value.len()) as u64 + OP_SIZE);
+            let (dead, size) =
+                (dead.or(flushed), (content.key().len() + value.len()) as u64 + OP_SIZE);
+            self.offered += size;
+            // Most operations belong to another pass, and their keys are not worth copying.
+            let SortWindow { floor, limit, .. } = &self.window;
+            if floor.as_ref().is_some_and(|floor| content.key() < floor.user.as_slice())
+                || limit.as_ref().is_some_and(|limit| content.key() > limit.user.as_slice())
+            {
+                continue;
+            }
+            let trailer = Reverse(Trailer::new(seqno, content.kind()));
+            let key = OpKey { user: content.key().to_vec(), trailer, log, offset, op };
             self.window.offer(key, size, || OpAt {
                 frame_size,
                 dead,
@@ -263,5 +277,49 @@ fn ranges(record: &LogRecord<'_>, after: SeqNo, ranges: &mut RangeTombstones) {
             let (from, to) = (from.to_vec(), to.to_vec());
             super::delete_range(ranges, &RangeTombstone { from, to, seqno });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::inspect::view::View;
+    use crate::runtime::inline::InlineRuntime;
+    use crate::vfs::sim::SimVfs;
+    use crate::{Durability, Options, WriteBatch};
+
+    #[test]
+    fn ten_times_the_operations_take_no_more_passes() -> Result<()> {
+        let passes = |count: u64| -> Result<u64> {
+            let vfs = SimVfs::new();
+            let db = Options::new()
+                .vfs(Arc::new(vfs.clone()))
+                .runtime(Arc::new(InlineRuntime::new(1)))
+                .open("db")?;
+            let mut batch = WriteBatch::new();
+            (0..count).for_each(|number| _ = batch.put(format!("{:05}", number * 7 % count), "v"));
+            db.write(batch, Durability::Sync)?;
+            let view = View::take(&vfs, Path::new("db"))?;
+            let mut logs =
+                Logs::new(view.logs, KeyRange::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
+            logs.read(&mut VersionSearch::default())?;
+            let mut passes = 1;
+            for number in 0..count {
+                assert_eq!(
+                    logs.head().map(|(key, _)| key),
+                    Some(format!("{number:05}").as_bytes())
+                );
+                let floor = logs.window.floor.clone();
+                logs.advance()?;
+                passes += u64::from(logs.window.floor != floor);
+            }
+            Ok(passes)
+        };
+        let (few, many) = (passes(300)?, passes(3000)?);
+        assert!(few > 2 && many <= few + 1, "{few} passes, then {many}");
+        Ok(())
     }
 }

@@ -35,6 +35,11 @@ impl<K: Ord, V> SortWindow<K, V> {
         }
     }
 
+    /// Makes the following windows at least this large.
+    pub(super) fn raise_budget(&mut self, budget: u64) {
+        self.budget = self.budget.max(budget);
+    }
+
     pub(in crate::inspect) fn first(&self) -> Option<(&K, &V)> {
         self.kept.first_key_value().map(|(key, (value, _))| (key, value))
     }

@@ -114,7 +114,7 @@ fn the_table_ends_with_all_files() {
     let beach = Beach::busy();
     let ran = beach.run(BEACH, &["--db", "sand", "du"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
-    let last = ran.out.lines().last().expect("a line");
+    let last = ran.out.lines().take_while(|line| !line.is_empty()).last().expect("a line");
     assert!(last.starts_with("all files") && last.ends_with("100.0"), "{last}");
     assert!(ran.out.contains("logs: allocated, not used yet"), "{}", ran.out);
 }

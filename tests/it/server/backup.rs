@@ -16,7 +16,7 @@ use super::{NOBODY, give_away, served};
 use crate::support::skips::{Need, skip};
 
 /// A store with one table, and one pair that is only in its log, in its own directory.
-fn store() -> (tempfile::TempDir, PathBuf) {
+pub(super) fn store() -> (tempfile::TempDir, PathBuf) {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     for key in ["a", "b"] {
@@ -27,12 +27,12 @@ fn store() -> (tempfile::TempDir, PathBuf) {
     (home, dir)
 }
 
-fn text(path: &Path) -> &str {
+pub(super) fn text(path: &Path) -> &str {
     path.to_str().expect("text")
 }
 
 /// Makes a backup and returns its path.
-fn back_up(dir: &Path, backups: &Path, options: &[&str]) -> PathBuf {
+pub(super) fn back_up(dir: &Path, backups: &Path, options: &[&str]) -> PathBuf {
     let (code, path, error) = beach(dir, &[&["backup", text(backups)], options].concat());
     assert_eq!(code, 0, "{error}");
     path.trim_end().into()

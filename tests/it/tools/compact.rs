@@ -129,7 +129,7 @@ fn a_compaction_frees_what_du_says() {
     for kind in ["overwritten", "overwritten under a snapshot", "deleted", "range", "expired"] {
         let place = Place::new();
         let make = || -> beachdb::Result<()> {
-            let db = Db::open(place.db())?;
+            let db = beachdb::Options::new().old_logs_size(0).open(place.db())?;
             db.put("stays", "1")?;
             let expires = Attributes::expiring(db.now_ms() + 1);
             fill(&db, 1, if kind == "expired" { expires } else { Attributes::default() })?;

@@ -13,6 +13,8 @@ use crate::inspect::manifest::history::{AppliedEdit, MissingEdits, Moment};
 use crate::inspect::{Edit, State, TableMeta};
 use crate::live::KeyAxis;
 use crate::text::json;
+use crate::vfs::Vfs as _;
+use crate::vfs::os::OsVfs;
 use crate::{Level, page};
 
 /// What every page begins with.
@@ -32,7 +34,7 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>
     let page = page::film(&film.events(&name, &end.state));
     match out {
         Some(path) => {
-            write(path, &page)?;
+            write(path, &page, target.path()?)?;
             let edits = plural(film.edits.len() as u64, "edit");
             dump.out.hint(format!("{}: {edits}; open it in a browser", path.display()));
         }
@@ -44,9 +46,10 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>
     dump.out.end(dump.status, fields!(edits, tables, bytes: page.len()))
 }
 
-/// Writes the page. It may replace an earlier page, but no other file.
+/// Writes the page. It may replace an earlier page, but no other file. A new page is as private as the store or manifest
+/// at `source`, since it shows keys.
 #[allow(clippy::disallowed_methods, reason = "a page of the person's own, in no store")]
-fn write(path: &Path, page: &str) -> Outcome<()> {
+fn write(path: &Path, page: &str, source: &Path) -> Outcome<()> {
     let could_not = CommandError::file("write", path);
     match std::fs::File::open(path) {
         Ok(file) => {
@@ -59,7 +62,11 @@ fn write(path: &Path, page: &str) -> Outcome<()> {
                 )));
             }
         }
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let source = if source.is_dir() { source.join("CURRENT") } else { source.to_owned() };
+            // If this fails, so does the write below, with the better message.
+            let _ = OsVfs.with_permissions_of(&source).map(|vfs| vfs.create(path));
+        }
         Err(error) => return Err(could_not(error)),
     }
     std::fs::write(path, page).map_err(could_not)

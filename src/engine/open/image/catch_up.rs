@@ -81,6 +81,12 @@ impl Image {
             return Ok(None);
         }
         let manifest = (self.manifest_header.number, self.manifest_end);
+        // An overwritten range tombstone is needed only by the views that are still in use.
+        self.shown.retain(|view| view.strong_count() > 0);
+        let readers: Vec<SeqNo> =
+            self.shown.iter().filter_map(|view| view.upgrade()?.frozen_at).collect();
+        let reader_before =
+            |newer| readers[..readers.partition_point(|it| *it < newer)].last().copied();
         for (index, now) in self.state.logs.values().enumerate() {
             if index == self.logs.len() {
                 let none = |file: &dyn File, header: &_, _| {
@@ -102,8 +108,7 @@ impl Image {
                 match kind {
                     FrameKind::Batch => {
                         replay_batch(writer, last_seqno, payload)?;
-                        // The memtable is being read, and nobody knows at which sequence numbers.
-                        writer.publish_ranges(None);
+                        writer.publish_ranges(Some(&reader_before));
                     }
                     FrameKind::Mark | FrameKind::Close => {
                         let record = LogRecord::decode(kind, at, payload)?;
@@ -187,5 +192,47 @@ fn read_frames(
             return Ok(false);
         }
         wanted = next.max(READ_SIZES.1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::runtime::inline::InlineRuntime;
+    use crate::support::by_tier;
+    use crate::vfs::sim::SimVfs;
+    use crate::{Durability, Options, Result, WriteBatch};
+
+    /// A queue trims its front with range deletes. Each of them costs as much as there are spans, so those must stay few.
+    #[test]
+    fn a_refresh_keeps_only_the_range_tombstones_that_a_view_needs() -> Result<()> {
+        let spans = |count: u64| -> Result<usize> {
+            let options = Options::new()
+                .vfs(Arc::new(SimVfs::new()))
+                .runtime(Arc::new(InlineRuntime::new(1)));
+            let (db, key) = (options.clone().open("db")?, |number: u64| format!("job:{number:08}"));
+            let (reader, mut snapshots) = (options.open_read_only("db")?, Vec::new());
+            reader.refresh()?;
+            for number in 1..=count {
+                let mut batch = WriteBatch::new();
+                batch.put(key(number), "v").delete_range(key(0)..key(number));
+                db.write(batch, Durability::Buffered)?;
+                if number % (count / 4) == 0 {
+                    reader.refresh()?;
+                    snapshots.push((reader.snapshot(), key(number)));
+                }
+            }
+            for (snapshot, only) in &snapshots {
+                let keys = snapshot.iter().map(|pair| pair.map(|(key, _)| key));
+                assert_eq!(keys.collect::<Result<Vec<_>>>()?, [only.as_bytes()]);
+            }
+            let view = reader.reader.superversion.load();
+            Ok(view.memtable.ranges().map_or(0, |ranges| ranges.read().iter().count()))
+        };
+        let count = by_tier(40, 400);
+        let (few, many) = (spans(count)?, spans(10 * count)?);
+        assert!(few > 0 && many <= 10 * few, "{few} tombstones, then {many}");
+        Ok(())
     }
 }

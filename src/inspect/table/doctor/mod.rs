@@ -214,7 +214,7 @@ pub fn write_fixed(
     changes: &BTreeMap<u64, Vec<u8>>,
     copy: &Path,
 ) -> Result<u64> {
-    write_new(vfs, copy, |copy| copy_checked(file, changes, &**copy))
+    write_new(vfs, (copy, file.path()), |copy| copy_checked(file, changes, &**copy))
 }
 
 /// Like [`write_fixed`], into a file that is there and is not synced.

@@ -1,0 +1,76 @@
+//! Tells the backups of a store from those of an earlier store at the same path.
+//!
+//! Each backup's `LOCK` file names its source in a second line. If a store is lost and a script creates an empty one in its
+//! place, the new backups must not rotate away the old ones. The same holds if an older copy of the directory is put back.
+
+use std::path::Path;
+
+use crate::format::header::{FileKind, Header};
+use crate::format::names::{self, FileName};
+use crate::types::{SeqNo, StoreId};
+use crate::vfs::os::OsVfs;
+use crate::vfs::{Access, Vfs, read_all};
+use crate::{Db, Result, record};
+
+/// The store that a backup was made from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source {
+    store: StoreId,
+    /// How often that store was found to have gone back in its history.
+    setbacks: u64,
+    seqno: SeqNo,
+}
+
+impl Source {
+    /// Describes a store as it is now, given the backups that were made before, oldest first.
+    pub(super) fn of(db: &Db, earlier: &[impl AsRef<Path>]) -> Source {
+        let (store, seqno) = (db.store_id(), db.snapshot().seqno());
+        let mut sources = earlier.iter().rev().filter_map(|it| Source::read(it.as_ref()));
+        let last = sources.find(|it| it.store == store);
+        let setbacks = last.map_or(0, |it| it.setbacks.saturating_add(u64::from(it.seqno > seqno)));
+        Source { store, setbacks, seqno }
+    }
+
+    /// Reads the source of a backup. Those of earlier versions have none, nor do those that were opened for writing.
+    pub(super) fn read(backup: &Path) -> Option<Source> {
+        let file = OsVfs.open(&backup.join(names::LOCK), Access::Read).ok()?;
+        let text = String::from_utf8(read_all(&*file, 1 << 10).ok()?).ok()?;
+        let words: Vec<&str> = text.lines().nth(1)?.split(' ').collect();
+        let ["source", store, setbacks, seqno, ..] = words[..] else { return None };
+        let store = StoreId(u64::from_str_radix(store, 16).ok()?);
+        Some(Source { store, setbacks: setbacks.parse().ok()?, seqno: SeqNo(seqno.parse().ok()?) })
+    }
+
+    /// Records this source in a backup, durably.
+    pub(super) fn write(self, backup: &Path) -> Result<()> {
+        let Source { store, setbacks, seqno } = self;
+        let line = format!("source {:016x} {setbacks} {}\n", store.0, seqno.0);
+        let file = OsVfs.open(&backup.join(names::LOCK), Access::ReadWrite)?;
+        file.write_at(format!("{}\n{line}", crate::runtime::process_id()).as_bytes(), 0)?;
+        file.sync()
+    }
+
+    /// Whether a backup shows an earlier state of this source, which is in the directory `store`.
+    pub(super) fn continues(self, backup: &Path, store: &Path) -> bool {
+        if let Some(other) = Source::read(backup) {
+            return (other.store, other.setbacks) == (self.store, self.setbacks);
+        }
+        // Without a recorded source, the backup must be younger than the store, and not ahead of it.
+        let existed = oldest_manifest(store).filter(|header| header.store == self.store);
+        let is_younger = existed
+            .zip(oldest_manifest(backup))
+            .is_some_and(|(store, backup)| store.created_ms <= backup.created_ms);
+        is_younger
+            && self.setbacks == 0
+            && Db::open_read_only(backup).is_ok_and(|it| it.snapshot().seqno() <= self.seqno)
+    }
+}
+
+fn oldest_manifest(dir: &Path) -> Option<Header> {
+    let listed = OsVfs.list(dir).ok()?;
+    let manifests =
+        listed.iter().filter(|name| matches!(names::parse(name), FileName::Manifest(_)));
+    let file =
+        OsVfs.open(&dir.join(manifests.min_by_key(|name| names::parse(name))?), Access::Read);
+    record::read_header(&*file.ok()?, FileKind::Manifest).ok()
+}

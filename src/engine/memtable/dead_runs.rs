@@ -1,0 +1,130 @@
+//! Remembers runs of deleted keys, so that scans can jump over them.
+//!
+//! A queue deletes its first key again and again, and each scan for the next one would pass all earlier tombstones. So a
+//! cursor that has passed many records their range here. A run says that neither this memtable nor any older data has a live
+//! key in that range. The runs end with the memtable; after the flush, compaction removes the tombstones themselves.
+//!
+//! The writer inserts a value first and then splits the run around it, before the value becomes visible. A cursor checks
+//! the memtable's entries while it holds the lock. So each concurrent put is noticed by one of the two.
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+
+use super::Memtable;
+use crate::format::key::Trailer;
+use crate::types::SeqNo;
+
+/// The number of runs is limited, since their memory is not part of the memtable's size.
+const RUNS_MAX: usize = 1024;
+
+/// The runs of one memtable.
+pub(crate) struct DeadRuns {
+    /// All older memtables and SSTables end below this. Earlier reads neither use nor record runs.
+    pub(crate) first_seqno: SeqNo,
+    /// By their first keys. They do not overlap.
+    runs: RwLock<Runs>,
+}
+
+#[derive(Default)]
+struct Runs(BTreeMap<Vec<u8>, Run>);
+
+struct Run {
+    /// The first key after the run.
+    end: Vec<u8>,
+    /// The run holds for reads that see this sequence number.
+    since: SeqNo,
+}
+
+impl DeadRuns {
+    pub(super) fn new(first_seqno: SeqNo) -> DeadRuns {
+        DeadRuns { first_seqno, runs: RwLock::default() }
+    }
+
+    /// The run that contains a key, if a read at `seqno` may skip it.
+    pub(crate) fn around(&self, key: &[u8], seqno: SeqNo) -> Option<Range<Vec<u8>>> {
+        let runs = self.runs.read();
+        let (start, run) = runs.around(key).filter(|(_, run)| run.since <= seqno)?;
+        Some(start.clone()..run.end.clone())
+    }
+
+    /// Takes a key out of its run, because a value was just inserted.
+    pub(super) fn revive(&self, key: &[u8]) {
+        if self.runs.read().around(key).is_some() {
+            self.runs.write().split(key);
+        }
+    }
+
+    /// Records that a cursor has found only deleted keys in a range. `memtable` is the one that these runs belong to.
+    pub(crate) fn record(&self, memtable: &Arc<Memtable>, keys: Range<Vec<u8>>) {
+        let mut runs = self.runs.write();
+        let first = runs.0.range::<[u8], _>(up_to(&keys.start)).next_back();
+        let start =
+            first.filter(|(_, run)| run.end >= keys.start).map_or(&keys.start, |it| it.0).clone();
+        let touched = runs.0.extract_if(start.clone()..=keys.end.clone(), |_, _| true);
+        let touched: Vec<(Vec<u8>, Run)> = touched.collect();
+        // Only the gaps between the known runs can have entries that the cursor did not see.
+        let (mut joined, mut live) =
+            (Run { end: start.clone(), since: self.first_seqno }, Vec::new());
+        let after_all = (keys.end.clone(), Run { end: keys.end, since: self.first_seqno });
+        for (next_start, next) in touched.into_iter().chain([after_all]) {
+            let newest = find_live(memtable, &joined.end, &next_start, &mut live);
+            joined = Run {
+                end: joined.end.max(next.end),
+                since: joined.since.max(next.since).max(newest),
+            };
+        }
+        runs.insert(start, joined);
+        live.iter().for_each(|key| runs.split(key));
+    }
+}
+
+impl Runs {
+    fn around(&self, key: &[u8]) -> Option<(&Vec<u8>, &Run)> {
+        self.0.range::<[u8], _>(up_to(key)).next_back().filter(|(_, run)| key < run.end.as_slice())
+    }
+
+    fn split(&mut self, key: &[u8]) {
+        let start = self.around(key).map(|(start, _)| start.clone());
+        let Some((start, run)) = start.and_then(|start| self.0.remove_entry(&start)) else {
+            return;
+        };
+        self.insert(start, Run { end: key.to_vec(), since: run.since });
+        self.insert([key, &[0]].concat(), run);
+    }
+
+    fn insert(&mut self, start: Vec<u8>, run: Run) {
+        if self.0.len() >= RUNS_MAX {
+            // The runs that scans still need are recorded again.
+            self.0.clear();
+        }
+        if start < run.end {
+            self.0.insert(start, run);
+        }
+    }
+}
+
+fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Unbounded, Bound::Included(key))
+}
+
+/// Adds to `live` the keys in `from..to` whose newest version is a value. Returns the highest sequence number in that range.
+fn find_live(memtable: &Arc<Memtable>, from: &[u8], to: &[u8], live: &mut Vec<Vec<u8>>) -> SeqNo {
+    let (mut entries, mut key, mut newest) = (memtable.iter(), Vec::new(), SeqNo::ZERO);
+    entries.seek(from, Trailer::FIRST);
+    while entries.valid() && entries.key().0 < to {
+        let (user, trailer) = entries.key();
+        key.clear();
+        key.extend_from_slice(user);
+        newest = newest.max(trailer.seqno());
+        if !trailer.is_tombstone() {
+            live.push(key.clone());
+        }
+        // A key may have any number of versions. The successor is the smallest key above it.
+        key.push(0);
+        entries.seek(&key, Trailer::FIRST);
+    }
+    newest
+}

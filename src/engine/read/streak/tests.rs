@@ -1,0 +1,153 @@
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::runtime::inline::{InlineRuntime, SplitMix64};
+use crate::support::by_tier;
+use crate::vfs::sim::SimVfs;
+use crate::{Db, Durability, Error, Iter, Options, Result, WriteBatch};
+
+thread_local! {
+    /// The number of deleted keys that this thread's cursors have visited.
+    pub(super) static STEPS: Cell<u64> = const { Cell::new(0) };
+}
+
+fn open() -> Result<Db> {
+    Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(InlineRuntime::new(1))).open("db")
+}
+
+fn key(number: u64) -> Vec<u8> {
+    format!("job:{number:06}").into_bytes()
+}
+
+fn write(db: &Db, numbers: impl IntoIterator<Item = u64>, is_put: bool) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    for number in numbers {
+        let _ = if is_put { batch.put(key(number), "") } else { batch.delete(key(number)) };
+    }
+    db.write(batch, Durability::Buffered).map(drop)
+}
+
+fn keys(pairs: impl Iterator<Item = <Iter as Iterator>::Item>) -> Result<Vec<Vec<u8>>> {
+    pairs.map(|pair| pair.map(|(key, _)| key)).collect()
+}
+
+#[test]
+fn ten_times_the_jobs_take_ten_times_the_steps() -> Result<()> {
+    let steps = |count: u64, is_stack: bool, is_flushed: bool| -> Result<u64> {
+        let db = open()?;
+        write(&db, 0..count, true)?;
+        if is_flushed {
+            db.flush()?;
+        }
+        STEPS.set(0);
+        for taken in 0..count {
+            let job = db.transact_with(Durability::Buffered, move |tx| {
+                let mut jobs = tx.prefix("job:");
+                let (job, _) = if is_stack { jobs.next_back() } else { jobs.next() }.unwrap()?;
+                tx.delete(&job);
+                Ok::<_, Error>(job)
+            })?;
+            assert_eq!(job, key(if is_stack { count - 1 - taken } else { taken }));
+        }
+        Ok(STEPS.get())
+    };
+    for (is_stack, is_flushed) in [(false, false), (false, true), (true, false), (true, true)] {
+        let count = by_tier(200, 4000);
+        let (few, many) =
+            (steps(count, is_stack, is_flushed)?, steps(10 * count, is_stack, is_flushed)?);
+        assert!(few > 0 && many < 14 * few, "{few} steps, then {many}");
+    }
+    Ok(())
+}
+
+/// Puts into runs, old snapshots and iterators, flushes, and transactions that are undone must not change any result.
+#[test]
+fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
+    for seed in 0..by_tier(10, 200) {
+        let (db, mut random) = (open()?, SplitMix64::new(seed));
+        let (mut model, mut kept) = (BTreeSet::new(), Vec::new());
+        write(&db, 0..400, true)?;
+        model.extend(0..400);
+        for _ in 0..60 {
+            let start = random.below(400);
+            let many = start..start + random.below(150);
+            match random.below(12) {
+                0..=3 => {
+                    write(&db, many.clone(), false)?;
+                    model.retain(|it| !many.contains(it));
+                }
+                4..=6 => {
+                    write(&db, [start], true)?;
+                    model.insert(start);
+                }
+                7 => {
+                    write(&db, many.clone(), true)?;
+                    model.extend(many);
+                }
+                8 => kept.push((db.snapshot(), db.iter(), model.clone())),
+                9 if random.below(3) == 0 => db.flush()?,
+                9 => {
+                    db.delete_range(key(start)..key(start + 20))?;
+                    model.retain(|it| !(start..start + 20).contains(it));
+                }
+                _ => {
+                    let mut expected = model.clone();
+                    expected.retain(|it| !many.contains(it));
+                    expected.insert(start / 2);
+                    let expected: Vec<_> = expected.into_iter().map(key).collect();
+                    db.transact(move |tx| {
+                        let mark = tx.mark();
+                        many.clone().for_each(|number| _ = tx.delete(key(number)));
+                        tx.put(key(start / 2), "");
+                        assert_eq!(keys(tx.prefix(""))?, expected, "seed {seed}");
+                        assert!(
+                            keys(tx.prefix("").rev())?.iter().rev().eq(&expected),
+                            "seed {seed}"
+                        );
+                        tx.undo_to(mark);
+                        Ok::<_, Error>(())
+                    })?;
+                }
+            }
+            let earlier = kept.get(random.below(8) as usize).map(|it| (it.0.iter(), &it.2));
+            for (pairs, model) in earlier.into_iter().chain([(db.iter(), &model)]) {
+                let mut expected: Vec<_> = model.iter().copied().map(key).collect();
+                let is_reversed = random.below(2) == 0;
+                if is_reversed {
+                    expected.reverse();
+                }
+                let found = if is_reversed { keys(pairs.rev()) } else { keys(pairs) };
+                assert_eq!(found?, expected, "seed {seed}");
+            }
+        }
+        for (_, pairs, model) in kept {
+            assert!(keys(pairs)?.into_iter().eq(model.into_iter().map(key)), "seed {seed}");
+        }
+    }
+    Ok(())
+}
+
+/// One thread puts keys among the deleted ones, while another keeps recording runs around them.
+#[test]
+fn a_put_beside_a_scan_is_never_skipped() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, is_done) = (Db::open(dir.path())?, AtomicBool::new(false));
+    write(&db, 0..200, false)?;
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                db.iter().for_each(drop);
+            }
+        });
+        let found = (0..by_tier(1000, 20_000)).try_fold(true, |so_far, round| {
+            let number = round * 37 % 200;
+            write(&db, [number], true)?;
+            let is_found = keys(db.iter())? == [key(number)];
+            write(&db, [number], false).map(|()| so_far && is_found)
+        });
+        is_done.store(true, Ordering::Relaxed);
+        found.map(|is_found| assert!(is_found))
+    })
+}

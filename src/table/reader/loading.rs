@@ -1,0 +1,66 @@
+//! Brings data blocks from the file into the block cache.
+
+use std::sync::Arc;
+
+use super::Table;
+use crate::error::Result;
+use crate::format::block::Block;
+use crate::table::cache::CachedBlock;
+use crate::table::leaf::Leaf;
+use crate::table::memory::{TablePart, from_disk, reading, reads_uncacheable};
+use crate::table::stats::Count;
+
+impl Table {
+    /// Reads a block that was not in the cache.
+    #[cold]
+    pub(in crate::table) fn load_block(
+        &self,
+        leaf: &Leaf,
+        position: usize,
+        keep: bool,
+    ) -> Result<Arc<CachedBlock>> {
+        let block = self.reading_block(position, || self.read_data_block(leaf, position))?;
+        Ok(self.keep_block(leaf, position, keep, block))
+    }
+
+    /// Runs `read`, which reads the data block at `position` from the file.
+    pub(in crate::table) fn reading_block(
+        &self,
+        position: usize,
+        read: impl FnOnce() -> Result<Block>,
+    ) -> Result<Block> {
+        let is_uncacheable = || match self.cache_capacity() {
+            0 => true,
+            capacity => self.oversized.lock().get(&position).is_some_and(|size| *size > capacity),
+        };
+        match reads_uncacheable() && is_uncacheable() {
+            true => from_disk(read),
+            false => reading(self.meta.id, TablePart::Data(position), read),
+        }
+    }
+
+    fn cache_capacity(&self) -> u64 {
+        self.cache.as_ref().map_or(0, |cache| cache.capacity())
+    }
+
+    /// Wraps a block that was not in the cache, and caches it if asked to.
+    pub(in crate::table) fn keep_block(
+        &self,
+        leaf: &Leaf,
+        position: usize,
+        keep: bool,
+        block: Block,
+    ) -> Arc<CachedBlock> {
+        let block = Arc::new(CachedBlock::new(block));
+        if (1..block.weight()).contains(&self.cache_capacity()) {
+            self.oversized.lock().insert(position, block.weight());
+        }
+        if let Some(blocks) = &leaf.blocks {
+            self.stats().count(Count::CacheMiss);
+            if keep {
+                blocks.insert(leaf.slot(position), &block);
+            }
+        }
+        block
+    }
+}

@@ -1,0 +1,84 @@
+//! Keeps new files and directories as private as the store that they belong to or are copied from.
+//!
+//! Permissions are only ever narrowed. The umask still applies, and the owner always keeps full access.
+
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, Gid, Mode, Stat, fchmod, fchown, fstat, statat};
+
+use super::OsVfs;
+
+/// A file whose permissions, with those of its directory, limit the permissions of new files.
+#[derive(Debug)]
+pub(super) struct Template {
+    pub(super) vfs: OsVfs,
+    pub(super) file: PathBuf,
+}
+
+/// The widest permissions for a new file or directory, and the group that they are meant for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Allowed {
+    pub(super) mode: Mode,
+    group: Gid,
+}
+
+impl Template {
+    /// What is allowed for a new file at `path`; `None` if there is no limit. It is looked up each time, so that a `chmod`
+    /// also reaches a store that is open.
+    pub(super) fn for_file(&self, path: &Path) -> Option<Allowed> {
+        let file = self.stat(&self.file);
+        let dir = self.dir().filter(|_| path.parent() != self.file.parent());
+        let mut mode = file.as_ref().map_or(Mode::all(), mode_of) & Mode::from_raw_mode(0o666);
+        // In another directory, the file itself has to keep out whoever cannot enter the store's directory.
+        for (may_enter, class) in [(Mode::XGRP, Mode::RWXG), (Mode::XOTH, Mode::RWXO)] {
+            if dir.as_ref().is_some_and(|dir| !mode_of(dir).contains(may_enter)) {
+                mode.remove(class);
+            }
+        }
+        let group = Gid::from_raw(file.or(dir)?.st_gid);
+        Some(Allowed { mode: mode | Mode::RUSR | Mode::WUSR, group })
+    }
+
+    /// What is allowed for the directory of a copy.
+    pub(super) fn for_dir(&self) -> Option<Allowed> {
+        let dir = self.dir()?;
+        let special = Mode::SUID | Mode::SGID | Mode::SVTX;
+        Some(Allowed {
+            mode: mode_of(&dir) | Mode::RWXU | special,
+            group: Gid::from_raw(dir.st_gid),
+        })
+    }
+
+    fn dir(&self) -> Option<Stat> {
+        self.stat(self.file.parent()?)
+    }
+
+    fn stat(&self, path: &Path) -> Option<Stat> {
+        let (dir, name) = self.vfs.place(path);
+        statat(dir, name, AtFlags::empty()).ok()
+    }
+}
+
+impl Allowed {
+    /// Takes away the permissions that an open file or directory has beyond these.
+    ///
+    /// Errors are ignored: some file systems have no permissions, and a directory of another user is not ours to change.
+    pub(super) fn impose_on(self, file: &OwnedFd) {
+        let Ok(found) = fstat(file) else { return };
+        let mut mode = mode_of(&found) & self.mode;
+        // The group's extra rights are meant for the store's own group only.
+        let favours_group = mode.bits() >> 3 & 0o7 & !mode.bits() != 0;
+        let is_other_group = Gid::from_raw(found.st_gid) != self.group;
+        if favours_group && is_other_group && fchown(file, None, Some(self.group)).is_err() {
+            mode.remove(Mode::RWXG);
+        }
+        if mode != mode_of(&found) {
+            let _ = fchmod(file, mode);
+        }
+    }
+}
+
+fn mode_of(found: &Stat) -> Mode {
+    Mode::from_raw_mode(found.st_mode)
+}

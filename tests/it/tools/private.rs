@@ -1,0 +1,52 @@
+//! A private store stays private, and `du` counts its retained WALs.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Command;
+
+use super::{BEACH, Place, Ran};
+
+/// Runs a script in the test's directory, with the usual umask.
+fn script(place: &Place, text: &str) -> Ran {
+    let bin = std::path::Path::new(BEACH).parent().expect("a directory").display();
+    let script = format!("set -e; umask 022; export PATH=\"{bin}:$PATH\" BEACH_DB=db; {text}");
+    let output = Command::new("sh").args(["-c", &script]).current_dir(place.path("")).output();
+    Ran::from(output.expect("a shell")).expect(0)
+}
+
+const COPIES: &str = "beach put b 2; beach flush; beach put c 3; mkdir existing
+    beach checkpoint copy; beach checkpoint existing; beach backup backups; beach --db restored restore backups
+    beach-walDump salvage db/*.wal -o salvaged.wal; beach-manifest html db -o history.html
+    rm db/CURRENT; beach repair -o repaired || test $? = 6";
+
+#[test]
+fn copies_and_new_files_are_as_private_as_the_store() {
+    let mode =
+        |place: &Place, name: &str| fs::metadata(place.path(name)).expect(name).mode() & 0o777;
+    for (chmod, of_dirs, of_files) in [
+        ("true", 0o755, 0o644),
+        ("chmod 700 db", 0o700, 0o600),
+        ("chmod 600 db/*", 0o755, 0o600),
+        ("chmod 750 db", 0o750, 0o640),
+    ] {
+        let place = Place::new();
+        script(&place, &format!("beach put a 1; {chmod}; {COPIES}"));
+        for dir in ["copy", "existing", "backups", "restored", "repaired"] {
+            assert_eq!(mode(&place, dir), of_dirs, "{chmod}: {dir}");
+        }
+        for file in
+            ["copy/CURRENT", "restored/CURRENT", "repaired/CURRENT", "salvaged.wal", "history.html"]
+        {
+            assert_eq!(mode(&place, file), of_files, "{chmod}: {file}");
+        }
+        if chmod.ends_with('*') {
+            script(&place, "find . -type f -perm -004 ! -path ./backups/LOCK").prints("");
+        }
+    }
+}
+
+#[test]
+fn du_counts_the_retained_wals_among_what_a_compaction_frees() {
+    let fill = "seq -f 'k%05.0f\tsome value' 5000 | beach load -; beach flush; beach du";
+    assert!(script(&Place::new(), fill).text().contains("`beach compact` would free"));
+}
