@@ -30,11 +30,9 @@ use crate::runtime::threads::ThreadRuntime;
 use crate::types::FileNumber;
 use crate::types::utc;
 use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, Lock, Vfs};
+use crate::vfs::{Access, Lock, Vfs, is_desktop_metadata};
 use crate::{Checkpoint, Corruption, Db, Error, Result, record};
 use series::Source;
-
-use crate::vfs::is_desktop_metadata;
 
 pub use crate::inspect::check::CheckOptions;
 

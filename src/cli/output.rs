@@ -444,7 +444,7 @@ pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
             false => write!(streams::stdout(), "{help}"),
         };
     }
-    // The styles of an error cannot be told from escape sequences in an argument that it quotes.
+    // This uses clap's plain text, because its colors look like escape sequences in a quoted argument.
     let plain = help.to_string();
     let lines = plain.split('\n').map(|line| printable(&shortened(line.to_owned())).into_owned());
     let mut text = lines.collect::<Vec<_>>().join("\n");

@@ -109,7 +109,7 @@ impl ChangeLines {
         lines: &mut Vec<u8>,
     ) {
         (self.told, self.is_within_pieces) = (position, position.is_none());
-        // Of many appends to one log, only the last counts.
+        // A batch may append to one log several times, and the copy needs only the last number.
         let counters: BTreeMap<_, _> = counters.iter().copied().collect();
         let counters = counters.into_iter().map(|(prefix, last)| {
             let (keyspace, prefix) = Keyspace::split(prefix);

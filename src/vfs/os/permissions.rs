@@ -24,13 +24,13 @@ pub(super) struct Allowed {
 }
 
 impl Template {
-    /// What is allowed for a new file at `path`; `None` if there is no limit. It is looked up each time, so that a `chmod`
-    /// also reaches a store that is open.
+    /// Returns the widest permissions for a new file at `path`, or `None` if there is no limit. The template is read each
+    /// time, so that a `chmod` also applies to an open store.
     pub(super) fn for_file(&self, path: &Path) -> Option<Allowed> {
         let file = self.stat(&self.file);
         let dir = self.dir().filter(|_| path.parent() != self.file.parent());
         let mut mode = file.as_ref().map_or(Mode::all(), mode_of) & Mode::from_raw_mode(0o666);
-        // In another directory, the file itself has to keep out whoever cannot enter the store's directory.
+        // A file outside the store must not be readable by users who cannot enter the store's directory.
         for (may_enter, class) in [(Mode::XGRP, Mode::RWXG), (Mode::XOTH, Mode::RWXO)] {
             if dir.as_ref().is_some_and(|dir| !mode_of(dir).contains(may_enter)) {
                 mode.remove(class);
@@ -40,7 +40,7 @@ impl Template {
         Some(Allowed { mode: mode | Mode::RUSR | Mode::WUSR, group })
     }
 
-    /// What is allowed for the directory of a copy.
+    /// Returns the widest permissions for the directory of a copy.
     pub(super) fn for_dir(&self) -> Option<Allowed> {
         let dir = self.dir()?;
         let special = Mode::SUID | Mode::SGID | Mode::SVTX;
