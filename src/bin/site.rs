@@ -1,6 +1,9 @@
 //! `cargo site [DIR]`: compiles the module for browsers, and writes it with its pages into a folder.
 #![allow(clippy::disallowed_methods, reason = "the files of a build, in no store")]
 
+#[path = "site/function_order.rs"]
+mod function_order;
+
 use std::ffi::OsString;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -44,7 +47,9 @@ fn build(dir: Option<PathBuf>) -> Result<(), String> {
     }
     let mut module = Vec::new();
     let once = zopfli::Options { iteration_count: NonZeroU64::MIN, ..zopfli::Options::default() };
-    zopfli::compress(once, zopfli::Format::Zlib, &compile(built)?[..], &mut module)
+    let sorted = function_order::sort(&compile(built)?)
+        .map_err(|error| format!("could not sort the module's functions: {error}"))?;
+    zopfli::compress(once, zopfli::Format::Zlib, &sorted[..], &mut module)
         .map_err(|error| format!("could not compress the module: {error}"))?;
     let could_not = |error| format!("could not write into {}: {error}", dir.display());
     fs::create_dir_all(&dir).map_err(could_not)?;
@@ -84,12 +89,7 @@ fn compile(built: &Path) -> Result<Vec<u8>, String> {
         "--target",
         TARGET,
     ]);
-    // Without this, the linker pads every address to five bytes.
-    let status = cargo
-        .arg("--target-dir")
-        .arg(built)
-        .args(["--", "-Clink-arg=--compress-relocations"])
-        .status();
+    let status = cargo.arg("--target-dir").arg(built).status();
     if !status.map_err(|error| format!("could not run cargo: {error}"))?.success() {
         return Err("the module could not be compiled".to_owned());
     }
