@@ -100,8 +100,16 @@ pub(crate) enum CommandError {
     /// An error of the engine or of a file of the store.
     Engine(Error),
     /// A server has the store open, and cannot run this command on a client's behalf.
+    #[cfg_attr(
+        not(feature = "server"),
+        allow(dead_code, reason = "this build cannot reach a server")
+    )]
     Served(Error),
     /// The same, where there is no socket in the store's directory; the server's address.
+    #[cfg_attr(
+        not(feature = "server"),
+        allow(dead_code, reason = "this build cannot reach a server")
+    )]
     ServedAt(Error, String),
     /// Wrong command line or input: what is wrong, and possibly what to do.
     Usage(String),

@@ -7,6 +7,7 @@
 //! Invariant: the picture depends only on the events, whether they are live, recorded, or taken from a manifest.
 
 /// The number of entries at which the memtable of a practice store is full.
+#[cfg(any(feature = "server", feature = "browser", feature = "site"))]
 pub(crate) const PRACTICE_ENTRIES: u64 = 4;
 
 const PAGE: &str = include_str!("page.html");

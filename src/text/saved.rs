@@ -48,6 +48,7 @@ pub(crate) fn utf8(
 }
 
 /// Reads a whole text.
+#[cfg(feature = "server")]
 pub(crate) fn read(input: impl Read + 'static) -> io::Result<String> {
     io::read_to_string(utf8(Box::new(BufReader::new(input)), None)?)
 }
