@@ -1,6 +1,7 @@
 #![doc = include_str!("../../docs/formats/manifest.md")]
 
 mod fields;
+mod purged;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,8 @@ use super::coding::ByteReader;
 use super::table::TableMeta;
 use super::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
+
+pub(crate) use purged::{DroppedLog, IngestId, PastTree};
 
 /// Readers skip unknown fields with this tag or a higher one.
 pub const HINT_TAG_MIN: u8 = 128;

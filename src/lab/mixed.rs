@@ -4,6 +4,8 @@
 //! Half of the histories have one thread and repeat bit for bit, so that a failure can be reduced to
 //! a few steps. Only threads find what goes wrong between two of them; such a failure is repeated by
 //! playing the same history again, a few times if need be.
+//!
+//! Each history is followed by one of `copies`, with the same seed and half as many steps.
 
 use super::artifact::{Artifact, Trial};
 use super::counts::counts;
@@ -49,6 +51,7 @@ fn played(setup: &Setup) -> Result<MixedCounts, Broken> {
             player.check(&mut |_, _| ()).map_err(at)?;
         }
     }
+    super::copies::play(setup.seed, setup.steps.len() / 2)?;
     let steps = setup.steps.iter().map(|step| match step {
         HistoryStep::Together { threads } => threads.iter().map(Vec::len).sum(),
         _ => 1,

@@ -19,6 +19,7 @@ mod campaign;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod controller;
+mod copies;
 mod counts;
 pub mod crowd;
 pub mod damage;

@@ -435,6 +435,41 @@ fn followers_keep_up_with_writers() -> Result<()> {
     })
 }
 
+#[test]
+fn a_position_that_is_too_old_does_not_look_caught_up() -> Result<()> {
+    let (sim, runtime, db) = fresh()?;
+    db.put("a", "1")?;
+    db.compact_all()?;
+    let position = db.position()?;
+    db.put("missed", "2")?;
+    db.compact_all()?;
+    buffered(&db, "not synced")?;
+    let outside = options(&sim, &runtime).open_read_only(DIR)?;
+    assert!(is_told_to_begin_again(since(&outside, position), "no longer kept"));
+    Ok(())
+}
+
+/// Removing the manifests that name a deleted key does not disturb a consumer that has caught up.
+#[test]
+fn a_current_position_survives_a_full_compaction() -> Result<()> {
+    let (sim, runtime, db) = fresh()?;
+    db.put("secret", "1")?;
+    db.flush()?;
+    db.delete("secret")?;
+    let position = db.position()?;
+    let outside = options(&sim, &runtime).open_read_only(DIR)?;
+    let mut live = [db.changes_since(position)?, outside.changes_since(position)?];
+    db.compact_all()?;
+    db.compact_all()?;
+    assert!(!sim.dump().values().any(|bytes| bytes.windows(6).any(|it| it == b"secret")));
+    db.put("later", "1")?;
+    for changes in &mut live {
+        assert_eq!(keys(changes)?, ["later"]);
+    }
+    assert_eq!(since(&outside, position)?, ["later"]);
+    Ok(())
+}
+
 /// The flush ends while a transaction that writes nothing holds the WAL.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "the race needs real threads")]
@@ -485,6 +520,27 @@ fn a_copy_refuses_a_keyspace_whose_number_or_name_it_has_used() -> Result<()> {
             matches!(copied, Err(Error::InvalidArgument(why)) if why.contains("keyspaces of its own"))
         );
         assert_eq!(copy.keyspaces()?, []);
+    }
+    Ok(())
+}
+
+#[test]
+fn an_idle_consumer_does_not_keep_listing_a_large_directory() -> Result<()> {
+    let (sim, runtime, db) = fresh()?;
+    (0..300)
+        .try_for_each(|number| sim.install(Path::new(DIR).join(format!("{number}.txt")), b""))?;
+    let vfs = FaultVfs::new(Arc::new(sim.clone()));
+    let outside = options(&sim, &runtime).vfs(Arc::new(vfs.clone())).open_read_only(DIR)?;
+    let mut changes = outside.changes_since(db.position()?)?;
+    for key in ["first", "second"] {
+        (0..3).try_for_each(|_| keys(&mut changes).map(drop))?;
+        let listed = vfs.op_log()[&OpKind::List];
+        (0..20).try_for_each(|_| keys(&mut changes).map(drop))?;
+        assert_eq!(vfs.op_log()[&OpKind::List], listed);
+        db.put(key, "")?;
+        db.flush()?;
+        db.put("in the next log", "")?;
+        assert_eq!(keys(&mut changes)?, [key, "in the next log"]);
     }
     Ok(())
 }

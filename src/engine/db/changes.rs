@@ -8,9 +8,9 @@
 
 mod durable;
 mod frames;
+mod position;
 
 use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +30,9 @@ use crate::format::table::TableMeta;
 use crate::table::{Table, TableIter};
 use crate::types::{FileId, FileNumber, SeqNo};
 use durable::{DurablePast, replaced, too_old};
-use frames::{FollowedDir, FrameTail};
+use frames::{FollowedDir, FrameTail, Trail};
+
+pub use position::ChangePosition;
 
 /// What is in tables is told in pieces of about this many bytes.
 const PIECE_SIZE: usize = 1 << 20;
@@ -38,54 +40,11 @@ const PIECE_SIZE: usize = 1 << 20;
 /// The pause between two looks at what another process writes, in microseconds.
 const PAUSE_US: u64 = 10_000;
 
+/// How often [`Db::position`] starts again because a flush was faster.
+const POSITION_ATTEMPTS_MAX: usize = 20;
+
 /// How the stored keys begin in which a cluster's server notes its own progress.
 const CLUSTER_KEYS: &[u8] = b"\xff\xff\x01raft ";
-
-/// A place in the history of one store, to go on from with [`Db::changes_since`]. Keep it as text, by `to_string` and
-/// `parse`; that has only digits, letters and dashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ChangePosition {
-    seqno: SeqNo,
-    log: FileNumber,
-    /// The random ids of that log and of the store, and the sequence number, in one.
-    history: u64,
-    /// The offset and checksum of the last batch in that log, or else 0 and the checksum of the last ingest, if any.
-    last: (u64, u32),
-}
-
-impl ChangePosition {
-    /// The sequence number of the last write before it.
-    #[must_use]
-    pub fn seqno(self) -> SeqNo {
-        self.seqno
-    }
-}
-
-impl fmt::Display for ChangePosition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ChangePosition { seqno, log, history, last: (offset, checksum) } = self;
-        write!(f, "{}-{}-{offset}-{history:016x}{checksum:08x}", seqno.0, log.0)
-    }
-}
-
-impl FromStr for ChangePosition {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<ChangePosition> {
-        let read = || {
-            let [seqno, log, offset, ids] = text.split('-').collect::<Vec<_>>()[..] else {
-                return None;
-            };
-            let number = |it: &str| it.parse().ok().filter(|it| *it <= SeqNo::MAX.0);
-            let ids = u128::from_str_radix(ids, 16).ok()?;
-            let (seqno, log) = (SeqNo(number(seqno)?), FileNumber(number(log)?));
-            let last = (number(offset)?, ids as u32);
-            Some(ChangePosition { seqno, log, history: (ids >> 32) as u64, last })
-        };
-        let wrong = || Error::InvalidArgument(format!("{text:?} is not a position"));
-        read().filter(|it| it.to_string() == text).ok_or_else(wrong)
-    }
-}
 
 /// A batch or transaction as it was written, or a piece of an ingest.
 #[derive(Clone, Debug)]
@@ -182,10 +141,15 @@ impl Db {
     /// # Errors
     /// As [`Db::changes_since`].
     pub fn position(&self) -> Result<ChangePosition> {
-        let (mut changes, tables) = self.follow_tables()?;
-        // A writer may be faster for good.
-        while changes.at.seqno < tables.written && changes.step()?.is_some() {}
-        Ok(changes.at)
+        let read = || {
+            let (mut changes, tables) = self.follow_tables()?;
+            // A writer may be faster for good.
+            while changes.at.seqno < tables.written && changes.step()?.is_some() {}
+            Ok(changes.at)
+        };
+        // A flush may remove the logs while they are read, if none are retained.
+        let mut attempts = std::iter::repeat_with(read).take(POSITION_ATTEMPTS_MAX);
+        attempts.find(|it| !matches!(it, Err(Error::BeginAgain(_)))).unwrap_or_else(read)
     }
 
     /// Follows from where the tables end.
@@ -207,11 +171,15 @@ impl Db {
         };
         let (seqno, log) = (tables.seqno, tables.log);
         let history = log.id.0 ^ self.reader.files.store.0 ^ seqno.0;
-        let position = ChangePosition { seqno, log: log.number, history, last: (0, 0) };
+        let position = ChangePosition { seqno, log: log.number, history, trail: Trail::default() };
         let mut changes = self.follow(position, tables.manifest)?;
-        let ingest =
-            changes.past.ingests.iter().find(|it| it.seqno == seqno && it.log == log.number);
-        changes.at.last.1 = ingest.map_or(0, |it| it.checksum);
+        let ingest = changes
+            .past
+            .ingests
+            .iter()
+            .map(|it| it.id)
+            .find(|it| it.seqno == seqno && it.log == log.number);
+        changes.at.trail.checksum = ingest.map_or(0, |it| it.checksum);
         Ok((changes, tables))
     }
 
@@ -224,7 +192,7 @@ impl Db {
         let bell = self.writer.as_ref().map(|writer| Arc::clone(&writer.bell));
         let by_path = bell.is_none().then(|| Arc::clone(&self.reader.options.vfs));
         let dir = FollowedDir { files: Arc::clone(&self.reader.files), by_path };
-        let mut past = DurablePast::from(&dir, at.log, at.last.0)?;
+        let mut past = DurablePast::from(&dir, at.log, at.trail.last)?;
         past.promised(&dir, None, manifest)?;
         let log = dir.log(at.log)?;
         let (pieces, failure, room, wanted, awaits_sync) = (None, None, usize::MAX, 0, false);
@@ -284,21 +252,27 @@ impl Changes {
 
     /// Why the position is not in this store's history, by what is known of that so far. Otherwise the log is read from there.
     fn doubt_position(&mut self) -> Result<Option<Error>> {
-        let ChangePosition { seqno, log, history, last } = self.at;
-        let Some(fate) = self.past.logs.get(&log) else {
-            let is_forgotten = self.past.logs.keys().next().is_some_and(|oldest| log < *oldest);
+        let ChangePosition { seqno, log, history, trail } = self.at;
+        let Some(fate) = self.past.history.logs.get(&log) else {
+            let is_forgotten =
+                self.past.history.logs.keys().next().is_some_and(|oldest| log < *oldest);
             return Ok(Some(if is_forgotten { too_old() } else { replaced() }));
         };
-        let is_found = match last {
+        let is_found = match (trail.last, trail.checksum) {
             _ if history != self.history(fate.id, seqno) => return Ok(Some(replaced())),
             (0, 0) => true,
-            (0, checksum) => {
-                self.past.ingests.iter().any(|it| (it.seqno, it.checksum) == (seqno, checksum))
-            }
-            _ => self.log.find(last)?,
+            (0, checksum) => self
+                .past
+                .ingests
+                .iter()
+                .any(|it| (it.id.seqno, it.id.checksum) == (seqno, checksum)),
+            _ => self.log.find(trail)?,
         };
         // The batch is gone with its log, or was never synced there: no matter if nothing came after it.
-        let is_gone = last.0 > 0 && !is_found && self.log.head()?.is_none();
+        let may_be_gone = trail.last > 0 && !is_found && fate.dropped_at.is_some();
+        let is_gone = may_be_gone
+            && (self.log.file.is_none()
+                || fate.end.is_none() && self.dir.log(log)?.breaks_off_by(trail.last)?);
         Ok(match fate.dropped_at.filter(|_| is_gone) {
             Some(flushed) if seqno < flushed => Some(too_old()),
             flushed if is_found || flushed == Some(seqno) => None,
@@ -310,9 +284,13 @@ impl Changes {
         log.0 ^ self.dir.files.store.0 ^ seqno.0
     }
 
-    fn move_to(&mut self, log: FileId, seqno: SeqNo, last: (u64, u32)) {
-        self.at =
-            ChangePosition { seqno, log: self.log.number, history: self.history(log, seqno), last };
+    fn move_to(&mut self, log: FileId, seqno: SeqNo, trail: Trail) {
+        self.at = ChangePosition {
+            seqno,
+            log: self.log.number,
+            history: self.history(log, seqno),
+            trail,
+        };
     }
 
     /// A writer in this process knows of syncs that have no mark yet.
@@ -347,6 +325,10 @@ impl Changes {
                 if self.log.number == self.past.ahead.number {
                     self.log.file.clone_from(&self.past.ahead.file);
                 }
+                // A copy that has taken the file's place may have grown since.
+                if self.past.ahead.head()?.is_some() && self.past.look_ahead(&self.dir)? {
+                    continue;
+                }
                 return Ok(None);
             }
             // Unless the log has been flushed and removed just now.
@@ -363,18 +345,22 @@ impl Changes {
         let is_visible = self.at.seqno < visible;
         loop {
             let (log, offset, seqno) = (self.log.number, self.log.offset, self.at.seqno);
-            let fate = *self.past.logs.get(&log).ok_or_else(replaced)?;
-            while self.past.ingests.pop_front_if(|it| it.seqno <= seqno).is_some() {}
+            let fate = *self.past.history.logs.get(&log).ok_or_else(too_old)?;
+            while self.past.ingests.pop_front_if(|it| it.id.seqno <= seqno).is_some() {}
             if !is_visible && !self.past.ingests.is_empty() {
                 break;
             }
-            if let Some(mut ingest) = self.past.ingests.pop_front_if(|it| it.log <= log) {
-                if ingest.after != seqno {
+            if let Some(mut ingest) = self.past.ingests.pop_front_if(|it| it.id.log <= log) {
+                if ingest.after != Some(seqno) {
                     return Err(too_old());
                 }
                 ingest.tables.reverse();
                 self.pieces = Some(TablePieces::Ingest(None, ingest.tables));
-                self.move_to(fate.id, ingest.seqno, (0, ingest.checksum));
+                self.move_to(
+                    fate.id,
+                    ingest.id.seqno,
+                    Trail { checksum: ingest.id.checksum, ..Trail::default() },
+                );
                 return Ok(Some(WriteBatch::new()));
             }
             let is_over = fate.end.is_some_and(|end| offset >= end);
@@ -391,7 +377,6 @@ impl Changes {
                         self.wanted = head.size();
                         return Ok(None);
                     }
-                    let last = (offset, self.log.checksum());
                     if let Some((first, batch)) = self.log.payload(&head)?.and_then(batch_of) {
                         let end =
                             SeqNo(first.0.saturating_add(batch.len() as u64).saturating_sub(1));
@@ -403,7 +388,7 @@ impl Changes {
                         if first != seqno.plus(1) {
                             return Err(too_old());
                         }
-                        self.move_to(fate.id, end, last);
+                        self.move_to(fate.id, end, self.log.trail());
                         return Ok(Some(batch));
                     }
                 }
@@ -415,30 +400,52 @@ impl Changes {
             }
             // The log has no more.
             let is_ended = is_over || head.is_some_and(|head| head.kind == FrameKind::End);
-            let next = self
-                .past
-                .logs
-                .iter()
-                .find(|(number, _)| **number > log)
-                .map(|(number, fate)| (*number, fate.id));
+            let next = self.past.history.logs.keys().copied().find(|number| *number > log);
             match (next, &self.log.file) {
-                (Some((next, id)), _) if is_ended || fate.dropped_at.is_some() => {
-                    self.past.logs.retain(|number, _| *number >= next);
-                    self.log = self.dir.log(next)?;
-                    self.move_to(id, seqno, (0, 0));
+                (Some(next), _) if is_ended || fate.dropped_at.is_some() => {
+                    self.switch_log(next)?
                 }
                 (_, Some(file)) if is_synced && !is_ended => {
+                    // It is corrupt only if the directory still has the same history.
+                    self.dir.reopen(&self.log)?.ok_or_else(too_old)?;
                     return Err(Error::corruption(
                         file.path(),
                         offset,
                         "a record that was synced cannot be read",
                     ));
                 }
-                _ if self.past.flushed > seqno => return Err(too_old()),
+                _ if self.past.history.flushed > seqno => return Err(too_old()),
                 _ => break,
             }
         }
         Ok(None)
+    }
+
+    /// Leaves a log that was read to its end. The next one is opened by its name, so it may belong to another history.
+    fn switch_log(&mut self, number: FileNumber) -> Result<()> {
+        let (next, left, seqno) = (self.dir.log(number)?, self.log.number, self.at.seqno);
+        let is_gone = self.bell.is_none() && self.dir.reopen(&self.log)?.is_none();
+        if is_gone {
+            self.past.read_until_dropped(&self.dir, left)?;
+        }
+        let fate_of = |log| self.past.history.logs.get(&log).copied().ok_or_else(too_old);
+        let (fate, next_fate) = (fate_of(left)?, fate_of(number)?);
+        let has_batch = self.at.trail.last > 0;
+        let is_abandoned = fate.end.is_some_and(|end| self.at.trail.last >= end)
+            || is_gone && fate.dropped_at < Some(seqno);
+        if has_batch && is_abandoned || next.file.is_some() && next.id != next_fate.id {
+            return Err(replaced());
+        }
+        // WALs that fed one memtable are dropped together. The last of them ends where the SSTables then end.
+        let logs = &mut self.past.history.logs;
+        *logs = logs.split_off(&number);
+        if fate.dropped_at > Some(seqno) && logs.values().all(|it| it.dropped_at != fate.dropped_at)
+        {
+            return Err(too_old());
+        }
+        self.log = next;
+        self.move_to(next_fate.id, seqno, Trail::default());
+        Ok(())
     }
 
     /// The next piece of what is in tables.

@@ -271,7 +271,8 @@ impl Db {
         self.writer()?.compact(from, to)
     }
 
-    /// Merges the whole store, as [`Db::compact`] does with a range. It also removes the retained WALs.
+    /// Merges the whole store, as [`Db::compact`] does with a range. It also removes the retained WALs, and the old manifests
+    /// if they hold a deleted key.
     ///
     /// # Errors
     /// As [`Db::compact`].

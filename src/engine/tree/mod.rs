@@ -2,6 +2,7 @@
 
 mod budget;
 pub(super) mod files;
+pub(super) mod log_history;
 pub(super) mod obsolete;
 pub(crate) mod old_logs;
 mod on_demand;

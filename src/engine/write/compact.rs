@@ -333,7 +333,9 @@ impl StoreWriter {
     /// unneeded tombstones and versions.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         self.flush()?;
-        if from.is_none() && to.is_none() {
+        let (is_full, flushed) =
+            (from.is_none() && to.is_none(), self.manifest.lock().state().last_seqno);
+        if is_full {
             // They have what this is to remove from the disk.
             self.old_logs.remove_all(&self.files);
         }
@@ -351,7 +353,11 @@ impl StoreWriter {
         if !done() {
             self.compactions.state.lock().manual.retain(|other| !Arc::ptr_eq(other, &manual));
         }
-        waited
+        waited?;
+        if is_full {
+            self.purge_manifests(flushed).inspect_err(|error| self.record_failed_job(error))?;
+        }
+        Ok(())
     }
 
     /// Waits until no compaction is due.

@@ -12,7 +12,7 @@ use crate::engine::events::Event;
 use crate::engine::memtable::Memtable;
 use crate::engine::tree::files::{Failure, Files};
 use crate::engine::tree::superversion::Immutable;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::key::{self, Trailer};
@@ -68,14 +68,18 @@ impl StoreWriter {
 
     pub(super) fn background_failed(&self, failure: Failure) {
         if let Err(error) = self.refused_or_poisoned::<()>(Err(failure)) {
-            self.counters.background_errors.add(1);
-            self.report(&Event::JobFailed { error: error.to_string() });
+            self.record_failed_job(&error);
             // With the space of the old logs the next try may succeed, and then no write has to fail.
             if self.poison.is_set() || !self.old_logs.give_way(&self.files, &error) {
                 *self.background_error.lock() = Some(error);
             }
         }
         self.notify_waiting();
+    }
+
+    pub(super) fn record_failed_job(&self, error: &Error) {
+        self.counters.background_errors.add(1);
+        self.report(&Event::JobFailed { error: error.to_string() });
     }
 
     fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), Failure> {

@@ -50,7 +50,7 @@ impl Manifest {
         size_max: u64,
     ) -> Result<Manifest, Failure> {
         let first = stamped(files, first);
-        let mut manifest = begin(files, &first, size_max).map_err(Failure::Refused)?;
+        let mut manifest = begin(files, (&first, &[]), size_max).map_err(Failure::Refused)?;
         manifest.install()?;
         Ok(manifest)
     }
@@ -112,7 +112,7 @@ impl Manifest {
         let contradicted = |reason: String| Failure::Poison(contradiction(&self.files, &reason));
         self.state.check(&edit).map_err(contradicted)?;
         let before = self.writer.trace();
-        let written = write_edit(&mut self.writer, self.synced_upto, &edit);
+        let written = write_edit(&mut self.writer, self.synced_upto, &edit, &[]);
         // Rule 8: an edit is durable before anything relies on it.
         if let Err(error) = written.and_then(|()| self.file.sync()) {
             // Rule 6: nothing is appended after an edit of unknown outcome.
@@ -146,6 +146,24 @@ impl Manifest {
 
     /// Starts a new manifest with the whole state as its first edit; the old one becomes history.
     fn roll_over(&mut self) -> Result<(), Failure> {
+        self.start_next(&[])?;
+        // History is a convenience: failing to trim it must not fail the edit.
+        let _ = trim_history(&self.files, self.number);
+        Ok(())
+    }
+
+    /// Starts a new manifest with these encoded hints, and removes all older ones.
+    pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), Failure> {
+        self.mend()?;
+        self.start_next(hints)?;
+        // The oldest goes first, so that those that are left after a crash follow each other.
+        let older = manifests_before(&self.files, self.number).map_err(Failure::Refused)?;
+        let remove = |number| self.files.vfs.remove(&self.files.path(names::manifest(number)));
+        older.into_iter().try_for_each(remove).map_err(Failure::Refused)
+    }
+
+    /// Continues in a new manifest, whose first edit has the whole state and these encoded hints.
+    fn start_next(&mut self, hints: &[u8]) -> Result<(), Failure> {
         // If the manifest was replaced under us, CURRENT is not ours to change either.
         check_in_place(&*self.file, None).map_err(Failure::Poison)?;
         let mut state = self.state.clone();
@@ -155,7 +173,8 @@ impl Manifest {
             rollovers: self.state.lineage.map_or(0, |past| past.rollovers).saturating_add(1),
         });
         let first = stamped(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
-        let mut next = begin(&self.files, &first, self.size_max).map_err(Failure::Refused)?;
+        let mut next =
+            begin(&self.files, (&first, hints), self.size_max).map_err(Failure::Refused)?;
         if let Err(failure) = next.install() {
             match &failure {
                 Failure::Refused(_) => remove_unnamed(&self.files, next.number),
@@ -164,8 +183,6 @@ impl Manifest {
             return Err(failure);
         }
         *self = next;
-        // History is a convenience: failing to trim it must not fail the edit.
-        let _ = trim_history(&self.files, self.number);
         Ok(())
     }
 
@@ -184,11 +201,11 @@ impl Manifest {
 }
 
 /// Writes a manifest with one edit, durable but not named by CURRENT.
-fn begin(files: &Arc<Files>, first: &Edit, size_max: u64) -> Result<Manifest> {
+fn begin(files: &Arc<Files>, (first, hints): (&Edit, &[u8]), size_max: u64) -> Result<Manifest> {
     let mut state = State::default();
     state.apply(first).map_err(|reason| contradiction(files, &reason))?;
     let (number, id, file) = files.create_manifest()?;
-    let written = write_first(files, (id, &file), state, first);
+    let written = write_first(files, (id, &file), state, (first, hints));
     if written.is_err() {
         remove_unnamed(files, number);
     }
@@ -219,21 +236,21 @@ fn write_first(
     files: &Files,
     (id, file): (FileId, &Arc<dyn File>),
     mut state: State,
-    first: &Edit,
+    (first, hints): (&Edit, &[u8]),
 ) -> Result<(Writer, State)> {
     // Creating the manifest itself used up a file number.
     let first = Edit { next_file: Some(files.next_number()), ..first.clone() };
     state.next_file = files.next_number();
     let mut writer = Writer::new(Arc::clone(file), id, FIRST_FRAME);
-    write_edit(&mut writer, 0, &first)?;
+    write_edit(&mut writer, 0, &first, hints)?;
     // Rule 8: a manifest is whole and durable before CURRENT names it.
     file.sync()?;
     files.sync_dir()?;
     Ok((writer, state))
 }
 
-fn write_edit(writer: &mut Writer, synced_upto: u64, edit: &Edit) -> Result<()> {
-    writer.push(FrameKind::Edit, synced_upto, &[&edit.encode()]);
+fn write_edit(writer: &mut Writer, synced_upto: u64, edit: &Edit, hints: &[u8]) -> Result<()> {
+    writer.push(FrameKind::Edit, synced_upto, &[&edit.encode(), hints]);
     writer.write()
 }
 
@@ -252,19 +269,22 @@ pub(super) fn contradiction(files: &Files, reason: &str) -> Error {
     Error::corruption(&files.dir, None, format!("an edit contradicts the tree: {reason}"))
 }
 
+/// The manifests in the directory that are older than `current`, oldest first.
+pub(super) fn manifests_before(files: &Files, current: FileNumber) -> Result<Vec<FileNumber>> {
+    let number = |name: &String| match names::parse(name) {
+        FileName::Manifest(number) if number < current => Some(number),
+        _ => None,
+    };
+    let mut older: Vec<FileNumber> =
+        files.vfs.list(&files.dir)?.iter().filter_map(number).collect();
+    older.sort_unstable();
+    Ok(older)
+}
+
 /// Removes the oldest manifests before `current` while they exceed their size limit.
 fn trim_history(files: &Files, current: FileNumber) -> Result<()> {
     let mut kept = 0;
-    let names = files.vfs.list(&files.dir)?;
-    let mut old: Vec<FileNumber> = names
-        .iter()
-        .filter_map(|name| match names::parse(name) {
-            FileName::Manifest(number) if number < current => Some(number),
-            _ => None,
-        })
-        .collect();
-    old.sort_unstable_by(|a, b| b.cmp(a));
-    for number in old {
+    for number in manifests_before(files, current)?.into_iter().rev() {
         let path = files.path(names::manifest(number));
         kept += files.vfs.open(&path, Access::Read)?.size()?;
         if kept > HISTORY_SIZE_MAX {

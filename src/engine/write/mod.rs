@@ -9,6 +9,7 @@ mod flush;
 pub(super) mod ingest;
 mod look;
 pub(super) mod manifest;
+mod purge;
 pub(super) mod queue;
 mod space;
 mod throttle;

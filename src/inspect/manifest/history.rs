@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{ManifestItem, read_manifest};
 use crate::error::{Error, Result};
-use crate::format::edit::{Edit, Lineage};
+use crate::format::edit::{Edit, Lineage, PastTree};
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::names;
@@ -158,6 +158,12 @@ impl ManifestHistory {
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
+    /// The trees of the manifests that a full compaction has removed, oldest first.
+    pub(in crate::inspect) fn purged_trees(&self) -> Result<Vec<PastTree>> {
+        let Some(first) = self.links.first() else { return Ok(Vec::new()) };
+        Ok(read_first_edit(&*first.file, PastTree::decode_all)?.unwrap_or_default())
+    }
+
     /// Total size of all manifests in bytes.
     #[must_use]
     pub fn size(&self) -> u64 {
@@ -210,12 +216,14 @@ fn owner(file: &dyn File) -> Option<StoreId> {
 }
 
 fn lineage(file: &dyn File) -> Result<Option<Lineage>> {
+    read_first_edit(file, |payload| Edit::decode(payload).ok()?.lineage)
+}
+
+fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>> {
     let Ok(header) = record::read_header(file, FileKind::Manifest) else { return Ok(None) };
     let mut scanner = Scanner::new(file, header.id, HEADER_SIZE as u64, None)?;
     Ok(match scanner.next()? {
-        Some(Item::Frame { kind: FrameKind::Edit, payload, .. }) => {
-            Edit::decode(payload).ok().and_then(|edit| edit.lineage)
-        }
+        Some(Item::Frame { kind: FrameKind::Edit, payload, .. }) => read(payload),
         _ => None,
     })
 }

@@ -95,7 +95,7 @@ fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship>
     let Some(index) = found.filter(|it| is_whole && trees[*it].time_ms <= made_ms) else {
         return Ok(Kinship::Unproven);
     };
-    copy.edits = trees[index].edit;
+    (copy.edits, copy.shared_upto) = (trees[index].edit, trees[index].upto);
     // Tables alone do not tell: every store begins without any, or with those of its origin.
     let has_sign = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
     let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);

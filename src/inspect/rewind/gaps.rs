@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use super::logs::{TrustedLogs, touches};
 use super::marks::{KeyMarks, after};
+use super::proof::TableSet;
 use crate::error::{Error, Result};
-use crate::format::edit::Reason;
+use crate::format::edit::{PastTree, Reason};
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
 use crate::inspect::manifest::history::{AppliedEdit, ManifestHistory, Moment};
@@ -25,18 +26,6 @@ pub(super) struct Outline {
     pub(super) trees: Vec<PastTree>,
     /// What happened to the logs up to this one is not recorded any more.
     pub(super) logs_forgotten: FileNumber,
-}
-
-/// The tables of a store after an edit that changed them.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct PastTree {
-    /// The number of the edit, and its time in milliseconds since 1970.
-    pub(super) edit: u64,
-    pub(super) time_ms: u64,
-    /// As [`fingerprint`] has it.
-    pub(super) tables: u64,
-    /// The last operation in them.
-    pub(super) upto: SeqNo,
 }
 
 /// Tells one set of tables from another: their ids are random.
@@ -80,6 +69,7 @@ impl Outline {
                 outline.trees.push(PastTree { edit: edit.number, time_ms, tables, upto });
             }
         })?;
+        outline.trees.splice(..0, history.purged_trees()?);
         Ok(outline)
     }
 }
@@ -118,18 +108,24 @@ pub(super) struct GapSearch<'a> {
 }
 
 impl<'a> GapSearch<'a> {
-    /// Follows the edits up to this number.
-    pub(super) fn through(
-        (history, edits): (&ManifestHistory, u64),
-        at: SeqNo,
-        logs: &'a TrustedLogs,
-        range: &'a KeyRange,
-    ) -> Result<GapSearch<'a>> {
+    pub(super) fn new(at: SeqNo, logs: &'a TrustedLogs, range: &'a KeyRange) -> GapSearch<'a> {
         let (gaps, tombstones) = Default::default();
-        let mut search =
-            GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, merges: 0 };
-        each_edit(history, edits, |edit, is_first| search.edit(edit, is_first))?;
-        Ok(search)
+        GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, merges: 0 }
+    }
+
+    /// Follows the edits that led to these tables, as far as they are recorded.
+    pub(super) fn follow(&mut self, history: &ManifestHistory, set: &TableSet) -> Result<()> {
+        let forgotten =
+            history.links.first().and_then(|link| link.lineage).map_or(0, |it| it.edits);
+        if set.edits > forgotten {
+            each_edit(history, set.edits, |edit, is_first| self.edit(edit, is_first))?;
+        } else {
+            let is_shared = |table: &&TableMeta| set.from_memory.iter().all(|it| it.id != table.id);
+            self.unrecorded_tables(set.metas.iter().filter(is_shared), set.shared_upto);
+            self.flushed = set.shared_upto;
+        }
+        set.from_memory.iter().for_each(|table| self.flush(table, set.upto));
+        Ok(())
     }
 
     fn edit(&mut self, edit: &AppliedEdit<'_>, is_first: bool) {
@@ -168,6 +164,14 @@ impl<'a> GapSearch<'a> {
     /// Anything may have happened before this edit.
     fn unrecorded(&mut self, edit: &AppliedEdit<'_>) {
         let upto = edit.state.last_seqno;
+        self.unrecorded_tables(edit.state.tables().map(|(_, table)| table), upto);
+        if upto > self.at && edit.edit.reason == Reason::Recovery && edit.number == 1 {
+            self.gaps.void.raise(&[], &[], upto);
+        }
+    }
+
+    /// Anything may have led to these tables, which have the operations up to `upto`.
+    fn unrecorded_tables<'t>(&mut self, tables: impl Iterator<Item = &'t TableMeta>, upto: SeqNo) {
         let missing = self.missing(SeqNo(1), upto);
         self.gaps.unlogged.raise(&[], &[], missing);
         if upto <= self.at {
@@ -175,12 +179,7 @@ impl<'a> GapSearch<'a> {
         }
         self.gaps.unlogged_later.raise(&[], &[], SeqNo::MAX);
         self.gaps.shadowed.raise(&[], &[], missing);
-        for (_, table) in edit.state.tables() {
-            self.shadow(table, missing);
-        }
-        if edit.edit.reason == Reason::Recovery && edit.number == 1 {
-            self.gaps.void.raise(&[], &[], upto);
-        }
+        tables.for_each(|table| self.shadow(table, missing));
     }
 
     /// A table has got the operations from `first` to `last`.
@@ -195,7 +194,7 @@ impl<'a> GapSearch<'a> {
     }
 
     /// A table was written from memory, with what follows the tables before, up to `last`.
-    pub(super) fn flush(&mut self, table: &TableMeta, last: SeqNo) {
+    fn flush(&mut self, table: &TableMeta, last: SeqNo) {
         let first = self.flushed.plus(1);
         self.wrote(table, first, last);
         // Range tombstones are cut and joined, so their count says nothing.

@@ -34,6 +34,8 @@ pub(super) struct TableSet {
     /// The edit of the store that led to these tables, and those that a checkpoint has added from memory.
     pub(super) edits: u64,
     pub(super) from_memory: Vec<TableMeta>,
+    /// The last operation in the tables of that edit.
+    pub(super) shared_upto: SeqNo,
     /// Not 0 where damage was found so far.
     pub(super) damaged: KeyMarks,
     /// Not reported yet.
@@ -54,6 +56,7 @@ impl TableSet {
             is_kin: false,
             edits: state.edits,
             from_memory: Vec::new(),
+            shared_upto: state.last_seqno,
             damaged: KeyMarks::default(),
             findings: findings.cloned().collect(),
         })
@@ -126,8 +129,8 @@ impl Hindsight {
             if !set.is_kin {
                 return Ok((deleted, Gaps::default()));
             }
-            let mut search = GapSearch::through((history, set.edits), at, logs, range)?;
-            set.from_memory.iter().for_each(|table| search.flush(table, set.upto));
+            let mut search = GapSearch::new(at, logs, range);
+            search.follow(history, set)?;
             Ok((deleted, search.gaps))
         };
         let sets = sets.iter().map(of_set).collect::<Result<_>>()?;

@@ -3,7 +3,7 @@
 use super::seal;
 use crate::format::batch::{self, WriteBatch};
 use crate::format::block::{self, Block};
-use crate::format::edit::Edit;
+use crate::format::edit::{DroppedLog, Edit, IngestId, PastTree};
 use crate::format::filter::{self, Filter};
 use crate::format::frame::{
     self, BatchPayload, ClosePayload, Decoded, EndPayload, GapPayload, MarkPayload,
@@ -75,6 +75,21 @@ pub(super) fn batch(bytes: &[u8]) {
 }
 
 pub(super) fn edit(bytes: &[u8]) {
+    if let Some(logs) = DroppedLog::decode_all(bytes) {
+        let mut again = Vec::new();
+        DroppedLog::encode_all(&logs, &mut again);
+        assert_eq!(DroppedLog::decode_all(&again), Some(logs));
+    }
+    if let Some(trees) = PastTree::decode_all(bytes) {
+        let mut again = Vec::new();
+        PastTree::encode_all(&trees, &mut again);
+        assert_eq!(PastTree::decode_all(&again), Some(trees));
+    }
+    if let Some(ingest) = IngestId::decode(bytes) {
+        let mut again = Vec::new();
+        ingest.encode(&mut again);
+        assert_eq!(IngestId::decode(&again), Some(ingest));
+    }
     let Ok(edit) = Edit::decode(bytes) else { return };
     assert_eq!(Edit::decode(&edit.encode()).as_ref(), Ok(&edit));
     let mut state = State::default();

@@ -139,7 +139,7 @@ impl Attempt {
 }
 
 /// The calls of a compaction. (A manifest is created, and CURRENT renamed, when the manifest is
-/// long or an append to it has failed.)
+/// long, when an append to it has failed, or when it holds a deleted key.)
 const PLACES: &[(OpKind, &[&str])] = &[
     (OpKind::Create, &[".sst", "MANIFEST", "CURRENT"]),
     (OpKind::Open, &[".sst"]),
@@ -147,7 +147,7 @@ const PLACES: &[(OpKind, &[&str])] = &[
     (OpKind::Write, &[".sst", "MANIFEST", "CURRENT"]),
     (OpKind::Sync, &[".sst", "MANIFEST", "CURRENT"]),
     (OpKind::SyncDir, &[""]),
-    (OpKind::Remove, &[".sst"]),
+    (OpKind::Remove, &[".sst", "MANIFEST"]),
     (OpKind::Rename, &[""]),
 ];
 

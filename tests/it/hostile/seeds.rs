@@ -69,6 +69,9 @@ pub(super) fn all() -> Vec<Seed> {
     {
         seeds.push(("names", format!("name-{index}"), name.as_bytes().to_vec()));
     }
+    // The hints of a manifest whose predecessors were removed: a dropped WAL, a past tree and an ingest.
+    let hints = b"\x81\x0b\x04wal's id\x00\x09\x82\x04\x02\x05\x07\x09\x83\x03\x04\x09\x01";
+    seeds.push(("edit", "hints".to_owned(), hints.to_vec()));
     seeds.push(("names", "current".to_owned(), read("v1/fresh/CURRENT")));
     for (name, bytes) in REQUESTS {
         seeds.push(("request", name.to_owned(), bytes.to_vec()));

@@ -337,6 +337,7 @@ fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
     };
     assert_eq!(sums(&store, &[]), [21, 1, 19, 0, 0]);
     store.db().compact_all().expect("compact");
-    assert_eq!(sums(&store, &[]), [0, 1, 19, 1, 2]);
+    // The manifests that named the deleted range are gone, but the checkpoint is still recognised.
+    assert_eq!(sums(&store, &[]), [0, 0, 19, 2, 1]);
     assert_eq!(sums(&store, &store.copies), [21, 1, 19, 0, 0]);
 }

@@ -70,7 +70,8 @@ impl Beach {
             db.delete(format!("key{:03}", round * 11)).expect("delete");
             db.flush().expect("flush");
             if round == 2 {
-                db.compact::<&str, _>(..).expect("compact");
+                // A compaction without bounds would remove the manifest's history, which has deleted keys.
+                db.compact("key"..).expect("compact");
             }
         }
         db.wait_for_compactions().expect("wait");

@@ -1,10 +1,10 @@
-//! A private store stays private, and `du` counts its retained WALs.
+//! A private store stays private, and a deleted key leaves the disk.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
-use super::{BEACH, Place, Ran};
+use super::{BEACH, Place, Ran, picture};
 
 /// Runs a script in the test's directory, with the usual umask.
 fn script(place: &Place, text: &str) -> Ran {
@@ -43,6 +43,36 @@ fn copies_and_new_files_are_as_private_as_the_store() {
             script(&place, "find . -type f -perm -004 ! -path ./backups/LOCK").prints("");
         }
     }
+}
+
+#[test]
+fn a_full_compaction_leaves_no_deleted_key_in_any_file() {
+    for delete in
+        ["del token:7f3a", "del --prefix token:7f3a", "del --from token:7f3a --to token:8"]
+    {
+        for others in ["", "beach put a 1; beach put z 1;"] {
+            let place = Place::new();
+            script(
+                &place,
+                &format!(
+                    "{others} beach put token:7f3a ada; beach flush; beach {delete}; beach compact"
+                ),
+            );
+            for (path, (bytes, ..)) in picture(&place.db()) {
+                assert!(!bytes.windows(4).any(|it| it == b"7f3a"), "{delete}: {path:?}");
+            }
+            script(&place, "beach check; beach-manifest db; beach put b 1");
+        }
+    }
+}
+
+#[test]
+fn a_full_compaction_keeps_a_history_without_deleted_keys() {
+    let ran = script(
+        &Place::new(),
+        "beach put a 1; beach flush; beach put a 2; beach compact; beach-manifest db",
+    );
+    assert!(ran.text().contains("create"), "{}", ran.text());
 }
 
 #[test]

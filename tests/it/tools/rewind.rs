@@ -47,7 +47,8 @@ fn what_a_merge_has_dropped_is_unknown_and_never_deleted() {
     place.run(["flush"]).expect(0);
     place.run(["put", "b", "3"]).expect(0);
     place.run(["del", "c"]).expect(0);
-    place.run(["compact"]).expect(0);
+    // A full compaction would also remove the manifest's history, since that names `c`.
+    place.run(["compact", "--from", "a", "--old-logs", "0"]).expect(0);
     let rewind =
         |more: &[&str]| place.run([&["rewind", "--prefix", "", "--to-seq", "4"], more].concat());
 

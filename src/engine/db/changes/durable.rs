@@ -1,71 +1,71 @@
 //! What a follower knows to be durable. It reads ahead in the logs for their marks, and in the manifests as far as those
 //! promise: so it knows the store as it was at some mark, and nothing that a power loss could take back.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use super::frames::{FollowedDir, FrameTail};
+use super::frames::{FollowedDir, FrameTail, Trail};
+use crate::engine::tree::log_history::LogHistory;
 use crate::error::{Error, Result};
-use crate::format::edit::{Edit, Reason};
+use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
 use crate::format::frame::{FrameKind, LogRecord};
 use crate::format::names::{self, FileName};
 use crate::format::table::TableMeta;
 use crate::record;
-use crate::types::{FileId, FileNumber, SeqNo};
+use crate::types::{FileNumber, SeqNo};
 
-/// What the manifests say of a log.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LogFate {
-    pub(super) id: FileId,
-    /// Where a recovery has ended it: what follows there does not count.
-    pub(super) end: Option<u64>,
-    /// The last sequence number in tables when it was dropped.
-    pub(super) dropped_at: Option<SeqNo>,
+/// With more files than this in the directory, an idle consumer lists them only when the manifest has changed.
+const NAMES_MANY: usize = 256;
+
+/// An edit, and where it is in which manifest.
+struct PlacedEdit {
+    end: (FileNumber, u64),
+    trail: Trail,
+    edit: Edit,
+    encoded: Vec<u8>,
 }
 
-/// An ingest: it came after `after`, while `log` was the live one.
 #[derive(Debug)]
 pub(super) struct PastIngest {
-    pub(super) log: FileNumber,
-    pub(super) after: SeqNo,
-    pub(super) seqno: SeqNo,
+    pub(super) id: IngestId,
+    /// The sequence number that it follows; `None` if a full compaction has removed its edit and its SSTables.
+    pub(super) after: Option<SeqNo>,
     pub(super) tables: Vec<TableMeta>,
-    /// Tells it from another history's ingest with the same number.
-    pub(super) checksum: u32,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct DurablePast {
-    pub(super) logs: BTreeMap<FileNumber, LogFate>,
+    pub(super) history: LogHistory,
     pub(super) ingests: VecDeque<PastIngest>,
-    /// Everything up to this is in tables.
-    pub(super) flushed: SeqNo,
     /// Everything in logs before this place is on stable storage.
     pub(super) synced: (FileNumber, u64),
     /// How far the manifests were read, and how many edits that was in the store's life.
     manifest: (FileNumber, u64),
     edits: u64,
-    /// Where the next mark is looked for; the frame before that, and whether it ended the log.
+    last_edits: Trail,
+    /// Where the next mark is looked for, and whether the frame before that ended the log.
     pub(super) ahead: FrameTail,
-    last: Option<(u64, u32)>,
     is_ended: bool,
     /// Whether the directory once had no later log.
     was_newest: bool,
+    /// The manifest and its size when a large directory last had no later log, not even an empty one.
+    listed_at: Option<(FileNumber, u64)>,
+    /// Whether the last poll found nothing. The files may have been overwritten since.
+    has_paused: bool,
 }
 
 impl DurablePast {
     /// Begins with the manifest under which a log was made, and at an offset in that log.
     pub(super) fn from(dir: &FollowedDir, log: FileNumber, offset: u64) -> Result<DurablePast> {
-        let current = record::read_current(dir.vfs(), &dir.files.dir)?.unwrap_or_default();
+        let current = current_manifest(dir)?;
         let mut oldest = first_edit(dir, current)?.ok_or_else(replaced)?;
-        while let Some(lineage) = oldest.1.lineage.filter(|_| oldest.1.next_file > Some(log))
-            && lineage.previous < oldest.0.0
-            && let Some(older) = first_edit(dir, lineage.previous)?
+        while oldest.edit.next_file > Some(log)
+            && let Some(older) = previous(dir, &oldest)?
         {
             oldest = older;
         }
         let mut past = DurablePast { ahead: dir.log(log)?, ..DurablePast::default() };
         past.ahead.offset = past.ahead.offset.max(offset);
-        past.take(oldest.0, oldest.1);
+        past.take(oldest);
         Ok(past)
     }
 
@@ -76,21 +76,65 @@ impl DurablePast {
         log: Option<(FileNumber, u64)>,
         manifest: (FileNumber, u64),
     ) -> Result<()> {
-        let (mut later, mut number) = (Vec::new(), manifest.0);
-        while number > self.manifest.0 {
-            let (place, first) = first_edit(dir, number)?.ok_or_else(too_old)?;
-            let lineage = first.lineage.filter(|it| it.previous < number).ok_or_else(too_old)?;
-            later.push((place, first, lineage.edits));
-            number = lineage.previous;
-        }
-        for (place, first, edits) in later.into_iter().rev() {
-            // A manifest may end with an edit that failed, and that its successor does not count.
-            self.read_edits(dir, |past| past.edits < edits)?;
-            self.take(place, first);
-        }
-        self.read_edits(dir, |past| past.manifest < manifest)?;
+        self.read_manifests(dir, manifest.0, |past| past.manifest < manifest)?;
         self.synced = self.synced.max(log.unwrap_or_default());
         Ok(())
+    }
+
+    /// Reads on to the edit that dropped a WAL whose file is gone. That edit was durable before the file was removed.
+    pub(super) fn read_until_dropped(&mut self, dir: &FollowedDir, log: FileNumber) -> Result<()> {
+        let is_live =
+            |past: &Self| past.history.logs.get(&log).is_some_and(|it| it.dropped_at.is_none());
+        let current = current_manifest(dir)?;
+        self.read_manifests(dir, current, is_live)
+    }
+
+    /// Reads on to the start of this manifest, and then as long as `goes_on`.
+    fn read_manifests(
+        &mut self,
+        dir: &FollowedDir,
+        manifest: FileNumber,
+        goes_on: impl Fn(&Self) -> bool,
+    ) -> Result<()> {
+        loop {
+            match self.roll_over(dir, manifest).and_then(|()| self.read_edits(dir, &goes_on)) {
+                Err(Error::BeginAgain(_)) if self.skip_removed_manifests(dir)? => {}
+                read => return read,
+            }
+        }
+    }
+
+    fn roll_over(&mut self, dir: &FollowedDir, mut number: FileNumber) -> Result<()> {
+        let mut later = Vec::new();
+        while number > self.manifest.0 {
+            let first = first_edit(dir, number)?.ok_or_else(too_old)?;
+            let lineage =
+                first.edit.lineage.filter(|it| it.previous < number).ok_or_else(too_old)?;
+            later.push((first, lineage.edits));
+            number = lineage.previous;
+        }
+        for (first, edits) in later.into_iter().rev() {
+            // A manifest may end with an edit that failed, and that its successor does not count.
+            self.read_edits(dir, |past| past.edits < edits)?;
+            self.take(first);
+        }
+        Ok(())
+    }
+
+    /// Continues after the manifests that a full compaction has removed. Returns false if none has done that.
+    fn skip_removed_manifests(&mut self, dir: &FollowedDir) -> Result<bool> {
+        let current = current_manifest(dir)?;
+        let mut next = first_edit(dir, current)?;
+        while let Some(first) = next.filter(|it| it.end.0 > self.manifest.0) {
+            if DroppedLog::decode_all(&first.encoded).is_some() {
+                // Of the other WALs, the hint says nothing: what came after them is gone.
+                self.history.logs.clear();
+                self.take(first);
+                return Ok(true);
+            }
+            next = previous(dir, &first)?;
+        }
+        Ok(false)
     }
 
     fn read_edits(&mut self, dir: &FollowedDir, goes_on: impl Fn(&Self) -> bool) -> Result<()> {
@@ -98,42 +142,27 @@ impl DurablePast {
             return Ok(());
         }
         let mut tail = dir.manifest(self.manifest.0)?;
-        tail.offset = self.manifest.1;
+        if !tail.find(self.last_edits)? {
+            return Err(if tail.file.is_some() { replaced() } else { too_old() });
+        }
         while goes_on(self) {
-            let edit = next_edit(&mut tail)?.ok_or_else(too_old)?;
-            self.take((tail.number, tail.offset), edit);
+            self.take(next_edit(&mut tail)?.ok_or_else(too_old)?);
         }
         Ok(())
     }
 
-    fn take(&mut self, end: (FileNumber, u64), edit: Edit) {
-        self.manifest = end;
+    fn take(&mut self, PlacedEdit { end, trail, edit, encoded }: PlacedEdit) {
+        (self.manifest, self.last_edits) = (end, trail);
         self.edits = edit.lineage.map_or(self.edits, |it| it.edits).saturating_add(1);
-        let after = self.flushed;
-        self.flushed = edit.last_seqno.unwrap_or(after);
-        for log in edit.logs_added {
-            self.logs.entry(log.number).or_insert(LogFate {
-                id: log.id,
-                end: None,
-                dropped_at: None,
-            });
-        }
-        for (log, end) in edit.logs_ended {
-            self.logs.entry(log).and_modify(|it| it.end = Some(end));
-        }
-        for log in edit.logs_dropped {
-            self.logs.entry(log).and_modify(|it| it.dropped_at = Some(self.flushed));
-        }
-        if edit.reason == Reason::Ingest {
-            let tables: Vec<_> = edit.tables_added.into_iter().map(|(_, table)| table).collect();
-            let log = self.logs.keys().next_back().copied().unwrap_or_default();
-            let checksum = tables.first().map_or(0, |table| table.id.0 as u32);
+        let (flushed, last_ingest) = (self.history.flushed, self.history.last_ingest);
+        self.history.apply(&edit, &encoded);
+        if let Some(id) = self.history.last_ingest.filter(|id| Some(*id) != last_ingest) {
+            let after = (edit.reason == Reason::Ingest).then_some(flushed);
+            let tables = edit.tables_added.into_iter().filter(|_| after.is_some());
             self.ingests.push_back(PastIngest {
-                log,
+                id,
                 after,
-                seqno: self.flushed,
-                tables,
-                checksum,
+                tables: tables.map(|it| it.1).collect(),
             });
         }
     }
@@ -146,10 +175,17 @@ impl DurablePast {
                 let Some(next) = self.next_log(dir)? else { return Ok(false) };
                 // This one may have got its last frames meanwhile.
                 if self.ahead.head()?.is_none() {
-                    (self.ahead, self.last, self.is_ended) = (next, None, false);
+                    if dir.by_path.is_some() {
+                        dir.reopen(&self.ahead)?;
+                        self.check_manifest(dir)?;
+                    }
+                    (self.ahead, self.is_ended, self.listed_at) = (next, false, None);
                 }
                 continue;
             };
+            if std::mem::take(&mut self.has_paused) {
+                dir.reopen(&self.ahead)?;
+            }
             let mut promise = None;
             if matches!(head.kind, FrameKind::Mark | FrameKind::Close) {
                 let record =
@@ -167,13 +203,22 @@ impl DurablePast {
                     manifest,
                 )?;
             }
-            self.last = Some((offset, self.ahead.checksum()));
             self.is_ended = head.kind == FrameKind::End;
             self.ahead.pass(&head);
             if promise.is_some() {
                 return Ok(true);
             }
         }
+    }
+
+    /// Fails unless the directory still has the edits that were read last, or has moved on to a later manifest.
+    fn check_manifest(&self, dir: &FollowedDir) -> Result<()> {
+        let mut tail = dir.manifest(self.manifest.0)?;
+        let is_same = match tail.file {
+            Some(_) => tail.find(self.last_edits)?,
+            None => current_manifest(dir)? > self.manifest.0,
+        };
+        if is_same { Ok(()) } else { Err(replaced()) }
     }
 
     /// The next log that has a frame: then this one is no longer written.
@@ -186,8 +231,16 @@ impl DurablePast {
             FileName::Log(it) | FileName::OldLog(it) if it > self.ahead.number => Some(it),
             _ => None,
         };
-        let mut later: Vec<_> = dir.vfs().list(&dir.files.dir)?.iter().filter_map(number).collect();
+        // The manifest names each new log.
+        let manifest = self.listed_at.map(|_| manifest_end(dir)).transpose()?;
+        if manifest.is_some() && manifest == self.listed_at {
+            return Ok(None);
+        }
+        let names = dir.vfs().list(&dir.files.dir)?;
+        let mut later: Vec<_> = names.iter().filter_map(number).collect();
         later.sort_unstable();
+        let may_skip = dir.by_path.is_some() && names.len() > NAMES_MANY && later.is_empty();
+        self.listed_at = may_skip.then(|| manifest.unwrap_or_default());
         for number in later {
             let mut log = dir.log(number)?;
             if log.head()?.is_some() {
@@ -198,29 +251,48 @@ impl DurablePast {
         Ok(None)
     }
 
-    /// Opens the newest log again by its name; returns whether it still has what was read of it.
+    /// Opens the newest log again by its name, before a pause. Returns false if it is gone.
+    ///
+    /// # Errors
+    /// As [`FollowedDir::reopen`].
     pub(super) fn open_again(&mut self, dir: &FollowedDir) -> Result<bool> {
-        let mut again = dir.log(self.ahead.number)?;
-        let is_same =
-            again.id == self.ahead.id && self.last.map_or(Ok(true), |it| again.find(it))?;
-        if is_same {
-            self.ahead.file = again.file;
+        let file = dir.reopen(&self.ahead)?;
+        // A log that was gone from the start has no frames to wait for.
+        if file.is_some() != self.ahead.file.is_some() {
+            return Ok(false);
         }
-        Ok(is_same)
+        (self.ahead.file, self.has_paused) = (file, true);
+        Ok(true)
     }
 }
 
-/// A manifest's first edit, and where that ends; none if the manifest is gone.
-fn first_edit(dir: &FollowedDir, number: FileNumber) -> Result<Option<((FileNumber, u64), Edit)>> {
-    let mut tail = dir.manifest(number)?;
-    Ok(next_edit(&mut tail)?.map(|edit| ((number, tail.offset), edit)))
+fn current_manifest(dir: &FollowedDir) -> Result<FileNumber> {
+    Ok(record::read_current(dir.vfs(), &dir.files.dir)?.unwrap_or_default())
 }
 
-fn next_edit(tail: &mut FrameTail) -> Result<Option<Edit>> {
+/// The current manifest and its size.
+fn manifest_end(dir: &FollowedDir) -> Result<(FileNumber, u64)> {
+    let current = current_manifest(dir)?;
+    Ok((current, dir.manifest(current)?.file.map_or(Ok(0), |file| file.size())?))
+}
+
+/// A manifest's first edit; `None` if the manifest is gone.
+fn first_edit(dir: &FollowedDir, number: FileNumber) -> Result<Option<PlacedEdit>> {
+    next_edit(&mut dir.manifest(number)?)
+}
+
+/// The first edit of the manifest before the one that starts with `first`, if that is still there.
+fn previous(dir: &FollowedDir, first: &PlacedEdit) -> Result<Option<PlacedEdit>> {
+    let lineage = first.edit.lineage.filter(|it| it.previous < first.end.0);
+    lineage.map_or(Ok(None), |lineage| first_edit(dir, lineage.previous))
+}
+
+fn next_edit(tail: &mut FrameTail) -> Result<Option<PlacedEdit>> {
     let Some(head) = tail.head()? else { return Ok(None) };
-    let edit = tail.payload(&head)?.and_then(|payload| Edit::decode(payload).ok());
+    let decode = |payload: &[u8]| Some((Edit::decode(payload).ok()?, payload.to_vec()));
+    let Some((edit, encoded)) = tail.payload(&head)?.and_then(decode) else { return Ok(None) };
     tail.pass(&head);
-    Ok(edit)
+    Ok(Some(PlacedEdit { end: (tail.number, tail.offset), trail: tail.trail(), edit, encoded }))
 }
 
 pub(super) fn too_old() -> Error {

@@ -3,12 +3,14 @@
 //! Unlike [`crate::record::Scanner`] it never looks beyond the first place that is not a frame: in a live log that would be
 //! megabytes of zeros at every look.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::durable::replaced;
 use crate::engine::tree::files::{FIRST_FRAME, Files};
 use crate::error::Result;
-use crate::format::frame::{self, Decoded, FRAME_HEADER_SIZE, Head};
+use crate::format::frame::{self, Decoded, FRAME_HEADER_SIZE, FrameKind, Head};
 use crate::format::header::FileKind;
 use crate::format::names;
 use crate::record;
@@ -17,6 +19,19 @@ use crate::vfs::{File, Vfs, open_if_there};
 
 /// Bytes read at once.
 const READ_SIZE: usize = 16 << 10;
+
+/// A [`Trail`] covers the frames that start at most this many bytes before its last one.
+pub(super) const TRAIL_SIZE: u64 = 32 << 10;
+
+/// Identifies the last frames that were read in a file, so that another history in the same file is noticed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Trail {
+    /// The offsets of the first and the last frame; 0 if there is none.
+    pub(super) first: u64,
+    pub(super) last: u64,
+    /// The sum of their header checksums, each of which covers a frame's payload, its offset and its file.
+    pub(super) checksum: u32,
+}
 
 /// The files of a store that is followed.
 #[derive(Debug)]
@@ -39,6 +54,18 @@ impl FollowedDir {
             None => self.open(number, &self.files.path(names::old_log(number)), FileKind::Wal),
             Some(_) => Ok(live),
         }
+    }
+
+    /// Opens a WAL again by its name. Returns `None` if it is gone.
+    ///
+    /// # Errors
+    /// [`crate::Error::BeginAgain`] if that file does not have the frames that were read last.
+    pub(super) fn reopen(&self, log: &FrameTail) -> Result<Option<Arc<dyn File>>> {
+        let mut again = self.log(log.number)?;
+        let is_same = again.file.is_none()
+            || log.file.is_none()
+            || again.id == log.id && again.find(log.trail())?;
+        if is_same { Ok(again.file) } else { Err(replaced()) }
     }
 
     pub(super) fn manifest(&self, number: FileNumber) -> Result<FrameTail> {
@@ -67,6 +94,9 @@ pub(super) struct FrameTail {
     /// Bytes from `start` on, as they were when they were read.
     buffer: Vec<u8>,
     start: u64,
+    /// The offsets and checksums of the frames in the trail, and the sum of those checksums.
+    passed: VecDeque<(u64, u32)>,
+    passed_sum: u32,
 }
 
 impl FrameTail {
@@ -92,21 +122,55 @@ impl FrameTail {
         Ok(self.rest().get(FRAME_HEADER_SIZE..FRAME_HEADER_SIZE + head.payload_size))
     }
 
-    /// The checksum of that frame's header, which covers its payload, its place and its file.
-    pub(super) fn checksum(&self) -> u32 {
-        let bytes = self.rest().get(FRAME_HEADER_SIZE - 4..).and_then(<[u8]>::first_chunk);
-        bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes))
+    /// The frames that were passed last.
+    pub(super) fn trail(&self) -> Trail {
+        let offset = |frame: Option<&(u64, u32)>| frame.map_or(0, |(offset, _)| *offset);
+        Trail {
+            first: offset(self.passed.front()),
+            last: offset(self.passed.back()),
+            checksum: self.passed_sum,
+        }
     }
 
-    /// Moves past the frame at `offset`, if it has this checksum.
-    pub(super) fn find(&mut self, (offset, checksum): (u64, u32)) -> Result<bool> {
-        self.offset = offset;
-        let head = self.head()?.filter(|_| self.checksum() == checksum);
-        Ok(head.map(|head| self.pass(&head)).is_some())
+    /// Moves past the frames of a trail, if the file has them. Otherwise it moves to the offset of the trail's last frame.
+    pub(super) fn find(&mut self, trail: Trail) -> Result<bool> {
+        if trail.last == 0 {
+            return Ok(true);
+        }
+        (self.offset, self.passed, self.passed_sum) = (trail.first, VecDeque::new(), 0);
+        while self.offset <= trail.last
+            && let Some(head) = self.head()?
+        {
+            self.pass(&head);
+        }
+        let is_found = self.trail() == trail;
+        if !is_found {
+            (self.offset, self.passed, self.passed_sum) = (trail.last, VecDeque::new(), 0);
+        }
+        Ok(is_found)
+    }
+
+    /// Whether the frames of this WAL stop at this offset or earlier, without the frame that ends a WAL.
+    pub(super) fn breaks_off_by(mut self, offset: u64) -> Result<bool> {
+        while self.offset <= offset {
+            match self.head()? {
+                None => return Ok(true),
+                Some(head) if head.kind == FrameKind::End => break,
+                Some(head) => self.pass(&head),
+            }
+        }
+        Ok(false)
     }
 
     /// Moves past the frame here.
     pub(super) fn pass(&mut self, head: &Head) {
+        let bytes = self.rest().get(FRAME_HEADER_SIZE - 4..).and_then(<[u8]>::first_chunk);
+        let (offset, checksum) = (self.offset, bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes)));
+        while let Some((_, old)) = self.passed.pop_front_if(|(at, _)| *at + TRAIL_SIZE < offset) {
+            self.passed_sum = self.passed_sum.wrapping_sub(old);
+        }
+        self.passed.push_back((offset, checksum));
+        self.passed_sum = self.passed_sum.wrapping_add(checksum);
         self.offset += head.size() as u64;
         if self.rest().is_empty() {
             self.buffer = Vec::new();

@@ -1,0 +1,68 @@
+//! What a sequence of manifest edits says about the store's WALs, dropped ones included.
+
+use std::collections::BTreeMap;
+
+use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
+use crate::types::{FileId, FileNumber, SeqNo};
+
+/// What the manifests say about one WAL.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogFate {
+    pub(crate) id: FileId,
+    /// The offset at which a recovery has ended it. Frames after that do not count.
+    pub(crate) end: Option<u64>,
+    /// The last sequence number in SSTables when it was dropped.
+    pub(crate) dropped_at: Option<SeqNo>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LogHistory {
+    pub(crate) logs: BTreeMap<FileNumber, LogFate>,
+    /// Everything up to this sequence number is in SSTables.
+    pub(crate) flushed: SeqNo,
+    pub(crate) last_ingest: Option<IngestId>,
+}
+
+impl LogHistory {
+    /// Applies the next edit. Its encoded form has hints if it follows a purge of the manifests.
+    pub(crate) fn apply(&mut self, edit: &Edit, encoded: &[u8]) {
+        self.flushed = edit.last_seqno.unwrap_or(self.flushed);
+        for DroppedLog { number, id, end, dropped_at } in
+            DroppedLog::decode_all(encoded).unwrap_or_default()
+        {
+            self.logs.insert(number, LogFate { id, end, dropped_at: Some(dropped_at) });
+        }
+        for log in &edit.logs_added {
+            self.logs.entry(log.number).or_insert(LogFate {
+                id: log.id,
+                end: None,
+                dropped_at: None,
+            });
+        }
+        for (log, end) in &edit.logs_ended {
+            self.logs.entry(*log).and_modify(|it| it.end = Some(*end));
+        }
+        for log in &edit.logs_dropped {
+            self.logs.entry(*log).and_modify(|it| it.dropped_at = Some(self.flushed));
+        }
+        self.last_ingest = IngestId::decode(encoded).or(self.last_ingest);
+        if edit.reason == Reason::Ingest {
+            self.last_ingest = Some(IngestId {
+                log: self.logs.keys().next_back().copied().unwrap_or_default(),
+                seqno: self.flushed,
+                checksum: edit.tables_added.first().map_or(0, |(_, table)| table.id.0 as u32),
+            });
+        }
+    }
+
+    /// Encodes the hints that positions of the change feed need, from this sequence number on.
+    pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
+        let describe = |(&number, &LogFate { id, end, dropped_at }): (&FileNumber, &LogFate)| {
+            Some(DroppedLog { number, id, end, dropped_at: dropped_at.filter(|at| *at >= seqno)? })
+        };
+        DroppedLog::encode_all(&self.logs.iter().filter_map(describe).collect::<Vec<_>>(), hints);
+        if let Some(ingest) = self.last_ingest.filter(|it| it.seqno >= seqno) {
+            ingest.encode(hints);
+        }
+    }
+}

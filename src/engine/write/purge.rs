@@ -1,0 +1,121 @@
+//! Removes the old manifests after a full compaction, if they contain a deleted key.
+//!
+//! A manifest has the first and last key of every SSTable that it ever named, and the bounds of their range tombstones.
+//! Manifests without a deleted key stay, since they are the store's history.
+
+use super::manifest::manifests_before;
+use super::writer::StoreWriter;
+use crate::engine::read::get::get;
+use crate::engine::tree::files::FIRST_FRAME;
+use crate::engine::tree::log_history::LogHistory;
+use crate::error::Result;
+use crate::format::edit::{Edit, PastTree};
+use crate::format::header::FileKind;
+use crate::format::names;
+use crate::format::state::State;
+use crate::format::table::TableMeta;
+use crate::record::{self, Item, Scanner};
+use crate::table::Unwatched;
+use crate::types::{FileNumber, SeqNo};
+use crate::vfs::open_if_there;
+
+/// So many of the latest trees are remembered, so that `rewind` still recognises the backups that were made from them.
+const TREES_MAX: usize = 10_000;
+
+/// The trees that a sequence of edits leads through.
+#[derive(Default)]
+struct TreeHistory {
+    past: Vec<PastTree>,
+    /// The state and its [`PastTree::tables`]; `None` after an edit that does not fit, until the next manifest begins.
+    state: Option<(State, u64)>,
+}
+
+impl TreeHistory {
+    fn apply(&mut self, edit: &Edit, earlier: Option<Vec<PastTree>>) {
+        if let Some(earlier) = earlier {
+            self.past = earlier;
+        }
+        // Only the first edit of a manifest names the store.
+        let before =
+            if edit.store.is_some() { Some(Default::default()) } else { self.state.take() };
+        self.state = before.and_then(|(mut state, tables): (State, u64)| {
+            let removed =
+                edit.tables_removed.iter().filter_map(|(_, number)| state.tree.table(*number));
+            let changed = removed.map(|it| it.1).chain(edit.tables_added.iter().map(|it| &it.1));
+            let tables = changed.fold(tables, |sum, table| sum ^ table.id.0);
+            state.apply(edit).ok().map(|()| (state, tables))
+        });
+        let Some((state, tables)) = &self.state else { return };
+        let (tables, upto) = (*tables, state.last_seqno);
+        if self.past.last().is_none_or(|last| (last.tables, last.upto) != (tables, upto)) {
+            self.past.push(PastTree { edit: state.edits, time_ms: edit.time_ms, tables, upto });
+        }
+    }
+}
+
+impl StoreWriter {
+    /// `flushed` is the last sequence number in SSTables when the compaction began. Feed positions from there on stay valid.
+    pub(super) fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
+        // Reading keys takes time, so the first pass does not hold the lock.
+        let (current, mut has_deleted_key) = (self.manifest.lock().position(), false);
+        self.for_each_edit(current, |edit, _| {
+            for (_, table) in &edit.tables_added {
+                has_deleted_key = has_deleted_key || self.names_deleted_key(table);
+            }
+        })?;
+        if !has_deleted_key {
+            return Ok(());
+        }
+        let mut manifest = self.manifest.lock();
+        self.poison.check()?;
+        let (mut logs, mut trees) = (LogHistory::default(), TreeHistory::default());
+        self.for_each_edit(manifest.position(), |edit, encoded| {
+            logs.apply(edit, encoded);
+            trees.apply(edit, PastTree::decode_all(encoded));
+        })?;
+        let mut hints = Vec::new();
+        logs.encode_hints(flushed, &mut hints);
+        PastTree::encode_all(&trees.past[trees.past.len().saturating_sub(TREES_MAX)..], &mut hints);
+        self.refused_or_poisoned(manifest.start_without_history(&hints))?;
+        drop(manifest);
+        self.refused_or_poisoned(self.leave_mark())
+    }
+
+    /// Whether the manifest's description of this SSTable has a key that is not in the store. An unreadable key counts too.
+    fn names_deleted_key(&self, table: &TableMeta) -> bool {
+        let view = self.superversion.load_full();
+        let (seqno, _pin) = self.latest(&view);
+        let is_deleted =
+            |key: &[u8]| !matches!(get(&view, key, seqno, &mut Unwatched), Ok(Some(_)));
+        !table.ranges.tombstones.is_empty()
+            || is_deleted(&table.smallest.user)
+            || is_deleted(&table.largest.user)
+    }
+
+    /// Visits the readable edits of all manifests, each also in its encoded form, oldest first, up to this offset in the current one.
+    fn for_each_edit(
+        &self,
+        (current, end): (FileNumber, u64),
+        mut visit: impl FnMut(&Edit, &[u8]),
+    ) -> Result<()> {
+        let older =
+            manifests_before(&self.files, current)?.into_iter().map(|number| (number, None));
+        for (number, end) in older.chain([(current, Some(end))]) {
+            let path = self.files.path(names::manifest(number));
+            let Some(file) = open_if_there(&*self.files.vfs, &path)? else { continue };
+            let Some(header) = record::readable(record::read_header(&*file, FileKind::Manifest))?
+            else {
+                continue;
+            };
+            let mut frames = Scanner::new(&*file, header.id, FIRST_FRAME, end)?;
+            while let Some(item) = frames.next()? {
+                if let Item::Frame { payload, .. } = item
+                    && let Ok(edit) = Edit::decode(payload)
+                {
+                    visit(&edit, payload);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! The hints in a manifest whose predecessors were removed. They keep what readers need of those, without any key.
+
+use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
+use crate::types::{FileId, FileNumber, SeqNo};
+
+const DROPPED_LOGS: u8 = 129;
+const PAST_TREES: u8 = 130;
+const LAST_INGEST: u8 = 131;
+
+/// What the removed manifests said about a dropped WAL. A position of the change feed may still refer to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DroppedLog {
+    pub(crate) number: FileNumber,
+    pub(crate) id: FileId,
+    /// The offset at which a recovery ended it.
+    pub(crate) end: Option<u64>,
+    /// The last sequence number in SSTables when it was dropped.
+    pub(crate) dropped_at: SeqNo,
+}
+
+impl DroppedLog {
+    /// Appends the hint to an encoded edit.
+    pub(crate) fn encode_all(logs: &[DroppedLog], edit: &mut Vec<u8>) {
+        put_filled(edit, DROPPED_LOGS, |out| {
+            for log in logs {
+                put_varint(out, log.number.0);
+                out.extend_from_slice(&log.id.0.to_le_bytes());
+                put_varint(out, log.end.unwrap_or(0));
+                put_varint(out, log.dropped_at.0);
+            }
+        });
+    }
+
+    /// Reads the hint from an encoded edit; `None` if it has none, or a malformed one.
+    pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<DroppedLog>> {
+        let (mut content, mut logs) = (field(edit, DROPPED_LOGS)?, Vec::new());
+        while !content.is_empty() {
+            let (number, id) = (FileNumber(content.varint()?), FileId(content.u64()?));
+            let end = Some(content.varint()?).filter(|end| *end > 0);
+            logs.push(DroppedLog { number, id, end, dropped_at: SeqNo(content.varint()?) });
+        }
+        Some(logs)
+    }
+}
+
+/// Identifies an ingest. A position of the change feed may be right after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct IngestId {
+    /// The WAL that was live at the time.
+    pub(crate) log: FileNumber,
+    pub(crate) seqno: SeqNo,
+    /// The low bits of its first SSTable's id. They tell it from another history's ingest with the same sequence number.
+    pub(crate) checksum: u32,
+}
+
+impl IngestId {
+    /// Appends the hint to an encoded edit.
+    pub(crate) fn encode(self, edit: &mut Vec<u8>) {
+        put_numbers(edit, LAST_INGEST, &[self.log.0, self.seqno.0, self.checksum.into()]);
+    }
+
+    /// Reads the hint from an encoded edit; `None` if it has none, or a malformed one.
+    pub(crate) fn decode(edit: &[u8]) -> Option<IngestId> {
+        let mut content = field(edit, LAST_INGEST)?;
+        let (log, seqno) = (FileNumber(content.varint()?), SeqNo(content.varint()?));
+        Some(IngestId { log, seqno, checksum: content.varint()?.try_into().ok()? })
+    }
+}
+
+/// The SSTables of a store after an edit that changed them. A backup has the SSTables of one such tree.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PastTree {
+    /// The number of the edit, and its time in milliseconds since 1970.
+    pub(crate) edit: u64,
+    pub(crate) time_ms: u64,
+    /// The exclusive or of the SSTables' ids.
+    pub(crate) tables: u64,
+    /// The last operation in them.
+    pub(crate) upto: SeqNo,
+}
+
+impl PastTree {
+    /// Appends the hint to an encoded edit.
+    pub(crate) fn encode_all(trees: &[PastTree], edit: &mut Vec<u8>) {
+        put_filled(edit, PAST_TREES, |out| {
+            for tree in trees {
+                [tree.edit, tree.time_ms, tree.tables, tree.upto.0]
+                    .into_iter()
+                    .for_each(|it| put_varint(out, it));
+            }
+        });
+    }
+
+    /// Reads the hint from an encoded edit; `None` if it has none, or a malformed one.
+    pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<PastTree>> {
+        let (mut content, mut trees) = (field(edit, PAST_TREES)?, Vec::new());
+        while !content.is_empty() {
+            let (edit, time_ms, tables) = (content.varint()?, content.varint()?, content.varint()?);
+            trees.push(PastTree { edit, time_ms, tables, upto: SeqNo(content.varint()?) });
+        }
+        Some(trees)
+    }
+}
+
+fn field(edit: &[u8], wanted: u8) -> Option<ByteReader<'_>> {
+    let mut fields = ByteReader::new(edit);
+    let (_, content) = std::iter::from_fn(|| fields.field()).find(|(tag, _)| *tag == wanted)?;
+    Some(ByteReader::new(content))
+}
