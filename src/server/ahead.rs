@@ -1,4 +1,5 @@
-//! Looks at the keys of the requests that a client has sent ahead, so that waiting for memory or for the disk overlaps.
+//! Prefetches the keys of a client's pipelined requests, so that their memory and disk latencies
+//! overlap.
 
 use std::ops::Range;
 
@@ -10,13 +11,15 @@ use super::state::ServerState;
 use crate::Db;
 use crate::format::keyspace::Key;
 
-/// So many keys are prepared at a time: what they need stays in the processor's nearest cache.
+/// The number of keys prefetched at a time. It is small enough for their data to stay in the L1
+/// cache.
 const KEYS_FORESEEN: usize = 16;
 
-/// No more of a client's input is looked at, in bytes.
+/// The maximum number of bytes of a client's input that are scanned for keys.
 const SIGHT_SIZE: usize = 64 << 10;
 
-/// Visits the keys that a client's next request reads and those after it, up to `most`. Returns for how many requests, at least one.
+/// Visits up to `most` keys that the client's next request and the following ones read. Returns the
+/// number of requests covered, which is at least one.
 fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize {
     let (input, mut left, mut requests) = (&client.input, most, 0);
     let Ok(first) = commands::find(input.request(), &mut client.session.last.clone()) else {
@@ -37,12 +40,13 @@ fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize
     requests
 }
 
-/// Whether a client's input has one key at most.
+/// Whether the client's pending input contains at most one key.
 fn is_lone(client: &Client) -> bool {
     client.input.is_last() && client.input.request().count() <= 2
 }
 
-/// Has the processor fetch what the next lookups need, and returns for how many requests.
+/// Prefetches the data for the next lookups into the CPU cache. Returns the number of requests
+/// covered.
 pub(crate) fn foresee(client: &Client, data: &Dataset<'_>) -> usize {
     let Some(keyspace) = data.keyspace(client.session.database).filter(|_| !is_lone(client)) else {
         return 1;
@@ -60,7 +64,8 @@ pub(crate) fn foresee(client: &Client, data: &Dataset<'_>) -> usize {
     requests
 }
 
-/// Asks the disk for the keys of a request that has missed one, and of those after it, without waiting.
+/// Starts disk reads for the keys of a request that had a cache miss, and of the requests after it.
+/// Does not wait for the reads.
 pub(crate) fn ask_disk(client: &Client, server: &ServerState) {
     let data = Dataset::outside(server, false);
     if !is_lone(client) {

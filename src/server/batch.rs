@@ -5,17 +5,18 @@ use super::commands::{UNDONE, UNMET};
 use super::dataset::NAME_SIZE_MAX;
 use crate::text::operation::{BatchEnd, OperationResult, PendingBatch};
 
-/// A piece ends when it has this many bytes. Its replies are read before the next one is sent.
+/// A chunk ends when it reaches this many bytes. Its replies are read before the next chunk is
+/// sent.
 const PIECE_SIZE: usize = 32 << 10;
 
 /// The commands of a batch between `MULTI` and `EXEC`.
 #[derive(Debug)]
 pub(crate) struct QueuedBatch {
-    /// For each command, the line of the input that it stands for.
+    /// The input line number of each command.
     lines: Vec<u64>,
 }
 
-/// Encoded commands. Each is answered with `QUEUED`, or with the reason why it was not.
+/// A chunk of encoded commands. The server replies to each with `QUEUED` or an error.
 #[derive(Debug, Default)]
 pub(crate) struct BatchPiece {
     pub(crate) requests: Vec<u8>,
@@ -23,10 +24,10 @@ pub(crate) struct BatchPiece {
 }
 
 impl QueuedBatch {
-    /// Checks the server's limit for keys, which is a little below the engine's.
+    /// Checks the batch against the server's key size limit, which is slightly below the engine's.
     ///
     /// # Errors
-    /// The refusal of the first operation that exceeds it.
+    /// [`BatchEnd::Refused`] for the first operation whose key is too long.
     pub(crate) fn new(batch: &PendingBatch) -> Result<QueuedBatch, BatchEnd> {
         match batch.operations().find(|it| it.words[1].len() > NAME_SIZE_MAX) {
             Some(long) => {
@@ -37,8 +38,8 @@ impl QueuedBatch {
         }
     }
 
-    /// The commands from `MULTI` up to, but without, `EXEC`. The connection must use the batch's first keyspace, and uses it
-    /// again afterwards.
+    /// Encodes the commands from `MULTI` up to but excluding `EXEC`. The connection must have the
+    /// batch's first keyspace selected. The commands select that keyspace again at the end.
     pub(crate) fn pieces(&mut self, batch: &PendingBatch) -> impl Iterator<Item = BatchPiece> {
         let (mut operations, mut keyspace) = (batch.operations().peekable(), 0);
         let mut first = BatchPiece::default();
@@ -67,7 +68,7 @@ impl QueuedBatch {
     /// Interprets the reply to `EXEC`.
     ///
     /// # Errors
-    /// The reply, if it is about the transaction as a whole.
+    /// Returns the reply unchanged if it concerns the whole transaction rather than one operation.
     pub(crate) fn end(self, answer: Answer) -> Result<BatchEnd, Answer> {
         let Answer::List(Some(answers)) = answer else { return self.undone(&answer).ok_or(answer) };
         let mut results = Vec::new();

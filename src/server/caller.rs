@@ -1,4 +1,4 @@
-//! The client side of the protocol: sends requests, and waits for replies.
+//! A blocking RESP client.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -15,11 +15,11 @@ pub enum Answer {
     Word(String),
     /// An error, which begins with its code.
     Refusal(String),
-    /// A whole number.
+    /// An integer.
     Number(i64),
     /// A string, or null.
     Bytes(Option<Vec<u8>>),
-    /// Several replies, or null.
+    /// An array of replies, or null.
     List(Option<Vec<Answer>>),
 }
 
@@ -38,30 +38,31 @@ impl std::fmt::Debug for Caller {
     }
 }
 
-/// A length that no valid reply has.
+/// An upper bound that no length in a valid reply reaches.
 const LENGTH_MAX: i64 = 1 << 32;
 
-/// A server that does not reply for this long is busy, not dead.
+/// How long to wait for the reply to `PING`. After this timeout the server is assumed to be busy,
+/// not dead.
 const BUSY_MAX: Duration = Duration::from_secs(1);
 
-/// How deep lists may be nested.
+/// The maximum nesting depth of arrays.
 const DEPTH_MAX: usize = 8;
 
 impl Caller {
     /// Connects to an address.
     ///
     /// # Errors
-    /// When nobody listens there.
+    /// If the connection cannot be established.
     pub fn connect(address: impl ToSocketAddrs) -> io::Result<Caller> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         Ok(Caller::over(stream))
     }
 
-    /// The same with a timeout for replies.
+    /// Connects to an address, with a timeout for connecting and for each reply.
     ///
     /// # Errors
-    /// As [`Caller::connect`].
+    /// As [`RespClient::connect`].
     pub fn connect_with_patience(address: SocketAddr, patience: Duration) -> io::Result<Caller> {
         let stream = TcpStream::connect_timeout(&address, patience)?;
         stream.set_nodelay(true)?;
@@ -69,7 +70,8 @@ impl Caller {
         Ok(Caller::over(stream))
     }
 
-    /// Connects to the server that has the store in `dir` open; none if there is none.
+    /// Connects to the server that has the store in `dir` open. Returns `None` if there is no such
+    /// server.
     #[must_use]
     pub fn beside(dir: &Path) -> Option<Caller> {
         let place = SocketPlace::taken(dir)?;
@@ -80,16 +82,18 @@ impl Caller {
         let mut caller = Caller::over(stream);
         match caller.ask(&["PING"]) {
             Ok(_) => patience.set_read_timeout(None).ok().map(|()| caller),
-            // It is busy. This connection may still get its reply, so the caller needs another one.
+            // The server is busy. The late reply may still arrive on this connection, so open a new
+            // one.
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 connect().map(Caller::over)
             }
-            // The system still accepts connections for a process that was just killed.
+            // The kernel still accepts connections for a process that was just killed.
             Err(_) => None,
         }
     }
 
-    /// The same with a timeout for replies; whether the server is alive shows at the first request.
+    /// Connects to the server that has the store in `dir` open, with a timeout for replies. A dead
+    /// server is detected only by the first request.
     pub(crate) fn beside_with_patience(dir: &Path, patience: Duration) -> Option<Caller> {
         let stream = UnixStream::connect(&SocketPlace::taken(dir)?.path).ok()?;
         stream.set_read_timeout(Some(patience)).ok()?;
@@ -103,14 +107,14 @@ impl Caller {
     /// Sends a request and waits for the reply.
     ///
     /// # Errors
-    /// When the connection ends, or what arrives is not a valid reply.
+    /// If the connection closes or the reply is malformed.
     pub fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Answer> {
         self.add(words);
         self.send()?;
         self.answer()
     }
 
-    /// Queues a request for [`Caller::send`].
+    /// Queues a request for [`RespClient::send`].
     pub fn add<W: AsRef<[u8]>>(&mut self, words: &[W]) {
         write_request(&mut self.requests, words);
     }
@@ -133,7 +137,7 @@ impl Caller {
     /// Waits for the next reply.
     ///
     /// # Errors
-    /// As [`Caller::ask`].
+    /// As [`RespClient::call`].
     pub fn answer(&mut self) -> io::Result<Answer> {
         self.answer_within(0)
     }
@@ -161,27 +165,27 @@ impl Caller {
     }
 }
 
-/// Encodes a request the way servers read it.
+/// Encodes a request as a RESP array of bulk strings.
 pub(crate) fn write_request<W: AsRef<[u8]>>(requests: &mut Vec<u8>, words: &[W]) {
     requests.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
     words.iter().for_each(|word| write_word(requests, word.as_ref()));
 }
 
-/// Encodes one word of a request.
+/// Encodes one argument of a request as a bulk string.
 pub(crate) fn write_word(requests: &mut Vec<u8>, word: &[u8]) {
     requests.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
     requests.extend_from_slice(word);
     requests.extend_from_slice(b"\r\n");
 }
 
-/// What the first line of a reply says.
+/// The parsed first line of a reply.
 #[derive(Debug)]
 pub(crate) enum AnswerHead {
-    /// It is the whole reply.
+    /// The line is the whole reply.
     Whole(Answer),
-    /// This many bytes follow, and a line end.
+    /// A bulk string: this many bytes follow, then CRLF.
     Bytes(usize),
-    /// This many replies follow.
+    /// An array: this many replies follow.
     List(usize),
 }
 
@@ -190,10 +194,10 @@ fn senseless() -> io::Error {
 }
 
 impl AnswerHead {
-    /// Parses the line.
+    /// Parses the first line of a reply.
     ///
     /// # Errors
-    /// When it is truncated or malformed.
+    /// If the line is truncated or malformed.
     pub(crate) fn parse(line: &[u8]) -> io::Result<AnswerHead> {
         let Some(line) = line.strip_suffix(b"\r\n") else {
             return Err(ErrorKind::UnexpectedEof.into());

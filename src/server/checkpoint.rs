@@ -9,17 +9,17 @@ use super::state::ServerState;
 use crate::backup::{check_removable, remove};
 use crate::{Error, Result};
 
-/// Where the checkpoint of a store goes: `shop.checkpoint` beside `shop`.
+/// Returns the path of a store's checkpoint: `shop.checkpoint` next to `shop`.
 pub(crate) fn place(store: &Path) -> PathBuf {
     let mut name = store.as_os_str().to_owned();
     name.push(".checkpoint");
     name.into()
 }
 
-/// Makes a checkpoint and records the result for later questions.
+/// Makes a checkpoint and records the result for `INFO` and `LASTSAVE`.
 ///
 /// # Errors
-/// Why it failed; the previous checkpoint is still there.
+/// The error message. The previous checkpoint still exists.
 pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
     let made = replace(server, &place(&server.dir)).map_err(|error| error.to_string());
     if made.is_ok() {
@@ -30,13 +30,14 @@ pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
     made
 }
 
-/// The previous checkpoint stays until the new one is complete, under one name or the other.
+/// Replaces the checkpoint at `target`. Until the new checkpoint is complete, the previous one is
+/// kept, at `target` or with the extension `.old`.
 fn replace(server: &ServerState, target: &Path) -> Result<()> {
     let [new, old] = ["new", "old"].map(|what| target.with_added_extension(what));
     check_removable(target).and_then(|()| remove(&new))?;
     server.db.checkpoint(&new)?;
     let failed = |error| Error::io("replace", target, error);
-    // Without `target`, the old one is the only checkpoint.
+    // If `target` is missing, `old` is the only checkpoint and must be kept.
     if target.exists() {
         remove(&old)?;
         fs::rename(target, &old).map_err(failed)?;

@@ -16,14 +16,14 @@ use super::users::{OWNER, User};
 use super::watches::{KeyPlace, WatchedKey};
 use crate::runtime::Runtime;
 
-/// Memory kept for reuse, in all and per buffer.
+/// The maximum memory kept for reuse, in total and per buffer.
 const SPARE_SIZE_MAX: usize = 8 << 20;
 const SPARE_PIECE_MAX: usize = 1 << 20;
 
-/// The least that is read at a time, in bytes.
+/// The smallest size of an input buffer and of a client's read quota, in bytes.
 pub(crate) const READ_SIZE: usize = 32 << 10;
 
-/// Unused buffers. Idle clients hold none.
+/// A pool of unused buffers. Idle clients hold no buffers.
 #[derive(Debug, Default)]
 pub(crate) struct SpareBuffers {
     buffers: Vec<Vec<u8>>,
@@ -31,7 +31,7 @@ pub(crate) struct SpareBuffers {
 }
 
 impl SpareBuffers {
-    /// The buffer used last, which is still in the CPU cache.
+    /// Takes the most recently used buffer, which is still in the CPU cache.
     fn take(&mut self) -> Vec<u8> {
         let buffer = self.buffers.pop().unwrap_or_default();
         self.size -= buffer.capacity();
@@ -57,19 +57,21 @@ pub(crate) struct SpareMemory {
 /// Requests that have not been answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct InputBuffer {
-    /// Past `end` there are zeros or old data.
+    /// The bytes past `end` are zeros or stale data.
     bytes: Vec<u8>,
     start: usize,
     end: usize,
     parser: RequestParser,
-    /// Memory for a large request, from when its size is known until its reply is certain.
+    /// Memory claimed for a large request. It is held from when the size is known until the reply
+    /// is final.
     pub(crate) claim: MemoryClaim,
-    /// That request has been answered; another needs a claim of its own.
+    /// The request that `claim` covers has been answered. The next large request needs a new claim.
     is_claim_spent: bool,
 }
 
 impl InputBuffer {
-    /// Where to put what arrives next. It grows with what has arrived, not with what was announced.
+    /// Returns the free space for the next read. The buffer grows with the bytes received, not with
+    /// the size that a request announces.
     pub(crate) fn space(&mut self) -> &mut [u8] {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
@@ -85,7 +87,7 @@ impl InputBuffer {
         &mut self.bytes[self.end..]
     }
 
-    /// This many bytes have arrived there.
+    /// Records that `size` bytes were read into the space returned by [`InputBuffer::space`].
     pub(crate) fn filled(&mut self, size: usize) {
         self.end += size;
     }
@@ -98,13 +100,13 @@ impl InputBuffer {
     /// Whether the next request is complete.
     ///
     /// # Errors
-    /// What is wrong with it; nothing after it can be read.
+    /// A protocol error. The input after it cannot be parsed.
     pub(crate) fn has_request(&mut self, limits: RequestLimits) -> Result<bool, String> {
         let whole = self.parser.parse(&self.bytes[self.start..self.end], limits)?;
         Ok(whole.is_some())
     }
 
-    /// Whether the first piece that has arrived begins a large request, which has yet to be admitted.
+    /// Whether the buffered input is the start of a large request that has not been admitted yet.
     pub(crate) fn begins_large(&self) -> bool {
         let mut parser = RequestParser::default();
         self.size() >= READ_SIZE
@@ -113,30 +115,32 @@ impl InputBuffer {
             && parser.announced_size() > LARGE_SIZE
     }
 
-    /// Whether the rest of an incomplete request may arrive now.
+    /// Whether the rest of an incomplete request may be read now. Claims memory if the request is
+    /// large.
     pub(crate) fn is_admitted(&mut self, large: &LargeValues) -> bool {
         let size = self.parser.announced_size();
-        // Announcing a size costs a client nothing, so that alone keeps nobody waiting.
+        // Announcing a size costs a client nothing, so an announcement alone must not block other
+        // clients.
         let is_small = size <= LARGE_SIZE || self.size() < READ_SIZE;
         is_small || !self.is_claim_spent && large.admit(&mut self.claim, size)
     }
 
-    /// The arguments of that request.
+    /// The arguments of the current, complete request.
     pub(crate) fn request(&self) -> Arguments<'_> {
         self.parser.arguments(&self.bytes[self.start..self.end])
     }
 
-    /// That request as it was sent.
+    /// The raw bytes of the current request.
     pub(crate) fn request_bytes(&self) -> &[u8] {
         &self.bytes[self.start..self.start + self.parser.size()]
     }
 
-    /// Everything that is unanswered.
+    /// All buffered input that has not been answered.
     pub(crate) fn unread(&self) -> &[u8] {
         &self.bytes[self.start..self.end]
     }
 
-    /// Whether nothing has arrived after that request.
+    /// Whether no input follows the current request.
     pub(crate) fn is_last(&self) -> bool {
         self.parser.size() == self.size()
     }
@@ -146,7 +150,8 @@ impl InputBuffer {
         self.start += self.parser.size();
         self.is_claim_spent = self.claim.held() > 0;
         if self.parser.size() > LARGE_SIZE.max(self.size()) {
-            // Now, since the store is about to copy what it has taken from it.
+            // Free the large buffer now, because the store is about to make another copy of the
+            // value.
             self.bytes = self.unread().to_vec();
             (self.start, self.end) = (0, self.bytes.len());
         }
@@ -159,15 +164,16 @@ impl InputBuffer {
 pub(crate) struct QueuedRequests {
     bytes: Vec<u8>,
     pub(crate) count: usize,
-    /// One was refused, so none will run.
+    /// A request was rejected, so none of the queued requests will run.
     pub(crate) is_spoilt: bool,
 }
 
-/// The most that may be queued for `EXEC`, in bytes.
+/// The maximum size of the requests queued for `EXEC`, in bytes.
 const QUEUE_SIZE_MAX: usize = 256 << 20;
 
 impl QueuedRequests {
-    /// Queues a request. If that exceeds the limit, none will run.
+    /// Queues a request. If the queue would exceed its size limit, the whole transaction is
+    /// aborted.
     pub(crate) fn add(&mut self, request: &[u8]) {
         if self.is_spoilt || self.bytes.len() + request.len() > QUEUE_SIZE_MAX {
             *self = QueuedRequests { is_spoilt: true, ..QueuedRequests::default() };
@@ -177,7 +183,7 @@ impl QueuedRequests {
         }
     }
 
-    /// Runs a function for each, in order, until it fails.
+    /// Calls `run` for each queued request in order, and stops at the first error.
     pub(crate) fn each<E>(
         &self,
         run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
@@ -186,7 +192,8 @@ impl QueuedRequests {
     }
 }
 
-/// Runs a function for each whole request in these bytes that has a command, in order, until it fails.
+/// Calls `run` for each complete request in `rest` that is a valid command, in order. Stops at the
+/// first error.
 pub(crate) fn each_request<E>(
     mut rest: &[u8],
     mut run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
@@ -203,28 +210,29 @@ pub(crate) fn each_request<E>(
     Ok(())
 }
 
-/// Which replies a client wants.
+/// The client's `CLIENT REPLY` mode: which replies are sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Answers {
     #[default]
     All,
     None,
-    /// All but the next.
+    /// Skip the next reply only.
     SkipNext,
 }
 
 impl Answers {
-    /// What it wants after one more reply.
+    /// Returns the mode that applies after one more request.
     #[must_use]
     pub(crate) fn after_one(self) -> Answers {
         if self == Answers::SkipNext { Answers::All } else { self }
     }
 }
 
-/// The memory for a watched key beyond its name, here and in the server's table.
+/// The memory overhead of a watched key beyond its name, in the session and in the server's watch
+/// table together.
 const WATCH_SIZE: usize = 256;
 
-/// What the server remembers about a client.
+/// The session state of a client.
 #[derive(Debug, Default)]
 pub(crate) struct ClientSession {
     pub(crate) id: u64,
@@ -237,31 +245,33 @@ pub(crate) struct ClientSession {
     /// The size of the watched keys, in bytes.
     watched_size: usize,
     pub(crate) answers: Answers,
-    /// Another server of the cluster has passed it on.
+    /// Another server of the cluster forwarded this client.
     pub(crate) is_referred: bool,
-    /// It gets its pending replies, and is then disconnected.
+    /// The connection is closed once the pending replies are sent.
     pub(crate) is_leaving: bool,
     pub(crate) is_monitor: bool,
-    /// It counts as an observer of the store while it is connected.
+    /// The client observes the store (`EVENTS` or `CHANGES`) for as long as it is connected.
     pub(crate) is_watching: bool,
-    /// Memory claimed for large values in its pending replies.
+    /// Memory claimed for large values in the client's pending replies.
     pub(crate) claim: MemoryClaim,
-    /// It is not disconnected for the memory that it takes.
+    /// `CLIENT NO-EVICT`: the client is never disconnected for its memory use.
     pub(crate) stays: bool,
-    /// `SCRIPT KILL` has hit its next request, which may have been only a rehearsal.
+    /// `SCRIPT KILL` hit the client's next request. The flag is kept because the killed run may
+    /// have been only a dry run.
     pub(crate) is_script_killed: bool,
     pub(crate) last: Option<&'static Command>,
     pub(crate) facts: Arc<Mutex<ClientFacts>>,
 }
 
 impl ClientSession {
-    /// Whether it cannot move to another server: it has state here, or was passed on to this server.
+    /// Whether the client cannot be forwarded to another server, because it has local state or was
+    /// itself forwarded here.
     pub(crate) fn is_bound(&self) -> bool {
         let has_begun = self.queue.is_some() || !self.watched.is_empty();
         has_begun || self.is_monitor || self.is_watching || self.is_referred
     }
 
-    /// Updates what the client reports about itself.
+    /// Copies the session's state into the client's `CLIENT LIST` entry.
     pub(crate) fn tell(&self, facts: &mut ClientFacts) {
         facts.database = self.database;
         facts.protocol = if self.is_resp3 { 3 } else { 2 };
@@ -271,7 +281,7 @@ impl ClientSession {
         facts.command = self.last.map_or("", |last| last.name);
     }
 
-    /// Starts to watch a key, if it does not already.
+    /// Starts to watch a key, unless the client already watches it.
     pub(crate) fn watch(&mut self, server: &ServerState, key: KeyPlace, expires_ms: Option<u64>) {
         if !self.watched.contains_key(&key) {
             self.watched_size += key.1.len() + WATCH_SIZE;
@@ -280,7 +290,7 @@ impl ClientSession {
         }
     }
 
-    /// Whether a key that it watches has changed or expired.
+    /// Whether a watched key has changed or expired.
     pub(crate) fn sees_change(&self, server: &ServerState) -> bool {
         self.watched.iter().any(|(key, watched)| {
             server.watches.has_changed(key, watched)
@@ -294,7 +304,7 @@ impl ClientSession {
         std::mem::take(&mut self.watched).keys().for_each(|key| server.watches.release(key));
     }
 
-    /// Begins anew, as after connecting.
+    /// Resets the session to its state after connecting.
     pub(crate) fn reset(&mut self, server: &ServerState) {
         self.unwatch(server);
         if self.is_monitor {
@@ -315,25 +325,26 @@ pub(crate) struct Client {
     pub(crate) session: ClientSession,
     pub(crate) input: InputBuffer,
     pub(crate) output: Vec<u8>,
-    /// Replies in `output` that hold only if the transaction they were read in commits or, in a
-    /// cluster, if this server was the leader when it read the data.
+    /// The ranges of `output` that hold unconfirmed replies. Such a reply is valid only if its
+    /// transaction commits or, in a cluster, if this server was the leader when it read the data.
     pub(crate) unsure: Vec<Range<usize>>,
-    /// The term they were read in.
+    /// The Raft term in which the unconfirmed replies were produced.
     pub(crate) term: u64,
-    /// Bytes of the requests that were answered since it last read everything.
+    /// The size of the requests answered since the output buffer was last empty, in bytes.
     pub(crate) answered_size: usize,
-    /// How many times in a row its next request had to wait for the disk.
+    /// How many times in a row the next request had to wait for the disk.
     pub(crate) cold_tries: u32,
-    /// Whether its last command looked up a key, as the next ones probably will.
+    /// Whether the last command looked up a key. If so, the next ones probably will too.
     pub(crate) reads: bool,
-    /// Its next request was too large or too slow for a transaction that holds others up.
+    /// The next request was too large or too slow for a transaction on the event loop's thread.
     pub(crate) writes_much: bool,
-    /// Since when it waits for a reply, and the commands answered since, in runs of the same command.
+    /// When the client began to wait for a reply. `answered` lists the commands answered since
+    /// then, run-length encoded.
     pub(crate) since_us: Option<u64>,
     pub(crate) answered: Vec<(&'static str, u64)>,
-    /// What took long in that time.
+    /// How the time since `since_us` was spent.
     pub(crate) waits: Waits,
-    /// Whether it has sent or read something since the last check.
+    /// Whether the client has sent or received data since the last tick.
     pub(crate) is_active: bool,
 }
 
@@ -345,12 +356,13 @@ impl Client {
         Client { session, ..Client::default() }
     }
 
-    /// Whether it has closed its connection, as far as one can tell, and waits for no other reply than the next.
+    /// Whether the client appears to have closed its connection, with at most one request still
+    /// pending.
     pub(crate) fn has_left(&self) -> bool {
         self.session.facts.lock().sends_no_more && self.input.is_last()
     }
 
-    /// Records that its last request was answered.
+    /// Records that the client's last request was answered.
     pub(crate) fn note_answered(&mut self) {
         let command = self.session.last.map_or("", |last| last.name);
         match self.answered.last_mut() {
@@ -359,7 +371,7 @@ impl Client {
         }
     }
 
-    /// Its replies are being sent: records how long they took.
+    /// Records the latency of the replies that are now being sent.
     pub(crate) fn tell_times(&mut self, server: &ServerState) {
         let Some(since_us) = self.since_us.take().filter(|_| !self.answered.is_empty()) else {
             return;
@@ -385,7 +397,7 @@ impl Client {
         }
     }
 
-    /// Gives empty buffers back.
+    /// Returns empty buffers to the pool.
     pub(crate) fn return_memory(&mut self, spare: &mut SpareMemory) {
         if self.input.size() == 0 {
             spare.inputs.keep(std::mem::take(&mut self.input.bytes));
@@ -396,28 +408,29 @@ impl Client {
         }
     }
 
-    /// The size of the requests it waits for, in bytes.
+    /// The size of the client's pending and queued requests, in bytes.
     pub(crate) fn waiting_size(&self) -> usize {
         self.input.size() + self.session.queue.as_ref().map_or(0, |queue| queue.bytes.len())
     }
 
-    /// The memory for its requests and replies, in bytes.
+    /// The memory used by the client's requests and replies, in bytes.
     pub(crate) fn memory_size(&self) -> usize {
         let queued = self.session.queue.as_ref().map_or(0, |queue| queue.bytes.capacity());
         let input = self.input.bytes.len() + self.input.parser.memory_size();
         input + self.output.capacity() + queued + self.session.watched_size
     }
 
-    /// What of it is not covered by its claims.
+    /// The part of [`Client::memory_size`] that the client's claims do not cover.
     pub(crate) fn unclaimed_size(&self) -> usize {
         let input = self.input.claim.held().min(self.input.bytes.len());
-        // A buffer that has grown reserves up to twice what it holds, and never touches the rest.
+        // A buffer that has grown reserves up to twice its length, and never touches the unused
+        // part.
         let output = (2 * self.session.claim.held()).min(self.output.capacity());
         self.memory_size() - input - output
     }
 
-    /// Gives back what it has claimed for requests that are answered, except for the replies that it has yet to read. While it
-    /// waits for memory it keeps no more either.
+    /// Releases the memory claimed for answered requests, except what the unsent replies need. The
+    /// memory for the next request is kept too, unless the client is waiting for memory.
     pub(crate) fn return_claims(&mut self, is_crowded: bool) {
         if std::mem::take(&mut self.input.is_claim_spent) {
             self.input.claim = MemoryClaim::default();
@@ -426,7 +439,7 @@ impl Client {
         self.session.claim.shrink_to(next.max(self.output.len()));
     }
 
-    /// Claims the memory that it waits for, and returns whether there was room.
+    /// Tries to claim the memory that the client is waiting for. Returns whether there was room.
     pub(crate) fn claim_memory(&mut self, large: &LargeValues) -> bool {
         match self.session.claim.wanted {
             0 => self.input.is_admitted(large),
@@ -434,12 +447,12 @@ impl Client {
         }
     }
 
-    /// The transaction has committed.
+    /// The commit succeeded: marks the pending replies as final.
     pub(crate) fn confirm(&mut self) {
         self.unsure.clear();
     }
 
-    /// It has not: replaces each of its replies by this error.
+    /// The commit failed: replaces each unconfirmed reply with this error.
     pub(crate) fn take_back(&mut self, why: &str) {
         let Some(first) = self.unsure.first() else { return };
         let after = self.output.split_off(first.start);
@@ -452,7 +465,7 @@ impl Client {
         self.output.extend_from_slice(&after[at..]);
     }
 
-    /// Updates what others can ask about it.
+    /// Updates the client's `CLIENT LIST` entry.
     pub(crate) fn tell_facts(&mut self, now_ms: u64) {
         let mut facts = self.session.facts.lock();
         self.session.tell(&mut facts);

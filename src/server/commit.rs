@@ -1,4 +1,4 @@
-//! Group commit: one transaction, with one sync, for what several clients write.
+//! Group commit: the writes of several clients share one transaction and one sync.
 
 use std::sync::Arc;
 
@@ -12,13 +12,14 @@ use crate::cluster::CommitFailure;
 use crate::runtime::Runtime;
 use crate::{Error, Result, Transaction};
 
-/// A group in which scripts have run ends after this many microseconds.
+/// Once a script has run, a group starts no further client after this many microseconds.
 const SCRIPTS_US_MAX: u64 = 50_000;
 
-/// Clients that commit together: their connections, and why each paused.
+/// The clients that commit together, each with its connection index and the reason why it is
+/// blocked.
 pub(crate) type CommitGroup = Vec<(usize, Box<Client>, Pause)>;
 
-/// The same while a transaction has it.
+/// A commit group that is shared with the transaction that runs it.
 pub(crate) type SharedGroup = Arc<Mutex<CommitGroup>>;
 
 /// Why a group's transaction did not commit.
@@ -43,7 +44,7 @@ pub(crate) struct GroupRun {
     pub(crate) ended_us: u64,
 }
 
-/// The transaction that runs the requests of a group, one client after the other.
+/// Returns the transaction body that runs a group's requests, one client after another.
 pub(crate) fn run_group(
     state: &Arc<ServerState>,
     group: &SharedGroup,
@@ -58,11 +59,12 @@ pub(crate) fn run_group(
             data.is_hurried = is_hurried;
             let mut is_late = false;
             for (_, client, pause) in group.iter_mut() {
-                // Its blocks were evicted again, time after time: this time it waits for them.
+                // The request's blocks were evicted after each dry run, so this time it blocks on
+                // the disk.
                 data.is_patient = client.cold_tries >= COLD_TRIES_MAX;
                 data.is_rehearsed = client.cold_tries > 0;
                 *pause = if is_late { Pause::Turn } else { answer(client, &mut data) };
-                // Those who have written are answered before the next script runs.
+                // Clients that have already written get their replies before the next script runs.
                 is_late |= !is_hurried
                     && data.scripts_began_us.is_some()
                     && state.runtime.monotonic_us() > began_us + SCRIPTS_US_MAX;

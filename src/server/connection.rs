@@ -20,32 +20,33 @@ impl<T: Read + Write + Source + AsFd + Send + std::fmt::Debug> Socket for T {}
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) socket: Box<dyn Socket>,
-    /// None while a helper has it.
+    /// `None` while the client is with a worker thread or in a commit group.
     pub(crate) client: Option<Box<Client>>,
     facts: Arc<Mutex<ClientFacts>>,
-    /// The last readiness event; the system does not repeat it.
+    /// The last readiness reported. Events are edge-triggered, so the kernel does not repeat them.
     is_readable: bool,
     is_writable: bool,
-    /// The client sends nothing more; what has arrived is still answered.
+    /// The client has closed its sending side. Requests already received are still answered.
     is_ending: bool,
     pub(crate) is_gone: bool,
     /// How many bytes of the client's output have been sent.
     sent: usize,
     pub(crate) pause: Pause,
-    /// Whether the loop will serve it in its next pass.
+    /// Whether the connection is scheduled for the next iteration of the event loop.
     pub(crate) is_listed: bool,
-    /// Whether the disk was asked for what the client needs, and nobody has waited for it yet.
+    /// Whether a disk prefetch was started for the client's request, and no worker has waited for
+    /// it yet.
     pub(crate) has_asked: bool,
-    /// Since when the client has not read its output.
+    /// When the client stopped reading its output.
     pub(crate) stalled_ms: Option<u64>,
-    /// In a cluster: since when its client has waited for a leader.
+    /// In a cluster: when the client began to wait for a leader.
     pub(crate) leaderless_ms: Option<u64>,
-    /// The memory its client used when it was last here.
+    /// The client's memory use when the event loop last accounted for it.
     pub(crate) memory_size: usize,
 }
 
 impl Connection {
-    /// A connection that was just made.
+    /// Wraps a newly accepted socket.
     pub(crate) fn new(socket: Box<dyn Socket>, client: Box<Client>) -> Connection {
         Connection {
             facts: Arc::clone(&client.session.facts),
@@ -74,12 +75,13 @@ impl Connection {
         }
     }
 
-    /// Whether there may be something to read.
+    /// Whether the socket may have data to read.
     pub(crate) fn may_read(&self) -> bool {
         self.is_readable && !self.is_gone && self.client.is_some()
     }
 
-    /// Reads what has arrived, and returns how much. At most `room` is buffered then, unless a single request is larger.
+    /// Reads the available input, and returns the number of bytes read. Stops once `room` bytes are
+    /// buffered, unless a single request is larger.
     pub(crate) fn read(&mut self, spare: &mut SpareMemory, room: usize) -> usize {
         let room = if self.pause == Pause::Crowded { 0 } else { room };
         let (mut size, mut waiting) = (0, 0);
@@ -96,7 +98,8 @@ impl Connection {
                     client.session.is_leaving |= client.input.size() == 0;
                 }
                 Ok(read) => {
-                    // A short read means that there is no more, unless the end of the stream follows.
+                    // A short read means that the socket is drained, unless EOF is still to be
+                    // read.
                     self.is_readable = self.is_ending || read == space.len();
                     client.input.filled(read);
                     size += read;
@@ -113,7 +116,7 @@ impl Connection {
         size
     }
 
-    /// Sends as much pending output as the client takes, and returns how much.
+    /// Sends as much pending output as the socket accepts, and returns the number of bytes sent.
     pub(crate) fn write(&mut self) -> usize {
         let begin = self.sent;
         while let Some(client) = &mut self.client
@@ -143,17 +146,18 @@ impl Connection {
         size
     }
 
-    /// Output that the client has not read.
+    /// The output that has not been sent yet.
     pub(crate) fn unread(&self) -> &[u8] {
         self.client.as_ref().map_or(&[], |client| &client.output[self.sent..])
     }
 
-    /// Whether there is output that the client has not read.
+    /// Whether there is unsent output.
     pub(crate) fn has_output(&self) -> bool {
         self.client.as_ref().is_some_and(|client| client.output.len() > self.sent)
     }
 
-    /// Whether to retry at once; if not, an event will come, or the connection is broken.
+    /// Whether to retry at once after this error. Otherwise a readiness event will follow, or the
+    /// connection is broken.
     fn goes_on(&mut self, error: &io::Error) -> bool {
         match error.kind() {
             ErrorKind::Interrupted => true,

@@ -1,14 +1,14 @@
-//! Positions of scans: `SCAN` gives its caller a number that stands for a key.
+//! `SCAN` cursors: numbers that stand for the key at which a scan continues.
 
 use std::collections::BTreeMap;
 
-/// The most that the keys of all cursors may take, in bytes.
+/// The maximum total size of all cursors, in bytes.
 const SIZE_MAX: usize = 8 << 20;
 /// The overhead of each cursor beyond its key.
 const OVERHEAD: usize = 64;
 
-/// The keys where scans continue, by cursor number. When there are too many, the oldest are
-/// dropped: those are probably abandoned.
+/// The keys at which scans continue, by cursor number. When the size limit is exceeded, the oldest
+/// cursors are dropped, because they are probably abandoned.
 #[derive(Debug)]
 pub(crate) struct ScanCursors {
     next: u64,
@@ -17,14 +17,14 @@ pub(crate) struct ScanCursors {
 }
 
 impl ScanCursors {
-    /// Starts at a random number, so that cursors from an earlier run mean nothing.
+    /// Starts at a random number, so that cursors from an earlier server run are invalid.
     pub(crate) fn new(seed: u64) -> ScanCursors {
-        // JavaScript keeps whole numbers only below 2^53.
+        // JavaScript represents integers exactly only below 2^53.
         let next = (seed >> 12).max(1);
         ScanCursors { next, keys: BTreeMap::new(), size: 0 }
     }
 
-    /// The cursor for a scan that continues after a key.
+    /// Returns a new cursor for a scan that continues at `key`.
     pub(crate) fn remember(&mut self, key: Vec<u8>) -> u64 {
         self.next += 1;
         self.size += key.len() + OVERHEAD;
@@ -37,7 +37,8 @@ impl ScanCursors {
         self.next
     }
 
-    /// The key that a cursor stands for. A client that missed the reply may ask again.
+    /// Returns the key of a cursor. The cursor stays valid, so a client that missed the reply can
+    /// retry.
     pub(crate) fn key(&self, number: u64) -> Option<&[u8]> {
         self.keys.get(&number).map(Vec::as_slice)
     }

@@ -1,4 +1,4 @@
-//! The keys as commands see them: in a transaction, or read-only outside one.
+//! The data access layer for commands: read-write inside a transaction, read-only outside.
 
 mod undo;
 
@@ -19,31 +19,31 @@ use crate::{
     VALUE_SIZE_MAX, Value,
 };
 
-/// The longest string: what the store allows, less some overhead.
+/// The maximum size of a string: the store's limit, minus some overhead.
 pub(crate) const STRING_SIZE_MAX: usize = VALUE_SIZE_MAX - (1 << 20);
 
-/// The longest key.
+/// The maximum size of a key.
 pub(crate) const NAME_SIZE_MAX: usize = KEY_SIZE_MAX - 16;
 
-/// The most that one transaction may write.
+/// The maximum number of bytes that one transaction may write.
 const WRITTEN_SIZE_MAX: usize = VALUE_SIZE_MAX + (64 << 20);
 
-/// The same in a cluster, where nothing else is replicated meanwhile. It leaves room for one value
-/// of 16 MiB after what others have written.
+/// The write limit of a transaction in a cluster, where a large transaction delays all other
+/// replication. It leaves room for one value of 16 MiB after the other clients' writes.
 const REPLICATED_SIZE_MAX: usize = 21 << 20;
 
-/// What all clients together may have answered in one round, and each client's minimum, in bytes of
-/// requests and replies: a few thousand small commands, or some milliseconds.
+/// The budget of one round for all clients together, and each client's minimum share, in bytes of
+/// requests and replies. A round is a few thousand small commands, or a few milliseconds.
 const TURN_SIZE: usize = 4 << 20;
 const TURN_SIZE_MIN: usize = 4 << 10;
 
 /// From this size on, a write takes longer than switching threads.
 pub(crate) const LARGE_SIZE: usize = 1 << 20;
 
-/// How much a pair in a reply counts beyond its bytes.
+/// The overhead charged for each key-value pair in a reply, in bytes.
 pub(crate) const PAIR_SIZE: usize = 32;
 
-/// How much an operation counts beyond its value.
+/// The overhead charged for each operation, in bytes.
 const OPERATION_SIZE: usize = 64;
 
 /// Why a command was not run.
@@ -51,20 +51,22 @@ const OPERATION_SIZE: usize = 64;
 pub(crate) enum Refusal {
     /// The error for the client, which begins with its code.
     Error(Cow<'static, str>),
-    /// It needs data that is not in memory. Nothing has changed.
+    /// The command needs data that is not in memory. Nothing has changed.
     Cold,
-    /// It writes too much or takes too long for those who wait for this thread. Nothing has changed.
+    /// The command writes too much or takes too long for a thread that other clients wait for.
+    /// Nothing has changed.
     Large,
-    /// It checks a password, which takes too long for others to wait. Nothing has changed.
+    /// The command must hash a password, which is too slow for this thread. Nothing has changed.
     Login,
-    /// It reads a large value, and others' take all the memory. Nothing has changed.
+    /// The command reads a large value, and other clients have claimed all the memory for large
+    /// values. Nothing has changed.
     Crowded,
     /// The store failed.
     Store(Error),
 }
 
 impl Refusal {
-    /// The error for the client, unless the command is to run again.
+    /// Returns the error message for the client, or `Err(self)` if the command must be retried.
     pub(crate) fn into_text(self) -> Result<Cow<'static, str>, Refusal> {
         match self {
             Refusal::Error(text) => Ok(text),
@@ -73,7 +75,7 @@ impl Refusal {
         }
     }
 
-    /// An error without a code of its own.
+    /// An error with the generic code `ERR`.
     pub(crate) fn plain(why: String) -> Refusal {
         Refusal::Error(format!("ERR {why}").into())
     }
@@ -97,7 +99,7 @@ pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, Refusal
 pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/// The error for a write that a transaction has no room for.
+/// The error for a write that exceeds the transaction's size limit.
 pub(crate) const TOO_MUCH: &str = "ERR the transaction writes too much";
 
 /// The keys of all databases.
@@ -109,28 +111,31 @@ pub(crate) struct Dataset<'a> {
     pub(crate) moment: Option<Snapshot>,
     /// Reads may block on the disk.
     pub(crate) is_patient: bool,
-    /// Nothing waits for this thread, so slow commands may run here.
+    /// No other client waits for this thread, so slow commands may run here.
     pub(crate) has_time: bool,
-    /// Memory that the client has claimed for large values, and the size of those that its command has read.
+    /// The client's memory claim for large values. `large_size` is the total size of the large
+    /// values that the current command has read.
     pub(crate) claim: MemoryClaim,
     pub(crate) large_size: usize,
-    /// They may become part of its reply.
+    /// The values read may become part of the command's reply.
     pub(crate) returns_values: bool,
     /// Passwords may be checked here.
     pub(crate) checks_passwords: bool,
-    /// The event loop waits for this transaction, so large values go to another.
+    /// The transaction runs on the event loop's thread, so large writes are deferred to a
+    /// background transaction.
     pub(crate) is_hurried: bool,
-    /// The transaction is only there to bring what a request reads into memory.
+    /// The transaction is a dry run, whose only purpose is to load the data that a request reads
+    /// into memory.
     pub(crate) is_rehearsal: bool,
-    /// The request has had such a rehearsal.
+    /// The current request has already had a dry run.
     pub(crate) is_rehearsed: bool,
     /// When the request's first script began, by the monotonic clock.
     pub(crate) scripts_began_us: Option<u64>,
-    /// While a script runs, the clock for deadlines stands still.
+    /// The expiry clock, frozen while a script runs.
     pub(crate) frozen_ms: Option<u64>,
     effects: Effects,
     pub(crate) databases: Databases,
-    /// How much one client may have answered before others get their turn, in bytes of requests and replies.
+    /// One client's budget before it yields to other clients, in bytes of requests and replies.
     pub(crate) turn_size: usize,
     /// Bytes written in this transaction.
     pub(crate) written_size: usize,
@@ -168,34 +173,34 @@ impl<'a> Dataset<'a> {
         }
     }
 
-    /// Within a transaction that does not yield to others.
+    /// A read-write view inside a transaction that does not yield to other writers.
     pub(crate) fn within(server: &'a ServerState, transaction: &'a mut Transaction) -> Dataset<'a> {
         Dataset { transaction: Some(transaction), ..Dataset::outside(server, false) }
     }
 
-    /// Shares a round among this many clients: however much some of them pipeline, a client with a
-    /// single request waits for one round of short turns.
+    /// Divides the budget of a round among this many clients. However deeply some of them pipeline,
+    /// a client with a single request waits for only one round of short turns.
     #[must_use]
     pub(crate) fn shared_by(self, clients: usize) -> Dataset<'a> {
         Dataset { turn_size: (TURN_SIZE / clients.max(1)).max(TURN_SIZE_MIN), ..self }
     }
 
-    /// Whether it is writable.
+    /// Whether this view belongs to a transaction.
     pub(crate) fn is_writable(&self) -> bool {
         self.transaction.is_some()
     }
 
-    /// Whether other clients wait for this thread to read their requests, or their data.
+    /// Whether other clients depend on this thread to read their requests or their data.
     pub(crate) fn holds_others_up(&self) -> bool {
         if self.is_writable() && !self.is_rehearsal { self.is_hurried } else { !self.has_time }
     }
 
-    /// A database's keyspace; none if it has never held a key.
+    /// Returns a database's keyspace, or `None` if the database has never held a key.
     pub(crate) fn keyspace(&self, database: usize) -> Option<Keyspace> {
         self.databases.known[database]
     }
 
-    /// The same for a write, which creates it.
+    /// Returns a database's keyspace, and creates it if necessary.
     fn keyspace_to_fill(&mut self, database: usize) -> Result<Keyspace, Refusal> {
         if let Some(known) = self.keyspace(database) {
             return Ok(known);
@@ -215,7 +220,7 @@ impl<'a> Dataset<'a> {
     /// The value of a key, if there is one.
     ///
     /// # Errors
-    /// [`Refusal::Cold`] if it is not in memory and reads must not block.
+    /// [`RequestError::NotInMemory`] if the value is not in memory and reads must not block.
     pub(crate) fn get(&mut self, database: usize, key: &[u8]) -> Result<Option<Value>, Refusal> {
         let Some(keyspace) = self.keyspace(database) else { return Ok(None) };
         let key = keyspace.key_ref(key);
@@ -250,15 +255,16 @@ impl<'a> Dataset<'a> {
         Ok(found)
     }
 
-    /// Has a key that will be read soon brought into memory, without waiting for it.
+    /// Starts to load a key that will be read soon, without waiting for the disk.
     pub(crate) fn ask_for(&self, database: usize, key: &[u8]) {
         self.keyspace(database).map(|keyspace| self.server.db.get_in_memory(keyspace.key_ref(key)));
     }
 
-    /// Counts a value that the command has read, if it is large and the command can still begin again.
+    /// Claims memory for a value that the command has read, if the value is large and the command
+    /// can still be retried.
     ///
     /// # Errors
-    /// [`Refusal::Crowded`].
+    /// [`RequestError::NeedsMemory`].
     pub(crate) fn count_value(&mut self, size: usize) -> Result<(), Refusal> {
         if size > LARGE_SIZE && (self.is_rehearsal || !(self.is_writable() && self.is_patient)) {
             self.claim(size)?;
@@ -274,7 +280,8 @@ impl<'a> Dataset<'a> {
         self.claim.grow(pool, 2 * (self.large_size + size)).then_some(()).ok_or(Refusal::Crowded)
     }
 
-    /// How a get of a key proceeds, in the form that observers of the store receive.
+    /// Traces a get of `key`, and returns the trace in the format that observers of the store
+    /// receive.
     ///
     /// # Errors
     /// As [`crate::Db::get`].
@@ -288,7 +295,7 @@ impl<'a> Dataset<'a> {
     /// Stores a pair.
     ///
     /// # Errors
-    /// As [`Dataset::put_untold`].
+    /// As [`Dataset::put_silently`].
     pub(crate) fn put(
         &mut self,
         database: usize,
@@ -301,10 +308,11 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// The same without notifying those who watch the key: for a string that was only padded with zeros, as in Redis.
+    /// Stores a pair without notifying the key's watchers. As in Redis, this is for a string that
+    /// was only padded with zeros.
     ///
     /// # Errors
-    /// When this transaction has already written too much; as [`Transaction::keyspace`].
+    /// If this transaction has already written too much. Otherwise as [`Transaction::keyspace`].
     pub(crate) fn put_untold(
         &mut self,
         database: usize,
@@ -318,10 +326,10 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// Stores a value under the next key of a log, and returns that key.
+    /// Stores a value under the next key of an append log, and returns that key.
     ///
     /// # Errors
-    /// As [`Dataset::get`] and [`Dataset::put_untold`].
+    /// As [`Dataset::get`] and [`Dataset::put_silently`].
     pub(crate) fn append(
         &mut self,
         database: usize,
@@ -332,7 +340,7 @@ impl<'a> Dataset<'a> {
         if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
             return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
         }
-        // The log's last number is written too.
+        // The append log's counter is written too.
         let value = self.admit(2 * prefix.len() + OPERATION_SIZE, value)?;
         let prefix = self.keyspace_to_fill(database)?.key_ref(prefix);
         let key = self.patiently_or_not(|this| this.writer().append(prefix, value, attributes))?;
@@ -358,14 +366,16 @@ impl<'a> Dataset<'a> {
         Ok(self.patiently_or_not(|this| this.writer().raise_append_counter(prefix, last))?)
     }
 
-    /// Counts a value that is about to be written, if that may be here, and returns what to write.
+    /// Checks that this transaction may write the value, and accounts for its size. Returns the
+    /// bytes to write.
     fn admit<'v>(&mut self, key_size: usize, value: &'v [u8]) -> Result<&'v [u8], Refusal> {
         self.check_room(value.len())?;
         if self.is_hurried && value.len() > LARGE_SIZE {
             return Err(Refusal::Large);
         }
         self.written_size += key_size + value.len() + OPERATION_SIZE;
-        // Many rehearsals run at once, and none needs to be right.
+        // Dry runs skip large values: many dry runs are in flight at once, and their writes are
+        // discarded.
         let value = if self.is_rehearsal && value.len() > LARGE_SIZE { &[] } else { value };
         self.handled_size += value.len() + OPERATION_SIZE;
         Ok(value)
@@ -395,7 +405,7 @@ impl<'a> Dataset<'a> {
         }
     }
 
-    /// Deletes the keys of a database from `from` on, up to but not including `to` unless that is empty.
+    /// Deletes a database's keys in `from..to`. An empty `to` means no upper bound.
     ///
     /// # Errors
     /// As [`Dataset::get`].
@@ -418,7 +428,7 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// Gives two databases each other's keys.
+    /// Swaps the contents of two databases.
     ///
     /// # Errors
     /// As [`Dataset::get`].
@@ -438,17 +448,18 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// Writes a key of the server's own, to see whether writing works.
+    /// Writes an internal key, to check that the store is writable.
     ///
     /// # Errors
-    /// When it does not work.
+    /// If the write fails.
     pub(crate) fn write_mark(&mut self) -> Result<(), Refusal> {
         let now_ms = self.now_ms();
         self.written_size += OPERATION_SIZE;
         state::write_mark(self.writer(), now_ms).map_err(Refusal::from)
     }
 
-    /// Pairs of a database in key order, from a key on, and up to but not including another unless that is empty.
+    /// Iterates over a database's pairs in `from..to`, in key order. An empty `to` means no upper
+    /// bound.
     pub(crate) fn range(
         &mut self,
         database: usize,
@@ -485,18 +496,19 @@ impl<'a> Dataset<'a> {
         (0..DATABASES).filter(move |database| known[*database].is_some())
     }
 
-    /// The clock for deadlines, in milliseconds since 1970.
+    /// The current time on the expiry clock, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
         self.frozen_ms.unwrap_or_else(|| self.server.now_ms())
     }
 
-    /// How far that clock is ahead of the system clock.
+    /// How far the expiry clock is ahead of the system clock.
     pub(crate) fn ahead_ms(&self) -> u64 {
         self.server.node.get().map_or_else(|| self.server.db.ahead_ms(), Replica::ahead_ms)
     }
 
-    /// Whether a value in the store has expired all the same. In a cluster the store goes by the committed time, and a leader
-    /// by its clock, which is committed before any client gets the reply.
+    /// Whether a value has expired although the store still returns it. In a cluster, the store
+    /// expires values by the last committed time, but the leader uses its own clock. The leader's
+    /// time is committed before any client gets the reply.
     fn has_expired(&self, value: &Value) -> bool {
         let node = self.server.node.get().filter(|_| value.attributes().expires_ms.is_some());
         node.is_some_and(|_| expired_by(value, self.now_ms(), &self.server.relied_ms))

@@ -15,38 +15,39 @@ use super::reply::Reply;
 use super::state::{ServerState, SlowCommand, count};
 use crate::runtime::Runtime;
 
-/// Why a client's next request is not answered yet.
+/// Why a client's next request cannot run yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pause {
-    /// It has not arrived completely.
+    /// The request has not arrived completely.
     Input,
-    /// It writes, or has to see what is being written.
+    /// The request writes, or must see the writes that are being committed.
     Transaction,
-    /// It needs the disk.
+    /// The request needs data from the disk.
     Disk,
-    /// It takes long, even with everything in memory.
+    /// The request is slow, even with all data in memory.
     Slow,
-    /// It checks a password.
+    /// The request must hash a password.
     Login,
-    /// It writes so much that the event loop must not wait for its transaction.
+    /// The request writes so much that its transaction must not run on the event loop's thread.
     Large,
     /// The client has to read its pending replies first.
     Output,
-    /// Others' large values take all the memory.
+    /// Other clients have claimed all the memory for large values.
     Crowded,
-    /// Others have their turn.
+    /// The client has used up its turn.
     Turn,
-    /// Another server of the cluster has to answer it.
+    /// The request must run on the cluster's leader.
     Leader,
 }
 
-/// The most output that may be pending. A client's next requests take less memory than their replies would.
+/// The limit on a client's pending output. Beyond it, further requests stay buffered, where they
+/// take less memory than their replies would.
 const OUTPUT_SIZE_MAX: usize = 1 << 20;
 
 /// The error for a command that may need more space than there is.
 pub(crate) const DISK_FULL: &str = "MISCONF the disk is nearly full; keys can be read and deleted";
 
-/// What one commit writes, or slightly more.
+/// The target size of one commit, in bytes. A commit may be slightly larger.
 const COMMIT_SIZE: usize = 4 << 20;
 
 /// The fixed cost of a command, expressed in bytes.
@@ -59,11 +60,12 @@ const SMALL_US: i64 = 1000;
 /// A client's turn ends after this many microseconds.
 const TURN_US: u64 = 5000;
 
-/// After this many rehearsals, or one that took this long, a request waits for the disk within its transaction.
+/// After this many dry runs, or one that took `DRY_RUN_US_MAX`, a request blocks on the disk inside
+/// its transaction.
 pub(crate) const COLD_TRIES_MAX: u32 = 3;
 const REHEARSAL_US_MAX: u64 = 1_000_000;
 
-/// Answers a client's requests in order, until there is a reason to pause.
+/// Runs a client's requests in order until one is blocked, and returns the reason.
 pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
     let server = data.server;
     if client.unsure.is_empty() {
@@ -78,7 +80,8 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
         if client.session.is_leaving {
             break Pause::Input;
         }
-        // Some clients send everything before they read. Replies that are smaller than their requests take less memory than these.
+        // Some clients send all requests before they read any reply. Continue while the replies
+        // take less memory than their requests did.
         if client.output.len() > OUTPUT_SIZE_MAX.max(client.answered_size) {
             break Pause::Output;
         }
@@ -121,7 +124,7 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
         client.note_answered();
         (client.cold_tries, client.writes_much, client.session.claim.wanted) = (0, false, 0);
         if std::mem::take(&mut data.is_rehearsed) {
-            // The next request has a rehearsal of its own.
+            // The next request gets its own dry run.
             data.is_patient = false;
         }
         answered += 1;
@@ -131,7 +134,7 @@ pub(crate) fn answer(client: &mut Client, data: &mut Dataset<'_>) -> Pause {
     pause
 }
 
-/// What the time for a client's last command was spent on.
+/// Classifies the time spent on a client's last command.
 fn kind_of_work(client: &Client, data: &Dataset<'_>) -> Wait {
     let is = |flags| client.session.last.is_some_and(|last| last.is(flags));
     match (is(READ | WRITE), is(SLOW)) {
@@ -146,13 +149,13 @@ fn limits(client: &Client, server: &ServerState) -> RequestLimits {
     RequestLimits { is_unknown, ..RequestLimits::KNOWN }
 }
 
-/// Answers one request; if it returns a pause, nothing has happened.
+/// Runs one request. If it returns a [`BlockReason`], the request has had no effect.
 fn answer_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Pause> {
     let Client { input, session, output, unsure, .. } = client;
     let args = input.request();
     let Some(name) = args.get(0) else { return Ok(()) };
     if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
-        // A browser sent here by some other site's page: nothing that follows is a command.
+        // A cross-site HTTP request from a browser. Nothing that follows may run as a command.
         session.is_leaving = true;
         return Ok(());
     }
@@ -192,7 +195,7 @@ fn answer_next(client: &mut Client, data: &mut Dataset<'_>) -> Result<(), Pause>
     Ok(())
 }
 
-/// Answers a request that was waiting for a transaction with the reason why there is none.
+/// Fails a blocked request with the error `why`, because the transaction that it needs cannot run.
 pub(crate) fn refuse_next(client: &mut Client, server: &ServerState, why: &str) {
     let Client { input, session, output, .. } = client;
     if session.last.is_some_and(|last| last.name == EXEC) {
@@ -208,7 +211,8 @@ pub(crate) fn refuse_next(client: &mut Client, server: &ServerState, why: &str) 
     input.next();
 }
 
-/// Runs a command if that is possible here, and returns whether its reply depends on the transaction's commit.
+/// Runs a command if this thread may do so. Returns whether the reply is valid only after the
+/// transaction commits.
 fn run_now(
     command: &'static Command,
     args: Arguments<'_>,
@@ -224,7 +228,8 @@ fn run_now(
     if (command.is(WRITE | ORDERED) || runs_queue) && !data.is_writable() {
         return Err(Pause::Transaction);
     }
-    // All writers wait for a transaction, so nothing slow runs in one, and a checkpoint would wait for itself.
+    // Slow commands do not run in a transaction: it would block all writers, and a checkpoint would
+    // deadlock.
     if command.is(SLOW) && !data.has_time {
         return Err(Pause::Slow);
     }
@@ -260,7 +265,8 @@ fn run_now(
     Ok(is_unsure && (is_about_keys || runs_queue))
 }
 
-/// Looks up a request's command and checks that this client may run it now. Every command of every client passes here.
+/// Looks up a request's command and checks that this client may run it now. Every request of every
+/// client goes through this function.
 fn allowed(
     args: Arguments<'_>,
     session: &mut ClientSession,
@@ -270,7 +276,7 @@ fn allowed(
     check_allowed(command, args, session, server).map(|()| command)
 }
 
-/// Checks that this client may run a command now, itself or in a script.
+/// Checks that this client may run a command now, directly or from a script.
 #[inline]
 pub(crate) fn check_allowed(
     command: &'static Command,
@@ -292,7 +298,7 @@ pub(crate) fn check_allowed(
     if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) {
         return Err(DISK_FULL.to_owned());
     }
-    // Hashing a password is slow, and everybody waits for a transaction.
+    // Hashing a password is slow, and a transaction blocks all other writers.
     let hashes = || server.users.is_used() && matches!(command.name, "auth" | "hello");
     if session.queue.is_some() && (command.is(NO_MULTI) || hashes()) {
         return Err("ERR Command not allowed inside a transaction".to_owned());
@@ -300,13 +306,14 @@ pub(crate) fn check_allowed(
     Ok(())
 }
 
-/// Loads what a client's next request needs into memory, or answers it if it only reads. `pause` is why it is here.
+/// Runs on a worker thread. Loads the data for a client's next request into memory, or answers the
+/// request if it is read-only. `reason` is why the client was blocked.
 pub(crate) fn answer_from_disk(client: &mut Client, server: &ServerState, pause: Pause) -> Pause {
     let mut data = Dataset::outside(server, true);
     data.has_time = pause == Pause::Slow;
     data.checks_passwords = pause == Pause::Login;
     if data.checks_passwords && (server.is_ending.load(Ordering::Acquire) || client.has_left()) {
-        // Nobody waits for the answer.
+        // The client is gone or the server is stopping, so skip the password hash.
         client.session.is_leaving = true;
         return Pause::Input;
     }
@@ -315,7 +322,8 @@ pub(crate) fn answer_from_disk(client: &mut Client, server: &ServerState, pause:
     if pause == Pause::Transaction { rehearse(client, server, data.has_time) } else { pause }
 }
 
-/// Runs a client's next request without any effect but that what it reads is in memory afterwards.
+/// Runs a client's next request and discards its effects, so that the data it reads is in memory
+/// afterwards.
 fn rehearse(client: &mut Client, server: &ServerState, has_time: bool) -> Pause {
     let began_us = server.runtime.monotonic_us();
     let (args, session) = (client.input.request(), &mut client.session);
@@ -337,7 +345,7 @@ fn rehearse(client: &mut Client, server: &ServerState, has_time: bool) -> Pause 
     Pause::Transaction
 }
 
-/// How many arguments of slow commands are recorded, and how many bytes of each.
+/// The number of arguments that the slow log records per command, and the bytes kept of each.
 const SLOW_ARGUMENTS_MAX: usize = 32;
 const SLOW_ARGUMENT_SIZE_MAX: usize = 128;
 

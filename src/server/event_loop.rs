@@ -1,13 +1,17 @@
-//! The event loop that serves all clients: read what has arrived, answer it, commit once, send the replies.
+//! The event loop that serves all clients: it reads requests, runs them, commits once, and sends
+//! the replies.
 //!
-//! Read-only requests are answered at once. Writes run one after the other in a single transaction
-//! and share its sync; while it runs, the next requests arrive. If a request needs the disk, that is asked
-//! and others are served; if its answer is not there by the next pass, the client goes to a helper thread, which waits for it.
+//! Read-only requests are answered at once. Writes run one after another in a single transaction
+//! and share its sync, while the next requests arrive. If a request needs the disk, the loop starts
+//! a prefetch and serves other clients. If the data is not in memory by the next iteration, the
+//! client moves to a worker thread, which blocks on the read.
 //!
 //! Invariants:
-//! - Only this loop writes keys, so what it reads outside a transaction is the latest state.
-//! - A reply is sent only when everything it depends on is committed, and durable if that is configured.
-//! - A client's requests are answered in order: the client is either here, or away with its next request.
+//! - Only this loop writes keys, so a read outside a transaction sees the latest state.
+//! - A reply is sent only when everything it depends on is committed, and durable if that is
+//!   configured.
+//! - A client's requests are answered in order, because the whole client moves to the thread that
+//!   runs its next request.
 
 mod cluster;
 mod connections;
@@ -44,16 +48,18 @@ const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
 const LOCAL_LISTENER: Token = Token(usize::MAX - 2);
 
-/// Without a sync to share, small commits are faster: what they copy stays in the CPU cache.
+/// The commit size for buffered writes. With no sync to share, small commits are faster, because
+/// their data stays in the CPU cache.
 const WARM_COMMIT_SIZE: usize = 64 << 10;
 
-/// A group of clients whose requests take this long to run is worth another thread.
+/// A commit group whose requests are expected to take this long runs on another thread.
 const LONG_RUN_NS: u64 = 1_000_000;
 
-/// How much all clients together may pipeline; the rest stays in the network until their turn.
+/// The maximum pipelined input buffered for all clients together. The rest stays in the socket
+/// buffers.
 const AHEAD_SIZE: usize = 16 << 20;
 
-/// The most that is read from one client before others have their turn.
+/// The maximum number of bytes read from one client per turn.
 const READ_SIZE_MAX: usize = 1 << 20;
 
 /// How many bytes to write between checks for free disk space.
@@ -69,7 +75,7 @@ const TICK_MS: u64 = 1000;
 #[derive(Debug)]
 pub(crate) struct EventLoop {
     state: Arc<ServerState>,
-    /// The same for other threads.
+    /// The handle through which other threads reach `state`.
     state_place: StatePlace,
     reopening: Reopening,
     poll: Poll,
@@ -78,41 +84,44 @@ pub(crate) struct EventLoop {
     helpers: Helpers,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,
-    /// Connections to serve in the next pass.
+    /// Connections to serve in the next iteration.
     next: Vec<usize>,
     /// Connections whose clients wait for memory for a large value.
     crowded: Vec<usize>,
-    /// How many clients are with helpers.
+    /// The number of clients that are on worker threads.
     away: usize,
     last_id: u64,
     spare: SpareMemory,
-    /// The memory of all clients' buffers, without what is claimed for large values.
+    /// The memory of all clients' buffers, excluding claims for large values.
     clients_memory: usize,
-    /// What the store was last told to leave to them.
+    /// The amount of client memory that the store was last asked to leave free.
     left_memory: usize,
     ticked_ms: u64,
-    /// How many commands there had been by then.
+    /// The total command count at the last tick.
     counted: u64,
-    /// Whether a commit is in progress, how many clients the last one was for, and who waits for the next.
+    /// Whether a commit is in progress. `committing` is the number of clients in the latest commit,
+    /// and `waiting` holds the clients for the next one.
     is_committing: bool,
     committing: usize,
     waiting: CommitGroup,
-    /// In a cluster: clients whose reads have yet to be confirmed, and whether others' reads are being confirmed.
+    /// In a cluster: the clients whose reads await confirmation. `is_confirming` is set while an
+    /// earlier group is being confirmed.
     reading: CommitGroup,
     is_confirming: bool,
     /// How many clients wanted to write when the last commit was done.
     writers: usize,
     began_us: u64,
-    /// How long the requests of one client took to run in the last commits, in nanoseconds.
+    /// A moving average of the time to run one client's requests in a commit, in nanoseconds.
     run_ns: u64,
-    /// Whether there are unsynced writes, and whether replies may depend on them.
+    /// Whether there are unsynced writes. `has_buffered_commits` is set if replies may depend on
+    /// such writes.
     is_dirty: bool,
     is_lenient: bool,
     /// Bytes of requests since the last check for free disk space.
     written_size: usize,
     /// The server is stopping: nothing more is read.
     is_closing: bool,
-    /// When the store last refused a write, if it does not accept them all again yet.
+    /// When the store last rejected a write. Cleared once writes succeed again.
     refused_ms: Option<u64>,
     /// Why the server has to stop.
     failure: Option<Error>,
@@ -123,10 +132,10 @@ fn failed(action: &'static str) -> impl Fn(io::Error) -> Error {
 }
 
 impl EventLoop {
-    /// A loop for these listeners, and the waker that interrupts its wait.
+    /// Creates a loop for these listeners, and the waker that interrupts its poll.
     ///
     /// # Errors
-    /// When the system denies a resource.
+    /// If the operating system denies a resource.
     pub(crate) fn new(
         state: Arc<ServerState>,
         mut listener: Option<TcpListener>,
@@ -181,17 +190,17 @@ impl EventLoop {
         Ok((event_loop, waker))
     }
 
-    /// A handle for threads that bring it clients.
+    /// Returns a handle through which other threads pass clients to the loop.
     pub(crate) fn notifier(&self) -> LoopNotifier {
         self.helpers.notifier()
     }
 
-    /// Where other threads find the server's state.
+    /// Returns the handle through which other threads reach the server's state.
     pub(crate) fn state_place(&self) -> StatePlace {
         self.state_place.clone()
     }
 
-    /// Setting this, and waking the loop, stops the server.
+    /// Returns the stop flag. To stop the server, set it and wake the loop.
     pub(crate) fn is_ending(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.state.is_ending)
     }
@@ -201,7 +210,7 @@ impl EventLoop {
         self.look_who_leads();
         self.serve();
         for _ in 0..LOOKS_MAX {
-            // Clients that arrived while the first were read share the same sync.
+            // Clients that arrived while the first ones were being read can share the same sync.
             if self.waiting.is_empty() || self.is_committing || !self.look(events, 0)? {
                 break;
             }
@@ -240,7 +249,8 @@ impl EventLoop {
                 }
             }
         }
-        // Last, since these may close a connection that has one of the events, and another may get its index.
+        // Handle these last: they may close a connection that has a pending event, and reuse its
+        // index.
         if is_told {
             self.take_back();
         }
@@ -258,7 +268,7 @@ impl EventLoop {
         }
     }
 
-    /// Answers listed clients; those that write wait for the next commit.
+    /// Serves the scheduled clients. Clients that write join the next commit group.
     fn serve(&mut self) {
         let state = Arc::clone(&self.state);
         let mut read = 0;
@@ -273,7 +283,8 @@ impl EventLoop {
         let memory_max = self.clients_memory + state.memory_max;
         for index in next {
             if self.clients_memory > memory_max {
-                // The replies take too much memory: `relieve_memory` comes first, then the others.
+                // The replies take too much memory. Serve the remaining clients after
+                // `evict_clients` has run.
                 self.next.push(index);
                 continue;
             }
@@ -309,8 +320,9 @@ impl EventLoop {
 
     /// Runs the waiting writes, and answers their clients after the commit.
     ///
-    /// Switching threads takes longer than a small commit. A large or long one goes to the store's own
-    /// thread, so that others are served meanwhile; their writes form the next commit.
+    /// A small commit runs inline, because switching threads would take longer. A large or slow
+    /// commit goes to the store's own thread, so that the loop can serve other clients meanwhile.
+    /// Their writes form the next commit.
     fn commit(&mut self) {
         if self.is_committing || self.waiting.is_empty() {
             return;
@@ -382,13 +394,13 @@ impl EventLoop {
             Err(error) => (Some(self.not_committed(error)), 0, 0),
         };
         if self.state.node.get().is_none() {
-            // The disk is free: start the next commit first.
+            // The disk is idle now, so start the next commit before sending replies.
             self.commit();
         }
         count(&self.state.figures.commits, 1);
         let mut group = std::mem::take(&mut *group.lock());
         self.writers = group.len() + self.waiting.len();
-        // Clients that had no turn, because others wrote so much, come first next time.
+        // Clients that got no turn because the commit was full come first next time.
         group.sort_by_key(|(_, client, pause)| *pause != Pause::Turn || !client.unsure.is_empty());
         let mut commands = 0;
         for (index, mut client, mut pause) in group {
@@ -397,7 +409,7 @@ impl EventLoop {
             client.waits.add(if is_synced { Wait::Sync } else { Wait::Log }, log_us);
             match &why {
                 None => client.confirm(),
-                // The store refused before anything ran.
+                // The store rejected the transaction before this request ran.
                 Some(why) if pause == Pause::Transaction => {
                     client.take_back(why);
                     refuse_next(&mut client, &self.state, why);
@@ -411,7 +423,7 @@ impl EventLoop {
         self.state.tallies.lock().commits.add(commands, 1);
     }
 
-    /// A client is back, with the reason for its pause.
+    /// Returns a client to its connection, with the reason why it is blocked.
     fn give_back(&mut self, index: usize, client: Box<Client>, pause: Pause) {
         if let Some(connection) = &mut self.connections[index] {
             connection.client = Some(client);
@@ -419,8 +431,8 @@ impl EventLoop {
         }
     }
 
-    /// The error for clients whose commit has failed. If the outcome is unknown, the store has to be opened again, which
-    /// shows what is in it.
+    /// Returns the error message for the clients of a failed commit. If the outcome is unknown,
+    /// also arranges to reopen the store, which reveals its real contents.
     fn not_committed(&mut self, why: NotCommitted) -> String {
         let error = match why {
             NotCommitted::Store(error) => error,
@@ -448,13 +460,14 @@ impl EventLoop {
         format!("MISCONF nothing was written: {error}")
     }
 
-    /// Sends pending output, and makes sure that the client continues when it can.
+    /// Sends pending output, and arranges for the client to continue when it is unblocked.
     fn settle(&mut self, index: usize, pause: Pause) {
         if self.holds_back(index, pause) {
             return;
         }
         if self.is_lenient && self.state.durability() == Durability::Sync {
-            // `CONFIG SET` has just asked for synced writes: from here on, replies depend only on what is durable.
+            // `CONFIG SET` has just enabled synced writes. From now on, replies may depend only on
+            // durable data.
             self.is_lenient = false;
             self.state.db.sync().err().into_iter().for_each(|error| self.give_up_store(error));
         }
@@ -505,7 +518,7 @@ impl EventLoop {
         }
     }
 
-    /// Takes clients back from the helpers.
+    /// Handles the events sent by worker threads, the cluster and the listeners.
     fn take_back(&mut self) {
         for done in self.helpers.done() {
             match done {
@@ -532,7 +545,7 @@ impl EventLoop {
                     let place = (address, self.state.address.to_string());
                     let _ = self.welcome(Box::new(socket), place, false, None);
                 }
-                // Unless it is news from before the store was opened again.
+                // If the store is not poisoned, the error dates from before it was reopened.
                 LoopNews::Synced(Err(error)) if self.is_poisoned() => self.give_up_store(error),
                 LoopNews::Synced(_) | LoopNews::Done => {}
             }

@@ -1,4 +1,4 @@
-//! Helper threads for work that may take long: disk reads, syncs, checkpoints.
+//! The worker pool for blocking work: disk reads, syncs and checkpoints.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use super::state::ServerState;
 use crate::cluster::{ClusterNews, CommitFailure};
 use crate::{Error, Result};
 
-/// Work for a helper.
+/// A task for a worker thread.
 #[derive(Debug)]
 pub(crate) enum Errand {
-    /// The next request of the client on this connection needs the disk, or takes long.
+    /// The next request of the client on this connection needs the disk, or is slow.
     Client(usize, Box<Client>, Pause),
     /// Sync writes that were only buffered.
     Sync,
@@ -32,26 +32,26 @@ pub(crate) enum Errand {
     Flush,
 }
 
-/// What the loop gets back.
+/// An event that another thread sends to the event loop.
 #[derive(Debug)]
 pub(crate) enum LoopNews {
     Committed(SharedGroup, std::result::Result<GroupRun, NotCommitted>),
-    /// Whether these clients' reads were the latest.
+    /// The result of confirming leadership for these clients' reads.
     Confirmed(CommitGroup, std::result::Result<Option<u64>, CommitFailure>),
     /// The cluster's leader has changed.
     Leader,
     /// Raft has stopped, and why.
     Ended(String),
-    /// A client that another server has passed on, over any kind of socket.
+    /// A client forwarded by another server. The socket may be of any kind.
     Referred(UnixStream, Introduction),
     Client(usize, Box<Client>, Pause),
-    /// A client that came through another door, and its address.
+    /// A client from the HTTP or TLS listener, and its address.
     Guest(UnixStream, String),
     Synced(Result<()>),
     Done,
 }
 
-/// Work that waits for a helper.
+/// The tasks that wait for a worker thread.
 #[derive(Debug, Default)]
 struct ErrandQueue {
     state: Mutex<(VecDeque<Errand>, bool)>,
@@ -59,7 +59,7 @@ struct ErrandQueue {
 }
 
 impl ErrandQueue {
-    /// The next piece of work; none when there will be no more.
+    /// Waits for the next task. Returns `None` once the queue is closed and empty.
     fn next(&self) -> Option<Errand> {
         let mut state = self.state.lock();
         loop {
@@ -76,17 +76,17 @@ impl ErrandQueue {
 pub(crate) struct LoopNotifier {
     done: Sender<LoopNews>,
     waker: Arc<Waker>,
-    /// Whether the loop was woken and has not looked yet.
+    /// Whether the loop was woken and has not yet drained its events.
     is_woken: Arc<AtomicBool>,
 }
 
 impl LoopNotifier {
-    /// Passes on news from the cluster.
+    /// Passes an event from the cluster to the event loop.
     pub(crate) fn hear(&self, news: ClusterNews) {
         match news {
             ClusterNews::Leader => self.tell(LoopNews::Leader),
             ClusterNews::Ended(why) => self.tell(LoopNews::Ended(why)),
-            // A client that cannot be introduced sees its connection close.
+            // If the forwarded session cannot be parsed, the client's connection is closed.
             ClusterNews::Guest(socket, introduction) => {
                 if let Ok(introduction) = serde_json::from_str(&introduction) {
                     self.tell(LoopNews::Referred(socket.into(), introduction));
@@ -95,7 +95,7 @@ impl LoopNotifier {
         }
     }
 
-    /// Reports a result, and wakes the loop.
+    /// Sends an event to the loop and wakes it.
     pub(crate) fn tell(&self, done: LoopNews) {
         // The loop is gone only when all work is done.
         let _ = self.done.send(done);
@@ -111,13 +111,14 @@ const THREADS: usize = 16;
 /// Separate threads for slow commands, so that no simple read waits for them.
 const SLOW_THREADS: usize = 4;
 
-/// And for passwords: a login waits for nothing but others. More would only share the processors.
+/// Separate threads for password hashing, so that a login waits only for other logins. More threads
+/// would only compete for the CPUs.
 const LOGIN_THREADS: usize = 2;
 
-/// The helper threads and their results.
+/// The worker threads, and the channel for their results.
 #[derive(Debug)]
 pub(crate) struct Helpers {
-    /// Short, long, logins.
+    /// The queues for short tasks, slow tasks and logins.
     queues: [Arc<ErrandQueue>; 3],
     done: Receiver<LoopNews>,
     notifier: LoopNotifier,
@@ -125,10 +126,10 @@ pub(crate) struct Helpers {
 }
 
 impl Helpers {
-    /// Starts them; they wake the loop when a result is ready.
+    /// Starts the worker threads. They wake the event loop when a result is ready.
     ///
     /// # Errors
-    /// When the system denies a thread.
+    /// If a thread cannot be spawned.
     pub(crate) fn start(server: &StatePlace, waker: &Arc<Waker>) -> Result<Helpers> {
         let queues = <[Arc<ErrandQueue>; 3]>::default();
         let (tell, done) = channel();
@@ -153,12 +154,12 @@ impl Helpers {
         Ok(Helpers { queues, done, notifier, threads })
     }
 
-    /// For other threads that report to the loop.
+    /// Returns a handle through which other threads send events to the loop.
     pub(crate) fn notifier(&self) -> LoopNotifier {
         self.notifier.clone()
     }
 
-    /// Hands over a piece of work.
+    /// Queues a task.
     pub(crate) fn send(&self, errand: Errand) {
         let queue = match errand {
             Errand::Client(_, _, Pause::Login) => &self.queues[2],
@@ -169,9 +170,9 @@ impl Helpers {
         queue.added.notify_one();
     }
 
-    /// The results so far.
+    /// Takes the events received so far.
     pub(crate) fn done(&self) -> Vec<LoopNews> {
-        // First, so that later results wake the loop again.
+        // Clear the flag first, so that later events wake the loop again.
         self.notifier.is_woken.store(false, Ordering::Release);
         self.done.try_iter().collect()
     }
@@ -196,12 +197,12 @@ fn run(errand: Errand, server: &ServerState) -> LoopNews {
         }
         Errand::Sync => LoopNews::Synced(server.db.sync()),
         Errand::Save => {
-            // `save` records the result for those who ask.
+            // `save` records its result for `INFO`.
             let _ = checkpoint::save(server);
             LoopNews::Done
         }
         Errand::Flush => {
-            // If it fails, the next write reports why.
+            // If the flush fails, the next write reports the error.
             let _ = server.db.flush();
             LoopNews::Done
         }

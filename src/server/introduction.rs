@@ -1,4 +1,5 @@
-//! What a cluster's leader is told about a client of another server, so that the client's session continues there.
+//! The session state sent to the cluster's leader with a forwarded client, so that the session
+//! continues there.
 
 use std::sync::Arc;
 
@@ -8,22 +9,23 @@ use super::client::{Answers, ClientSession};
 use super::state::{DATABASES, ServerState};
 use super::users::OWNER;
 
-/// A client's session, as far as it can move.
+/// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Introduction {
     pub(crate) address: String,
-    /// None for a client that may do everything; empty for one that has not authenticated.
+    /// `None` for a client with all permissions. Empty for a client that has not authenticated.
     user: Option<String>,
     name: String,
     database: usize,
-    /// For databases without a number.
+    /// The keyspace's name, if the selected database is not one of the numbered ones.
     keyspace: Option<String>,
     is_resp3: bool,
     answers: Answers,
 }
 
 impl Introduction {
-    /// Describes a client of this server; none if it has state that cannot move.
+    /// Captures the session of a local client. Returns `None` if the session has state that cannot
+    /// be transferred.
     pub(crate) fn of(session: &ClientSession, server: &ServerState) -> Option<Introduction> {
         if session.is_bound() {
             return None;
@@ -54,7 +56,8 @@ impl Introduction {
         let mut facts = session.facts.lock();
         (facts.user, facts.name) = (session.user.clone(), self.name);
         drop(facts);
-        // If the name means nothing here, the first database would be wrong.
+        // Add the keyspace if it is unknown here, because falling back to database 0 would be
+        // wrong.
         let named = |name: String| server.databases.write().named(&name, true).ok();
         session.database = match self.keyspace {
             Some(name) => named(name).unwrap_or_default(),

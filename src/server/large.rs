@@ -1,10 +1,12 @@
-//! Memory for large values on their way to and from clients. All at once they would take many times what the server may
-//! use, so clients take turns; small requests never wait for that.
+//! Memory quotas for large values in transit to and from clients. Without a quota, concurrent large
+//! values could take many times the server's memory limit, so clients take turns. Small requests
+//! never wait for this memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Memory that clients share. One of them alone may exceed it.
+/// A memory quota shared by clients. A single claim may exceed the quota if no other claim holds
+/// any of it.
 #[derive(Debug)]
 pub(crate) struct MemoryPool {
     taken: AtomicUsize,
@@ -21,12 +23,13 @@ impl MemoryPool {
     }
 }
 
-/// A client's part of a pool, until it is dropped.
+/// A client's share of a pool, released on drop.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryClaim {
     pool: Option<Arc<MemoryPool>>,
     held: usize,
-    /// What its next request is known to need. It gets all of that at once, so that no two clients wait for each other's halves.
+    /// The size that the client's next request is known to need. It is granted all at once, so that
+    /// two clients with partial claims cannot deadlock.
     pub(crate) wanted: usize,
 }
 
@@ -35,7 +38,8 @@ impl MemoryClaim {
         self.held
     }
 
-    /// Grows to what is wanted, and at least to `size`; returns whether there was room. It stays in one pool while it holds anything.
+    /// Grows the claim to the needed size, and at least to `size`. Returns whether there was room.
+    /// A claim stays in its pool while it holds any memory.
     pub(crate) fn grow(&mut self, pool: &Arc<MemoryPool>, size: usize) -> bool {
         self.wanted = self.wanted.max(size);
         if self.held == 0 {
@@ -44,7 +48,7 @@ impl MemoryClaim {
         self.try_again()
     }
 
-    /// Grows to what is wanted, in the same pool as before.
+    /// Tries again to grow the claim to the needed size, in the same pool as before.
     #[inline]
     pub(crate) fn try_again(&mut self) -> bool {
         let Some(pool) = self.pool.as_ref().filter(|_| self.wanted > self.held) else {
@@ -65,7 +69,7 @@ impl MemoryClaim {
         self.pool.as_ref().is_some_and(|own| Arc::ptr_eq(own, pool))
     }
 
-    /// Gives back all but this much.
+    /// Releases all but `size` bytes.
     #[inline]
     pub(crate) fn shrink_to(&mut self, size: usize) {
         if let Some(pool) = self.pool.as_ref().filter(|_| size < self.held) {
@@ -84,14 +88,15 @@ impl Drop for MemoryClaim {
 /// A server's memory for large values.
 #[derive(Debug)]
 pub(crate) struct LargeValues {
-    /// For reading them, and for the replies.
+    /// The pool for large values that are read into replies.
     pub(crate) replies: Arc<MemoryPool>,
-    /// For reading them in commands with a short reply, such as `EXISTS`: no slow client ever holds this.
+    /// The pool for large values read by commands with a short reply, such as `EXISTS`. A slow
+    /// client never holds this memory.
     pub(crate) looks: Arc<MemoryPool>,
-    /// For requests while they arrive.
+    /// The pool for large requests while they arrive.
     requests: Arc<MemoryPool>,
-    /// For one more request, of any size. The size of a request is known only argument by argument: without this, all of them
-    /// might be stuck half-way.
+    /// Room for one more request of any size. A request's size becomes known only argument by
+    /// argument, so without this pool all requests could get stuck half-way.
     overflow: Arc<MemoryPool>,
 }
 
@@ -102,7 +107,7 @@ impl LargeValues {
         LargeValues { replies, looks, requests, overflow }
     }
 
-    /// Whether a request of this size may arrive; `claim` then covers it.
+    /// Whether a request of this size may be received. If so, `claim` covers it afterwards.
     pub(crate) fn admit(&self, claim: &mut MemoryClaim, size: usize) -> bool {
         if size <= self.requests.size && claim.grow(&self.requests, size) {
             return true;
@@ -114,7 +119,7 @@ impl LargeValues {
         alone.grow(&self.overflow, size).then(|| *claim = alone).is_some()
     }
 
-    /// All that is claimed, in bytes.
+    /// The total claimed memory, in bytes.
     pub(crate) fn taken(&self) -> usize {
         self.replies.taken() + self.looks.taken() + self.requests.taken() + self.overflow.taken()
     }

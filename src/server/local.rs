@@ -1,4 +1,5 @@
-//! The socket in a store's directory, where programs of the same user reach the server that has the store open.
+//! The Unix socket in a store's directory. Programs of the same user connect to it to reach the
+//! server that has the store open.
 #![allow(clippy::disallowed_methods, reason = "a socket is no file of the store")]
 
 use std::fs::{self, File, Permissions};
@@ -22,13 +23,14 @@ pub(crate) struct SocketPlace {
     _dir: File,
 }
 
-/// The address of the server that has the store in `dir` open, if it could make no socket there. `pid` holds the store's lock.
+/// Returns the address recorded by the server that has the store in `dir` open, if it could not
+/// create a socket there. `pid` is the process that holds the store's lock.
 #[must_use]
 pub fn address_noted(dir: &Path, pid: u32) -> Option<String> {
     let path = dir.join(SOCKET);
     let note = fs::metadata(&path).ok()?.is_file().then(|| fs::read_to_string(&path).ok())??;
     let (holder, address) = note.trim_end().split_once(' ')?;
-    // A killed server leaves its note.
+    // A killed server leaves a stale file behind.
     (holder == pid.to_string()).then(|| address.to_owned())
 }
 
@@ -46,13 +48,14 @@ impl SocketPlace {
         Ok(SocketPlace { path, _dir: opened })
     }
 
-    /// The same if there is a socket, which may be a leftover. Most stores have none, and looking for it costs less than
-    /// a failed attempt to connect.
+    /// Returns the path if a socket exists in `dir`, even a stale one. Most stores have no socket,
+    /// and this check is cheaper than a failed `connect`.
     pub(crate) fn taken(dir: &Path) -> Option<SocketPlace> {
         dir.join(SOCKET).exists().then(|| SocketPlace::of(dir).ok())?
     }
 
-    /// Listens there, for this user alone. The store must be locked, so an existing socket is a leftover.
+    /// Listens on the socket, for the current user only. The store must be locked, so any existing
+    /// socket is stale.
     ///
     /// # Errors
     /// When the file system does not support sockets.
@@ -60,20 +63,21 @@ impl SocketPlace {
         self.remove();
         let listener = UnixListener::bind(&self.path)?;
         fs::set_permissions(&self.path, Permissions::from_mode(0o600))?;
-        // Clients that connected before the permissions were set may belong to somebody else.
+        // Drop connections made before the permissions were set. They may come from another user.
         while listener.accept().is_ok() {}
         Ok(listener)
     }
 
-    /// Where there can be no socket: leaves a note for those who find the store locked, with the server's process and address.
+    /// The fallback if no socket can be created: writes the server's process id and address to a
+    /// file, for programs that find the store locked.
     pub(crate) fn note(&self, address: SocketAddr) {
-        // Without it, they only learn the process.
+        // If this write fails, those programs learn only the process id.
         let _ = fs::write(&self.path, format!("{} {address}\n", std::process::id()));
     }
 
-    /// Removes it, if it is there.
+    /// Removes the socket, if it exists.
     pub(crate) fn remove(&self) {
-        // A leftover socket leads nowhere.
+        // A stale socket is harmless.
         let _ = fs::remove_file(&self.path);
     }
 }

@@ -1,17 +1,17 @@
-//! Log lines about clients: refused logins, and slow commands with what they waited for. Only some
-//! per second are written, and the rest are counted.
+//! Rate-limited log lines about clients: rejected logins, and slow commands with the cause of the
+//! delay. Lines over the limit are only counted.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::client::Client;
 
-/// The most lines per second, for each kind.
+/// The maximum number of lines per second, for each kind.
 const LINES_MAX: u64 = 10;
 
-/// Characters shown of an unverified name.
+/// The number of characters logged of an unverified user name.
 const NAME_SHOWN: usize = 100;
 
-/// How many lines of one kind this second has had, including those left out.
+/// The number of lines of one kind in the current second, including suppressed ones.
 #[derive(Debug, Default)]
 struct LineCount(AtomicU64);
 
@@ -20,7 +20,7 @@ impl LineCount {
         self.0.fetch_add(1, Ordering::Relaxed) < LINES_MAX
     }
 
-    /// Starts a new second, and returns how many lines the last one left out.
+    /// Starts a new second, and returns how many lines were suppressed in the previous one.
     fn restart(&self) -> u64 {
         self.0.swap(0, Ordering::Relaxed).saturating_sub(LINES_MAX)
     }
@@ -34,7 +34,7 @@ pub(crate) struct ClientLog {
 }
 
 impl ClientLog {
-    /// A client sent a wrong name or password.
+    /// Logs that a client sent a wrong user name or password.
     pub(crate) fn refused_login(&self, address: &str, user: &str) {
         if self.refused_logins.has_room() {
             let user: String = user.chars().take(NAME_SHOWN).collect();
@@ -42,13 +42,13 @@ impl ClientLog {
         }
     }
 
-    /// A client had to wait this long for its replies.
+    /// Logs that a client waited `took_us` for its replies.
     pub(crate) fn slow_commands(&self, client: &Client, took_us: u64) {
         if !tracing::enabled!(tracing::Level::WARN) || !self.slow_commands.has_room() {
             return;
         }
         let count: u64 = client.answered.iter().map(|(_, count)| count).sum();
-        // For several commands, enough of them to recognise the program.
+        // Log enough command names to identify the client program.
         let names: Vec<_> = client.answered.iter().take(5).map(|(command, _)| *command).collect();
         let (wait, wait_us) = client.waits.longest(took_us);
         let (facts, why) = (client.session.facts.lock(), <&str>::from(wait));
@@ -56,7 +56,7 @@ impl ClientLog {
         tracing::warn!(command, count, took_us, why, wait_us, address, "slow");
     }
 
-    /// Ends a second: reports how many lines were left out.
+    /// Ends the current second, and logs how many lines were suppressed.
     pub(crate) fn tick(&self) {
         if let count @ 1.. = self.refused_logins.restart() {
             tracing::warn!(count, "refused more logins, not logged one by one");
@@ -67,13 +67,13 @@ impl ClientLog {
     }
 }
 
-/// What a reply may wait for.
+/// A cause of reply latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub(crate) enum Wait {
-    /// The command itself.
+    /// Executing the command.
     Computing,
-    /// The command itself, which visits many keys.
+    /// Executing a command that visits many keys.
     Scan,
     /// Reading data that was not in memory.
     Disk,
@@ -81,13 +81,13 @@ pub(crate) enum Wait {
     Stall,
     /// Writing to the WAL and the memtable.
     Log,
-    /// The same, with a sync.
+    /// Writing to the WAL and the memtable, with a sync.
     Sync,
-    /// Clients that came first.
+    /// Waiting for other clients that came first.
     Others,
 }
 
-/// How long a client's replies have waited for each cause, in microseconds, as far as it was measured.
+/// The measured latency of a client's replies by cause, in microseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Waits([u64; Wait::Others as usize]);
 
@@ -97,7 +97,8 @@ impl Waits {
         self.0[wait as usize] += us;
     }
 
-    /// The longest cause of a delay, and its time. Time that was not measured counts as [`Wait::Others`].
+    /// Returns the largest cause of a delay, and its duration. Unmeasured time is attributed to
+    /// [`Wait::Others`].
     fn longest(&self, took_us: u64) -> (Wait, u64) {
         let others_us = took_us.saturating_sub(self.0.iter().sum());
         let all = self.0.iter().copied().chain([others_us]);

@@ -20,7 +20,7 @@ const SIZES: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096];
 #[derive(Clone, Debug)]
 pub(crate) struct SizeCounts {
     bounds: &'static [u64],
-    /// One count per bound, and one for what exceeds the last.
+    /// One count per bound, and one for values above the last bound.
     counts: Vec<u64>,
     pub(crate) sum: u64,
 }
@@ -40,7 +40,7 @@ impl SizeCounts {
     }
 }
 
-/// Metrics by kind.
+/// The histograms and labelled counters, which share one lock.
 #[derive(Debug)]
 pub(crate) struct Tallies {
     /// Time from reading a command to its reply, in microseconds.
@@ -49,7 +49,7 @@ pub(crate) struct Tallies {
     pub(crate) commits: SizeCounts,
     /// Errors by their code.
     pub(crate) refusals: BTreeMap<String, u64>,
-    /// How often the store was opened again.
+    /// How many times the store was reopened.
     pub(crate) reopened: u64,
 }
 
@@ -61,20 +61,20 @@ impl Default for Tallies {
 }
 
 impl Tallies {
-    /// Records that this many commands of a kind took the same time.
+    /// Records `count` executions of a command, each with the latency `took_us`.
     pub(crate) fn answered(&mut self, command: &'static str, count: u64, took_us: u64) {
         let times = self.commands.entry(command).or_insert_with(|| SizeCounts::new(TIMES_US));
         times.add(took_us, count);
     }
 
-    /// Records an error that a client got.
+    /// Records an error reply.
     pub(crate) fn refused(&mut self, why: &str) {
         let code = why.split(' ').next().unwrap_or_default();
         *self.refusals.entry(code.to_owned()).or_default() += 1;
     }
 }
 
-/// The text, to which one metric after the other is added.
+/// The Prometheus text output being built.
 #[derive(Default)]
 struct FigurePage(String);
 
@@ -89,7 +89,7 @@ impl FigurePage {
         let _ = writeln!(self.0, "{name}{labels} {value}");
     }
 
-    /// Begins a counter, whose name says so, or a gauge.
+    /// Writes the header of a counter if the name ends in `_total`, and of a gauge otherwise.
     fn begin_figure(&mut self, name: &str, help: &str) {
         self.begin(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
     }
@@ -100,7 +100,7 @@ impl FigurePage {
         self.value(name, "", value);
     }
 
-    /// One metric with several labels.
+    /// Writes a metric with one value for each value of `label`.
     fn kinds(
         &mut self,
         name: &str,
@@ -114,7 +114,7 @@ impl FigurePage {
         }
     }
 
-    /// The lines of a histogram, whose bounds are fractions of a `unit`.
+    /// Writes the lines of a histogram. Its bounds and sum are divided by `unit`.
     fn histogram(&mut self, name: &str, labels: &str, it: &SizeCounts, unit: f64) {
         let comma = if labels.is_empty() { "" } else { "," };
         let bounds = it.bounds.iter().map(|bound| (*bound as f64 / unit).to_string());
@@ -132,7 +132,7 @@ impl FigurePage {
 /// Microseconds in a second.
 const SECOND: f64 = 1e6;
 
-/// All metrics.
+/// Renders all metrics.
 pub(crate) fn page(server: &ServerState) -> String {
     let mut page = FigurePage::default();
     process_figures(&mut page, server);

@@ -1,9 +1,9 @@
 //! A server for one store, which speaks the Redis protocol.
 //!
 //! ```text
-//! clients ── connection ── protocol ── dispatch ── commands ── dataset ── the store
-//!                 └──────────── event loop ────────────┘          │
-//!                                   └── helpers: what needs the disk
+//! clients ── connection ── parser ── dispatch ── commands ── dataset ── the store
+//!                 └─────────── event loop ───────────┘          │
+//!                                   └── worker pool: requests that need the disk
 //! ```
 
 mod ahead;
@@ -88,7 +88,7 @@ pub struct ServerControl {
     waker: Arc<Waker>,
 }
 
-/// How a server starts; clients can change most of it later.
+/// The options that a server starts with. Clients can change most of them later.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
     /// Address for clients; port 0 picks a free one.
@@ -99,24 +99,25 @@ pub struct ServerOptions {
     pub appendfsync: &'static str,
     /// The password that clients must send.
     pub password: Option<String>,
-    /// Or the file of users, one of whom each client must be.
+    /// The users file, as an alternative to `password`. Each client must log in as one of its
+    /// users.
     pub users: Option<PathBuf>,
     /// Address for HTTP.
     pub http: Option<SocketAddr>,
-    /// Whether the web page offers to put and delete keys.
+    /// Whether the web UI offers to put and delete keys.
     pub page_writes: bool,
     /// Certificate and key; with them, all addresses speak TLS.
     pub tls: Option<TlsFiles>,
-    /// The store's [listener](crate::Options::listener), for those who follow it at `/v1/events`.
+    /// The store's [listener](crate::Options::listener), whose events are served at `/v1/events`.
     pub feed: Arc<EventFeed>,
-    /// Flush a memtable after this many entries, for a store that is used to show how one works.
+    /// Flush the memtable after this many entries. Meant for demonstrations.
     pub memtable_entries: Option<u64>,
-    /// How to open the store again after a write whose outcome is unknown. Without them the server then ends, as it always
-    /// does in a cluster.
+    /// The options for reopening the store after a write whose outcome is unknown. With `None` the
+    /// server stops instead, as it always does in a cluster.
     pub store: Option<Options>,
-    /// Its place in a cluster.
+    /// The server's cluster configuration.
     pub cluster: Option<NodeOptions>,
-    /// The certificates that its servers trust.
+    /// The CA certificates that the cluster's servers trust.
     pub peer_ca: Option<PathBuf>,
     /// The service manager to notify when the server is ready, and regularly while it runs.
     pub service_manager: ServiceManager,
@@ -147,7 +148,7 @@ impl ServerOptions {
     /// Checks the users file, the certificate and the key.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If one of the files cannot be read or is malformed.
     pub fn check(&self) -> Result<()> {
         UserFile::open(self.users.clone())?;
         self.tls.clone().map_or(Ok(()), |files| Keys::read(files).map(drop))
@@ -160,7 +161,7 @@ impl Server {
     /// # Errors
     /// [`Error::Io`] when the address is taken; as [`Db::get`].
     pub fn bind(db: Db, dir: &Path, options: &ServerOptions) -> Result<Server> {
-        // The path may come to mean something else, or end with a slash.
+        // Canonicalize the path: it may later resolve differently, or end with a slash.
         let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
         let listen = |at: SocketAddr| {
             let listener = TcpListener::bind(at).and_then(|it| {
@@ -191,7 +192,7 @@ impl Server {
         state.page_writes = options.page_writes;
         state.memtable_entries = options.memtable_entries;
         let state = Arc::new(state);
-        // Without the socket, only command-line tools are worse off.
+        // Failing to create the Unix socket affects only command-line tools.
         let place = SocketPlace::of(dir);
         let listened = match &place {
             Ok(place) => place.listen().inspect_err(|_| place.note(address)),
@@ -202,7 +203,7 @@ impl Server {
             Err(error) => (None, Some(error)),
         };
         let socket = place.ok();
-        // With TLS, clients come in through `doors`.
+        // With TLS, clients connect through `Listeners`.
         let (listener, secured) = match options.tls {
             None => {
                 listener
@@ -219,7 +220,7 @@ impl Server {
             let notifier = event_loop.notifier();
             let tell = Box::new(move |news| notifier.hear(news));
             let node = Replica::open(db, dir, cluster, state.asks_who(), tell)?;
-            // Nothing else sets it.
+            // This cannot fail, because no other code sets `node`.
             let _ = state.node.set(node);
         }
         let http_address = http.as_ref().map(|(address, _)| *address);
@@ -249,7 +250,8 @@ impl Server {
         self.address
     }
 
-    /// Why there is no socket in the store's directory, through which command-line tools write.
+    /// Why the Unix socket in the store's directory could not be created. Command-line tools write
+    /// through that socket.
     #[must_use]
     pub fn socket_error(&self) -> Option<&io::Error> {
         self.socket_error.as_ref()
@@ -266,15 +268,16 @@ impl Server {
         }
     }
 
-    /// Serves clients until it is told to stop; then answers what it has accepted, and closes the store.
+    /// Serves clients until the server is stopped. Then answers the requests already accepted, and
+    /// closes the store.
     ///
     /// # Errors
-    /// Why it stopped by itself, and as [`Db::close`].
+    /// The error that made the server stop by itself. Otherwise as [`Db::close`].
     pub fn run(self) -> Result<()> {
         let (state, ended) = self.event_loop.run();
         self.doors.into_iter().for_each(Doors::close);
         if state.is_some() {
-            // As long as the store is locked, no other process has created one.
+            // The store is still locked, so the socket cannot belong to another process.
             self.socket.iter().for_each(SocketPlace::remove);
         }
         let closed = state.and_then(Arc::into_inner).map_or(Ok(()), |state| {
@@ -290,7 +293,8 @@ impl ServerControl {
     /// disconnected.
     ///
     /// # Errors
-    /// What is wrong with one of them: that one stays as it was.
+    /// If the users file or the TLS files are invalid. The invalid part keeps its previous
+    /// configuration.
     pub fn reload(&self) -> Result<()> {
         let reloaded = self.state.with(|state| {
             state.service_manager.reloading();
@@ -306,7 +310,7 @@ impl ServerControl {
     /// Stops the server.
     pub fn stop(&self) {
         self.is_ending.store(true, Ordering::Release);
-        // If waking it fails, it notices within a second.
+        // If the wake-up fails, the event loop notices the flag within a second.
         let _ = self.waker.wake();
     }
 }

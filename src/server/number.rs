@@ -20,7 +20,7 @@ pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
                 if digit > 9 {
                     return None;
                 }
-                // Counts downwards, since there is one more negative number than positive ones.
+                // Accumulate as a negative number, so that `i64::MIN` does not overflow.
                 number = number.checked_mul(10)?.checked_sub(i64::from(digit))?;
             }
             if digits.len() == text.len() { number.checked_neg() } else { Some(number) }
@@ -98,7 +98,7 @@ impl std::fmt::Display for LongDouble {
     }
 }
 
-/// Whether it consists of digits, with an optional point and exponent.
+/// Whether `text` consists of digits, with an optional decimal point and exponent.
 fn is_decimal(text: &str) -> bool {
     let all_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let (number, exponent) = text.split_once('e').unwrap_or((text, "0"));

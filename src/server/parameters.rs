@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use super::number::parse_integer;
 use crate::text::glob;
 
-/// What a parameter may be set to.
+/// The allowed values of a parameter.
 #[derive(Clone, Copy, Debug)]
 enum Setting {
     /// Read-only: it describes the server.
@@ -17,11 +17,11 @@ enum Setting {
     Number(i64, i64),
     Choice(&'static [&'static str]),
     Text,
-    /// Pairs of numbers, without effect: nothing is lost between checkpoints.
+    /// Pairs of numbers, accepted but ignored, because no data is lost between checkpoints.
     Saves,
 }
 
-/// Name, default value, and what it may be set to.
+/// Each parameter's name, default value and allowed values.
 const PARAMETERS: &[(&str, &str, Setting)] = &[
     ("appendfsync", "always", Setting::Choice(&["everysec", "always", "no"])),
     ("appendonly", "yes", Setting::Fixed),
@@ -76,7 +76,7 @@ impl Default for Parameters {
 }
 
 impl Parameters {
-    /// Sets a value that describes the server, at its start.
+    /// Sets a parameter at startup, even a read-only one.
     #[must_use]
     pub(crate) fn with(self, name: &'static str, value: impl ToString) -> Parameters {
         self.values.write().insert(name, value.to_string());
@@ -98,10 +98,10 @@ impl Parameters {
         found.map(|(name, value)| (*name, value.clone())).collect()
     }
 
-    /// Sets parameters, all or none.
+    /// Sets parameters atomically.
     ///
     /// # Errors
-    /// What is wrong, in the words of Redis.
+    /// The error message that Redis would give.
     pub(crate) fn set(&self, wanted: &[(&[u8], &[u8])]) -> Result<(), String> {
         let mut changed = Vec::new();
         for (name, value) in wanted {
@@ -140,12 +140,12 @@ impl Parameters {
         self.is_synced.load(Ordering::Acquire)
     }
 
-    /// From how many microseconds on a command counts as slow; never if this is negative.
+    /// The slow log threshold in microseconds. A negative value disables the slow log.
     pub(crate) fn slower_than_us(&self) -> i64 {
         self.slower_than_us.load(Ordering::Acquire)
     }
 
-    /// The most clients at a time.
+    /// The maximum number of connected clients.
     pub(crate) fn clients_max(&self) -> u64 {
         self.clients_max.load(Ordering::Acquire)
     }
@@ -155,17 +155,17 @@ impl Parameters {
         self.timeout_s.load(Ordering::Acquire)
     }
 
-    /// After how long an idle connection is tried; zero means never.
+    /// The idle time before TCP keepalive probes start. Zero disables them.
     pub(crate) fn keep_alive(&self) -> Duration {
         Duration::from_secs(self.get("tcp-keepalive").parse().unwrap_or_default())
     }
 
-    /// For how many milliseconds a script may run.
+    /// The time limit of a script, in milliseconds.
     pub(crate) fn script_ms(&self) -> u64 {
         self.get("lua-time-limit").parse().unwrap_or_default()
     }
 
-    /// From how many milliseconds on delays are recorded; 0 means none are.
+    /// The latency monitor's threshold in milliseconds. 0 disables the monitor.
     pub(crate) fn latency_ms(&self) -> i64 {
         self.latency_ms.load(Ordering::Acquire)
     }
@@ -175,10 +175,10 @@ impl Parameters {
         self.has_password.load(Ordering::Acquire)
     }
 
-    /// Whether this is the password.
+    /// Whether `given` is the server's password.
     pub(crate) fn is_password(&self, said: &[u8]) -> bool {
         let password = self.get("requirepass");
-        // Takes the same time however much of it is right.
+        // The comparison takes the same time however many bytes match.
         let differences = password.bytes().zip(said).fold(0, |sum, (a, b)| sum | (a ^ b));
         differences == 0 && password.len() == said.len()
     }

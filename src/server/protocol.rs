@@ -1,22 +1,23 @@
-//! Parses requests: an array of strings (`*2`, `$3`, …), or a line of words.
+//! Parses RESP requests: an array of bulk strings (`*2`, `$3`, …), or an inline command.
 //!
-//! The parser is iterative, resumes where it stopped when more has arrived, and trusts no length
-//! before the bytes are there. Its errors for malformed requests are those of Redis.
+//! The parser is iterative and resumes where it stopped when more input arrives. It trusts no
+//! length before the bytes have arrived. Its error messages for malformed requests match those of
+//! Redis.
 
 use std::ops::Index;
 
 use super::dataset::STRING_SIZE_MAX;
 use super::number::parse_integer;
 
-/// The longest line, in bytes: a request in one line, or a length.
+/// The maximum size of an inline command or a length line, in bytes.
 const LINE_SIZE_MAX: usize = 64 << 10;
 
 /// Limits for a client's requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestLimits {
-    /// Arguments, including the command's name.
+    /// The maximum number of arguments, including the command's name.
     pub(crate) arguments: usize,
-    /// Size of one argument in bytes.
+    /// The maximum size of one argument, in bytes.
     pub(crate) argument_size: usize,
     /// The client has not authenticated yet.
     pub(crate) is_unknown: bool,
@@ -31,18 +32,18 @@ impl RequestLimits {
 /// How many argument positions to keep allocated for the next request.
 const PLACES_KEPT_MAX: usize = 256;
 
-/// Parses requests one by one, in whatever pieces they arrive.
+/// An incremental parser for one request at a time.
 #[derive(Debug, Default)]
 pub(crate) struct RequestParser {
-    /// Where each argument is: in the input, or in `words`.
+    /// The start and end offset of each argument, in the input or in `words`.
     places: Vec<(usize, usize)>,
-    /// The words of a request in one line, without their quotes.
+    /// The unquoted words of an inline command.
     words: Option<Vec<u8>>,
     /// Arguments still to come.
     missing: usize,
     /// Bytes of the request parsed so far.
     size: usize,
-    /// Its size up to the end of the argument that is arriving.
+    /// The request's size up to the end of the argument that is being received.
     announced_size: usize,
 }
 
@@ -57,7 +58,7 @@ impl RequestParser {
     /// Continues to parse `input`, which begins with the request; returns its size once it is complete.
     ///
     /// # Errors
-    /// What is wrong with it. The start of the next request is then unknown.
+    /// A protocol error. The start of the next request is then unknown.
     pub(crate) fn parse(
         &mut self,
         input: &[u8],
@@ -108,17 +109,17 @@ impl RequestParser {
         self.size
     }
 
-    /// The least size that an incomplete request will have.
+    /// A lower bound for the final size of an incomplete request.
     pub(crate) fn announced_size(&self) -> usize {
         self.announced_size.max(self.size)
     }
 
-    /// Its memory in bytes.
+    /// The parser's heap memory, in bytes.
     pub(crate) fn memory_size(&self) -> usize {
         self.places.capacity() * size_of::<(usize, usize)>()
     }
 
-    /// Forgets the request, to start with the next.
+    /// Resets the parser for the next request.
     pub(crate) fn reset(&mut self) {
         self.places.clear();
         self.places.shrink_to(PLACES_KEPT_MAX);
@@ -130,7 +131,8 @@ impl RequestParser {
         Arguments { bytes: self.words.as_deref().unwrap_or(input), places: &self.places }
     }
 
-    /// Reads `*12` or `$12` and the line end: none if incomplete, and an inner none if it is not a number.
+    /// Reads `*12` or `$12` and the line end. Returns `None` if the line is incomplete, and
+    /// `Some(None)` if it is not a number.
     fn length(&mut self, input: &[u8], what: &str) -> Result<Option<Option<i64>>, String> {
         let line = &input[self.size + 1..];
         match line.iter().take(LINE_SIZE_MAX).position(|byte| *byte == b'\r') {
@@ -165,7 +167,7 @@ impl RequestParser {
 const UNKNOWN_ARGUMENTS_MAX: i64 = 10;
 const UNKNOWN_ARGUMENT_SIZE_MAX: usize = 16 << 10;
 
-/// Splits a line into words, which may be quoted; none if a quote is not closed.
+/// Splits a line into words, which may be quoted. Returns `None` if a quote is not closed.
 fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (mut words, mut rest) = (Vec::new(), line);
     loop {
@@ -228,7 +230,7 @@ fn split_quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option
 }
 
 impl<'a> Arguments<'a> {
-    /// Arguments that begin and end at these places.
+    /// Creates arguments from the start and end offset of each in `bytes`.
     pub(crate) fn new(bytes: &'a [u8], places: &'a [(usize, usize)]) -> Arguments<'a> {
         Arguments { bytes, places }
     }
@@ -262,7 +264,7 @@ impl<'a> Arguments<'a> {
         self.get(index).is_some_and(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
     }
 
-    /// What an argument stands for, if it is one of these words.
+    /// Returns the value paired with the keyword at `index`, if the argument is one of `choices`.
     pub(crate) fn choice<T>(
         self,
         index: usize,
@@ -281,7 +283,7 @@ impl Index<usize> for Arguments<'_> {
     }
 }
 
-/// The arguments of several requests, or what is wrong with one.
+/// The arguments of several requests, or a protocol error.
 pub(crate) type ReadRequests = Result<Vec<Vec<Vec<u8>>>, String>;
 
 /// Parses all requests of an input that arrives `step` bytes at a time.
@@ -352,7 +354,7 @@ mod tests {
         }
     }
 
-    /// An announced length of a gigabyte takes no memory before the bytes arrive.
+    /// An announced length of a gigabyte allocates no memory before the bytes arrive.
     #[test]
     fn promised_bytes_take_no_memory() {
         let limits = RequestLimits { arguments: 1 << 20, argument_size: 1 << 30, ..LIMITS };

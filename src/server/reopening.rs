@@ -1,7 +1,9 @@
-//! Opens the store again after a write whose outcome is unknown: only that shows what the disk really holds.
+//! Reopens the store after a write whose outcome is unknown. Only reopening reveals what is really
+//! on the disk.
 //!
-//! Until the disk works again, the old handle answers reads and refuses writes. Then all threads let go of the server's
-//! state for a moment, its store is replaced, and every client goes on where it was.
+//! Until the disk works again, the old handle serves reads and rejects writes. Then all threads
+//! briefly release the server's state, the store is replaced, and every client continues where it
+//! was.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -13,21 +15,24 @@ use super::state::{Databases, ServerState, count};
 use crate::runtime::Runtime;
 use crate::{Error, Event, Listener, Options, Result};
 
-/// The pause before the second attempt; each further one is twice as long, up to the longest.
+/// The backoff before the second attempt. It doubles with each further attempt, up to the maximum.
 const PAUSE_MS_MIN: u64 = 250;
 const PAUSE_MS_MAX: u64 = 30_000;
 
-/// How long to wait for helpers that are still busy with the old store; everybody waits meanwhile.
+/// How long to wait for worker threads that still use the old store. All clients are blocked
+/// meanwhile.
 const BUSY_MS_MAX: u64 = 5000;
 
-/// How long opening may fail, on a disk that seemed to work, before the server ends. Nobody is answered meanwhile.
+/// How long to retry opening the store after the disk check has passed, before the server stops. No
+/// client is served meanwhile.
 const OPENING_MS_MAX: u64 = 10_000;
 
-/// What opening a store may write, or more.
+/// An upper bound on the bytes that opening a store writes.
 #[cfg(target_os = "linux")]
 const OPENING_SIZE: usize = 1 << 20;
 
-/// Where all threads but the event loop's find the server's state. They wait while its store is replaced.
+/// The handle through which all threads except the event loop reach the server's state. They block
+/// while the store is being replaced.
 #[derive(Clone, Debug)]
 pub(crate) struct StatePlace(Arc<RwLock<Weak<ServerState>>>);
 
@@ -39,23 +44,26 @@ impl StatePlace {
     /// Passes the state to `work`; `None` once the server has ended.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&ServerState) -> T) -> Option<T> {
         let place = self.0.read();
-        // Dropped before `place`, so that nobody has the state when it is replaced.
+        // `state` is dropped before the guard, so that no thread holds the state while it is
+        // replaced.
         let state = place.upgrade()?;
         Some(work(&state))
     }
 
-    /// Waits until no thread uses the state, and keeps it from them; `None` if that takes too long.
+    /// Waits until no thread uses the state, and locks it exclusively. Returns `None` after
+    /// `wait_ms`.
     pub(crate) fn close(&self, wait_ms: u64) -> Option<RwLockWriteGuard<'_, Weak<ServerState>>> {
         self.0.try_write_for(Duration::from_millis(wait_ms))
     }
 }
 
-/// When to open a store again, and how.
+/// The schedule and options for reopening the store.
 #[derive(Debug)]
 pub(crate) struct Reopening {
-    /// Without them, the server ends instead.
+    /// The options to reopen the store with. With `None`, the server stops instead.
     pub(crate) options: Option<Options>,
-    /// When to try next, if the store needs it, and the last pause, in milliseconds of the monotonic clock.
+    /// The time of the next attempt on the monotonic clock, if a reopen is needed. `pause_ms` is
+    /// the last backoff.
     due_ms: Option<u64>,
     pause_ms: u64,
 }
@@ -70,7 +78,8 @@ impl Reopening {
         self.due_ms.is_some()
     }
 
-    /// The outcome of a write is unknown. The first attempt follows at once, unless the store was just opened again.
+    /// Schedules a reopen because the outcome of a write is unknown. The first attempt is
+    /// immediate, unless the store was just reopened.
     pub(crate) fn request(&mut self, why: &Error, state: &ServerState) {
         if self.due_ms.is_none() {
             tracing::error!(error = %why, "the outcome of a write is unknown; the store has to be opened again");
@@ -78,7 +87,8 @@ impl Reopening {
         }
     }
 
-    /// How to open the store, if it is time for that and the disk works; if it does not, it is tried again later.
+    /// Returns the options for reopening if an attempt is due and the disk works. If the disk check
+    /// fails, postpones the attempt.
     pub(crate) fn due(&mut self, state: &ServerState) -> Option<Options> {
         self.due_ms.filter(|due_ms| state.ticks_ms() >= *due_ms)?;
         match try_disk(&state.dir) {
@@ -102,25 +112,26 @@ impl Reopening {
         );
     }
 
-    /// How long to wait for busy helpers: longer each time, so that it succeeds in the end.
+    /// How long to wait for busy worker threads. The timeout grows with each attempt, so that one
+    /// eventually succeeds.
     pub(crate) fn patience_ms(&self) -> u64 {
         self.pause_ms.clamp(PAUSE_MS_MIN, BUSY_MS_MAX)
     }
 
-    /// The store is open again. If writes go on failing, the pauses go on growing.
+    /// Records that the store was reopened. The backoff keeps growing if writes keep failing.
     pub(crate) fn done(&mut self) {
         self.due_ms = None;
         self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
     }
 
-    /// A write was committed: the next failure is a new one.
+    /// Resets the backoff after a successful commit.
     pub(crate) fn forget(&mut self) {
         self.pause_ms = 0;
     }
 }
 
-/// Writes and syncs a file without a name in the store's directory. Where that cannot be, opening the store has to show whether the
-/// disk works.
+/// Checks the disk by writing and syncing an unnamed file in the store's directory. If unnamed
+/// files are unsupported, the check passes, and opening the store is the only test.
 #[cfg(target_os = "linux")]
 #[allow(clippy::disallowed_methods, reason = "it belongs to no store, and is gone at once")]
 fn try_disk(dir: &Path) -> Result<()> {
@@ -144,11 +155,11 @@ fn try_disk(_: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the store in the server's state by the same one, opened again. Only `shared` may refer to the state, or will in a
-/// moment.
+/// Reopens the store and replaces it in the server's state. `shared` must be the only reference to
+/// the state, apart from references that are about to be dropped.
 ///
 /// # Errors
-/// Why it cannot be opened; the state is gone.
+/// If the store cannot be opened. The server's state is then lost.
 pub(crate) fn open_again(
     mut shared: Arc<ServerState>,
     options: &Options,
@@ -161,14 +172,15 @@ pub(crate) fn open_again(
         }
         std::thread::yield_now();
     };
-    // Jobs that were running end with the old handle, and the new one needs its lock.
+    // Drop the old handle first: this ends its running jobs, and releases the lock that the new
+    // handle needs.
     let why = "the store is being opened again".to_owned();
     old.feed.event(&Event::JobFailed { error: why });
     drop(old.db);
     let began_ms = old.runtime.monotonic_us() / 1000;
     let mut pause_us = 10_000;
     let db = loop {
-        // If the store is gone, no other one may take its place.
+        // If the store has disappeared, do not create an empty one in its place.
         match options.clone().create(false).open(&old.dir) {
             Err(error @ (Error::Io { .. } | Error::Locked { .. }))
                 if old.runtime.monotonic_us() / 1000 < began_ms + OPENING_MS_MAX =>
@@ -183,7 +195,7 @@ pub(crate) fn open_again(
     };
     db.begin_compactions();
     let databases = old.databases.read().replaced_by(&Databases::of(&db)?);
-    // The writes whose outcome was unknown may be there, and databases may have been swapped.
+    // The writes with an unknown outcome may have been applied, including swaps of databases.
     old.watches.touch_all();
     count(&old.swaps, 1);
     old.tallies.lock().reopened += 1;

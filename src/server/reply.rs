@@ -9,17 +9,17 @@ pub(crate) struct Reply<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// For a client's output.
+    /// Creates an encoder that appends to `out`.
     pub(crate) fn new(out: &'a mut Vec<u8>, is_resp3: bool) -> Reply<'a> {
         Reply { out, is_resp3 }
     }
 
-    /// Bytes of output so far, where the next reply begins.
+    /// The size of the output so far, which is the offset of the next reply.
     pub(crate) fn size(&self) -> usize {
         self.out.len()
     }
 
-    /// The output itself.
+    /// The underlying output buffer.
     pub(crate) fn output(&mut self) -> &mut Vec<u8> {
         self.out
     }
@@ -49,9 +49,10 @@ impl<'a> Reply<'a> {
         self.typed(b'-', text.as_bytes())
     }
 
-    /// A line of any kind, by its first byte. Those that RESP2 does not have are bytes there.
+    /// Writes a single-line reply with the type byte `kind`. Types that RESP2 lacks are sent to
+    /// RESP2 clients as bulk strings.
     pub(crate) fn typed(&mut self, kind: u8, text: &[u8]) -> &mut Self {
-        // It may contain client input, and must stay on one line.
+        // The text may contain client input, and must stay on one line.
         let text: Vec<u8> =
             text.iter().map(|it| if b"\r\n".contains(it) { b' ' } else { *it }).collect();
         if self.is_resp3 || b"+-".contains(&kind) {
@@ -61,28 +62,28 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// A whole number.
+    /// An integer.
     pub(crate) fn integer(&mut self, number: i64) -> &mut Self {
         self.number(b':', number)
     }
 
-    /// The same for a count.
+    /// A count, as an integer.
     pub(crate) fn count(&mut self, count: usize) -> &mut Self {
         self.head(b':', count)
     }
 
-    /// 1 or 0.
+    /// A boolean, as the integer 1 or 0.
     pub(crate) fn flag(&mut self, flag: bool) -> &mut Self {
         self.integer(i64::from(flag))
     }
 
-    /// Bytes.
+    /// A bulk string.
     pub(crate) fn bulk(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
         let bytes = bytes.as_ref();
         self.head(b'$', bytes.len()).line(bytes)
     }
 
-    /// Bytes, or null.
+    /// A bulk string, or null.
     pub(crate) fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) -> &mut Self {
         match bytes {
             Some(bytes) => self.bulk(bytes),
@@ -120,17 +121,17 @@ impl<'a> Reply<'a> {
         self.head(if self.is_resp3 { b'~' } else { b'*' }, count)
     }
 
-    /// A whole set of distinct words.
+    /// A complete set of distinct simple strings.
     pub(crate) fn words(&mut self, words: &[&str]) -> &mut Self {
         words.iter().copied().fold(self.set(words.len()), Reply::simple)
     }
 
-    /// Text for people to read.
+    /// Human-readable text, as a verbatim string.
     pub(crate) fn text(&mut self, text: &str) -> &mut Self {
         self.verbatim(b"txt", text.as_bytes())
     }
 
-    /// The same in a format, which is named by three letters.
+    /// A verbatim string with a three-letter format. RESP2 clients get a bulk string.
     pub(crate) fn verbatim(&mut self, format: &[u8], text: &[u8]) -> &mut Self {
         if !self.is_resp3 {
             return self.bulk(text);

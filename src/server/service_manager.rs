@@ -19,7 +19,7 @@ pub struct ServiceManager {
 }
 
 impl ServiceManager {
-    /// The one named in the environment.
+    /// Returns the service manager named by the `NOTIFY_SOCKET` environment variable.
     #[must_use]
     pub fn from_env() -> ServiceManager {
         let own = std::process::id().to_string();
@@ -32,7 +32,8 @@ impl ServiceManager {
         self.tell("READY=1");
     }
 
-    /// Ready again, with what `systemctl status` is to show: the signal itself cannot fail.
+    /// Reports readiness after a reload. The result goes to `systemctl status`, because the reload
+    /// signal itself cannot report a failure.
     pub(super) fn reloaded(&self, end: &Result<()>) {
         let status = match end {
             Ok(()) => "reloaded users, certificate and key".to_owned(),
@@ -41,14 +42,14 @@ impl ServiceManager {
         self.tell(&format!("READY=1\nSTATUS={status}"));
     }
 
-    /// Must be repeated regularly by the thread that serves clients.
+    /// Sends the watchdog ping. The thread that serves clients must call this regularly.
     pub(super) fn alive(&self) {
         if self.is_watching {
             self.tell("WATCHDOG=1");
         }
     }
 
-    /// Holds until the server reports that it is ready again.
+    /// Reports a reload in progress. This state lasts until the server reports readiness again.
     pub(super) fn reloading(&self) {
         self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", system_monotonic_us()));
     }
@@ -59,7 +60,7 @@ impl ServiceManager {
 
     fn tell(&self, what: &str) {
         if let Some((socket, address)) = &self.socket {
-            // The server works whether or not anybody listens.
+            // The server keeps running even if the notification is not delivered.
             let _ = socket.send_to_addr(what.as_bytes(), address);
         }
     }

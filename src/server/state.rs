@@ -28,7 +28,7 @@ pub(crate) const DATABASES: usize = 16;
 /// Disk space reserved for deletes, which have to write before they free space; at most a quarter of the disk.
 const DISK_KEPT: u64 = 256 << 20;
 
-/// File descriptors that are not for clients, mostly for the store's tables.
+/// File descriptors reserved for uses other than clients, mostly SSTables.
 const OTHER_FILES: u64 = 1200;
 
 /// How many client sockets the system allows.
@@ -37,10 +37,11 @@ pub(crate) fn sockets_max() -> u64 {
     files_max - OTHER_FILES.min(files_max / 2)
 }
 
-/// How many delays of each kind are kept.
+/// The number of latency samples kept for each kind of event.
 const LATENCIES_MAX: usize = 160;
 
-/// How many keyspaces without a key clients may choose while the server runs: only its memory holds their names.
+/// The maximum number of never-written keyspaces that clients may select during one server run.
+/// Their names exist only in memory.
 const UNUSED_MAX: usize = 10_000;
 
 /// Key for the names of the databases' keyspaces, one per line, once databases were swapped.
@@ -53,7 +54,7 @@ const MARK_KEY: &str = "mark";
 pub(crate) struct Databases {
     /// The names of their keyspaces.
     pub(crate) names: Arc<Vec<String>>,
-    /// Those that exist.
+    /// Each database's keyspace, or `None` if it does not exist in the store yet.
     pub(crate) known: Arc<Vec<Option<Keyspace>>>,
 }
 
@@ -70,7 +71,8 @@ impl Databases {
             let swapped = swapped.lines().filter(|line| Keyspace::check_name(line).is_ok());
             names.iter_mut().zip(swapped).for_each(|(name, line)| *name = line.to_owned());
         }
-        // In a cluster, this also tells the store which numbers earlier leaders have assigned.
+        // In a cluster, this call also makes the store load the keyspace numbers that earlier
+        // leaders assigned.
         let mut known = vec![None; DATABASES];
         for (keyspace, name) in snapshot.keyspace_names()? {
             if name == OWN_KEYSPACE {
@@ -86,7 +88,8 @@ impl Databases {
         Ok(Databases { names: Arc::new(names), known: Arc::new(known) })
     }
 
-    /// What was found in the store since, with the numbers that clients know these databases by.
+    /// Merges in the databases newly loaded from the store, preserving the database numbers that
+    /// clients already hold.
     pub(crate) fn replaced_by(&self, found: &Databases) -> Databases {
         let mut there: BTreeMap<_, _> =
             found.names.iter().zip(found.known.iter().copied()).collect();
@@ -99,10 +102,11 @@ impl Databases {
         Databases { names: Arc::new(names), known: Arc::new(known) }
     }
 
-    /// The database for a keyspace, by name, or by number as in `#7`. With `may_add`, a new one is created.
+    /// Returns the database for a keyspace, given by name or by number as in `#7`. With `may_add`,
+    /// an unknown name adds a database.
     ///
     /// # Errors
-    /// If there can be no such keyspace.
+    /// If the name is invalid, or the keyspace does not exist and cannot be added.
     pub(crate) fn named(
         &mut self,
         name: &str,
@@ -133,7 +137,7 @@ impl Databases {
         Ok(self.known.len() - 1)
     }
 
-    /// Gives two databases each other's keyspace.
+    /// Swaps the keyspaces of two databases, in memory only.
     pub(crate) fn exchange(&mut self, a: usize, b: usize) {
         Arc::make_mut(&mut self.names).swap(a, b);
         Arc::make_mut(&mut self.known).swap(a, b);
@@ -155,7 +159,7 @@ pub(crate) fn write_mark(tx: &mut Transaction, now_ms: u64) -> Result<()> {
     Ok(())
 }
 
-/// Counters, updated as things happen.
+/// The server's atomic counters.
 #[derive(Debug, Default)]
 pub(crate) struct ServerFigures {
     pub(crate) commands: AtomicU64,
@@ -182,13 +186,14 @@ pub(crate) fn count(figure: &AtomicU64, by: u64) {
     figure.fetch_add(by, Ordering::Relaxed);
 }
 
-/// What `CLIENT LIST` shows of a client.
+/// A client's entry in `CLIENT LIST`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientFacts {
     pub(crate) id: u64,
     pub(crate) address: String,
     pub(crate) local_address: String,
-    /// It came through the socket in the store's directory, which only the store's own user can reach.
+    /// The client connected through the Unix socket in the store's directory, which only the
+    /// store's owner can reach.
     pub(crate) is_own: bool,
     pub(crate) name: String,
     pub(crate) driver: String,
@@ -207,13 +212,13 @@ pub(crate) struct ClientFacts {
     /// The user, once it is known.
     pub(crate) user: Option<Arc<User>>,
     pub(crate) is_monitor: bool,
-    /// It is to be disconnected.
+    /// The client is marked for disconnection.
     pub(crate) is_killed: bool,
-    /// It has closed its side of the connection.
+    /// The client has closed its side of the connection.
     pub(crate) sends_no_more: bool,
 }
 
-/// A slow command.
+/// An entry of the slow log.
 #[derive(Clone, Debug)]
 pub(crate) struct SlowCommand {
     pub(crate) id: i64,
@@ -227,13 +232,14 @@ pub(crate) struct SlowCommand {
 /// A running server, except its connections.
 #[derive(Debug)]
 pub(crate) struct ServerState {
-    /// Its place in a cluster, if it has one.
+    /// The server's Raft node, if it belongs to a cluster.
     pub(crate) node: OnceLock<Replica>,
-    /// The term in which it leads, once the event loop has noticed; 0 if it does not lead.
+    /// The term in which this server is the leader, as last seen by the event loop. 0 if it is not
+    /// the leader.
     pub(crate) term: AtomicU64,
-    /// The last log proposal that this server knows of.
+    /// The Raft log index of the last proposal known to this server.
     pub(crate) proposal: Arc<AtomicU64>,
-    /// In a cluster: the latest time by which something was found expired.
+    /// In a cluster: the latest time at which a read found a value expired.
     pub(crate) relied_ms: Arc<AtomicU64>,
     pub(crate) db: Arc<Db>,
     pub(crate) parameters: Parameters,
@@ -249,7 +255,7 @@ pub(crate) struct ServerState {
     pub(crate) cursors: Mutex<ScanCursors>,
     pub(crate) large_values: LargeValues,
     pub(crate) clients: Mutex<BTreeMap<u64, Arc<Mutex<ClientFacts>>>>,
-    /// A client in `clients` is to be disconnected.
+    /// Some client in `clients` is marked for disconnection.
     pub(crate) has_killed: AtomicBool,
     pub(crate) figures: ServerFigures,
     pub(crate) tallies: Mutex<Tallies>,
@@ -257,12 +263,12 @@ pub(crate) struct ServerState {
     pub(crate) slow_count: AtomicI64,
     pub(crate) log: ClientLog,
     pub(crate) service_manager: ServiceManager,
-    /// Delays by kind: when, in seconds since 1970, and how many milliseconds.
+    /// Latency samples by event: the time in seconds since 1970, and the latency in milliseconds.
     pub(crate) latencies: Mutex<BTreeMap<&'static str, VecDeque<(i64, i64)>>>,
-    /// How many clients monitor all commands, and what they have yet to receive.
+    /// The number of `MONITOR` clients. `monitored` holds the output not yet sent to them.
     pub(crate) monitors: AtomicU64,
     pub(crate) monitored: Mutex<Vec<u8>>,
-    /// When the last checkpoint was made, in seconds since 1970; whether one is in progress; the last result.
+    /// When the last checkpoint was made, in seconds since 1970.
     pub(crate) saved_s: AtomicI64,
     pub(crate) is_saving: AtomicBool,
     pub(crate) wants_save: AtomicBool,
@@ -273,15 +279,16 @@ pub(crate) struct ServerState {
     pub(crate) save_failure: Mutex<Option<String>>,
     /// The remaining disk space is reserved for deletes.
     pub(crate) is_disk_full: AtomicBool,
-    /// How often databases were swapped: a client's database may be another keyspace since.
+    /// How many times databases were swapped. After a swap, a client's database number may refer to
+    /// another keyspace.
     pub(crate) swaps: AtomicU64,
     /// Commands in the last second.
     pub(crate) pace: AtomicU64,
     /// The time of the last write, by the monotonic clock.
     pub(crate) wrote_ms: AtomicU64,
-    /// The most memory for clients' buffers.
+    /// The memory limit for clients' buffers.
     pub(crate) memory_max: usize,
-    /// The server was told to stop.
+    /// The server was asked to stop.
     pub(crate) is_ending: Arc<AtomicBool>,
     /// The server sends no more replies, so scans can stop.
     pub(crate) gives_up: Arc<AtomicBool>,
@@ -290,7 +297,7 @@ pub(crate) struct ServerState {
     pub(crate) started_ms: u64,
     pub(crate) started_at_ms: u64,
     pub(crate) run_id: String,
-    /// Whether other machines can reach it at any address.
+    /// Whether any of the server's addresses is reachable from other machines.
     pub(crate) is_public: bool,
     /// The address for clients, and the store's directory.
     pub(crate) address: std::net::SocketAddr,
@@ -298,7 +305,7 @@ pub(crate) struct ServerState {
 }
 
 impl ServerState {
-    /// For a store that was just opened.
+    /// Creates the state for a store that was just opened.
     ///
     /// # Errors
     /// As [`Db::get`].
@@ -371,7 +378,7 @@ impl ServerState {
     /// Reloads the users file. Clients whose user has changed are disconnected.
     ///
     /// # Errors
-    /// What is wrong with it; the users stay as they are.
+    /// If the file cannot be read or is malformed. The users then stay unchanged.
     pub(crate) fn reload_users(&self) -> Result<()> {
         self.users.reload()?;
         for facts in self.clients.lock().values() {
@@ -397,12 +404,12 @@ impl ServerState {
         i64::try_from(self.runtime.now_ms() / 1000).unwrap_or(0)
     }
 
-    /// Whether this server decides on writes: it is alone, or leads its cluster.
+    /// Whether this server may execute writes: it is standalone, or the leader of its cluster.
     pub(crate) fn leads(&self) -> bool {
         self.node.get().is_none() || self.term.load(Ordering::Acquire) > 0
     }
 
-    /// The clock for deadlines, in milliseconds since 1970.
+    /// The current time on the expiry clock, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
         self.node.get().map_or_else(|| self.db.now_ms(), Replica::now_ms)
     }
@@ -425,13 +432,14 @@ impl ServerState {
         found
     }
 
-    /// Counts an error that a client got.
+    /// Counts an error reply.
     pub(crate) fn note_refusal(&self, why: &str) {
         count(&self.figures.errors, 1);
         self.tallies.lock().refused(why);
     }
 
-    /// Checks whether there is more space than deletes need, if need be without the old logs.
+    /// Updates `is_disk_full`. If only the space reserved for deletes is left, first tries to free
+    /// space by deleting the retained WAL.
     pub(crate) fn look_at_disk(&self) {
         let is_full =
             || self.db.disk_space().is_some_and(|(free, all)| free < DISK_KEPT.min(all / 4));
@@ -445,7 +453,7 @@ impl ServerState {
         }
     }
 
-    /// Records a delay, if it is as long as those asked for.
+    /// Records a latency sample if it reaches `latency-monitor-threshold`.
     pub(crate) fn note_latency(&self, what: &'static str, took_us: u64) {
         let least_ms = self.parameters.latency_ms();
         let took_ms = i64::try_from(took_us / 1000).unwrap_or(i64::MAX);
@@ -473,8 +481,8 @@ mod tests {
     use crate::vfs::sim::SimVfs;
     use crate::{Options, StoredKey, WriteBatch};
 
-    /// A store has more keyspaces than clients may choose without writing to them: its server knows all of them, and
-    /// accepts new ones up to that limit.
+    /// The store has more keyspaces than the limit on unused ones. The server must find all of
+    /// them, and still accept new ones up to that limit.
     #[test]
     fn existing_keyspaces_do_not_count_as_unused() -> Result<()> {
         let runtime = Arc::new(InlineRuntime::new(1));

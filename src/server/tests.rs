@@ -1,4 +1,4 @@
-//! The server without its sockets, on a disk that loses power.
+//! Tests the server without its sockets, on a simulated disk that loses power.
 
 mod undo;
 
@@ -30,7 +30,7 @@ fn request(words: &[&str]) -> Vec<u8> {
     [vec![format!("*{}\r\n", words.len())], words.collect()].concat().concat().into_bytes()
 }
 
-/// What has been acknowledged so far; 0 is nothing.
+/// The writes acknowledged so far. 0 means none.
 #[derive(Clone, Debug, Default)]
 struct Answered {
     keys: [u64; 3],
@@ -39,7 +39,7 @@ struct Answered {
     race: u64,
 }
 
-/// Checks that it is there after a power failure.
+/// Checks that the acknowledged writes have survived a power loss.
 fn check(db: &Db, answered: &Answered) {
     let number = |key: String| -> u64 {
         let value = db.get(&key).unwrap();
@@ -53,8 +53,9 @@ fn check(db: &Db, answered: &Answered) {
     assert!(answered.race == 0 || db.get(format!("race{}", answered.race)).unwrap().is_some());
 }
 
-/// Three clients write in common commits. At every disk operation the power fails, in every possible way: what had
-/// been acknowledged by then is there, and a `MULTI` is there completely or not at all.
+/// Three clients write in shared commits, and a power loss is simulated at every disk operation,
+/// cycling through all crash plans. Every acknowledged write must survive, and each `MULTI` must be
+/// atomic.
 #[test]
 fn answers_survive_a_loss_of_power() {
     let vfs = SimVfs::new();
@@ -130,7 +131,7 @@ fn answers_survive_a_loss_of_power() {
     assert!(*crashes.lock() > by_tier(50, 500), "{} losses of power", crashes.lock());
 }
 
-/// What `COMMAND` reports follows from the syntax strings: it must make sense.
+/// The output of `COMMAND` is derived from the syntax strings, so they must be consistent.
 #[test]
 fn the_table_of_commands_is_sound() {
     for command in COMMANDS.values().flat_map(|it| std::iter::once(*it).chain(it.subcommands)) {
@@ -161,7 +162,8 @@ const GROUPS: [(&str, &str); 7] = [
 const NOT_IN_REDIS: &str = "range delrange logadd expect atomic delifeq keyspace keyspaces explain \
                             backup compact ready metrics changes events raft";
 
-/// Redis's commands by name, `GET` and `SET` first; then the others, with syntax and summary.
+/// Lists the Redis commands by name, with `GET` and `SET` first, then BeachDB's own commands with
+/// syntax and summary.
 fn command_list() -> String {
     let called = |name: &str| name.replace('|', " ").to_uppercase();
     let mut commands: Vec<_> = COMMANDS.values().collect();

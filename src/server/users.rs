@@ -1,4 +1,5 @@
-//! Users and their rights. Every command of every client, whichever way it connected, passes [`User::check`].
+//! Users and their permissions. Every command of every client, however it connected, goes through
+//! [`User::check`].
 //!
 //! A users file has one line per user: name, role, password hash, and the prefixes of the user's
 //! keys, if there are any.
@@ -49,9 +50,9 @@ pub enum Role {
 /// A user who is identified by a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// Its name.
+    /// The user's name.
     pub name: String,
-    /// What it may do.
+    /// The user's role.
     pub role: Role,
     /// The user's keys begin with one of these; if there are none, all keys are allowed.
     pub prefixes: Vec<Vec<u8>>,
@@ -106,7 +107,7 @@ impl User {
     /// Parses a line of the file.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the line is malformed.
     pub fn parse(line: &str) -> std::result::Result<User, String> {
         let mut words = line.split_ascii_whitespace();
         let (Some(name), Some(role), Some(hash)) = (words.next(), words.next(), words.next())
@@ -164,13 +165,14 @@ impl User {
     fn has_keys_of(&self, command: &Command, args: Arguments<'_>) -> bool {
         let arg = |index| args.get(index).unwrap_or_default();
         match command.name {
-            // Each of its calls is checked.
+            // Each command that the script calls is checked separately.
             _ if command.is(SCRIPTED) => true,
             "range" | "delrange" => self.has_range(ends_of(args)),
             DEL_RANGE => self.has_range((arg(2), arg(3).to_vec())),
             "keys" => self.has_pattern(arg(1)),
             "scan" => {
-                // The last one counts; a request with several may be refused.
+                // `SCAN` uses the last `MATCH`, but all of them must be allowed, so a request with
+                // several may be rejected.
                 let patterns = (2..args.count()).step_by(2).filter(|at| args.is(*at, "MATCH"));
                 let mut patterns = patterns.map(|at| self.has_pattern(arg(at + 1))).peekable();
                 patterns.peek().is_some() && patterns.all(|is_own| is_own)
@@ -188,7 +190,7 @@ impl User {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Whether everything that matches begins with an allowed prefix.
+    /// Whether every key that matches the pattern starts with an allowed prefix.
     fn has_pattern(&self, pattern: &[u8]) -> bool {
         self.has(&glob::literal_head(pattern))
     }
@@ -223,10 +225,11 @@ fn parse(text: &str) -> std::result::Result<Users, String> {
 pub(crate) struct UserFile {
     path: Option<PathBuf>,
     users: RwLock<Users>,
-    /// Users whose password was right once, with a fast hash of it: computing the good one takes as long as thousands of commands,
-    /// and after a restart all clients of a pool come at once.
+    /// The users whose password has been verified once, each with a fast hash of that password. The
+    /// Argon2 hash takes as long as thousands of commands, and after a restart all clients of a
+    /// pool log in at once.
     proven: RwLock<BTreeMap<String, (Arc<User>, PasswordMark)>>,
-    /// Part of every fast hash, so that it means nothing outside this process.
+    /// Mixed into every fast hash, so that the hash is useless outside this process.
     secret: [u64; 4],
 }
 
@@ -246,7 +249,7 @@ impl UserFile {
         Ok(file)
     }
 
-    /// Reads it again.
+    /// Reads the users file again.
     ///
     /// # Errors
     /// [`Error::Io`]; [`Error::InvalidArgument`] when it is malformed. The users then stay as they are.
@@ -274,7 +277,8 @@ impl UserFile {
         hash.finalize().to_vec()
     }
 
-    /// The user with this name and password, if that password was right before and the user is unchanged in the file.
+    /// Returns the user if this password was verified before and the user is unchanged in the file.
+    /// Does not compute the slow hash.
     pub(crate) fn recognise(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
         let (user, mark) = self.proven.read().get(name).cloned()?;
         (mark == self.mark(name, password) && self.has(&user)).then_some(user)
@@ -305,7 +309,7 @@ impl UserFile {
         self.users.read().get(name).cloned()
     }
 
-    /// Whether a user is unchanged in the file. Users that are not from the file always are.
+    /// Whether a user is unchanged in the file. The built-in owner is always considered unchanged.
     pub(crate) fn has(&self, user: &Arc<User>) -> bool {
         Arc::ptr_eq(user, &OWNER) || self.users.read().get(&user.name).is_some_and(|it| it == user)
     }

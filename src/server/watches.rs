@@ -11,7 +11,7 @@ pub(crate) type KeyPlace = (usize, Vec<u8>);
 /// The watched keys of all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    /// How many there are, which is mostly zero.
+    /// The number of watched keys, which is usually zero.
     count: AtomicUsize,
     keys: Mutex<HashMap<KeyPlace, KeyWatch>>,
 }
@@ -25,7 +25,7 @@ struct KeyWatch {
 /// A key that a client watches.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchedKey {
-    /// When the value expires, which counts as a change.
+    /// The value's expiry time. Expiry is treated as a change.
     pub(crate) expires_ms: Option<u64>,
     changes: u64,
 }

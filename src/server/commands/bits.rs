@@ -124,7 +124,7 @@ fn find_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         let is_whole = at.is_multiple_of(8) && value[at / 8] == other;
         at += if is_whole { 8 } else { 1 };
     }
-    // Without an explicit end, the string counts as followed by zeros.
+    // Without an explicit end, the string is treated as padded with zeros.
     let is_found = at < range.end || !wanted && !has_end && !range.is_empty();
     let position = if at < range.end { at } else { range.end };
     call.reply.integer(if is_found { position as i64 } else { -1 }).finish()
@@ -215,7 +215,7 @@ impl BitField {
         }
     }
 
-    /// The minimum length in bytes of a string that contains it.
+    /// The minimum length in bytes of a string that contains this field.
     fn size(self) -> usize {
         (self.offset + self.width as usize).div_ceil(8)
     }
@@ -232,17 +232,17 @@ impl BitField {
         }
     }
 
-    /// The lowest bits of a number, read as this type.
+    /// Truncates a number to the field's width, and sign-extends it if the field is signed.
     fn fitted(self, number: i128) -> i64 {
         let low = number & ((1 << self.width) - 1);
         let is_negative = self.is_signed && low >> (self.width - 1) == 1;
         (if is_negative { low - (1 << self.width) } else { low }) as i64
     }
 
-    /// The sum after overflow handling; none if the operation must fail.
+    /// Returns the sum after overflow handling, or `None` if the operation must fail.
     ///
-    /// Differences are computed as in Redis, in 64 bits: far outside the field they wrap around,
-    /// and a number that is too small counts as too large.
+    /// As in Redis, differences are computed in 64 bits. Far outside the field's range they wrap
+    /// around, so that a number that is too small is treated as too large.
     fn sum(self, number: i64, by: i64, overflow: Overflow) -> Option<i64> {
         let half = 1i128 << (self.width - 1);
         let (least, most) = if self.is_signed { (-half, half - 1) } else { (0, 2 * half - 1) };

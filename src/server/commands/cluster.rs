@@ -1,9 +1,9 @@
-//! The cluster that a server belongs to.
+//! The `RAFT` commands, which inspect and change the server's cluster.
 
 use super::*;
 use crate::cluster::{MemberChange, Replica};
 
-/// Flags for changes, which only the leader makes, and which may take long.
+/// Flags for membership changes, which run only on the leader and may be slow.
 const CHANGE: u32 = ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS | LEADER;
 
 const RAFT: Family = Family { group: "cluster", flags: LOADING | STALE, keys: NO_KEY };

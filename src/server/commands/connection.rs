@@ -1,4 +1,4 @@
-//! The connection itself, and what the server knows about its clients.
+//! Connection commands: authentication, database selection and `CLIENT`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -91,7 +91,7 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     reply.bulk("modules").array(0).finish()
 }
 
-/// The Redis version that commands follow; some clients choose features by it.
+/// The Redis version whose commands are implemented. Some clients enable features based on it.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
 
 fn authenticate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -123,7 +123,7 @@ fn check_password(
     } else if call.data.checks_passwords || !server.users.is_used() {
         server.users.find(&name, password)
     } else {
-        // A good hash is slow to compute, for attackers and for the server.
+        // The password hash is slow by design, so it must be computed on a login thread.
         Some(server.users.recognise(&name, password).ok_or(Refusal::Login)?)
     };
     let Some(found) = found else {
@@ -131,7 +131,8 @@ fn check_password(
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     };
     call.session.facts.lock().user = Some(Arc::clone(&found));
-    // A reload from here on finds this client; one may just have happened.
+    // From here on, a reload of the users file sees this client. Check for a reload that has just
+    // happened.
     if !server.users.has(&found) {
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     }
@@ -146,9 +147,11 @@ fn select(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 
 fn choose_keyspace(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let name = call.text(1);
-    // A reader would find nothing in a new keyspace, and could use up all names.
+    // A read-only user would find nothing in a new keyspace, and could exhaust the limit on unused
+    // keyspaces.
     let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
-    // The client keeps the number even if this transaction fails.
+    // Register the name globally, because the session keeps the database number even if this
+    // transaction fails.
     if call.data.is_writable() && !call.data.is_rehearsal {
         let _ = call.server().databases.write().named(&name, may_add);
     }
@@ -173,7 +176,7 @@ fn reset(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.simple("RESET").finish()
 }
 
-/// The longest name and similar text that a client may set, in bytes.
+/// The maximum size of a client name, library name or library version, in bytes.
 const NAME_SIZE_MAX: usize = 1024;
 
 fn valid_name(name: &[u8]) -> Result<String, Refusal> {
@@ -204,7 +207,7 @@ fn set_library(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.ok().finish()
 }
 
-/// A line about a client, with the fields that tools look for.
+/// Formats a client's line for `CLIENT LIST`, with the fields that Redis tools expect.
 fn line(facts: &ClientFacts, now_ms: u64) -> String {
     let ClientFacts { id, address, local_address, name, driver, driver_version, .. } = facts;
     let seconds = |since_ms: u64| now_ms.saturating_sub(since_ms) / 1000;

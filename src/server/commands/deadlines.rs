@@ -1,4 +1,4 @@
-//! Expiry of values.
+//! TTL commands, and the expiry options of `SET` and `GETEX`.
 
 use super::*;
 
@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     DEADLINE.command(READ, ("pexpiretime", "key"), |call| left(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
 ];
 
-/// The unit of a time, and what it is relative to.
+/// The unit of a time argument, and whether the time is absolute or relative.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct TimeUnit {
     is_seconds: bool,
@@ -31,19 +31,20 @@ pub(super) struct TimeUnit {
     is_absolute: bool,
 }
 
-/// What the options of `SET` and `GETEX` say about the deadline.
+/// The expiry option of `SET` or `GETEX`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum Lifetime {
     #[default]
     Unsaid,
     /// `KEEPTTL`, or `PERSIST`.
     Same,
-    /// The time in this argument.
+    /// An expiry option with its unit and the index of its time argument.
     Until(TimeUnit, usize),
 }
 
 impl Lifetime {
-    /// Parses an option, or the word `same`, and returns how many more arguments it takes.
+    /// Parses the expiry option at `index`, and returns how many further arguments it consumes.
+    /// `same` is the keyword that takes no time: `KEEPTTL` or `PERSIST`.
     pub(super) fn read(
         &mut self,
         args: Arguments<'_>,
@@ -57,7 +58,7 @@ impl Lifetime {
                 Ok(0)
             }
             (Lifetime::Same, _) => refuse(SYNTAX_ERROR),
-            // The same option may be repeated; the last one counts.
+            // The same option may be repeated. The last one wins.
             (Lifetime::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
             (_, Some(unit)) if index + 1 < args.count() => {
                 *self = Lifetime::Until(unit, index + 1);
@@ -67,7 +68,7 @@ impl Lifetime {
         }
     }
 
-    /// The resulting deadline, in milliseconds since 1970.
+    /// The resulting expiry time, in milliseconds since 1970.
     pub(super) fn deadline(self, call: &Call<'_, '_>) -> Result<Option<u64>, Refusal> {
         let Lifetime::Until(unit, index) = self else { return Ok(None) };
         let time = call.integer(index)?;
@@ -80,13 +81,14 @@ impl Lifetime {
 }
 
 impl TimeUnit {
-    /// The time it stands for, in milliseconds since 1970; none if it is out of range.
+    /// Converts a time argument to milliseconds since 1970. Returns `None` if it is out of range.
     fn deadline(self, call: &Call<'_, '_>, time: i64) -> Option<i64> {
         let ms = if self.is_seconds { time.checked_mul(1000)? } else { time };
         ms.checked_add(i64::try_from(self.origin_ms(call)).ok()?)
     }
 
-    /// The origin of such times on the clock for deadlines. Clients mean the system clock, which may be behind it.
+    /// The offset that converts a time in this unit to the expiry clock. Clients give absolute
+    /// times by the system clock, which may be behind the expiry clock.
     fn origin_ms(self, call: &Call<'_, '_>) -> u64 {
         if self.is_absolute { call.data.ahead_ms() } else { call.data.now_ms() }
     }
@@ -125,7 +127,7 @@ fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
     let old = value.attributes().expires_ms;
     let is_done = !(if_none && old.is_some()
         || if_some && old.is_none()
-        // Without a deadline, a value never expires.
+        // A key without a TTL is treated as having an infinite one.
         || if_later && old.is_none_or(|old| new <= old)
         || if_earlier && old.is_some_and(|old| new >= old));
     if is_done && new <= call.data.now_ms() {

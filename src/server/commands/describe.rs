@@ -1,4 +1,4 @@
-//! `COMMAND`: what clients and `redis-cli` ask about commands.
+//! `COMMAND`: command metadata for clients and `redis-cli`.
 
 use super::syntax::{self, SyntaxKind, SyntaxPart};
 use super::*;
@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
 
 use super::COMMANDS as COMMANDS_BY_NAME;
 
-/// In a stable order.
+/// Returns all commands, sorted by name.
 fn sorted() -> Vec<&'static Command> {
     let mut commands: Vec<_> = COMMANDS_BY_NAME.values().copied().collect();
     commands.sort_by_key(|command| command.name);
@@ -59,7 +59,7 @@ fn some(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The command's categories in access lists.
+/// The command's ACL categories.
 fn categories(command: &Command) -> Vec<&'static str> {
     let group = match command.group {
         "generic" => "@keyspace",
@@ -83,7 +83,7 @@ fn categories(command: &Command) -> Vec<&'static str> {
     all.into_iter().filter(|(_, holds)| *holds).map(|(name, _)| name).collect()
 }
 
-/// The ten fields of a command.
+/// Writes the ten fields of a command's `COMMAND INFO` entry.
 fn row(reply: &mut Reply<'_>, command: &'static Command) {
     let flags: Vec<_> =
         FLAGS.iter().filter(|(flag, _)| command.is(*flag)).map(|(_, name)| *name).collect();

@@ -121,7 +121,8 @@ fn move_away(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.flag(is_done).finish()
 }
 
-/// Copies the first key's value to a key in another database, and returns whether that was allowed.
+/// Copies the value of the first key to the key at argument `key` in `database`. Returns whether
+/// the value was copied.
 fn put_elsewhere(
     call: &mut Call<'_, '_>,
     database: usize,
@@ -137,7 +138,7 @@ fn put_elsewhere(
     Ok(true)
 }
 
-/// Replies with null if the key does not exist.
+/// Replies with a property of the key's value, or with null if the key does not exist.
 fn about_value(
     call: &mut Call<'_, '_>,
     answer: fn(&mut Reply<'_>, &Value) -> Result<(), Refusal>,

@@ -1,5 +1,5 @@
-//! The table of commands. It determines what runs, how many arguments there may be, what `COMMAND`
-//! reports, and the list in `docs/server.md`.
+//! The command table. It defines each command's handler and arity, the output of `COMMAND`, and the
+//! command list in `docs/server.md`.
 
 mod apply;
 mod bits;
@@ -64,21 +64,21 @@ pub(crate) const FAST: u32 = 1 << 7;
 pub(crate) const NO_AUTH: u32 = 1 << 8;
 /// Not allowed between `MULTI` and `EXEC`.
 pub(crate) const NO_MULTI: u32 = 1 << 9;
-/// Reads many keys or computes for long, so it runs where it holds nobody up.
+/// Reads many keys or computes for a long time, so it runs on a thread for slow commands.
 pub(crate) const SLOW: u32 = 1 << 10;
 /// Runs at once between `MULTI` and `EXEC`, instead of being queued.
 pub(crate) const AT_ONCE: u32 = 1 << 11;
-/// Has to see what is being committed.
+/// Must see the writes that are being committed, so it runs in a transaction.
 pub(crate) const ORDERED: u32 = 1 << 13;
-/// Concerns this server, even if another leads the cluster.
+/// Runs on this server, even if another server is the cluster's leader.
 pub(crate) const HERE: u32 = 1 << 14;
 /// Concerns the cluster: only the leader runs it.
 pub(crate) const LEADER: u32 = 1 << 15;
-/// Its reply may have values in it.
+/// The reply may contain stored values.
 pub(crate) const VALUES: u32 = 1 << 16;
-/// Runs a script, which says what it reads and writes only as it goes.
+/// Runs a script, whose reads and writes are known only as it executes.
 pub(crate) const SCRIPTED: u32 = 1 << 20;
-/// Can do harm, so it needs the right to.
+/// Potentially harmful: in the ACL category `@dangerous`.
 pub(crate) const DANGEROUS: u32 = 1 << 12;
 
 /// The function that runs a command.
@@ -89,27 +89,28 @@ pub(crate) type RunCommand = fn(&mut Call<'_, '_>) -> Result<(), Refusal>;
 pub(crate) struct Command {
     /// In lower case; for subcommands with the group, as in `config|get`.
     pub(crate) name: &'static str,
-    /// What follows the name, in the notation of the Redis manual.
+    /// The arguments after the name, in the notation of the Redis manual.
     pub(crate) syntax: &'static str,
     /// The number of arguments, including the name; if negative, the minimum.
     pub(crate) arity: i64,
     pub(crate) group: &'static str,
     pub(crate) flags: u32,
-    /// The first argument that is a key, the last, and the step between them; negative ones count from the end.
+    /// The positions of the first and last key arguments, and the step between keys. Negative
+    /// positions count from the end.
     pub(crate) keys: (i32, i32, i32),
     pub(crate) summary: &'static str,
     pub(crate) run: RunCommand,
     pub(crate) subcommands: &'static [Command],
 }
 
-/// No argument is a key; the first is; the first two are; all are; every second one is.
+/// Common key positions: no argument, the first, the first two, all, and every second one.
 const NO_KEY: (i32, i32, i32) = (0, 0, 0);
 const ONE_KEY: (i32, i32, i32) = (1, 1, 1);
 const TWO_KEYS: (i32, i32, i32) = (1, 2, 1);
 const ALL_KEYS: (i32, i32, i32) = (1, -1, 1);
 const PAIRS: (i32, i32, i32) = (1, -1, 2);
 
-/// What similar commands have in common.
+/// The properties shared by a family of similar commands.
 #[derive(Clone, Copy, Debug)]
 struct Family {
     group: &'static str,
@@ -118,12 +119,12 @@ struct Family {
 }
 
 impl Family {
-    /// The same with keys in other places.
+    /// Returns this family with different key positions.
     const fn on(self, keys: (i32, i32, i32)) -> Family {
         Family { keys, ..self }
     }
 
-    /// One of them, with more flags.
+    /// Defines a command of this family, with additional flags.
     const fn command(
         self,
         flags: u32,
@@ -138,7 +139,7 @@ impl Family {
 }
 
 impl Command {
-    /// A group of subcommands, which are told apart by the second word.
+    /// Defines a group of subcommands. The second word of a request selects the subcommand.
     const fn group_of(
         group: &'static str,
         name: &'static str,
@@ -160,13 +161,14 @@ impl Command {
         }
     }
 
-    /// Whether it has one of these flags.
+    /// Whether the command has any of these flags.
     #[inline]
     pub(crate) fn is(&self, flags: u32) -> bool {
         self.flags & flags != 0
     }
 
-    /// Whether only a cluster's leader can run it: it concerns keys, or starts a transaction.
+    /// Whether only a cluster's leader can run the command, for example because it accesses keys or
+    /// starts a transaction.
     #[inline]
     pub(crate) fn needs_leader(&self) -> bool {
         self.is(READ | WRITE | ORDERED | AT_ONCE | LEADER) && !self.is(HERE)
@@ -205,7 +207,8 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
 /// The longest command name.
 const COMMAND_NAME_SIZE_MAX: usize = 24;
 
-/// Looks up the command of a request; mostly it is the `last` one again.
+/// Looks up the command of a request, and checks its arity and key sizes. `last` caches the
+/// previous command, which usually repeats.
 ///
 /// # Errors
 /// The error for the client.
@@ -230,7 +233,7 @@ pub(crate) fn find(
     Ok(command)
 }
 
-/// The same without looking at the other arguments.
+/// Looks up a command or subcommand by name, without checking its arguments.
 pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
     let mut name = [0; COMMAND_NAME_SIZE_MAX];
     let known = name.get_mut(..said.len()).and_then(|name| {
@@ -267,7 +270,7 @@ pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Comma
     }
 }
 
-/// A running command.
+/// The context of a running command.
 #[derive(Debug)]
 pub(crate) struct Call<'a, 'd> {
     pub(crate) args: Arguments<'a>,
@@ -282,7 +285,7 @@ const SYNTAX_ERROR: &str = "ERR syntax error";
 const NO_INTEGER: &str = "ERR value is not an integer or out of range";
 
 impl<'a, 'd> Call<'a, 'd> {
-    /// An argument that the syntax guarantees.
+    /// Returns an argument that the arity check guarantees to be present.
     fn arg(&self, index: usize) -> &'a [u8] {
         self.args.get(index).unwrap_or_default()
     }
@@ -296,7 +299,7 @@ impl<'a, 'd> Call<'a, 'd> {
         String::from_utf8_lossy(self.arg(index))
     }
 
-    /// What an argument stands for that must be one of these words.
+    /// Returns the value paired with the keyword at `index`, which must be one of `choices`.
     fn choice<T, const N: usize>(
         &self,
         index: usize,
@@ -315,12 +318,12 @@ impl<'a, 'd> Call<'a, 'd> {
         parse_integer(self.arg(index)).ok_or(Refusal::Error(NO_INTEGER.into()))
     }
 
-    /// The value of the key in an argument, of any type.
+    /// Reads the key named by argument `index`, whatever the type of its value.
     fn found(&mut self, index: usize) -> Result<Option<Value>, Refusal> {
         self.data.get(self.session.database, self.arg(index))
     }
 
-    /// The string stored there.
+    /// Reads the key named by argument `index`, and fails if its value is not a string.
     fn string(&mut self, index: usize) -> Result<Option<Value>, Refusal> {
         let found = self.found(index)?;
         match &found {
@@ -343,7 +346,8 @@ impl<'a, 'd> Call<'a, 'd> {
 /// Runs a command and writes its reply, which may be an error.
 ///
 /// # Errors
-/// Those that say where it can run instead: nothing has changed then, and no reply is written.
+/// Only the errors that ask for a retry later or on another thread. Nothing has changed then, and
+/// no reply is written.
 pub(crate) fn run(
     command: &'static Command,
     args: Arguments<'_>,
@@ -356,7 +360,7 @@ pub(crate) fn run(
 }
 
 impl Call<'_, '_> {
-    /// Runs the command whole, or changes nothing and writes no reply.
+    /// Runs the command atomically: on failure, nothing changes and no reply is written.
     #[inline]
     fn attempt(&mut self) -> Result<(), Refusal> {
         let (mark, begin, database) = (self.data.mark(), self.reply.size(), self.session.database);
@@ -372,9 +376,10 @@ impl Call<'_, '_> {
         done
     }
 
-    /// The same for one command of an `EXEC` or a script, which may be undone with all the others.
+    /// Like `attempt`, for a command inside an `EXEC` or a script, which may later be rolled back
+    /// as a whole.
     pub(crate) fn attempt_among_others(&mut self) -> Result<(), Refusal> {
-        // These change the connection or the server, or may.
+        // These commands may change the connection or the server, which cannot be rolled back.
         if self.command.is(ADMIN | NO_SCRIPT) && !self.command.is(SCRIPTED) {
             if self.data.is_rehearsal {
                 return self.reply.null().finish();
@@ -384,7 +389,7 @@ impl Call<'_, '_> {
         self.attempt()
     }
 
-    /// Makes an attempt, and replies with its error, if it has one for the client.
+    /// Runs `attempt`. If it fails with an error for the client, writes that error as the reply.
     #[inline]
     fn answer(
         &mut self,
@@ -411,7 +416,7 @@ fn check_size(size: usize) -> Result<(), Refusal> {
     }
 }
 
-/// A value's attributes; the default ones if there is no value.
+/// Returns a value's attributes, or the default attributes if there is no value.
 fn attributes_of(value: Option<&Value>) -> Attributes {
     value.map(Value::attributes).unwrap_or_default()
 }

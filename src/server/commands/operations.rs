@@ -1,4 +1,4 @@
-//! The server itself: metrics, parameters, slow commands, checkpoints, shutdown.
+//! Administrative commands: metrics, parameters, the slow log, checkpoints and shutdown.
 
 use std::ffi::OsStr;
 use std::fmt::Write;
@@ -194,7 +194,7 @@ fn cpu_section(_: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
     fields(&[("used_cpu_sys", &system), ("used_cpu_user", &user)])
 }
 
-/// Bytes as Redis shows them: `1.50M`.
+/// Formats a byte count as Redis does: `1.50M`.
 fn human(bytes: u64) -> String {
     let units = [(1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
     let unit = units.into_iter().find(|(size, _)| bytes >= *size);
@@ -215,7 +215,7 @@ fn command_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, St
 }
 
 fn replication_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
-    // Every server takes writes. Some clients write only through those that call themselves so.
+    // Every server accepts writes, and some clients write only to a server that reports `master`.
     let mut all = fields(&[("role", &"master"), ("connected_slaves", &0)]);
     let Some(status) = server.node.get().and_then(Replica::status) else { return all };
     all.extend(fields(&[
@@ -229,11 +229,12 @@ fn replication_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String
     all
 }
 
-/// For databases with many keys these are estimates; `DBSIZE` counts further.
+/// The `Keyspace` section. Its key counts are estimates for large databases. `DBSIZE` counts
+/// exactly up to a higher limit.
 fn keyspace_section(_: &ServerState, data: &mut Dataset<'_>) -> Vec<(String, String)> {
     let counted =
         data.used_databases().map(|database| (database, count_keys(data, database, 10_000)));
-    // Damage is reported to clients that read it.
+    // Ignore corruption here. It is reported to the clients that read the affected keys.
     let counted = counted.filter_map(|(database, count)| Some((database, count.ok()?)));
     let used = counted.filter(|(_, count)| *count > 0);
     used.map(|(database, count)| {
@@ -266,7 +267,7 @@ fn save(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.ok().finish()
 }
 
-/// How long a successful test write counts as proof that writing works.
+/// How long a successful write is accepted as proof that the store is writable.
 const READY_MS: u64 = 1000;
 
 fn ready(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -289,7 +290,7 @@ fn save_later(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 
 fn back_up(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let (server, said) = (call.server(), call.args.get(1));
-    // A client that can choose a file's path can harm more than the store.
+    // A client that may choose the path could overwrite files outside the store.
     if said.is_some() && !call.session.facts.lock().is_own {
         return refuse(
             "NOPERM only the store's owner may choose a directory, through its socket; send BACKUP without one, or run beach backup",
@@ -322,7 +323,8 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             return call.reply.count(server.db.tables().len()).finish();
         }
         4 => {
-            // By name: choosing a keyspace would take the client to the leader of a cluster.
+            // The keyspace is an argument because selecting it first would forward the client to
+            // the cluster's leader.
             let keyspace = server.db.snapshot().keyspace(&call.text(1))?;
             let to = Some(call.arg(3)).filter(|to| !to.is_empty());
             let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
@@ -333,7 +335,7 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if server.is_ending.load(Ordering::Acquire) {
         return refuse("TRYAGAIN the server is stopping");
     }
-    // Several would take all threads for slow commands.
+    // Concurrent compactions would occupy all threads for slow commands.
     if server.is_compacting.swap(true, Ordering::AcqRel) {
         return refuse("BUSY another COMPACT is running");
     }
@@ -348,7 +350,8 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// As for Redis without replicas. A cluster answers no write before most of its servers have it on disk.
+/// `WAITAOF`, as in Redis without replicas. A cluster acknowledges a write only after a majority of
+/// its servers have it on disk.
 fn sync(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     (1..=3).try_for_each(|index| call.integer(index).map(drop))?;
     call.server().db.sync()?;
@@ -404,7 +407,8 @@ fn set_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let was_synced = call.server().parameters.is_synced();
     call.server().parameters.set(&pairs).map_err(Refusal::plain)?;
-    // From here on, replies depend on durable data. A transaction syncs when it ends.
+    // From now on, replies may depend only on durable data. Inside a transaction, the commit does
+    // the sync.
     if !was_synced && call.server().parameters.is_synced() && !call.data.is_writable() {
         call.server().db.sync()?;
     }
@@ -485,7 +489,7 @@ fn reset_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.count(before - events.len()).finish()
 }
 
-/// Bytes that the WAL and a table need per entry, beyond key and value.
+/// The bytes that the WAL and an SSTable need per entry, in addition to key and value.
 const ENTRY_OVERHEAD: usize = 24;
 
 fn usage(call: &mut Call<'_, '_>) -> Result<(), Refusal> {

@@ -25,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     WHOLE.command(WRITE | FAST | DANGEROUS, ("swapdb", "index1 index2"), swap, "Swaps the keys of two databases, atomically"),
 ];
 
-/// The largest reply that is built in memory.
+/// The maximum size of a reply that is built in memory.
 const ANSWER_SIZE_MAX: usize = 256 << 20;
 
 pub(super) fn check_answer(size: usize) -> Result<(), Refusal> {
@@ -35,7 +35,8 @@ pub(super) fn check_answer(size: usize) -> Result<(), Refusal> {
     }
 }
 
-/// Where keys that match a pattern can be: from its literal beginning up to the next one of that length.
+/// Returns the key range that contains all matches of a pattern: the keys that start with its
+/// literal prefix.
 fn matching_range(pattern: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let head = glob::literal_head(pattern);
     let end = ranges::after_prefix(&head).unwrap_or_default();
@@ -74,7 +75,7 @@ fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let mut size = 0;
     let (first, end) = matching_range(pattern.unwrap_or_default());
     let from = from.as_slice().max(&first);
-    // The cursor may be from a scan for something else, beyond all matches.
+    // The cursor may come from a scan with another pattern, and lie past all matches.
     let from = if end.is_empty() { from } else { from.min(&end) };
     let pairs = call.data.range(call.session.database, from, &end);
     for pair in pairs.take(usize::try_from(count).unwrap_or(usize::MAX)) {
@@ -111,7 +112,8 @@ fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.bulks(&keys).finish()
 }
 
-/// The ends of `RANGE` or `DELRANGE`, narrowed to its `PREFIX`. Users' rights go by them too.
+/// Returns the bounds of `RANGE` or `DELRANGE`, narrowed to its `PREFIX`. Permission checks use
+/// these bounds too.
 pub(crate) fn ends_of(args: Arguments<'_>) -> (&[u8], Vec<u8>) {
     let arg = |index| args.get(index).unwrap_or_default();
     let option = (3..args.count()).find(|index| args.is(*index, "PREFIX"));
@@ -178,7 +180,8 @@ fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The first key after a random byte string: keys that are close together are found less often.
+/// `RANDOMKEY`: returns the first key after a random byte string. Keys that are close together are
+/// therefore chosen less often.
 fn random(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let database = call.session.database;
     let mut ends = call.data.range(database, b"", b"");
@@ -214,17 +217,17 @@ fn delete_range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.ok().finish()
 }
 
-/// How many keys are counted exactly.
+/// The maximum number of keys that are counted exactly.
 const COUNTED_MAX: usize = 1_000_000;
 
 fn count_all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    // Everybody else waits for a transaction.
+    // Count fewer keys inside a transaction, because it blocks all other writers.
     let counted_max = if call.data.is_writable() { COUNTED_MAX / 100 } else { COUNTED_MAX };
     let count = count_keys(call.data, call.session.database, counted_max)?;
     call.reply.count(count).finish()
 }
 
-/// The number of keys in a database; an estimate if there are more than `COUNTED_MAX`.
+/// Returns the number of keys in a database, or an estimate if there are `counted_max` or more.
 pub(super) fn count_keys(
     data: &mut Dataset<'_>,
     database: usize,
@@ -238,7 +241,7 @@ pub(super) fn count_keys(
     if count < counted_max {
         return Ok(count);
     }
-    // Assumes that the keys after these are as dense.
+    // Extrapolate, assuming that the remaining keys have the same average size.
     let (db, first) = (&data.server.db, keyspace.key(b""));
     let counted = db.approximate_size(first.clone()..keyspace.key(last))?.max(1);
     let all = db.approximate_size((Bound::Included(first), Bound::Unbounded))?.max(counted);

@@ -1,11 +1,11 @@
-//! Scripts in Lua: running them, and keeping them.
+//! Commands that run Lua scripts and manage the script cache.
 
 use super::*;
 use crate::server::scripts::{self, LuaScript};
 
 const RUNNING: Family =
     Family { group: "scripting", flags: SCRIPTED | NO_SCRIPT | STALE | VALUES, keys: NO_KEY };
-/// Scripts are kept where they run.
+/// The script cache is on the server that runs the scripts: in a cluster, the leader.
 const KEEPING: Family = Family { group: "scripting", flags: NO_SCRIPT | LEADER, keys: NO_KEY };
 
 /// The commands of this group.
@@ -27,7 +27,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
-/// How many keys a request for a script names.
+/// Parses the `numkeys` argument of a script request.
 pub(super) fn key_count(args: Arguments<'_>) -> Result<usize, Refusal> {
     match parse_integer(&args[2]).map(usize::try_from) {
         None => refuse(NO_INTEGER),

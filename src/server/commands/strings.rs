@@ -65,7 +65,7 @@ fn get_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 struct SetOptions<'a> {
     /// Only if the current value equals this.
     if_equal: Option<&'a [u8]>,
-    /// Only if the key exists, or only if it does not.
+    /// `Some(true)` for `XX` (the key must exist), `Some(false)` for `NX` (it must not).
     if_there: Option<bool>,
     returns_old: bool,
     lifetime: Lifetime,
@@ -229,7 +229,8 @@ fn length(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.count(size).finish()
 }
 
-/// The positions from `start` to `end` among `count`; negative ones count from the end.
+/// Converts the inclusive positions `start` and `end` to a range within `count` items. Negative
+/// positions count from the end.
 pub(super) fn within(start: i64, end: i64, count: usize) -> std::ops::Range<usize> {
     let count = i64::try_from(count).unwrap_or(i64::MAX);
     let from_end = |at: i64| if at < 0 { at.saturating_add(count).max(0) } else { at };
@@ -237,7 +238,7 @@ pub(super) fn within(start: i64, end: i64, count: usize) -> std::ops::Range<usiz
     if start <= end { start as usize..end as usize + 1 } else { 0..0 }
 }
 
-/// Whether a range is empty for a string of any length, which then need not be read.
+/// Whether a range is empty for a string of any length, so that the string need not be read.
 pub(super) fn is_backwards(start: i64, end: i64) -> bool {
     start < 0 && end < 0 && start > end
 }

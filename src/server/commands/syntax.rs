@@ -7,9 +7,9 @@ pub(crate) enum SyntaxKind {
     Word,
     /// A key, or another value.
     Argument,
-    /// These, in order.
+    /// A sequence of parts.
     Block(Vec<SyntaxPart>),
-    /// One of these.
+    /// A choice between parts.
     OneOf(Vec<SyntaxPart>),
 }
 
@@ -19,7 +19,7 @@ pub(crate) struct SyntaxPart {
     pub(crate) name: String,
     pub(crate) kind: SyntaxKind,
     pub(crate) is_optional: bool,
-    /// It may be repeated.
+    /// Whether the part may be repeated.
     pub(crate) is_repeated: bool,
 }
 
@@ -85,13 +85,14 @@ fn alternatives<'a>(words: &mut impl Iterator<Item = &'a str>) -> Vec<SyntaxPart
     vec![part("choice", SyntaxKind::OneOf(choice.collect()), false)]
 }
 
-/// The number of arguments, with the one or two words of the command's name; negative if there may be more.
+/// Computes the arity: the number of arguments, including the one or two words of the command's
+/// name. It is negative if more arguments may follow.
 pub(crate) const fn arity(name: &str, syntax: &str) -> i64 {
     let (mut rest, mut words) = (name.as_bytes(), 1);
     while let [byte, after @ ..] = rest {
         (rest, words) = (after, words + (*byte == b'|') as i64);
     }
-    // Choices outside of brackets are equally long.
+    // Alternatives outside brackets have the same number of words, so only the first is counted.
     let (mut rest, mut depth, mut is_open, mut before) = (syntax.as_bytes(), 0, false, b' ');
     while let [byte, after @ ..] = rest {
         match byte {

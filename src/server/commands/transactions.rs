@@ -1,4 +1,4 @@
-//! Several commands as one: between `MULTI` and `EXEC` they are queued, then run without others in between.
+//! Transactions: commands between `MULTI` and `EXEC` are queued, then run without interleaving.
 
 use super::ranges::check_answer;
 use super::*;
@@ -19,17 +19,18 @@ pub(crate) const COMMANDS: &[Command] = &[
     TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
 ];
 
-/// The command that runs the queued ones.
+/// The command that runs the queued commands.
 pub(crate) const EXEC: &str = "exec";
 
-/// The commands with which it may be undone.
+/// The commands that can make a transaction roll back.
 const EXPECT: &str = "expect";
 const ATOMIC: &str = "atomic";
 
 /// The error for a condition that does not hold.
 pub(crate) const UNMET: &str = "UNMET the key is not as expected";
 
-/// How the error for an undone transaction begins. The number of a command follows, from 1, a colon, and that command's error.
+/// The prefix of the error for a rolled-back transaction. It is followed by the failed command's
+/// number (from 1), a colon, and that command's error.
 pub(crate) const UNDONE: &str = "EXECABORT nothing was written because of command ";
 
 fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
@@ -44,7 +45,7 @@ fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let Some(queue) = call.session.queue.take() else { return refuse("ERR EXEC without MULTI") };
     let done = run_queued(call, &queue);
     if call.data.is_rehearsal || !matches!(done, Ok(()) | Err(Refusal::Error(_))) {
-        // It will run again.
+        // `EXEC` will be retried, so keep the queue.
         call.session.queue = Some(queue);
     } else {
         call.session.unwatch(call.data.server);
@@ -70,7 +71,7 @@ fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Ref
             check_answer(call.reply.size() - begin)?;
             let at = call.reply.size();
             call.attempt_among_others()?;
-            // A script's error is its reply.
+            // A script reports its error as its reply.
             match call.reply.output()[at..].strip_prefix(b"-").filter(|_| is_atomic) {
                 Some(why) => refuse(String::from_utf8_lossy(why.trim_ascii_end()).into_owned()),
                 None => Ok(()),

@@ -1,7 +1,8 @@
-//! A command runs whole or not at all.
+//! Makes each command atomic.
 //!
-//! Its writes can be undone, and what else it does is only noted until it is answered. So at any point it may find that it needs
-//! the disk, or another thread, and begin again later.
+//! A command's writes can be rolled back, and its other side effects are buffered until the request
+//! is answered. A command can therefore stop at any point when it needs the disk or another thread,
+//! and be retried later.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,27 +13,27 @@ use crate::server::protocol::Arguments;
 use crate::server::state::count;
 use crate::{Transaction, UndoMark};
 
-/// A request's commands are shown to monitors until their lines have this many bytes.
+/// The size in bytes at which one request's `MONITOR` output is truncated.
 const MONITORED_SIZE_MAX: usize = 16 << 20;
 
-/// What the running request has done besides writing.
+/// The buffered side effects of the running request, other than its writes.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     list: Vec<Effect>,
-    /// How many reads found nothing, and how many something.
+    /// The number of read misses and hits.
     reads: [u64; 2],
     monitored: Vec<u8>,
 }
 
 #[derive(Debug)]
 enum Effect {
-    /// A key has changed while somebody watches keys.
+    /// A key was changed while some client was watching keys.
     Changed(usize, Vec<u8>),
-    /// A database got its keyspace.
+    /// A keyspace was created for this database.
     Made(usize),
     Swapped(usize, usize),
     Refused(Cow<'static, str>),
-    /// A script's line for the log.
+    /// A log line from a script.
     Logged(String),
 }
 
@@ -46,7 +47,7 @@ impl Effects {
     }
 }
 
-/// The state before a command.
+/// A savepoint: the state before a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CommandMark {
     writes: Option<UndoMark>,
@@ -57,7 +58,7 @@ pub(crate) struct CommandMark {
 }
 
 impl Dataset<'_> {
-    /// A request begins: nothing before it will be undone.
+    /// Starts a request. Earlier requests can no longer be rolled back.
     #[inline]
     pub(crate) fn begin_request(&mut self) {
         self.transaction.as_deref_mut().map(Transaction::mark);
@@ -75,7 +76,7 @@ impl Dataset<'_> {
         }
     }
 
-    /// Forgets all that happened since a mark.
+    /// Rolls back everything since `mark`.
     pub(crate) fn undo_to(&mut self, mark: CommandMark) {
         mark.writes.map(|writes| self.writer().undo_to(writes));
         (self.written_size, self.effects.reads) = (mark.written_size, mark.reads);
@@ -89,7 +90,7 @@ impl Dataset<'_> {
         }
     }
 
-    /// The request is answered: others learn what it has done.
+    /// Ends a request and publishes its buffered side effects.
     #[inline]
     pub(crate) fn end_request(&mut self) {
         let (server, effects) = (self.server, &mut self.effects);
@@ -116,10 +117,11 @@ impl Dataset<'_> {
         }
     }
 
-    /// For what cannot be undone: from here on the request never has to begin again, and waits for the disk if it must.
+    /// Called before an action that cannot be rolled back. From here on the request is never
+    /// retried, and it blocks on the disk if necessary.
     ///
     /// # Errors
-    /// If it has to be rehearsed first, or to run where the event loop does not wait.
+    /// If the request needs a dry run first, or must move off the event loop's thread.
     pub(crate) fn insist(&mut self) -> Result<(), Refusal> {
         if !self.is_patient && !self.is_rehearsed {
             return Err(Refusal::Cold);
@@ -131,17 +133,17 @@ impl Dataset<'_> {
         Ok(())
     }
 
-    /// Counts whether a read found something.
+    /// Counts a read as a hit or a miss.
     pub(crate) fn count_read(&mut self, is_found: bool) {
         self.effects.reads[usize::from(is_found)] += 1;
     }
 
-    /// Counts an error that the client gets.
+    /// Counts an error reply.
     pub(crate) fn count_refusal(&mut self, why: Cow<'static, str>) {
         self.effects.list.push(Effect::Refused(why));
     }
 
-    /// Writes a script's line to the log.
+    /// Buffers a script's line for the server log.
     pub(crate) fn log(&mut self, text: String) {
         self.effects.list.push(Effect::Logged(text));
     }
@@ -152,14 +154,14 @@ impl Dataset<'_> {
         }
     }
 
-    /// Shows a client's request to monitors, before the commands of its scripts.
+    /// Adds a client's request to the `MONITOR` output, ahead of the commands that its scripts ran.
     pub(crate) fn monitor_request(&mut self, args: Arguments<'_>, session: &ClientSession) {
         let mut later = std::mem::take(&mut self.effects.monitored);
         self.monitor(args, session.database, &session.facts.lock().address);
         self.effects.monitored.append(&mut later);
     }
 
-    /// Shows a command to monitors.
+    /// Adds a command to the `MONITOR` output.
     pub(crate) fn monitor(&mut self, args: Arguments<'_>, database: usize, address: &str) {
         if self.effects.monitored.len() > MONITORED_SIZE_MAX {
             return;

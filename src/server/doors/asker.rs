@@ -1,4 +1,4 @@
-//! Sends requests to the event loop like any client, but awaits the replies without blocking a thread.
+//! An async RESP client, through which the HTTP handlers send requests to the event loop.
 
 use std::io::{self, ErrorKind};
 
@@ -38,14 +38,14 @@ impl Asker {
         self.answer().await
     }
 
-    /// The first line of the next reply, or of the next part of one.
+    /// Reads the first line of the next reply or array element.
     pub(super) async fn head(&mut self) -> io::Result<AnswerHead> {
         self.line.clear();
         self.stream.read_until(b'\n', &mut self.line).await?;
         AnswerHead::parse(&self.line)
     }
 
-    /// The bytes that follow their length.
+    /// Reads the payload of a bulk string whose header announced `size` bytes.
     pub(super) async fn bytes(&mut self, size: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(size + 2);
         (&mut self.stream).take(size as u64 + 2).read_to_end(&mut bytes).await?;
@@ -56,7 +56,7 @@ impl Asker {
         Ok(bytes)
     }
 
-    /// The next complete reply.
+    /// Reads the next complete reply.
     pub(super) async fn answer(&mut self) -> io::Result<Answer> {
         Ok(match self.head().await? {
             AnswerHead::Whole(answer) => answer,

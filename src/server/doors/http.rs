@@ -1,5 +1,5 @@
-//! HTTP: keys as resources, ranges in pages, batches. Each request becomes commands for the event
-//! loop, which alone decides what they do and who may run them.
+//! The HTTP API: keys as resources, paginated ranges, and batches. Each request is translated into
+//! commands for the event loop, which executes them and checks permissions.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 mod answers;
@@ -31,13 +31,14 @@ use crate::text::encode::decode_base64;
 use crate::text::{fields, parse_duration};
 use answers::{HttpPage, HttpRefusal, object, text};
 
-/// The API description for programs.
+/// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("../../../docs/openapi.json");
 
-/// A client that has sent nothing for this long waits for the answer.
+/// While the body of a failed request is drained, a client that sends nothing for this long is
+/// assumed to be waiting for the response.
 const PATIENCE: Duration = Duration::from_millis(300);
 
-/// An event loop that does not reply for this long counts as dead.
+/// A health check fails if the event loop does not reply within this time.
 const LIFE_MAX: Duration = Duration::from_secs(5);
 
 /// A connection to the event loop, with its user and keyspace.
@@ -45,13 +46,13 @@ const LIFE_MAX: Duration = Duration::from_secs(5);
 struct Introduced {
     asker: Asker,
     who: Option<HeaderValue>,
-    /// None until one is needed.
+    /// `None` until a request needs a keyspace.
     keyspace: Option<Vec<u8>>,
-    /// How often databases had been swapped by then.
+    /// The server's count of database swaps when this session was opened.
     swaps: Option<u64>,
 }
 
-/// The other end of a connection.
+/// The state of one HTTP connection.
 #[derive(Debug)]
 pub(super) struct HttpClient<'a> {
     state: &'a Arc<DoorState>,
@@ -66,7 +67,8 @@ fn decoded(text: &str) -> Vec<u8> {
     percent_decode_str(text).collect()
 }
 
-/// The parameters of a request. Rejects unknown ones: ignoring a misspelt one would do something unintended.
+/// Parses a request's query parameters. Unknown ones are rejected, because ignoring a misspelt
+/// parameter would do something unintended.
 fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpRefusal> {
     let parts = request.uri().query().unwrap_or_default().split('&').filter(|it| !it.is_empty());
     let pairs = parts.map(|part| part.split_once('=').unwrap_or((part, "")));
@@ -85,13 +87,13 @@ fn find<'q>(query: &'q Query, name: &str) -> Option<&'q [u8]> {
     query.iter().find(|(it, _)| it == name).map(|(_, value)| &value[..])
 }
 
-/// The same for a length of time.
+/// Parses a parameter as a duration, if it is given.
 fn duration_in(query: &Query, name: &str) -> Result<Option<Duration>, HttpRefusal> {
     let length = find(query, name).map(|it| parse_duration(&String::from_utf8_lossy(it)));
     length.transpose().map_err(|why| HttpRefusal::wrong(format!("{name}: {why}")))
 }
 
-/// The keyspace that a request is about.
+/// The keyspace that a request selects.
 fn keyspace_in(query: &Query) -> &[u8] {
     find(query, "in").unwrap_or(b"default")
 }
@@ -110,7 +112,8 @@ impl<'a> HttpClient<'a> {
             Ok(page) => return Ok(page),
             Err(refusal) => refusal,
         };
-        // A client that is still sending may only see its connection break. One that asked first waits for the answer.
+        // Drain the body, or a client that is still sending may see only a broken connection. A
+        // client that sent `Expect` is already waiting for the response.
         let has_asked = request.headers().contains_key(EXPECT);
         let mut is_read = request.body().is_end_stream();
         while !has_asked && !is_read {
@@ -122,7 +125,7 @@ impl<'a> HttpClient<'a> {
         }
         let mut page = refusal.page();
         if !is_read {
-            // It ends here, and the client must not send its next request on it.
+            // The body is unread, so the client must not reuse this connection.
             page.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(page)
@@ -170,7 +173,7 @@ impl<'a> HttpClient<'a> {
         }
     }
 
-    /// Whether the event loop replies.
+    /// `/health/live`: whether the event loop replies.
     async fn live(&self) -> Result<HttpPage, HttpRefusal> {
         // Any reply will do.
         match self.probe("PING").await {
@@ -179,7 +182,7 @@ impl<'a> HttpClient<'a> {
         }
     }
 
-    /// Whether a write succeeds.
+    /// `/health/ready`: whether a write succeeds.
     async fn ready(&self) -> Result<HttpPage, HttpRefusal> {
         match self.probe("READY").await {
             Ok(Answer::Refusal(why)) => Err(HttpRefusal::unavailable(why)),
@@ -192,7 +195,8 @@ impl<'a> HttpClient<'a> {
         }
     }
 
-    /// How the event loop replies to a client without credentials, if it does so in time.
+    /// Sends a command to the event loop without credentials, and waits for the reply with a
+    /// timeout.
     async fn probe(&self, word: &str) -> io::Result<Answer> {
         let mut asker = Asker::new(self.state.introduce(self.address)?);
         timeout(LIFE_MAX, asker.ask(&[word]))
@@ -200,7 +204,7 @@ impl<'a> HttpClient<'a> {
             .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
     }
 
-    /// Checks that the user that the request names may watch the store.
+    /// Checks that the request's user may observe the store.
     async fn may_watch(&self, request: &Request<Incoming>) -> Result<(), HttpRefusal> {
         let mut introduced = self.introduce(request.headers(), None).await?;
         let answer = introduced.asker.ask(&["EVENTS"]).await?;
@@ -208,7 +212,8 @@ impl<'a> HttpClient<'a> {
         accepted(answer).map(drop)
     }
 
-    /// The metrics of this server, even if it has passed the last request on to the cluster's leader.
+    /// `/metrics`. Uses a new connection, because the previous one may have been forwarded to the
+    /// cluster's leader.
     async fn metrics(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
         let mut asker = self.log_in(request.headers().get(AUTHORIZATION)).await?;
         match asker.ask(&["METRICS"]).await? {
@@ -219,7 +224,7 @@ impl<'a> HttpClient<'a> {
         }
     }
 
-    /// A new connection to the event loop, as the user that an `Authorization` header names.
+    /// Opens a new connection to the event loop, authenticated by an `Authorization` header.
     async fn log_in(&self, who: Option<&HeaderValue>) -> Result<Asker, HttpRefusal> {
         let mut asker = Asker::new(self.state.introduce(self.address)?);
         if let Some(who) = who {
@@ -228,14 +233,15 @@ impl<'a> HttpClient<'a> {
         Ok(asker)
     }
 
-    /// A connection to the event loop, in a keyspace if that matters; the previous one if it has the same user.
+    /// Returns a session with the event loop, with `keyspace` selected if it is given. Reuses the
+    /// previous session if it has the same user.
     async fn introduce(
         &self,
         headers: &HeaderMap,
         keyspace: Option<&[u8]>,
     ) -> Result<Introduced, HttpRefusal> {
         let who = headers.get(AUTHORIZATION);
-        // First, so that the next request notices a later swap.
+        // Read the counter first, so that the next request notices a later swap.
         let swaps = self.state.server.with(|server| server.swaps.load(Ordering::Acquire));
         let last = self.introduced.lock().await.take();
         let is_good = |it: &Introduced| {
@@ -250,14 +256,14 @@ impl<'a> HttpClient<'a> {
             }
         };
         if let Some(keyspace) = keyspace.filter(|it| introduced.keyspace.as_deref() != Some(it)) {
-            // Always, since after `SWAPDB` a client's first database is not the default keyspace.
+            // Select even the default keyspace: after `SWAPDB`, database 0 is a different one.
             accepted(introduced.asker.ask(&[b"KEYSPACE", keyspace]).await?)?;
             introduced.keyspace = Some(keyspace.to_vec());
         }
         Ok(introduced)
     }
 
-    /// Keeps it for the next request.
+    /// Keeps a session for the next request.
     async fn keep(&self, introduced: Introduced) {
         *self.introduced.lock().await = Some(introduced);
     }
@@ -287,13 +293,13 @@ fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpRefusal> {
         Some(colon) => words.extend([said[..colon].to_vec(), said[colon + 1..].to_vec()]),
         None => words.push(said),
     }
-    // Without a name it is the user that has only a password.
+    // Without a user name, `AUTH` logs in as the default user.
     words.retain(|word| !word.is_empty());
     Ok(words)
 }
 
-/// Rejects requests that some other site's page makes a browser send. With `is_open`, a server that trusts everybody who
-/// reaches it, a host name that was just pointed at this machine must not pass either.
+/// Rejects cross-site requests from browsers. If the server requires no authentication (`is_open`),
+/// also rejects host names other than `localhost`, to prevent DNS rebinding.
 pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), String> {
     let text = |name| headers.get(name).and_then(|it: &HeaderValue| it.to_str().ok());
     let host = text(HOST).unwrap_or_default();

@@ -1,9 +1,9 @@
-//! Other ways to connect: HTTP, and TLS for all. They have their own threads, but hand every client to the event loop
-//! like any other, so that evaluation, durability and permissions are handled in one place.
+//! The HTTP and TLS listeners. They have their own threads, but connect every client to the event
+//! loop, so that execution, durability and permissions are handled in one place.
 //!
 //! ```text
-//! TLS ──── guest ──── event loop
-//! HTTP ─── asker ──────────┘
+//! TLS ──── socket pair ─────── event loop
+//! HTTP ─── async RESP client ──────┘
 //! ```
 
 mod asker;
@@ -44,25 +44,27 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// How long replies are still sent when the server stops.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// File descriptors per client: its socket, and two on the way to the event loop. As many are left for others.
+/// File descriptors budgeted per client: its socket and the socket pair to the event loop, and as
+/// many again for other uses.
 const SOCKETS: usize = 6;
 
-/// How long to wait when there are no file descriptors for another client.
+/// The delay before retrying `accept` when there are no free file descriptors.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How long a client waits for another to leave before it is turned away.
+/// How long a new client waits for a free connection slot before it is rejected.
 const PLACE_MAX: Duration = Duration::from_secs(1);
 
-/// Values and bodies up to these sizes share a part of the memory, one in so many: large ones that wait for slow clients leave
-/// room for small ones.
+/// Size classes for values and bodies, as (maximum size, divisor of the memory limit). Each class
+/// has its own share of the memory, so that large values that wait for slow clients leave room for
+/// small ones.
 const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
 
-/// How many clients there can be through these doors.
+/// The maximum number of clients on the HTTP and TLS listeners.
 pub(super) fn places_max() -> u64 {
     (sockets_max() / SOCKETS as u64).max(1)
 }
 
-/// Memory for values and bodies up to some size, in KiB.
+/// The memory for one size class of values and bodies. One permit is one KiB.
 #[derive(Debug)]
 struct MemoryShare {
     size_max: usize,
@@ -70,7 +72,7 @@ struct MemoryShare {
     all: u32,
 }
 
-/// The state shared by all connections through these doors.
+/// The state shared by all connections of the HTTP and TLS listeners.
 #[derive(Debug)]
 pub(super) struct DoorState {
     pub(super) server: StatePlace,
@@ -79,23 +81,24 @@ pub(super) struct DoorState {
     is_ending: watch::Sender<bool>,
     /// Limits the number of connections.
     places: Arc<Semaphore>,
-    /// Limits how many clients wait for a place. More wait in the network, without taking file descriptors.
+    /// Limits how many clients wait for a connection slot. Further clients wait in the listen
+    /// backlog, where they take no file descriptors.
     lobby: Arc<Semaphore>,
     memory: [MemoryShare; 3],
-    /// Each client that waits for a key has a reference.
+    /// Counts the long-polling clients: each holds a reference.
     waiting: Arc<()>,
 }
 
 impl DoorState {
-    /// Waits for a permit to hold this many bytes in memory until it is dropped; none if slow clients have taken it all for a
-    /// minute.
+    /// Waits for a permit to hold `size` bytes in memory. Returns `None` if slow clients keep the
+    /// memory for a minute.
     async fn hold(&self, size: usize) -> Option<OwnedSemaphorePermit> {
         let share = self.memory.iter().find(|share| size <= share.size_max)?;
         let size = u32::try_from(size / 1024).unwrap_or(u32::MAX).clamp(1, share.all);
         timeout(SILENCE_MAX, Arc::clone(&share.permits).acquire_many_owned(size)).await.ok()?.ok()
     }
 
-    /// A connection to the event loop for a client from this address.
+    /// Opens a connection to the event loop on behalf of the client at `address`.
     fn introduce(&self, address: SocketAddr) -> io::Result<UnixStream> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
@@ -106,14 +109,14 @@ impl DoorState {
     }
 }
 
-/// Open doors.
+/// The running HTTP and TLS listeners.
 #[derive(Debug)]
 pub(super) struct Doors {
     state: Arc<DoorState>,
     runtime: Runtime,
 }
 
-/// The protocol behind a door.
+/// The protocol that a listener speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DoorProtocol {
     Redis,
@@ -121,10 +124,10 @@ pub(super) enum DoorProtocol {
 }
 
 impl Doors {
-    /// Serves these listeners, with TLS if there are keys.
+    /// Serves these listeners, with TLS if `keys` is given.
     ///
     /// # Errors
-    /// When the system denies a resource.
+    /// If the operating system denies a resource.
     pub(super) fn open(
         server: StatePlace,
         notifier: LoopNotifier,
@@ -192,7 +195,7 @@ async fn accept(state: Arc<DoorState>, listener: TcpListener, protocol: DoorProt
             tokio::time::sleep(RETRY).await;
             continue;
         };
-        // Send small replies at once; if the option cannot be set, they are only late.
+        // Send small replies at once. If the option cannot be set, they are only delayed.
         let _ = socket.set_nodelay(true);
         let idle = state.server.with(|server| server.parameters.keep_alive());
         keep_alive(&socket, idle.unwrap_or_default());
@@ -225,7 +228,7 @@ async fn welcome(
     }
 }
 
-/// Tells a client that there are too many.
+/// Replies that there are too many clients, and closes the connection.
 async fn turn_away(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: DoorProtocol) {
     let text = match protocol {
         DoorProtocol::Redis => "-ERR max number of clients reached\r\n",
@@ -236,7 +239,7 @@ async fn turn_away(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: Do
     let told = async {
         socket.write_all(text.as_bytes()).await?;
         socket.shutdown().await?;
-        // Closing with unread requests would discard the answer.
+        // Closing a socket with unread input would discard the reply.
         copy(&mut socket, &mut tokio::io::sink()).await
     };
     let _ = timeout(FAREWELL, told).await;
@@ -249,7 +252,7 @@ async fn talk(
     has_place: bool,
 ) {
     let mut socket = TimeoutStream::new(socket);
-    // Replies that a client does not read take memory. It counts as idle, too.
+    // Unread replies take memory. A client that does not read them is also treated as idle.
     let idle_s = state.server.with(|server| server.parameters.timeout_s()).filter(|it| *it > 0);
     socket
         .set_write_timeout(Some(idle_s.map_or(SILENCE_MAX, Duration::from_secs).min(SILENCE_MAX)));
@@ -295,7 +298,7 @@ async fn pass_on(socket: impl AsyncRead + AsyncWrite, guest: UnixStream) {
     };
     let answers = async {
         let copied = copy(&mut from_loop, &mut to_client).await;
-        // Saying goodbye to a client that does not read would take as long again.
+        // A shutdown would hit the same timeout again if the client does not read.
         if !copied.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
             let _ = to_client.shutdown().await;
         }

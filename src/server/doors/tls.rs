@@ -19,15 +19,16 @@ use crate::{Error, Result};
 pub struct TlsFiles {
     /// The certificate, followed by its chain.
     pub certificate: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
 }
 
-/// Their contents.
+/// The TLS configuration loaded from [`TlsFiles`].
 pub(in crate::server) struct Keys {
     files: TlsFiles,
     config: ArcSwap<ServerConfig>,
-    /// The same between the servers of a cluster, and the file with the certificates that they trust.
+    /// The TLS configuration between the servers of a cluster, and the file with the certificates
+    /// that they trust.
     peers: Option<(PeerTls, PathBuf)>,
 }
 
@@ -41,22 +42,22 @@ impl Keys {
     /// Reads the files.
     ///
     /// # Errors
-    /// When they cannot be read or are malformed.
+    /// If the files cannot be read or are malformed.
     pub(in crate::server) fn read(files: TlsFiles) -> Result<Keys> {
         let config = ArcSwap::new(configured(&files)?);
         Ok(Keys { files, config, peers: None })
     }
 
-    /// Renews those of a cluster's servers, too.
+    /// Makes reloads also renew the TLS configuration between the cluster's servers.
     #[must_use]
     pub(in crate::server) fn with_peers(self, peers: Option<(PeerTls, PathBuf)>) -> Keys {
         Keys { peers, ..self }
     }
 
-    /// Reloads them for new connections.
+    /// Reloads the certificate and key for new connections.
     ///
     /// # Errors
-    /// As [`Keys::read`]; everything then stays as it is.
+    /// As [`TlsConfig::read`]. The previous configuration then stays in use.
     pub(in crate::server) fn reload(&self) -> Result<()> {
         let config = configured(&self.files)?;
         if let Some((peers, trusted)) = &self.peers {
@@ -115,7 +116,8 @@ impl TlsFiles {
         move |error| Error::InvalidArgument(format!("{files} cannot be used: {error}"))
     }
 
-    /// TLS between the servers of a cluster: each shows its certificate, which one in `trusted` must have signed.
+    /// Builds the mutual TLS configuration for the servers of a cluster. Each server presents its
+    /// certificate, which must be signed by a certificate in `trusted`.
     ///
     /// # Errors
     /// When the files cannot be read or are malformed.

@@ -1,7 +1,8 @@
-//! What differs in a cluster: writes are proposed before they are in the store, and a client gets
-//! what it has read only once it is certain that no other server leads.
+//! The cluster-specific parts of the event loop. Writes are proposed to Raft before they reach the
+//! store. Read results are sent only after this server has confirmed that it is still the leader.
 //!
-//! Reading comes first and the confirmation second, so that one question to the others covers all reads up to then.
+//! Reads run first and are confirmed afterwards, so that one round trip to the other servers covers
+//! all reads so far.
 
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ const LEADS_NO_MORE: &str = "TRYAGAIN another server leads now";
 /// How long a commit waits for more clients, in microseconds.
 const GATHER_US: u64 = 200;
 
-/// Discards replies that were read in a term other than this one.
+/// Replaces with an error the unconfirmed replies that were produced in another term.
 fn take_back_stale(group: &mut CommitGroup, term: u64) {
     for (_, client, _) in group.iter_mut().filter(|(_, client, _)| client.term != term) {
         client.take_back(LEADS_NO_MORE);
@@ -29,7 +30,7 @@ fn take_back_stale(group: &mut CommitGroup, term: u64) {
 }
 
 impl EventLoop {
-    /// Notices a change of leader. If others have led, everything that clients watch may have changed.
+    /// Detects a change of term and reloads the databases, which another leader may have changed.
     pub(super) fn look_who_leads(&mut self) {
         let Some(term) = self.state.node.get().map(Replica::term) else { return };
         if self.state.term.swap(term, Ordering::AcqRel) == term {
@@ -71,21 +72,22 @@ impl EventLoop {
         }
     }
 
-    /// Keeps a client until its reads are confirmed as the latest, and returns whether it does.
+    /// Holds a client back if it has reads that await confirmation. Returns whether it did.
     pub(super) fn holds_back(&mut self, index: usize, pause: Pause) -> bool {
         let Some(connection) = &mut self.connections[index] else { return false };
         let unsure = connection.client.take_if(|client| !client.unsure.is_empty());
         unsure.map(|client| self.reading.push((index, client, pause))).is_some()
     }
 
-    /// Confirms the reads of all clients that wait for it.
+    /// Starts to confirm the reads of all clients that were held back.
     pub(super) fn confirm_reads(&mut self) {
         if self.reading.is_empty() || self.is_confirming {
             return;
         }
         let Some(node) = self.state.node.get() else { return };
         if self.state.relied_ms.load(Ordering::Acquire) > self.state.db.now_ms() {
-            // Something had expired: committing the time makes that so on every server.
+            // A read saw a value as expired. Commit the current time, so that the value expires on
+            // every server.
             self.waiting.append(&mut self.reading);
             return self.commit();
         }
@@ -97,7 +99,7 @@ impl EventLoop {
         node.commit(term, None, move |end| done.tell(LoopNews::Confirmed(group, end)));
     }
 
-    /// Sends these clients what they have read, or the reason why not.
+    /// Sends these clients their confirmed replies, or an error if the confirmation failed.
     pub(super) fn finish_reads(
         &mut self,
         group: CommitGroup,
@@ -115,8 +117,8 @@ impl EventLoop {
         }
     }
 
-    /// Waits briefly for clients that were just answered and ask again at once: in a cluster, a
-    /// commit takes as long for one client as for all of them.
+    /// Waits briefly for the clients that were just answered to send their next writes. In a
+    /// cluster, a commit takes as long for one client as for all of them.
     pub(super) fn gather(&mut self, events: &mut Events) -> Result<()> {
         if self.state.node.get().is_none() || self.is_committing || self.waiting.is_empty() {
             return Ok(());
@@ -131,7 +133,8 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Has the cluster commit a group's writes; they are in the store by the time the group is told.
+    /// Proposes the group's writes to Raft. They are applied to the store before its clients get
+    /// their replies.
     pub(super) fn propose(
         &mut self,
         group: SharedGroup,
@@ -142,10 +145,12 @@ impl EventLoop {
         take_back_stale(&mut group.lock(), term);
         let state = Arc::clone(&self.state);
         let evaluate = move |tx: &mut Transaction| {
-            // Requests that were evaluated must not be evaluated again.
+            // The transaction must not yield and restart, because a request may be evaluated only
+            // once.
             let after = tx.without_giving_way(last_proposal)?;
             if state.proposal.swap(after, Ordering::AcqRel) != after {
-                // Other servers have written, or a commit succeeded after it was given up.
+                // Another leader has written, or a commit succeeded after it was reported as
+                // failed.
                 state.watches.touch_all();
             }
             let run = work(tx)?;
@@ -186,8 +191,8 @@ impl EventLoop {
         }
     }
 
-    /// Sends a client to the leader. If it has state here that cannot move, or was itself passed on
-    /// by another server, its connection is closed instead.
+    /// Forwards a client to the leader. If the client has local state that cannot move, or was
+    /// itself forwarded by another server, its connection is closed instead.
     pub(super) fn refer(&mut self, index: usize) {
         let referred = self.connections[index].as_ref().and_then(|connection| {
             let client = connection.client.as_ref()?;

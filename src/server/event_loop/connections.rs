@@ -1,4 +1,4 @@
-//! Clients come and go.
+//! Accepts and closes client connections.
 
 use super::*;
 
@@ -6,7 +6,7 @@ impl EventLoop {
     /// Accepts waiting clients. When there are no file descriptors left, the next tick tries again.
     pub(super) fn accept(&mut self) {
         while let Some(Ok((socket, address))) = self.listener.as_ref().map(TcpListener::accept) {
-            // Send small replies at once; if the option cannot be set, they are only late.
+            // Send small replies at once. If the option cannot be set, they are only delayed.
             let _ = socket.set_nodelay(true);
             keep_alive(&socket, self.state.parameters.keep_alive());
             let local = socket.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
@@ -19,7 +19,8 @@ impl EventLoop {
         }
     }
 
-    /// Sets up a connection; `is_own` is a client with the rights of the server's own user.
+    /// Sets up a connection. With `is_owner`, the client has the rights of the user who runs the
+    /// server.
     pub(super) fn welcome(
         &mut self,
         mut socket: Box<dyn Socket>,
@@ -63,7 +64,7 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Drops a connection whose client is here.
+    /// Closes a connection. Its client must not be on a worker thread or in a commit group.
     pub(super) fn close(&mut self, index: usize) {
         let Some(mut connection) = self.connections[index].take() else { return };
         self.clients_memory -= connection.memory_size;

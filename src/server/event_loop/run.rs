@@ -1,4 +1,5 @@
-//! The loop's life: it serves clients until the server is told to stop, and opens the store again if that has to be.
+//! The event loop's lifecycle: it serves clients until the server is stopped, and reopens the store
+//! when necessary.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,15 +12,16 @@ use super::*;
 /// How long the server goes on sending replies when it stops.
 const FAREWELL_MS: u64 = 5000;
 
-/// How much of that time scripts may take.
+/// The part of the shutdown grace period in which scripts may still run.
 const SCRIPTS_MS: u64 = 1000;
 
-/// The longest wait for clients while the store has to be opened again.
+/// The poll timeout while the store needs to be reopened.
 const IMPATIENT_MS: u64 = 50;
 
 impl EventLoop {
-    /// Serves until the server is told to stop, and then answers what it has accepted. Returns the server's state, unless that
-    /// was lost with the store, and why the loop had to stop.
+    /// Serves until the server is stopped, then answers the requests already accepted. Returns the
+    /// server's state (`None` if it was lost in a failed reopen) and the error that stopped the
+    /// loop, if any.
     pub(crate) fn run(mut self) -> (Option<Arc<ServerState>>, Result<()>) {
         let mut events = Events::with_capacity(1024);
         self.state.service_manager.ready();
@@ -46,7 +48,7 @@ impl EventLoop {
             self.reopening.done();
         };
         if self.state.is_compacting.load(Ordering::Acquire) {
-            // A helper waits for it.
+            // A worker thread is blocked on the compaction.
             self.state.db.stop_compactions();
         }
         self.state.scripts.close();
@@ -54,7 +56,8 @@ impl EventLoop {
         (Some(self.state), ended)
     }
 
-    /// Returns how to open the store again when that is due, and nothing when the server stops.
+    /// Serves clients. Returns the store's options when it is time to reopen the store, or `None`
+    /// when the server stops.
     fn serve_clients(&mut self, events: &mut Events) -> Result<Option<Options>> {
         while !self.state.is_ending.load(Ordering::Acquire) && self.failure.is_none() {
             if !self.is_committing
@@ -67,7 +70,7 @@ impl EventLoop {
         Ok(None)
     }
 
-    /// Accepts nobody any more, and sends the remaining replies.
+    /// Stops accepting connections, and sends the remaining replies.
     fn take_leave(&mut self, events: &mut Events) -> Result<()> {
         self.state.service_manager.stopping();
         self.state.node.get().into_iter().for_each(Replica::hand_over);
@@ -100,7 +103,7 @@ impl EventLoop {
         matches!(self.state.db.sync(), Err(Error::Poisoned(_)))
     }
 
-    /// Sees to it that the store is opened again, or that the server ends if that is not possible.
+    /// Schedules a reopen of the store, or stops the server if the store cannot be reopened.
     pub(super) fn give_up_store(&mut self, why: Error) {
         match self.reopening.options {
             Some(_) => self.reopening.request(&why, &self.state),

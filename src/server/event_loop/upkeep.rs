@@ -1,21 +1,22 @@
-//! The loop's other duties: it watches memory, disk and time, and disconnects clients.
+//! The event loop's maintenance work: memory limits, disk space checks, timeouts and disconnects.
 
 use std::sync::atomic::Ordering;
 
 use super::{Errand, EventLoop, Pause, Replica, TICK_MS, count};
 
-/// The most unread output of a client that monitors all commands.
+/// The maximum unsent output of a `MONITOR` client.
 const MONITORED_SIZE_MAX: usize = 32 << 20;
 
 /// A client that does not read its replies for this long is disconnected.
 const STALL_MS_MAX: u64 = 60_000;
 
-/// The same for one that is silent within a large request, while others wait for memory.
+/// A client that sends nothing for this long in the middle of a large request is disconnected, if
+/// other clients are waiting for memory.
 const SILENCE_MS_MAX: u64 = 3000;
 
 impl EventLoop {
-    /// Disconnects the largest clients when all of them together exceed the memory limit. A single
-    /// one may use what its own limits allow.
+    /// Disconnects the largest clients while all clients together exceed the memory limit. A single
+    /// client may use as much as its own limits allow.
     pub(super) fn relieve_memory(&mut self) {
         let memory_max = self.state.memory_max;
         while self.clients_memory > memory_max {
@@ -33,7 +34,8 @@ impl EventLoop {
         }
     }
 
-    /// Hands free memory to the clients that wait for it, in their order, and has the store make room for what they take.
+    /// Grants free memory to the waiting clients in order, and makes the store free as much as they
+    /// claim.
     pub(super) fn share_memory(&mut self) {
         for index in std::mem::take(&mut self.crowded) {
             let waits = self.connections[index].as_mut().filter(|it| it.pause == Pause::Crowded);
@@ -53,7 +55,7 @@ impl EventLoop {
         self.state.db.leave_memory(self.left_memory as u64);
     }
 
-    /// Does what commands have requested that concerns other clients or takes long.
+    /// Does the work that commands have deferred because it is slow or affects other clients.
     pub(super) fn look_after_others(&mut self) {
         if self.state.wants_save.swap(false, Ordering::AcqRel) {
             self.helpers.send(Errand::Save);
@@ -65,7 +67,8 @@ impl EventLoop {
             for index in 0..self.connections.len() {
                 let Some(connection) = &mut self.connections[index] else { continue };
                 let Some(client) = &mut connection.client else {
-                    // It is checked when it is back.
+                    // The client is on another thread or in a commit group. Check again when it
+                    // returns.
                     self.state.has_killed.store(true, Ordering::Release);
                     continue;
                 };
@@ -114,7 +117,8 @@ impl EventLoop {
             tracing::info!("writes are accepted again");
         }
         let is_full = self.state.is_disk_full.load(Ordering::Acquire);
-        // Another server may have space. If none has, leadership need not keep moving.
+        // Another server may have disk space. Step down only every fifth tick, so that leadership
+        // does not keep moving if none has.
         if is_full
             && (now_ms / TICK_MS).is_multiple_of(5)
             && self.state.term.load(Ordering::Acquire) > 0
@@ -122,7 +126,7 @@ impl EventLoop {
             self.state.node.get().into_iter().for_each(Replica::step_aside);
         }
         if self.is_dirty && is_full {
-            // Deletes free their space only once they are in a table.
+            // Deletes free disk space only after they are flushed to an SSTable.
             self.state.wants_space.store(true, Ordering::Release);
         }
         self.leave_memory();

@@ -1,4 +1,4 @@
-//! `bit`: operations on numbers as 32 bits with a sign.
+//! The `bit` library: bitwise operations on signed 32-bit integers.
 
 use super::{LuaLibrary, NativeCall, Raised};
 
@@ -34,7 +34,8 @@ pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
     })
 }
 
-/// An argument, rounded: the addition moves its whole part into the lowest bits.
+/// Converts an argument to 32 bits, with rounding. The addition moves its integer part into the low
+/// bits of the mantissa.
 fn bits(call: &NativeCall<'_>, number: usize) -> Result<i32, Raised> {
     Ok((call.number(number)? + (3u64 << 51) as f64).to_bits() as i32)
 }

@@ -1,4 +1,4 @@
-//! How much time and memory the script that runs in an interpreter has left.
+//! The time and memory budget of the script that runs in an interpreter.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,19 +7,20 @@ use std::time::{Duration, Instant};
 use mlua::Lua;
 use parking_lot::Mutex;
 
-/// The clock is read after this many steps; a step is about what it takes to look at a byte.
+/// The clock is read after this many steps. A step is roughly the cost of examining one byte.
 const STEPS_UNCHECKED_MAX: usize = 1 << 14;
 
-/// The steps that it takes to fetch one of Lua's values, or to make one.
+/// The cost of fetching or creating one Lua value, in steps.
 pub(super) const VALUE_STEPS: usize = 64;
 
-/// The limits of one interpreter. Once one is reached, every check fails until the next start: `pcall` cannot hide it.
+/// The limits of one interpreter. Once a limit is reached, every check fails until the next
+/// `start`, so `pcall` cannot suppress the error.
 #[derive(Debug)]
 pub(crate) struct ScriptBudget {
     deadline: Mutex<Result<Instant, Exhausted>>,
     steps: AtomicUsize,
     memory_max: usize,
-    /// Bytes in all [`LuaBuffer`]s, of which Lua does not know.
+    /// The total size of all [`LuaBuffer`]s, which Lua's own memory accounting does not include.
     buffered: AtomicUsize,
 }
 
@@ -38,18 +39,19 @@ pub(crate) enum Exhausted {
 
 #[allow(clippy::disallowed_methods, reason = "a script's time is real time")]
 impl ScriptBudget {
-    /// A budget without time, for an interpreter whose own limit of memory is `memory_max` too.
+    /// Creates a budget with no time left. The interpreter's own memory limit must also be
+    /// `memory_max`.
     pub(crate) fn new(memory_max: usize) -> ScriptBudget {
         let deadline = Mutex::new(Err(Exhausted::Time));
         ScriptBudget { deadline, steps: 0.into(), memory_max, buffered: 0.into() }
     }
 
-    /// Begins anew, for the next script.
+    /// Resets the budget for the next script.
     pub(crate) fn start(&self, time: Duration) {
         *self.deadline.lock() = Ok(Instant::now() + time);
     }
 
-    /// Makes the script end, from any thread. The first reason counts.
+    /// Stops the script, from any thread. The first reason given is kept and returned.
     pub(crate) fn exhaust(&self, why: Exhausted) -> Exhausted {
         let mut deadline = self.deadline.lock();
         let first = deadline.err().unwrap_or(why);
@@ -57,18 +59,18 @@ impl ScriptBudget {
         first
     }
 
-    /// Why the script had to end, if it had to; this does not read the clock.
+    /// Why the script was stopped, if it was. Does not read the clock.
     pub(crate) fn exhausted(&self) -> Option<Exhausted> {
         self.deadline.lock().err()
     }
 
-    /// Whether the script may go on.
+    /// Checks that the script may continue.
     pub(crate) fn check(&self) -> Result<(), Exhausted> {
         let deadline = (*self.deadline.lock())?;
         if Instant::now() < deadline { Ok(()) } else { Err(self.exhaust(Exhausted::Time)) }
     }
 
-    /// Counts work, and checks now and then: cheap enough for inner loops.
+    /// Charges `steps` of work, and checks the budget periodically. Cheap enough for inner loops.
     #[inline]
     pub(crate) fn spend(&self, steps: usize) -> Result<(), Exhausted> {
         let steps = self.steps.load(Relaxed).saturating_add(steps);
@@ -79,13 +81,13 @@ impl ScriptBudget {
         Ok(())
     }
 
-    /// An empty buffer that counts as memory of the script in `lua`.
+    /// Returns an empty buffer that is charged to the memory of the script in `lua`.
     pub(crate) fn buffer<'a>(&'a self, lua: &'a Lua) -> LuaBuffer<'a> {
         LuaBuffer { bytes: Vec::new(), lua, budget: self }
     }
 }
 
-/// Bytes on their way to become a Lua string.
+/// A buffer for building a Lua string.
 pub(crate) struct LuaBuffer<'a> {
     bytes: Vec<u8>,
     lua: &'a Lua,

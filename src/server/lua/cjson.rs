@@ -1,4 +1,5 @@
-//! `cjson`: values as JSON, and its settings. They last as long as the interpreter; `cjson.new()` has its own.
+//! The `cjson` library: JSON encoding, decoding and settings. Settings last as long as the
+//! interpreter. Each `cjson.new()` has its own.
 
 mod decode;
 
@@ -11,17 +12,20 @@ use super::budget::{LuaBuffer, VALUE_STEPS};
 use super::native::{number_of, type_name};
 use super::{LuaLibrary, NativeCall, Raised};
 
-/// No setting allows more: each level holds two of the few thousand values that Rust can hold.
+/// The hard limit on nesting, whatever the settings. Each level holds two Lua values, and Rust code
+/// can hold only a few thousand at a time.
 const DEPTH_MAX: usize = 3000;
 
-/// What a setting may be.
+/// The allowed values of a setting.
 enum JsonChoice {
     Between(usize, usize),
-    /// One of the first so many of `off`, `on` and `null`; its value is its index.
+    /// One of the first `n` words of `off`, `on` and `null`. The setting's value is the word's
+    /// index.
     Words(usize),
 }
 
-/// The function that changes and returns a setting, what it may be, and its default. A function with three takes three arguments.
+/// For each setting: the function that sets and returns it, its allowed values, and its default. A
+/// function that is listed three times takes three arguments.
 const SETTINGS: [(&str, JsonChoice, usize); 9] = [
     ("encode_sparse_array", JsonChoice::Words(2), 0),
     ("encode_sparse_array", JsonChoice::Between(0, i32::MAX as usize), 2),
@@ -36,7 +40,7 @@ const SETTINGS: [(&str, JsonChoice, usize); 9] = [
 
 type JsonSettings = [usize; SETTINGS.len()];
 
-/// Lua's `next` and `string.format`, whatever scripts do to these names.
+/// Lua's original `next` and `string.format`, in case a script reassigns these names.
 #[derive(Clone)]
 struct LuaOriginals {
     next: Function,
@@ -107,11 +111,11 @@ fn choose(call: &NativeCall<'_>, name: &str, all: &mut JsonSettings) -> Result<M
     Ok(results)
 }
 
-/// How far a table has been written.
+/// How much of a table has been encoded.
 enum JsonProgress {
-    /// So many of so many elements.
+    /// The number of elements written, and the total.
     Array(u64, u64),
-    /// Up to this key; at first `nil`.
+    /// The last key written, initially `nil`.
     Object(Value),
 }
 
@@ -157,7 +161,8 @@ impl JsonEncoder<'_> {
         Ok(if is_array { JsonProgress::Array(0, last) } else { JsonProgress::Object(Value::Nil) })
     }
 
-    /// Writes what stands before the table's next value and returns that, or writes the table's end.
+    /// Writes the separator and key before the table's next value, and returns that value. At the
+    /// end of the table, writes the closing bracket instead.
     fn advance(&mut self, table: &Table, at: &mut JsonProgress) -> Result<Option<Value>, Raised> {
         match at {
             JsonProgress::Array(done, count) if done == count => self.json.push("]")?,
@@ -226,7 +231,7 @@ impl JsonEncoder<'_> {
     }
 }
 
-/// What follows a backslash, and the byte that it stands for.
+/// Escape sequences: the character after the backslash, and the byte that it stands for.
 const ESCAPES: [(u8, u8); 8] = [
     (b'"', b'"'),
     (b'\\', b'\\'),

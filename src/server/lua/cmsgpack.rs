@@ -7,10 +7,10 @@ use super::budget::{LuaBuffer, VALUE_STEPS};
 use super::native::number_of;
 use super::{LuaLibrary, NativeCall, RESULTS_MAX, Raised};
 
-/// A table within so many others is packed as `nil`: it may be within itself.
+/// A table nested this deeply is packed as `nil`, because it may be cyclic.
 const PACKED_DEPTH_MAX: usize = 16;
 
-/// Each level takes room on the stack.
+/// The nesting limit for unpacking, which is recursive.
 const UNPACKED_DEPTH_MAX: usize = 128;
 
 const OVERFLOW: &str =
@@ -75,7 +75,8 @@ fn pack(
     Ok(packed.push(head)?)
 }
 
-/// Up to `limit` values from `offset` on, after the offset of the next or -1. If both are 0, all values and no offset.
+/// Returns the offset of the next value (-1 at the end), followed by up to `limit` values from
+/// `offset`. If `limit` and `offset` are both 0, returns all values and no offset.
 fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, Raised> {
     let (packed, mut values) = (call.string(1)?.as_bytes(), MultiValue::new());
     let (size, is_all) = (packed.len(), limit == 0 && offset == 0);

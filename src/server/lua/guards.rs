@@ -1,6 +1,7 @@
-//! Keeps those of Lua's own functions short that could work for minutes without an instruction, or crash.
+//! Guards for the built-in Lua functions that could crash, or run for minutes without reaching an
+//! instruction hook.
 //!
-//! The others take about as long as it takes to fill a script's memory once.
+//! The unguarded functions take at most about as long as filling a script's memory once.
 
 use std::sync::Arc;
 
@@ -10,13 +11,15 @@ use super::budget::VALUE_STEPS;
 use super::native::guard;
 use super::{NativeCall, RESULTS_MAX, Raised, ScriptBudget};
 
-/// A table with few elements can have a length of a billion, and each `nil` that is moved can make Lua rebuild it.
+/// The maximum number of `nil` holes that one call may move. A table with few elements can have a
+/// length of a billion, and each `nil` moved can make Lua rehash it.
 const HOLES_MOVED_MAX: i64 = 1000;
 
 pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
     let (within, globals) = ((lua, budget), lua.globals());
     let (string, table): (Table, Table) = (globals.get("string")?, globals.get("table")?);
-    // These read any number of strings as numbers; it is enough that their sizes are checked.
+    // These functions convert any number of strings to numbers. Checking the total argument size is
+    // enough.
     let math: Table = globals.get("math")?;
     for function in [(&math, "max"), (&math, "min"), (&string, "char"), (&string, "format")] {
         guard(within, function, usize::MAX, |_| Ok(MultiValue::new()))?;
@@ -35,7 +38,7 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
         let position = call.integer_or(2, length)? as i32;
         before_moving(call, if position < 1 { i32::MAX } else { position })
     })?;
-    // Lua's own count of the results overflows.
+    // Lua's own computation of the result count can overflow.
     guard(within, (&globals, "unpack"), 2, |call| {
         let table = call.table(1)?;
         let (first, last) = (call.integer_or(2, 1)?, call.integer_or(3, table.raw_len() as i64)?);
@@ -45,7 +48,7 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
         }
         Ok((table, first, last).into_lua_multi(call.lua)?)
     })?;
-    // These call a function for each element. If that is written in Lua, hooks run.
+    // These functions call a callback for each element. Wrap it in Lua code, so that the hooks run.
     let in_lua = "local f = ... \
         if f then return function(a, b) return (f(a, b)) end end \
         return function(a, b) return a < b end";
@@ -63,7 +66,8 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
     Ok(())
 }
 
-/// The arguments of `table.insert` or `table.remove`, which are about to move the elements from `position` on.
+/// Checks a call of `table.insert` or `table.remove` that will shift the elements from `position`
+/// on. Returns the arguments to pass on.
 fn before_moving(call: &NativeCall<'_>, position: i32) -> Result<MultiValue, Raised> {
     let table = call.table(1)?;
     let (first, last, mut holes) = (i64::from(position), table.raw_len() as i64, 0);

@@ -1,9 +1,11 @@
-//! What Redis adds to Lua 5.1, and replacements for those of Lua's own functions that could not be stopped.
+//! The libraries that Redis adds to Lua 5.1, and interruptible replacements for some built-in
+//! functions.
 //!
 //! Invariants:
-//! - Lua's hooks run only between its instructions. So whatever can take long here spends from a [`ScriptBudget`], and collects its
-//!   result in a buffer that counts as the script's memory.
-//! - No function calls itself as often as a script likes: the stack of any thread is enough.
+//! - Lua's hooks run only between instructions. Every function here that can be slow therefore
+//!   charges a [`ScriptBudget`], and builds its result in a buffer that is charged to the script's
+//!   memory.
+//! - Recursion depth is bounded whatever a script does, so the stack of any thread is large enough.
 
 mod bit;
 mod budget;
@@ -24,11 +26,12 @@ use mlua::{IntoLuaMulti, Lua, Table, Value};
 pub(crate) use budget::{Exhausted, ScriptBudget};
 pub(crate) use native::{NativeCall, Raised, native};
 
-/// The most values that a function returns: Rust can hold fewer than 8,000 of Lua's at a time.
+/// The maximum number of values that a function returns. Rust code can hold fewer than 8,000 Lua
+/// values at a time.
 const RESULTS_MAX: usize = 7900;
 
-/// Adds `cjson`, `cmsgpack`, `struct` and `bit` to the globals, and replaces those of Lua's functions that could not be stopped.
-/// The globals must still be Lua's own.
+/// Adds `cjson`, `cmsgpack`, `struct` and `bit` to the globals, and replaces the built-in functions
+/// that cannot be interrupted. The globals must still be unmodified.
 pub(crate) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
     let globals = lua.globals();
     let library = |name: &str| {
@@ -60,9 +63,9 @@ impl LuaLibrary<'_> {
     }
 }
 
-/// How many keys a table has, and the highest if all of them are whole numbers from 1 on.
+/// Returns the number of keys in a table, and the highest key if all keys are positive integers.
 fn shape_of(call: &NativeCall<'_>, table: &Table) -> Result<(u64, Option<u64>), Raised> {
-    // A table that has been emptied takes as long as a full one.
+    // Traversing an emptied table takes as long as traversing a full one, so check the clock.
     call.budget.check()?;
     let (mut count, mut last) = (0, Some(0));
     table.for_each(|key: Value, _: bool| {

@@ -1,6 +1,8 @@
-//! Rust functions that scripts cannot tell from C functions: they take arguments and raise errors in the same way.
+//! Rust functions that behave like C functions for scripts: they take arguments and raise errors in
+//! the same way.
 //!
-//! An error that `mlua` raises is a userdata, where scripts expect a string with their line in it, or a table.
+//! `mlua` raises errors as userdata, but scripts expect a table, or a string that includes the line
+//! number.
 #![allow(unsafe_code, reason = "only a C function can raise any value in its caller's name")]
 
 use std::ffi::c_int;
@@ -10,17 +12,18 @@ use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi
 
 use super::budget::{Exhausted, LuaBuffer, ScriptBudget, VALUE_STEPS};
 
-/// The most bytes in all arguments of a guarded function: one long string, passed thousands of times, takes minutes to read.
+/// The maximum total size of a guarded function's arguments. One long string, passed thousands of
+/// times, takes minutes to read.
 const GUARDED_SIZE_MAX: usize = 32 << 20;
 
 /// An error of a native function.
 #[derive(Debug)]
 pub(crate) enum Raised {
-    /// A string, after the place in the script from which the function was called.
+    /// A message, which is raised with the caller's position in the script as a prefix.
     Text(String),
-    /// The same, about the argument with this number, counted from 1.
+    /// A message about the argument with this number, counted from 1.
     Argument(usize, String),
-    /// Any value, as it is.
+    /// Any Lua value, raised unchanged.
     Value(Value),
     Exhausted(Exhausted),
 }
@@ -60,18 +63,18 @@ pub(crate) struct NativeCall<'a> {
 }
 
 impl NativeCall<'_> {
-    /// An argument; `nil` if there are fewer.
+    /// Returns an argument, or `nil` if it is missing.
     pub(crate) fn get(&self, number: usize) -> &Value {
         self.arguments.get(number - 1).unwrap_or(&Value::Nil)
     }
 
-    /// A string, or a number as one.
+    /// Returns a string argument. A number is converted to a string.
     pub(crate) fn string(&self, number: usize) -> Result<LuaString, Raised> {
         let string = self.lua.coerce_string(self.get(number).clone())?;
         string.ok_or_else(|| self.expected(number, "string"))
     }
 
-    /// A number, or a string that is one.
+    /// Returns a number argument. A numeric string is converted to a number.
     pub(crate) fn number(&self, number: usize) -> Result<f64, Raised> {
         if let Value::String(text) = self.get(number) {
             self.budget.spend(text.as_bytes().len())?;
@@ -80,7 +83,7 @@ impl NativeCall<'_> {
         value.ok_or_else(|| self.expected(number, "number"))
     }
 
-    /// A number without its fraction, or `default` for `nil`.
+    /// Returns a number argument truncated to an integer, or `default` for `nil`.
     pub(crate) fn integer_or(&self, number: usize, default: i64) -> Result<i64, Raised> {
         if self.get(number).is_nil() { Ok(default) } else { Ok(self.number(number)? as i64) }
     }
@@ -89,7 +92,7 @@ impl NativeCall<'_> {
         self.get(number).as_table().ok_or_else(|| self.expected(number, "table"))
     }
 
-    /// Lua's string with these bytes.
+    /// Creates a Lua string with these bytes.
     pub(crate) fn text(&self, bytes: &[u8]) -> Result<Value, Raised> {
         self.budget.spend(VALUE_STEPS + bytes.len())?;
         Ok(Value::String(self.lua.create_string(bytes)?))
@@ -105,12 +108,13 @@ impl NativeCall<'_> {
     }
 }
 
-/// The value, if it is a number: `mlua` tells whole ones from others, which Lua 5.1 does not.
+/// Returns the value if it is a number. `mlua` distinguishes integers from floats, but Lua 5.1 does
+/// not.
 pub(crate) fn number_of(value: &Value) -> Option<f64> {
     value.as_number().or(value.as_integer().map(|whole| whole as f64))
 }
 
-/// What Lua's `type` says.
+/// The result of Lua's `type` for this value.
 pub(crate) fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Integer(_) => "number",
@@ -119,10 +123,10 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// What a native function does.
+/// The body of a native function.
 type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send>;
 
-/// Makes a function for scripts.
+/// Wraps a Rust closure as a function for scripts.
 pub(crate) fn native<R: IntoLuaMulti>(
     lua: &Lua,
     budget: &Arc<ScriptBudget>,
@@ -132,14 +136,18 @@ pub(crate) fn native<R: IntoLuaMulti>(
     raising(lua, &reporting(lua, budget, Box::new(body))?, Value::Nil)
 }
 
-/// Makes a function for scripts of one that is [`reporting`], which gets `state` before its arguments unless that is `nil`. Rust
-/// can hold only some thousand of Lua's values at a time, so a function of which a script may make any number keeps them this way.
+/// Wraps a [`reporting`] function as a function for scripts. Unless `state` is `nil`, it is passed
+/// before the other arguments.
+///
+/// Rust code can hold only a few thousand Lua values at a time. A function that a script can create
+/// any number of times therefore keeps its values in `state`.
 pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result<Function> {
     // SAFETY: the stack holds the two upvalues; the closure is left as the result.
     unsafe { lua.exec_raw((inner, state), |it| ffi::lua_pushcclosure(it, return_or_raise, 2)) }
 }
 
-/// Replaces one of Lua's own functions: if it gets at least `count` arguments, it runs with those that `guard` makes of them.
+/// Wraps a built-in function. If it is called with at least `count` arguments, `guard` first checks
+/// and rewrites them.
 pub(super) fn guard(
     (lua, budget): (&Lua, &Arc<ScriptBudget>),
     (library, name): (&Table, &str),
@@ -156,7 +164,8 @@ pub(super) fn guard(
     library.set(name, guarded)
 }
 
-/// A function that returns its errors, for [`return_or_raise`]. Not generic, so that it is compiled once.
+/// Creates a function that returns its errors instead of raising them, for [`return_or_raise`]. Not
+/// generic, so that it is compiled once.
 pub(super) fn reporting(
     lua: &Lua,
     budget: &Arc<ScriptBudget>,
@@ -177,11 +186,14 @@ pub(super) fn reporting(
     })
 }
 
-/// Calls its first upvalue, whose first result says what the others are: `true` results, `false` a value to raise, `nil` a
-/// text, and a number a text about that argument.
+/// Calls its first upvalue, whose first result determines the meaning of the others:
+/// - `true`: results to return.
+/// - `false`: a value to raise.
+/// - `nil`: an error message.
+/// - A number: an error message about that argument.
 unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: Lua leaves room for 20 values above the arguments, and a text is a string. An error jumps out of this frame, which
-    // owns nothing.
+    // SAFETY: Lua leaves room for 20 values above the arguments, and a message is always a string.
+    // An error jumps out of this frame, which owns nothing.
     unsafe {
         for upvalue in [ffi::lua_upvalueindex(2), ffi::lua_upvalueindex(1)] {
             if ffi::lua_type(state, upvalue) != ffi::LUA_TNIL {
@@ -207,9 +219,11 @@ unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int
     }
 }
 
-/// Lua's own function runs in this very frame, so that its errors name the script's line.
+/// Runs the guard, then the built-in function in this same frame, so that its errors report the
+/// script's line.
 unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: the upvalues are those of `guard`, and the original has none to miss. No guard returns more than it got, or three.
+    // SAFETY: the upvalues are the ones set by `guard`, and the original function has no upvalues
+    // of its own. A guard returns at most as many values as it received, or three.
     unsafe {
         let strings =
             (1..=ffi::lua_gettop(state)).filter(|it| ffi::lua_type(state, *it) == ffi::LUA_TSTRING);

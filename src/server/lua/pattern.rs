@@ -1,6 +1,7 @@
-//! The patterns of Lua 5.1, matched by backtracking that can be stopped and needs no stack.
+//! Lua 5.1 patterns, matched by interruptible, non-recursive backtracking.
 //!
-//! As in Lua, a pattern ends at a zero byte, and a mistake in it is an error only once matching gets there.
+//! As in Lua, a pattern ends at a zero byte, and a malformed pattern is an error only once matching
+//! reaches the malformed part.
 
 use std::ops::Range;
 
@@ -8,10 +9,11 @@ use super::{Raised, ScriptBudget};
 
 const CAPTURES_MAX: usize = 32;
 
-/// The most repetitions in one pattern that may yet be tried with another length.
+/// The maximum number of pending backtrack points, one for each repetition that may be retried with
+/// another length.
 const CHOICES_MAX: usize = 10_000;
 
-/// What a pair of parentheses has matched.
+/// The result of one capture group.
 #[derive(Clone, Debug)]
 pub(super) enum Captured {
     Text(Range<usize>),
@@ -19,21 +21,22 @@ pub(super) enum Captured {
     Position(usize),
 }
 
-/// How far an attempt has come. Patterns have no alternatives, so going back to this is all it takes to undo captures.
+/// The state of a match attempt. Patterns have no alternation, so restoring this state is enough to
+/// undo captures.
 #[derive(Clone, Copy, Default)]
 struct MatchPoint {
     subject: usize,
     pattern: usize,
     capture_count: usize,
-    /// A bit for each capture that has not ended.
+    /// One bit for each capture that is still open.
     open: u32,
 }
 
-/// How else a repetition can match.
+/// How a repetition is retried when backtracking.
 enum Repetition {
-    /// With fewer bytes, ending at this offset at the least.
+    /// With fewer bytes, ending no earlier than this offset.
     Shorter(usize),
-    /// With one more byte of the class at this place in the pattern.
+    /// With one more byte of the class at this range of the pattern.
     Longer(Range<usize>),
 }
 
@@ -84,7 +87,8 @@ impl<'a> PatternMatcher<'a> {
         self.at.capture_count
     }
 
-    /// A capture of the last match, which was `whole`: that stands for the first if there is none.
+    /// Returns a capture of the last match, whose range is `whole`. If the pattern has no captures,
+    /// index 0 is the whole match.
     pub(super) fn capture(&self, index: usize, whole: &Range<usize>) -> Result<Captured, Raised> {
         match self.captures[..self.at.capture_count].get(index) {
             Some(_) if self.at.open >> index & 1 == 1 => Err("unfinished capture".into()),
@@ -138,7 +142,7 @@ impl<'a> PatternMatcher<'a> {
         Ok(size.is_some())
     }
 
-    /// Matches a class of bytes as often as the sign after it says.
+    /// Matches a character class with its optional quantifier.
     fn repeat(&mut self) -> Result<bool, Raised> {
         let (begin, start) = (self.at.pattern, self.at.subject);
         let class = self.class_at(begin)?;
@@ -167,7 +171,8 @@ impl<'a> PatternMatcher<'a> {
         Ok(count >= least)
     }
 
-    /// Returns to the latest repetition that can match in another way, if there is one.
+    /// Backtracks to the latest repetition that can match differently. Returns `false` if there is
+    /// none.
     fn go_back(&mut self) -> Result<bool, Raised> {
         while let Some((mut at, repetition)) = self.choices.pop() {
             match &repetition {
@@ -199,7 +204,7 @@ impl<'a> PatternMatcher<'a> {
         Ok(Some(0))
     }
 
-    /// The size of what `text` begins with, from `open` up to its `close`.
+    /// `%b`: returns the length of the prefix of `text` from `open` to the matching `close`.
     fn balanced(&self, text: &[u8], open: u8, close: u8) -> Result<Option<usize>, Raised> {
         let Some(inner) = text.strip_prefix(&[open]) else { return Ok(None) };
         let mut depth = 1;
@@ -211,7 +216,8 @@ impl<'a> PatternMatcher<'a> {
         Ok(end.map(|end| end + 2))
     }
 
-    /// The class that begins here in the pattern: `x`, `%x` or `[…]`.
+    /// Returns the character class that starts at offset `begin` of the pattern: `x`, `%x` or
+    /// `[…]`.
     fn class_at(&self, begin: usize) -> Result<&'a [u8], Raised> {
         let rest = &self.pattern[begin..];
         let mut end = match rest {
@@ -239,7 +245,7 @@ impl<'a> PatternMatcher<'a> {
     }
 }
 
-/// What C takes for the string.
+/// Returns the bytes before the first NUL, as in a C string.
 pub(super) fn before_zero(bytes: &[u8]) -> &[u8] {
     &bytes[..memchr::memchr(0, bytes).unwrap_or(bytes.len())]
 }
@@ -254,7 +260,7 @@ fn is_in(class: &[u8], byte: u8) -> bool {
     }
 }
 
-/// `members` ends with the bracket.
+/// Whether the set contains the byte. `members` includes the closing bracket.
 fn is_member(mut members: &[u8], byte: u8) -> bool {
     loop {
         let (is_found, size) = match *members {
@@ -270,7 +276,7 @@ fn is_member(mut members: &[u8], byte: u8) -> bool {
     }
 }
 
-/// Whether `%` with this letter stands for the byte.
+/// Whether the class `%letter` contains the byte.
 fn is_named(letter: u8, byte: u8) -> bool {
     let is_in_class = match letter.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),

@@ -1,4 +1,5 @@
-//! `struct`: numbers and strings as the bytes of a record in C, by a format such as `>I2c0`.
+//! The `struct` library: packs numbers and strings into the bytes of a C struct, by a format such
+//! as `>I2c0`.
 
 use mlua::{MultiValue, Value};
 
@@ -24,7 +25,7 @@ pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
     })
 }
 
-/// What is left of a format, and what it has chosen so far.
+/// The unparsed rest of a format string, and the byte order and alignment selected so far.
 struct RecordFormat<'a> {
     rest: &'a [u8],
     is_big_endian: bool,
@@ -36,7 +37,8 @@ impl RecordFormat<'_> {
         RecordFormat { rest: before_zero(format), is_big_endian: false, alignment: 1 }
     }
 
-    /// The next option: its letter, its size, and the padding before it if the record has come to `offset`.
+    /// Parses the next option. Returns its letter, its size, and the padding that it needs at
+    /// `offset`.
     fn next(
         &mut self,
         call: &NativeCall<'_>,

@@ -1,4 +1,4 @@
-//! `string.find`, `match`, `gmatch` and `gsub`, with patterns that can be stopped.
+//! Interruptible versions of `string.find`, `match`, `gmatch` and `gsub`.
 
 use std::ops::Range;
 
@@ -18,14 +18,15 @@ pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
         Ok(raising(call.lua, &next, Value::Table(state))?)
     })?;
     string.table.set("gfind", string.table.get::<Function>("gmatch")?)?;
-    // An error of the script's own passes through `pcall` as it is; `mlua` would make a text of it.
+    // `pcall` passes a script's error value through unchanged, whereas `mlua` would convert it to a
+    // string.
     let pcall: Function = string.lua.globals().get("pcall")?;
     let index = string.lua.load("local t, key = ... return t[key]").set_name("=string.gsub");
     let index = index.into_function()?;
     string.add("gsub", move |call| substitute(call, &pcall, &index))
 }
 
-/// `find`, which says where the match is, or `match`.
+/// Implements `find` if `returns_position` is set, and `match` otherwise.
 fn find(call: &NativeCall<'_>, says_where: bool) -> Result<MultiValue, Raised> {
     let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
     let (from, size) = (call.integer_or(3, 1)?, subject.len() as i64);
@@ -49,7 +50,8 @@ fn find(call: &NativeCall<'_>, says_where: bool) -> Result<MultiValue, Raised> {
     Ok(results)
 }
 
-/// What `gmatch` returns. Its state is a list of subject, pattern and where to go on.
+/// The iterator that `gmatch` returns. Its state is a list of the subject, the pattern and the next
+/// offset.
 fn next_match(call: &NativeCall<'_>) -> Result<MultiValue, Raised> {
     let state = call.table(1)?;
     let part = |index| state.raw_get::<LuaString>(index).map(|part| part.as_bytes());
@@ -129,7 +131,7 @@ fn expand(
     Ok(result.push(template)?)
 }
 
-/// The captures of a match; with `least` 1, the match itself if there are none.
+/// Returns the captures of a match. If there are none and `least` is 1, returns the whole match.
 fn captures(
     call: &NativeCall<'_>,
     subject: &[u8],

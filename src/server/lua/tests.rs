@@ -1,4 +1,4 @@
-//! What the libraries answer is compared with Redis in `tests/it/server/sameness`; here they meet their limits.
+//! Tests the libraries' limits. `tests/it/server/sameness` compares their results with Redis.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use crate::support::by_tier;
 
 const MEMORY_MAX: usize = 8 << 20;
 
-/// Runs `prepare`, and then `script` with so much time. There is no hook: only the libraries can stop it.
+/// Runs `prepare`, then runs `script` with a budget of `time`. No hook is set, so only the
+/// libraries can stop the script.
 fn run(prepare: &str, script: &str, time: Duration) -> (String, Option<Exhausted>) {
     let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));
     install(&lua, &budget).unwrap();
@@ -23,10 +24,11 @@ fn run(prepare: &str, script: &str, time: Duration) -> (String, Option<Exhausted
     (lua.load(script).set_name("=script").eval().unwrap(), budget.exhausted())
 }
 
-/// A text of a million bytes, and a table with 4^15 ways through it.
+/// Defines a string of a million bytes, and a nested table with 4^15 paths through it.
 const LARGE: &str = "s = ('a'):rep(1e3):rep(1e3) t = {} for _ = 1, 15 do t = {t, t, t, t} end";
 
-/// The first of these would take years. All of them notice that there is no time.
+/// The first script would run for years. Every script must detect that its time budget is
+/// exhausted.
 #[test]
 fn what_takes_long_can_be_stopped() {
     for script in [
@@ -47,7 +49,7 @@ fn what_takes_long_can_be_stopped() {
     }
 }
 
-/// Results on their way count, those of calls within calls together.
+/// Partial results are charged to the memory limit, and those of nested calls add up.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn no_result_grows_beyond_the_limit_of_memory() {
@@ -64,7 +66,8 @@ fn no_result_grows_beyond_the_limit_of_memory() {
     }
 }
 
-/// In Lua itself or in Redis, each of these overflows the stack or a number, or works for minutes.
+/// In stock Lua or in Redis, each of these scripts overflows the stack or an integer, or runs for
+/// minutes.
 #[test]
 fn extreme_arguments_get_an_answer_at_once() {
     let powers: String = (0..30).map(|power| format!("[2^{power}] = 1, ")).collect();
@@ -86,7 +89,7 @@ fn extreme_arguments_get_an_answer_at_once() {
     }
 }
 
-/// Random patterns of a few pieces, most of them valid: Lua's own matcher judges.
+/// Compares with Lua's own matcher on short random patterns, most of which are valid.
 #[test]
 fn patterns_match_as_in_lua() {
     let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));

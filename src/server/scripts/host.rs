@@ -1,4 +1,4 @@
-//! The `redis` library: how a script reaches the request that runs it.
+//! The `redis` library, through which a script runs commands in the context of its request.
 #![allow(
     unsafe_code,
     reason = "functions that live as long as an interpreter borrow each request in turn"
@@ -27,24 +27,25 @@ use crate::server::reply::Reply;
 const LOGGED_MAX: usize = 10;
 const LINE_SIZE_MAX: usize = 1000;
 
-/// The request of a running script.
+/// The request context of a running script.
 struct ScriptHost<'h, 'a, 'd> {
     call: &'h mut Call<'a, 'd>,
     interpreter: &'h Interpreter,
     may_write: bool,
     /// Whether the script gets its replies in RESP3.
     is_resp3: bool,
-    /// The most that the transaction may have written.
+    /// The limit on the transaction's total written bytes while this script runs.
     written_max: usize,
     logged: usize,
-    /// The reply to its last command.
+    /// The reply to the script's last command.
     output: Vec<u8>,
-    /// Why it is undone.
+    /// The error that makes the script roll back.
     refusal: Option<Refusal>,
 }
 
 thread_local! {
-    /// The host of the script that this thread runs, while nobody uses it.
+    /// The host of the script that runs on this thread. It is `None` while a library function
+    /// borrows the host.
     static HOST: Cell<Option<NonNull<()>>> = const { Cell::new(None) };
 }
 
@@ -64,8 +65,9 @@ fn lend<T>(host: &mut ScriptHost<'_, '_, '_>, work: impl FnOnce() -> T) -> T {
 /// Runs a function of the library with the host.
 fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, Raised> {
     let host = HOST.take().ok_or("no script is running")?;
-    // SAFETY: the pointer is there only while `lend` holds the host's borrow, and nobody else gets it while it is taken. `work` has
-    // to accept any lifetimes, so it can neither keep a reference nor put one in.
+    // SAFETY: the pointer is set only while `lend` holds the host's borrow, and no other code can
+    // get it while it is taken. `work` must accept any lifetimes, so it can neither keep a
+    // reference from the host nor store one in it.
     let done = work(unsafe { host.cast().as_mut() }, call);
     HOST.set(Some(host));
     done
@@ -73,7 +75,8 @@ fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, Raised>
 
 type HostFunction = fn(&mut ScriptHost<'_, '_, '_>, &NativeCall<'_>) -> Result<Value, Raised>;
 
-/// Runs a compiled script and writes its reply. An error of the script is such a reply, and what it wrote before stays.
+/// Runs a compiled script and writes its reply. A script error becomes an error reply, and the
+/// script's earlier writes are kept.
 pub(super) fn run(
     call: &mut Call<'_, '_>,
     interpreter: &Interpreter,
@@ -107,14 +110,15 @@ pub(super) fn run(
     let mut writer = ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin };
     interpreter.checked(writer.write(&result, 0))?;
     if let [b'-', why @ ..] = &call.reply.output()[begin..] {
-        // Errors are counted by their first word, which a script may choose.
+        // Errors are counted by their first word. A script can choose that word freely, so only
+        // known codes are kept.
         let code = ["NOPERM", "WRONGTYPE"].into_iter().find(|it| why.starts_with(it.as_bytes()));
         call.data.count_refusal(code.unwrap_or("ERR").into());
     }
     Ok(())
 }
 
-/// The table `redis`.
+/// Builds the `redis` table.
 pub(super) fn library(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Table> {
     let functions: [(&str, HostFunction); _] = [
         ("call", |host, call| host.command(call)),
@@ -146,7 +150,7 @@ pub(super) fn library(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Tab
     Ok(redis)
 }
 
-/// An error as Redis raises them: a table with its text.
+/// Raises an error as Redis does: a table with the message in `err`.
 fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, Raised> {
     Err(Raised::Value(Value::Table(call.lua.create_table_from([("err", text)])?)))
 }
@@ -206,7 +210,8 @@ impl ScriptHost<'_, '_, '_> {
                     let read = || read_reply(call.lua, &mut &this.output[..]);
                     Ok(this.interpreter.making(this.output.len(), read)?)
                 }
-                // No script expects to run out of space half-way, or the store to fail.
+                // Scripts do not expect a full disk or a store failure half-way, so those errors
+                // abort the script instead.
                 Err(Refusal::Error(why)) if why != TOO_MUCH && why != DISK_FULL => {
                     failure(call, &why)
                 }
@@ -235,12 +240,12 @@ impl ScriptHost<'_, '_, '_> {
         self.output.clear();
         let (reply, large_size) = (Reply::new(&mut self.output, self.is_resp3), data.large_size);
         let done = Call { args, data, session, reply, command }.attempt_among_others();
-        // From here on, what it has read counts as the interpreter's memory.
+        // From here on, the values that the command read are charged to the interpreter's memory.
         data.large_size = large_size;
         done
     }
 
-    /// Ends the script, whatever it catches.
+    /// Aborts the script, even if it catches the error.
     fn end(&mut self, call: &NativeCall<'_>, refusal: Refusal) -> Result<Value, Raised> {
         self.refusal = Some(refusal);
         Err(call.budget.exhaust(Exhausted::Refused).into())
@@ -287,7 +292,7 @@ impl ScriptHost<'_, '_, '_> {
     }
 }
 
-/// A table that stands for an error, or a status.
+/// Builds the table that represents an error reply or a status reply.
 fn special_reply(call: &NativeCall<'_>, field: &str) -> Result<Value, Raised> {
     let (field, text) = match (call.arguments.len(), call.get(1)) {
         (1, Value::String(text)) if field == "ok" => (field, text.as_bytes().to_vec()),
@@ -311,7 +316,8 @@ fn sha1(call: &NativeCall<'_>) -> Result<Value, Raised> {
     Ok(Value::String(call.lua.create_string(name)?))
 }
 
-/// Changes nothing: every write is durable, and on every server of a cluster.
+/// `redis.set_repl`, which has no effect: every write is durable and replicated to all servers of a
+/// cluster.
 fn choose_replication(call: &NativeCall<'_>) -> Result<Value, Raised> {
     match (call.arguments.len(), call.integer_or(1, 0).unwrap_or(0)) {
         (1, 0..=3) => Ok(Value::Nil),

@@ -1,4 +1,4 @@
-//! An interpreter: Lua in its sandbox, and the scripts that it has compiled.
+//! A sandboxed Lua interpreter and its compiled scripts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,20 +12,21 @@ use super::{LuaScript, ScriptName, host};
 use crate::server::dataset::{Refusal, refuse};
 use crate::server::lua::{self, Exhausted, NativeCall, Raised, ScriptBudget, native};
 
-/// The most memory of an interpreter, in bytes; also the most that a script may write, or return.
+/// The memory limit of an interpreter, in bytes. It also limits how much a script may write or
+/// return.
 pub(super) const MEMORY_MAX: usize = 64 << 20;
 
-/// What an interpreter may keep between scripts. Twice as much is the most for a script that others wait for: with small
-/// strings and tables, no single instruction takes long.
+/// The memory that an idle interpreter may keep. A script that blocks other clients may use twice
+/// as much: with small strings and tables, no single instruction is slow.
 const IDLE_MEMORY_MAX: usize = 4 << 20;
 
 /// The budget is checked after this many instructions, each of which may copy a large string.
 const INSTRUCTIONS_UNCHECKED: u32 = 100;
 
-/// How Lua says that it has reached its limit.
+/// Lua's error message when it reaches its memory limit.
 const NO_MEMORY: &str = "not enough memory";
 
-/// The name of the code around scripts. Errors never point at code whose name begins like this.
+/// The chunk name of the sandbox code. Error positions skip chunks whose name starts with `=`.
 const SANDBOX: &str = "=sandbox";
 
 #[derive(Debug)]
@@ -67,8 +68,9 @@ impl Interpreter {
         limited.expect("only a module has no allocator of its own");
     }
 
-    /// Runs `make`, which turns `size` bytes into Lua's values. If the limit of memory is far away it is lifted meanwhile, since
-    /// with one `mlua` makes a protected call for each value: a sixth of a short script's time.
+    /// Runs `make`, which converts `size` bytes into Lua values. If memory use is far below the
+    /// limit, the limit is lifted meanwhile. With a limit, `mlua` makes a protected call for each
+    /// value, which costs a sixth of a short script's time.
     pub(super) fn making<T>(&self, size: usize, make: impl FnOnce() -> T) -> T {
         let is_far = size <= 4096 && self.lua.used_memory() < IDLE_MEMORY_MAX;
         let limit = is_far.then(|| self.lua.set_memory_limit(0).ok()).flatten();
@@ -77,7 +79,7 @@ impl Interpreter {
         made
     }
 
-    /// The interpreter, unless scripts have left too much in it.
+    /// Returns the interpreter for reuse, unless it retains too much memory.
     pub(super) fn if_small(self) -> Option<Interpreter> {
         let is_collected =
             || self.lua.gc_collect().is_ok() && self.lua.used_memory() < IDLE_MEMORY_MAX / 2;
@@ -114,7 +116,8 @@ impl Interpreter {
         self.lua.create_table_from([("err", error)]).map(Value::Table)
     }
 
-    /// Turns a failure of the interpreter into a refusal, which the budget overrules if it is exhausted.
+    /// Converts an interpreter failure to a request error. If the budget ran out, its first
+    /// recorded reason is reported.
     pub(super) fn checked<T>(&self, done: Result<T, impl Into<Raised>>) -> Result<T, Refusal> {
         done.map_err(|error| match error.into() {
             Raised::Exhausted(why) => Refusal::plain(self.budget.exhaust(why).to_string()),
@@ -124,7 +127,7 @@ impl Interpreter {
     }
 }
 
-/// Whether the script must end; its argument is an error that was caught.
+/// Whether the script must stop. The argument is an error that the script has caught.
 fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
     let lacks_memory = match call.get(1) {
         Value::String(text) => text == NO_MEMORY,
@@ -137,7 +140,7 @@ fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
     Ok(call.budget.check().is_err())
 }
 
-/// Where the script is, as in `@user_script:7`.
+/// Returns the script's current position, as in `@user_script:7`.
 fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
     let of = |frame: &mlua::debug::Debug<'_>| {
         let source = frame.source().source.filter(|source| !source.starts_with('='))?;
@@ -146,7 +149,8 @@ fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
     Ok((0..20).find_map(|level| call.lua.inspect_stack(level, of)?))
 }
 
-/// Replaces the generator of the C library, which all users would share, by the `rand48` that Redis has.
+/// Replaces the C library's random number generator, which all users would share, with Redis's
+/// `rand48`.
 fn install_chance(lua: &Lua, budget: &Arc<ScriptBudget>, seed: u64) -> mlua::Result<()> {
     let state = Arc::new(AtomicU64::new(seed));
     let seeded = Arc::clone(&state);

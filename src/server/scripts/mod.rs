@@ -1,7 +1,9 @@
-//! Scripts: which ones the server knows, and how long they may run.
+//! The script cache, and the time limits of scripts.
 //!
-//! Each user has scripts and interpreters of its own. A script first gets a moment on the thread where its request is; if that is
-//! not enough, it is undone and begins again where nobody waits to be read from. A script that has to end early is always undone.
+//! Each user has a separate script cache and separate interpreters. A script first gets a short
+//! time slice on the thread that handles its request. If that is not enough, the script is rolled
+//! back and restarted on a thread where it does not block other clients' reads. A script that is
+//! stopped early is always rolled back.
 
 mod host;
 mod interpreter;
@@ -25,18 +27,20 @@ use interpreter::{Interpreter, MEMORY_MAX};
 /// The longest script, in bytes.
 const TEXT_SIZE_MAX: usize = 4 << 20;
 
-/// The memory for one user's scripts, and what each counts beyond its text.
+/// The size limit of one user's script cache, and the overhead charged per script in addition to
+/// its text.
 const KEPT_SIZE_MAX: usize = 16 << 20;
 const KEPT_SIZE: usize = 256;
 
-/// How many of a user's interpreters are kept while they have nothing to do.
+/// The maximum number of idle interpreters kept per user.
 const IDLE_MAX: usize = 2;
 
-/// For how many microseconds a request's scripts may hold up the event loop, and a thread that reads from disk.
+/// How long a request's scripts may block the event loop, and how long a disk-read thread, in
+/// microseconds.
 const HURRIED_US: u64 = 2000;
 const READING_US: u64 = 100_000;
 
-/// The name of a script: the SHA-1 of its text, in hexadecimal digits of lower case.
+/// The name of a script: the SHA-1 of its text, in lower-case hexadecimal.
 pub(crate) type ScriptName = [u8; 40];
 
 fn name_of(text: &[u8]) -> ScriptName {
@@ -46,19 +50,19 @@ fn name_of(text: &[u8]) -> ScriptName {
     name
 }
 
-/// A script, and what its first line says about it.
+/// A script, and the flags from its shebang line.
 #[derive(Debug)]
 pub(crate) struct LuaScript {
     pub(crate) name: ScriptName,
-    /// Without a line like `#!lua flags=no-writes`, but for its end.
+    /// The text without a shebang such as `#!lua flags=no-writes`. The shebang's newline is kept.
     body: Vec<u8>,
-    /// Whether it may write, if it has such a line.
+    /// Whether the script may write. `None` if it has no shebang.
     pub(crate) writes: Option<bool>,
 }
 
 impl LuaScript {
     /// # Errors
-    /// If it is too long, or its first line is wrong.
+    /// If the script is too long, or its shebang is invalid.
     pub(crate) fn new(text: &[u8]) -> Result<Arc<LuaScript>, Refusal> {
         if text.len() > TEXT_SIZE_MAX {
             return refuse("ERR a script has at most 4 MiB; pass data as arguments");
@@ -72,7 +76,8 @@ impl LuaScript {
     }
 }
 
-/// Reads a script's first line. Its other flags concern what this server does not have.
+/// Parses a script's shebang, and returns whether the script may write. The other flags concern
+/// features that this server lacks.
 fn may_write(line: &str) -> Result<bool, Refusal> {
     const KNOWN: &[&str] =
         &["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
@@ -105,12 +110,13 @@ pub(crate) struct Scripts {
 
 #[derive(Debug, Default)]
 struct UserScripts {
-    /// Each with how much it is wanted: whether `SCRIPT LOAD` brought it, and the number of its last use.
+    /// The cached scripts, each with its eviction priority: whether it came from `SCRIPT LOAD`, and
+    /// the sequence number of its last use.
     kept: HashMap<ScriptName, (Arc<LuaScript>, (bool, u64))>,
     size: usize,
     uses: u64,
     idle: Vec<Interpreter>,
-    /// The budgets of the scripts that run and may take long.
+    /// The budgets of the running scripts that have the full time limit.
     running: Vec<Arc<ScriptBudget>>,
 }
 
@@ -127,7 +133,7 @@ impl Scripts {
         }
     }
 
-    /// Does something to a user's scripts, and for an admin to everybody's.
+    /// Applies `work` to the session user's scripts, or to all users' scripts for an admin.
     fn each_of(&self, session: &ClientSession, work: impl FnMut(&mut UserScripts)) {
         let is_admin = session.user.as_ref().is_none_or(|user| user.role == Role::Admin);
         let mut users = self.users.lock();
@@ -135,7 +141,7 @@ impl Scripts {
         own.map(|(_, scripts)| scripts).for_each(work);
     }
 
-    /// The user's script with this name, in either case.
+    /// Finds the user's script with this SHA-1, ignoring case.
     pub(crate) fn find(&self, session: &ClientSession, name: &[u8]) -> Option<Arc<LuaScript>> {
         let name = ScriptName::try_from(name).ok()?.map(|digit| digit.to_ascii_lowercase());
         self.of(session, |own| {
@@ -146,7 +152,8 @@ impl Scripts {
         })
     }
 
-    /// Keeps a script. If there is no room, those that are wanted least make half of it free.
+    /// Caches a script. If the cache is full, first evicts the lowest-priority scripts until half
+    /// of it is free.
     fn keep(&self, session: &ClientSession, script: &Arc<LuaScript>, is_loaded: bool) {
         self.of(session, |own| {
             if own.size > KEPT_SIZE_MAX {
@@ -169,7 +176,7 @@ impl Scripts {
         });
     }
 
-    /// Forgets scripts.
+    /// Clears the user's script cache, or all caches for an admin.
     pub(crate) fn flush(&self, session: &ClientSession) {
         self.each_of(session, |own| (own.kept, own.size, own.idle) = Default::default());
     }
@@ -181,18 +188,18 @@ impl Scripts {
         has_killed
     }
 
-    /// Ends all scripts that take long, now and from now on.
+    /// Stops all long-running scripts, including those that start later.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.users.lock().values().for_each(|own| _ = own.stop());
     }
 
-    /// How many scripts are running that take long.
+    /// The number of long-running scripts in progress.
     pub(crate) fn running(&self) -> usize {
         self.users.lock().values().map(|own| own.running.len()).sum()
     }
 
-    /// How many scripts are kept, and their size in bytes.
+    /// The number of cached scripts, and their size in bytes.
     pub(crate) fn kept(&self) -> (usize, usize) {
         let users = self.users.lock();
         users.values().fold((0, 0), |sum, own| (sum.0 + own.kept.len(), sum.1 + own.size))
@@ -206,14 +213,15 @@ impl UserScripts {
     }
 }
 
-/// Compiles a script and keeps it.
+/// Compiles a script and caches it.
 pub(crate) fn load(call: &mut Call<'_, '_>, script: &Arc<LuaScript>) -> Result<(), Refusal> {
     within_limits(call, |_, interpreter| interpreter.compile(script))?;
     call.data.server.scripts.keep(call.session, script, true);
     Ok(())
 }
 
-/// Runs a script whose keys and arguments are those of the request after the third, and writes its reply.
+/// Runs a script and writes its reply. The script's keys and arguments follow the first three words
+/// of the request.
 pub(crate) fn run(
     call: &mut Call<'_, '_>,
     script: &Arc<LuaScript>,
@@ -259,7 +267,7 @@ fn within_limits(
         }
     }
     let done = work(call, &mut interpreter);
-    // So that the clock is read, and a client's turn ends in time.
+    // Force a clock read after this command, so that the client's turn ends in time.
     call.data.handled_size = usize::MAX / 2;
     let mut reusable = interpreter.if_small();
     let exhausted = server.scripts.of(call.session, |own| {

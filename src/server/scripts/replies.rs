@@ -1,4 +1,4 @@
-//! Replies as Lua values, and Lua values as replies.
+//! Converts replies to Lua values, and Lua values to replies.
 
 use mlua::{Function, IntoLua, Lua, LuaString, Table, Value};
 
@@ -10,14 +10,14 @@ use crate::server::reply::Reply;
 /// How deeply the tables of a reply may be nested.
 const DEPTH_MAX: usize = 200;
 
-/// The fields that make a table something else than an array; the first that fits counts.
+/// The fields that make a table a special reply instead of an array. The first match wins.
 const FIELDS: [&str; 7] = ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"];
 
-/// What an interpreter keeps at hand for conversions.
+/// The Lua values that an interpreter caches for reply conversions.
 #[derive(Debug)]
 pub(super) struct ReplyFields {
     names: Vec<LuaString>,
-    /// Writes a number as C does.
+    /// Formats a number as C does.
     digits: Function,
 }
 
@@ -27,7 +27,7 @@ impl ReplyFields {
         Ok(ReplyFields { names: names.collect::<Result<_, _>>()?, digits })
     }
 
-    /// A number with all its digits, of which Lua would give only 14.
+    /// Formats a number with full precision. Lua itself would give only 14 digits.
     pub(super) fn digits(&self, number: &Value) -> mlua::Result<String> {
         match number {
             Value::Integer(whole) if whole.unsigned_abs() < 10_u64.pow(17) => Ok(whole.to_string()),
@@ -36,7 +36,7 @@ impl ReplyFields {
     }
 }
 
-/// Takes the first reply from what a command has written.
+/// Parses the first RESP reply in `rest` into a Lua value, and advances `rest`.
 pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
     let end = rest.iter().position(|byte| *byte == b'\r').expect("a reply has a line");
     let (kind, line) = (rest[0], &rest[1..end]);
@@ -80,7 +80,7 @@ pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
     }
 }
 
-/// Writes what a script has returned.
+/// Encodes a script's return value as a reply.
 pub(super) struct ReplyWriter<'w, 'a> {
     pub(super) reply: &'w mut Reply<'a>,
     pub(super) interpreter: &'w Interpreter,
@@ -102,7 +102,7 @@ impl ReplyWriter<'_, '_> {
             Value::Number(number) if number.abs() < i64::MAX as f64 => {
                 self.reply.integer(*number as i64)
             }
-            // What x86 makes of a number that does not fit.
+            // The result of converting an out-of-range number on x86.
             Value::Integer(_) | Value::Number(_) => self.reply.integer(i64::MIN),
             Value::Boolean(flag) if self.has_booleans && self.reply.is_resp3 => {
                 self.reply.typed(b'#', if *flag { b"t" } else { b"f" })

@@ -1,4 +1,4 @@
-//! Requests that meet cold data half-way, on a disk of which the system keeps nothing in memory.
+//! Tests requests that hit uncached data half-way, on a disk without a page cache.
 
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,8 @@ const KEYS: u64 = 600;
 struct Alone {
     state: Arc<ServerState>,
     client: Option<Box<Client>>,
-    /// It waits for the disk within its transactions, and so never undoes anything for that.
+    /// The server blocks on the disk inside its transactions, so it never rolls back on a cache
+    /// miss.
     is_patient: bool,
 }
 
@@ -29,7 +30,7 @@ impl Alone {
         Alone { state: Arc::new(state.unwrap()), client, is_patient }
     }
 
-    /// Does for one request what the event loop and its helpers do.
+    /// Runs one request as the event loop and its worker threads would.
     fn ask(&mut self, words: &[&str]) -> String {
         let (state, mut client, bytes) = (&self.state, self.client.take().unwrap(), request(words));
         client.input.space()[..bytes.len()].copy_from_slice(&bytes);
@@ -66,7 +67,7 @@ impl Alone {
     }
 }
 
-/// A disk with keys in tables, each of which names another.
+/// Returns a disk with keys in SSTables. Each value is the name of another key.
 fn filled() -> SimVfs {
     let (vfs, mut batch) = (SimVfs::new(), WriteBatch::new());
     for number in 0..KEYS {
@@ -77,7 +78,8 @@ fn filled() -> SimVfs {
     vfs
 }
 
-/// Writes, and follows keys that no request names, whatever fails.
+/// A script that writes, ignores errors, and follows a chain of keys that the request does not
+/// name.
 const WALK: &str = "local key, seen = KEYS[1], {redis.call('incr', 'walks')}
     for step = 1, 3 do
         local ok, value = pcall(redis.call, 'getset', key, 'k' .. step)
@@ -107,8 +109,9 @@ fn random_command(random: &mut SplitMix64) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-/// The same random commands, transactions and scripts go to two servers that have just started. One waits for the disk wherever it
-/// is; the other never reads a block within a transaction. Their replies, counters and keys are the same.
+/// Sends the same random commands, transactions and scripts to two freshly started servers. One
+/// blocks on the disk wherever it needs to. The other never reads a block inside a transaction.
+/// Their replies, counters and keys must match.
 #[test]
 fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
     let (disks, mut random, mut rehearsals) = ([filled(), filled()], SplitMix64::new(40), 0);
@@ -137,7 +140,8 @@ fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
     assert!(rehearsals > by_tier(10, 60), "{rehearsals}");
 }
 
-/// A script that has deleted a key finds no room for the next: the first is still there, whatever the script catches.
+/// A script deletes a key, then fails to write another because the disk is full. The delete must be
+/// rolled back, even though the script catches the error.
 #[test]
 fn a_script_that_meets_a_full_disk_is_undone() {
     let mut server = Alone::start(&filled(), false);
@@ -147,7 +151,8 @@ fn a_script_that_meets_a_full_disk_is_undone() {
     assert_eq!(server.ask(&["EVAL", "return redis.call('del', 'k1')", "0"]), ":1\r\n");
 }
 
-/// What cannot be undone happens once, although the transaction misses a key before it and after it.
+/// An irrevocable command runs exactly once, although the transaction has cache misses before and
+/// after it.
 #[test]
 fn a_transaction_with_lasting_commands_runs_once() {
     let mut server = Alone::start(&filled(), false);

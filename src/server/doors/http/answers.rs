@@ -1,4 +1,4 @@
-//! Replies to HTTP clients.
+//! HTTP responses and errors.
 
 use std::io;
 
@@ -20,7 +20,7 @@ pub(super) enum HttpRefusal {
     /// The event loop's error, which begins with its code.
     Refused(String),
     Wrong(StatusCode, String),
-    /// The address has another use: its methods.
+    /// The method is not allowed for this path. Holds the allowed methods.
     Method(&'static str),
 }
 
@@ -37,13 +37,13 @@ impl HttpRefusal {
         HttpRefusal::Wrong(StatusCode::FORBIDDEN, what)
     }
 
-    /// The answer to a write was lost.
+    /// The reply to a write was lost, so its outcome is unknown.
     pub(super) fn unknown(error: io::Error) -> HttpRefusal {
         let what = format!("the outcome is unknown: {error}");
         HttpRefusal::Wrong(StatusCode::INTERNAL_SERVER_ERROR, what)
     }
 
-    /// Slow clients hold the memory for requests of this size.
+    /// Slow clients hold all the memory for requests of this size.
     pub(super) fn crowded() -> HttpRefusal {
         let what = "too many large values are on their way to slow clients; try again";
         HttpRefusal::unavailable(what.to_owned())
@@ -75,7 +75,7 @@ fn status_of(why: &str) -> StatusCode {
     match why.split(' ').next().unwrap_or_default() {
         "NOAUTH" | "WRONGPASS" => StatusCode::UNAUTHORIZED,
         "NOPERM" => StatusCode::FORBIDDEN,
-        // Nothing was written, and another try may succeed.
+        // Nothing was written, and a retry may succeed.
         "MISCONF" | "TRYAGAIN" | "CLUSTERDOWN" => StatusCode::SERVICE_UNAVAILABLE,
         _ if why.starts_with("ERR max number of clients") => StatusCode::SERVICE_UNAVAILABLE,
         _ if why.starts_with("ERR the outcome is unknown") => StatusCode::INTERNAL_SERVER_ERROR,
@@ -91,7 +91,7 @@ pub(super) fn text(status: StatusCode, kind: &'static str, body: impl Into<Bytes
     page
 }
 
-/// A response whose body is what will be sent to it.
+/// Returns a streaming response, and the sender for its body.
 pub(super) fn streamed(kind: &'static str) -> (Sender<Bytes, io::Error>, HttpPage) {
     let (out, body) = Channel::new(4);
     (out, text(StatusCode::OK, kind, "").map(|_| Either::Right(body)))

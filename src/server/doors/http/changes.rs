@@ -1,4 +1,5 @@
-//! `/v1/changes`: the durable writes to this server's store since a position.
+//! `/v1/changes`: the change feed, which streams the durable writes to this server's store from a
+//! given position.
 
 use std::io;
 use std::sync::Arc;
@@ -19,13 +20,14 @@ use crate::Error;
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
 
-/// Lines are sent when there are this many bytes of them. A larger batch has to wait for memory.
+/// Lines are sent in chunks of this many bytes. A larger batch must wait for a memory permit.
 const LINES_SIZE: usize = 64 << 10;
 
-/// The least time between two syncs that one follower asks for.
+/// The minimum interval between two syncs requested by one consumer.
 const SYNC_PAUSE: Duration = Duration::from_millis(50);
 
-/// After this long without a change the position is sent again, so that both ends notice when the other is gone.
+/// After this long without a change, the position is sent again as a heartbeat, so that both ends
+/// detect a dead peer.
 const QUIET_MAX: Duration = Duration::from_secs(15);
 
 /// Lines, and the permit to hold them in memory.
@@ -40,7 +42,7 @@ impl HttpClient<'_> {
         let query = query_of(request, &["since", "follow"])?;
         let since = find(&query, "since").map(String::from_utf8_lossy);
         let follows = find(&query, "follow").is_some_and(|it| !matches!(it, b"0" | b"false"));
-        // A new connection: the last one may have been passed on to the cluster's leader.
+        // Use a new connection: the previous one may have been forwarded to the cluster's leader.
         let mut asker = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
         accepted(asker.ask(&["CHANGES"]).await?)?;
         let feed = block_in_place(|| {
@@ -48,7 +50,7 @@ impl HttpClient<'_> {
         });
         let feed = feed.unwrap_or(Err(Error::Closed))?;
         let mut follower = HttpFollower { state: Arc::clone(self.state), asker, feed, follows };
-        // Before the status is sent, since it may be too late for this position.
+        // Read before sending the status, because the position may no longer be available.
         let first = follower.read().await?;
         let (mut out, page) = streamed("application/x-ndjson");
         tokio::spawn(async move {
@@ -73,7 +75,8 @@ struct HttpFollower {
 }
 
 impl HttpFollower {
-    /// Sends changes; `None` if the client is gone or has lost its rights, or the store is closed.
+    /// Streams changes. Returns `None` if the client disconnects or loses its permissions, or if
+    /// the store is closed.
     async fn run(
         mut self,
         first: HeldLines,
@@ -82,7 +85,7 @@ impl HttpFollower {
         let mut lines = first;
         loop {
             let piece = Bytes::from_owner(HeldValue { value: lines.0, _held: lines.1 });
-            // A slow client must not keep a store that the server wants to open again.
+            // A slow client must not hold on to a store that the server needs to reopen.
             let mut sent = std::pin::pin!(out.send_data(piece));
             while timeout(SYNC_PAUSE, &mut sent).await.ok().transpose().ok()?.is_none() {
                 (!self.feed.changes.is_closed()).then_some(())?;
@@ -109,7 +112,8 @@ impl HttpFollower {
         }
     }
 
-    /// The next lines; none if it has caught up and has said so.
+    /// Reads the next lines. They are empty if the consumer has caught up and has already been sent
+    /// its position.
     async fn read(&mut self) -> Result<HeldLines, Error> {
         let (mut lines, mut held) = (Vec::new(), None);
         self.feed.changes.room = LINES_SIZE;
@@ -127,12 +131,12 @@ impl HttpFollower {
             if wanted == 0 || !lines.is_empty() {
                 feed.add_position(&mut lines);
                 if held.is_none() && lines.len() > 2 * LINES_SIZE {
-                    // A piece of tables, whose size was not known before.
+                    // A chunk read from SSTables, whose size was not known in advance.
                     held = Some(self.state.hold(lines.len()).await.ok_or(Error::NotInMemory)?);
                 }
                 return Ok((lines, held));
             }
-            // The record, the batch and its lines.
+            // Reserve memory for three copies: the WAL record, the decoded batch and its lines.
             drop(held.take());
             held = Some(self.state.hold(3 * wanted).await.ok_or(Error::NotInMemory)?);
             feed.changes.room = wanted;
@@ -140,7 +144,8 @@ impl HttpFollower {
     }
 }
 
-/// Sends the last piece, which the channel can lose if the sender is dropped before it was taken.
+/// Sends the last chunk and waits until it is consumed. The channel can lose it if the sender is
+/// dropped earlier.
 async fn finish(last: Vec<u8>, mut out: Sender<Bytes, io::Error>) {
     let (held, taken) = oneshot::channel::<()>();
     if out.send_data(Bytes::from_owner(HeldValue { value: last, _held: held })).await.is_ok() {

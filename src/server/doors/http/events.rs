@@ -1,4 +1,4 @@
-//! `/v1/events`: what happens in the store, as server-sent events.
+//! `/v1/events`: the store's activity, as server-sent events.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::server::state::ServerState;
 /// How often gauges are sent.
 const TICK: Duration = Duration::from_millis(250);
 
-/// How many silent ticks may pass before something is sent, so that both ends notice when the other is gone.
+/// The number of ticks without output after which a heartbeat is sent, so that both ends detect a
+/// dead peer.
 const SILENT_TICKS: u32 = 60;
 
 impl HttpClient<'_> {
@@ -47,7 +48,7 @@ impl HttpClient<'_> {
     }
 }
 
-/// Sends events until the client is gone, loses its rights, or the server stops.
+/// Sends events until the client disconnects or loses its permissions, or the server stops.
 async fn watch(
     server: &StatePlace,
     mut at: Introduced,
@@ -56,16 +57,17 @@ async fn watch(
     let mut watcher: Receiver<Arc<FeedItem>> = with(server, |server| Ok(server.feed.watch()))?;
     let dir = with(server, |server| Ok(server.dir.clone()))?;
     let mut picture = Picture::new(ShownFiles::in_dir(dir));
-    // How often the store had been opened again when its full state was last sent.
+    // The store's reopen count when its full state was last sent.
     let mut reopened = None;
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silent = 0;
     loop {
         let lines = tokio::select! {
-            // In this order, since the full state comes first.
+            // Poll in this order, because the full state must be sent first.
             biased;
-            // The event loop sends nothing unasked: it closes the connection of a user that is no longer allowed.
+            // The event loop sends nothing unrequested, so this fires only when it closes the
+            // connection of a user who has lost access.
             _ = at.asker.head() => return Ok(()),
             _ = ticks.tick() => with(server, |server| {
                 let times = server.tallies.lock().reopened;
@@ -103,7 +105,8 @@ async fn watch(
     }
 }
 
-/// Looks at the server's state, which may have to wait.
+/// Runs a function with the server's state. May block, for example while the store is being
+/// reopened.
 fn with<T>(server: &StatePlace, look: impl FnOnce(&ServerState) -> Result<T>) -> io::Result<T> {
     let found = block_in_place(|| server.with(look)).ok_or(io::ErrorKind::UnexpectedEof)?;
     found.map_err(io::Error::other)

@@ -22,17 +22,18 @@ use crate::text::operation::{
 };
 use crate::text::{ByteString, fields};
 
-/// The largest body without a `Content-Length`, and the largest batch.
+/// The maximum size of a body without `Content-Length`, and of a batch.
 const BODY_SIZE_MAX: usize = 32 << 20;
 
-/// The deadline of a value, in milliseconds since 1970.
+/// The header with a value's expiry time, in milliseconds since 1970.
 const EXPIRES_MS: HeaderName = HeaderName::from_static("beach-expires-ms");
 
 fn tag_of(hash: u128) -> String {
     format!("\"{hash:032x}\"")
 }
 
-/// Whether `If-Match` holds for the current value, by its entity tag; and `If-None-Match`, for which a weak tag will do.
+/// Returns whether `If-Match` and `If-None-Match` hold for the current value's entity tag.
+/// `If-None-Match` uses weak comparison.
 fn holds(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
     let is_in = |list: &HeaderValue, weak_counts: bool| {
         let list = list.to_str().unwrap_or_default();
@@ -106,7 +107,7 @@ async fn commit(asker: &mut Asker, batch: &PendingBatch) -> Result<BatchEnd, Htt
     };
     for piece in queued.pieces(batch) {
         asker.send(&piece.requests).await?;
-        // After a refusal the connection is dropped, and with it the queued commands.
+        // After an error the connection is dropped, which discards the queued commands.
         for _ in 0..piece.count {
             accepted(asker.answer().await?)?;
         }
@@ -136,7 +137,7 @@ impl HttpClient<'_> {
         Ok(page)
     }
 
-    /// `POST /v1/batch`: operations, all or none.
+    /// `POST /v1/batch`: applies operations atomically.
     pub(super) async fn batch(
         &self,
         request: &mut Request<Incoming>,
@@ -167,7 +168,7 @@ impl HttpClient<'_> {
         }
     }
 
-    /// `POST`: stores the body under the next key of a log.
+    /// `POST`: stores the body under the next key of an append log.
     async fn append(
         &self,
         asker: &mut Asker,
@@ -233,7 +234,7 @@ impl HttpClient<'_> {
             return Err(HttpRefusal::wrong(what.to_owned()));
         }
         let mut is_new = false;
-        // The command itself can tell that, whatever others write meanwhile.
+        // For `If-Match: *`, the command itself checks atomically that the key exists.
         let must_exist =
             headers.get_all(IF_MATCH).iter().eq(["*"]) && !headers.contains_key(IF_NONE_MATCH);
         let has_conditions = is_conditional(headers) && !must_exist;
@@ -271,7 +272,8 @@ impl HttpClient<'_> {
         })
     }
 
-    /// Stores a body, streaming it if its length is known, and returns the reply and its entity tag. `is_queued` if only `EXEC` will store it.
+    /// Stores the request body, streaming it if its length is known. Returns the reply and the
+    /// body's entity tag. With `is_queued`, the command is only queued for a later `EXEC`.
     async fn put(
         &self,
         asker: &mut Asker,
@@ -327,7 +329,8 @@ impl HttpClient<'_> {
         }
     }
 
-    /// A complete body, and the permit to hold it in memory. What is only announced takes little.
+    /// Reads a whole body, and returns it with the permit to hold it in memory. A size that is
+    /// merely announced reserves little memory.
     async fn collected(
         &self,
         request: &mut Request<Incoming>,
@@ -343,7 +346,8 @@ impl HttpClient<'_> {
                 return Err(too_large(BODY_SIZE_MAX));
             }
             if all.len() > room {
-                // Each time from a larger share: who holds a part of one and waits for more of it may wait for ever.
+                // Take each permit from a larger size class. Holding part of a class while waiting
+                // for more of it could deadlock.
                 let [(small, _), (medium, _), _] = SHARES;
                 room = match announced {
                     _ if all.len() <= small => announced.unwrap_or(small).min(small),
@@ -363,7 +367,8 @@ fn too_large(size_max: usize) -> HttpRefusal {
     HttpRefusal::Wrong(StatusCode::PAYLOAD_TOO_LARGE, what)
 }
 
-/// A value being sent to a client that may be slow, and what is dropped when it has left.
+/// A value being sent to a possibly slow client, with a guard that is dropped once the value has
+/// been sent.
 pub(super) struct HeldValue<T> {
     pub(super) value: Vec<u8>,
     pub(super) _held: T,
@@ -375,7 +380,7 @@ impl<T> AsRef<[u8]> for HeldValue<T> {
     }
 }
 
-/// The next piece of a body; none at its end.
+/// Returns the next chunk of a body, or `None` at its end.
 async fn next_piece(body: &mut Incoming) -> Result<Option<Bytes>, HttpRefusal> {
     let frame = timeout(SILENCE_MAX, body.frame()).await;
     let frame = frame.map_err(|_| HttpRefusal::wrong("the body did not arrive".to_owned()))?;

@@ -1,4 +1,5 @@
-//! The page at `/`, and what it needs besides keys and events: how a get proceeds, and the bytes of a file.
+//! The web UI at `/`, and the endpoints that it needs besides keys and events: traced gets and file
+//! contents.
 
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue};
@@ -28,13 +29,14 @@ const FRONT: &str = "BeachDB
 ";
 
 impl HttpClient<'_> {
-    /// `/`: a page for browsers, and a few lines for others.
+    /// `/`: the web UI for browsers, and a short text for other clients.
     pub(super) async fn front(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
         let accepts = request.headers().get(ACCEPT).and_then(|it| it.to_str().ok());
         if !accepts.is_some_and(|it| it.contains("text/html")) {
             return Ok(text(StatusCode::OK, "text/plain; charset=utf-8", FRONT));
         }
-        // This is where a browser asks its user for a password; later requests would not.
+        // Authenticate here: a browser prompts for a password on this request, but not on later
+        // ones.
         self.may_watch(request).await?;
         let writes = self.state.server.with(|server| server.page_writes).unwrap_or(false);
         let mode = if writes { PageMode::Write } else { PageMode::Watch };
@@ -60,7 +62,7 @@ impl HttpClient<'_> {
         }
     }
 
-    /// `GET /v1/files/NAME`: the part of a table, or the log record, that contains a byte.
+    /// `GET /v1/files/NAME`: the SSTable part or WAL record that contains a given byte.
     pub(super) async fn file(
         &self,
         request: &Request<Incoming>,
@@ -80,7 +82,7 @@ impl HttpClient<'_> {
     }
 }
 
-/// A static file of the page.
+/// Returns a static file of the web UI.
 pub(super) fn asset(name: &str) -> Option<HttpPage> {
     let (kind, content) = page::file(name)?;
     let mut page = text(StatusCode::OK, kind, content);

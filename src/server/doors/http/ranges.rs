@@ -1,4 +1,4 @@
-//! `GET /v1/keys`: ranges in pages, their sizes, and waiting for a key.
+//! `GET /v1/keys`: paginated ranges, key counts, and long polling for a key.
 
 use std::io;
 use std::ops::Bound;
@@ -30,13 +30,15 @@ use crate::{Db, Error};
 const PAGE_LIMIT: &[u8] = b"1000";
 const PAGE_SIZE: usize = 4 << 20;
 
-/// Bytes of a page's lines that are sent together.
+/// A page's lines are sent in chunks of this many bytes.
 const LINES_SIZE: usize = 64 << 10;
 
-/// How many of the waiting clients may look for their keys in a millisecond, however many writes wake them.
+/// The number of long-polling clients per millisecond that may check for their keys, however many
+/// writes wake them.
 const LOOKS_PER_MS: usize = 32;
 
-/// The pause before asking again for a key that this server has, but its cluster's leader not yet, or no longer.
+/// The delay before retrying when this server has a key in the range, but the cluster's leader does
+/// not have it yet or any more.
 const LAG: Duration = Duration::from_millis(10);
 
 impl HttpClient<'_> {
@@ -70,11 +72,12 @@ impl HttpClient<'_> {
         words.extend(is_set("count").then_some(&b"COUNT"[..]));
         let mut asked = Vec::new();
         write_request(&mut asked, &words);
-        // A client that has left is not noticed meanwhile, so there is a limit.
+        // Limit the wait, because a disconnected client is not detected during it.
         let until = duration_in(&query, "wait")?.map(|wait| Instant::now() + wait.min(SILENCE_MAX));
         let mut has_looked = false;
         let (at, count) = loop {
-            // Each time: the user may have lost its rights, or the cluster its leader.
+            // Check the session on every attempt: the user may have lost access, or the leader may
+            // have changed.
             let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
             at.asker.send(&asked).await?;
             let (count, is_count) = match at.asker.head().await? {
@@ -107,8 +110,8 @@ impl HttpClient<'_> {
         Ok(page)
     }
 
-    /// Waits until this server's store has a key in a range, or cannot tell, and returns whether that was in time. The event loop
-    /// hears nothing of it.
+    /// Waits until this server's store has a key in the range, or until the check fails. Returns
+    /// `false` on timeout or shutdown. The event loop is not involved.
     async fn gets_key(&self, keyspace: &[u8], (from, to): (&[u8], &[u8]), until: Instant) -> bool {
         let first = |db: &Db| {
             let keyspace = db.snapshot().keyspace(&String::from_utf8_lossy(keyspace))?;
@@ -123,7 +126,7 @@ impl HttpClient<'_> {
         let (waiting, mut end) =
             (Arc::clone(&self.state.waiting), self.state.is_ending.subscribe());
         while Instant::now() < until {
-            // In this order, so that no write comes in between.
+            // Subscribe before checking, so that no write is missed in between.
             let looked = self.state.server.with(|it| (it.db.next_write(), has_none(&it.db)));
             let Some((Ok(next), true)) = looked else { return true };
             tokio::select! {
@@ -139,7 +142,7 @@ impl HttpClient<'_> {
     }
 }
 
-/// A page of a range while it is sent.
+/// A page of a range that is being streamed.
 struct RangeLines {
     state: Arc<DoorState>,
     pairs: usize,
@@ -190,7 +193,8 @@ impl RangeLines {
         let next = (has_more || follows).then(|| self.next_address(last));
         let end = fields!("summary", records: self.pairs, next: next, complete: true);
         lines.extend(line(&end));
-        // The channel can lose its last piece if the sender is dropped before that was taken.
+        // The channel can lose its last chunk if the sender is dropped before the chunk is
+        // consumed.
         let (held, taken) = oneshot::channel::<()>();
         let piece = HeldValue { value: lines, _held: held };
         out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
@@ -198,7 +202,7 @@ impl RangeLines {
         Ok(())
     }
 
-    /// The same request for the pairs after a key.
+    /// Returns the URL of the next page, which continues after the key `last`.
     fn next_address(&self, last: Vec<u8>) -> String {
         let moved = (self.pairs > 0).then_some(if self.is_reversed { "to" } else { "after" });
         let kept = self.query.iter().map(|(name, value)| (&**name, &value[..]));
@@ -210,7 +214,7 @@ impl RangeLines {
     }
 }
 
-/// The size of the string that comes next.
+/// Reads the size of the next bulk string.
 async fn next_size(asker: &mut Asker) -> io::Result<usize> {
     match asker.head().await? {
         AnswerHead::Bytes(size) => Ok(size),

@@ -1,4 +1,5 @@
-//! `cjson.decode`. Unlike `serde_json` it takes any bytes in strings, and numbers as C reads them, and scripts see its errors.
+//! `cjson.decode`. Unlike `serde_json`, it accepts arbitrary bytes in strings and parses numbers as
+//! C does. Its error messages are visible to scripts.
 
 use mlua::{Table, Value};
 
@@ -16,10 +17,10 @@ enum JsonToken {
 struct JsonDecoder<'a> {
     call: &'a NativeCall<'a>,
     json: &'a [u8],
-    /// Whether numbers may be what only C takes for one.
+    /// Whether to accept numbers that are valid in C but not in JSON.
     is_lax: bool,
     offset: usize,
-    /// Where the last token began, or what is wrong with it.
+    /// The offset of the last token, or of the error in it.
     token_offset: usize,
 }
 
@@ -38,7 +39,7 @@ pub(super) fn decode(
 
 impl JsonDecoder<'_> {
     fn run(&mut self, depth_max: usize) -> Result<Value, Raised> {
-        // The tables that have not ended, each with the key of its next value: in an array, a number.
+        // The open tables, each with the key of its next value. In an array, the key is a number.
         let mut open: Vec<(Table, Value)> = Vec::new();
         let mut token = self.token()?;
         loop {
@@ -158,7 +159,7 @@ impl JsonDecoder<'_> {
         Ok(JsonToken::Invalid(why))
     }
 
-    /// The longest number that C's `strtod` finds here.
+    /// Parses the longest number at the current offset, as C's `strtod` does.
     fn number(&mut self) -> Result<JsonToken, Raised> {
         let rest = &self.json[self.offset..];
         let unsigned = rest.strip_prefix(b"-").unwrap_or(rest);
