@@ -1,7 +1,7 @@
-//! Attributes of a value: a deadline, and a tag byte for the caller's own use.
+//! Attributes of a value: an expiry time, and a tag byte for the caller's own use.
 //!
-//! An entry with attributes has the kind [`ValueKind::PutWith`]. Its stored value begins with the tag (1 byte) and the
-//! deadline (8 bytes, little-endian; all ones if there is none).
+//! An entry with attributes has the kind [`ValueKind::PutWith`]. Its stored value begins with the
+//! tag (1 byte) and the expiry time (8 bytes, little-endian; all ones if there is none).
 
 use std::borrow::Cow;
 
@@ -13,10 +13,10 @@ use crate::types::ValueKind;
 /// Size of the encoded attributes, in bytes.
 pub const ATTRIBUTES_SIZE: usize = 9;
 
-/// A value's deadline and tag; by default it has neither.
+/// A value's expiry time and tag. By default it has neither.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Attributes {
-    /// The deadline, in milliseconds since 1970: from then on the key is absent.
+    /// The expiry time, in milliseconds since 1970. From then on the key is absent.
     pub expires_ms: Option<u64>,
     /// A byte for the caller's own use; 0 means none.
     #[serde(serialize_with = "no_zero")]
@@ -28,8 +28,8 @@ fn no_zero<S: serde::Serializer>(tag: &u8, serializer: S) -> Result<S::Ok, S::Er
 }
 
 impl Attributes {
-    /// Attributes of a value that expires at `at_ms`, in milliseconds since 1970, by the store's clock. For one that expires
-    /// after a time, see [`Db::expiring_in`](crate::Db::expiring_in).
+    /// Returns the attributes of a value that expires at `at_ms`, in milliseconds since 1970 by the
+    /// store's clock. To set a TTL instead, see [`Db::expiring_in`](crate::Db::expiring_in).
     #[must_use]
     pub fn expiring(at_ms: u64) -> Attributes {
         Attributes { expires_ms: Some(at_ms), tag: 0 }
@@ -40,7 +40,7 @@ impl Attributes {
         Attributes::expiring(now_ms.saturating_add(lifetime_ms))
     }
 
-    /// Whether the value has expired at this time.
+    /// Whether the value has expired at the time `at_ms`.
     #[must_use]
     #[inline]
     pub fn is_expired(self, at_ms: u64) -> bool {

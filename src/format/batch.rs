@@ -17,17 +17,17 @@ use crate::types::ValueKind;
 /// Largest encoded batch, in bytes: 512 MiB.
 pub const BATCH_SIZE_MAX: usize = 512 << 20;
 
-/// Bytes of a batch before its operations: the version and their count.
+/// Size of a batch's header in bytes: the version and the number of operations.
 pub const BATCH_HEADER_SIZE: usize = 5;
 
 /// The version of the encoding.
 const BATCH_VERSION: u8 = 1;
 
-/// The stored key that holds the store's time: `time` in the store's own keyspace. The value is in milliseconds
-/// since 1970, in decimal.
+/// The stored key that holds the store's time: `time` in the internal keyspace. The value is a
+/// decimal number of milliseconds since 1970.
 pub const TIME_KEY: [u8; 7] = *b"\xff\xff\x01time";
 
-/// The start of the stored keys that hold the names of keyspaces.
+/// The prefix of the stored keys that hold the names of keyspaces.
 pub(crate) const KEYSPACE_NAME_PREFIX: &[u8] = b"\xff\xff\x01keyspace ";
 
 /// Parses the value stored under [`TIME_KEY`].
@@ -36,7 +36,7 @@ pub fn read_time(value: &[u8]) -> Option<u64> {
     str::from_utf8(value).ok()?.parse().ok()
 }
 
-/// Maximum size of a kind and two lengths, in bytes.
+/// Maximum encoded size of an operation's kind and two lengths, in bytes.
 const OP_OVERHEAD_MAX: usize = 11;
 
 /// Operations that are written atomically: they become visible all together or not at all, even after a crash.
@@ -58,21 +58,21 @@ const OP_OVERHEAD_MAX: usize = 11;
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct WriteBatch {
-    /// The encoded batch, complete after each call.
+    /// The encoded batch. It is a valid encoding after every method call.
     bytes: Vec<u8>,
     count: u32,
     /// The store's time after this batch, if the batch sets it.
     time_ms: Option<u64>,
-    /// Whether it writes the name of a keyspace.
+    /// Whether the batch writes the name of a keyspace.
     names_keyspace: bool,
     /// The first limit that was exceeded.
     refused: Option<String>,
 }
 
-/// A place between two operations of a batch.
+/// A position between two operations of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BatchPlace {
-    /// The operations before it, and their bytes.
+    /// The number of operations before this position; `size` is their size in bytes.
     pub(crate) count: u32,
     size: usize,
 }
@@ -82,7 +82,7 @@ pub(crate) struct BatchPlace {
 pub enum Op<'a> {
     /// Sets the key's value.
     Put {
-        /// The stored key, here and below.
+        /// The stored key. The other variants also hold stored keys.
         key: &'a [u8],
         /// The value.
         value: &'a [u8],
@@ -103,7 +103,7 @@ pub enum Op<'a> {
     DeleteRange {
         /// The first key of the range.
         from: &'a [u8],
-        /// The end of the range, exclusive; empty if it has none.
+        /// The end of the range, exclusive; empty if the range is unbounded.
         to: &'a [u8],
     },
 }
@@ -118,7 +118,7 @@ impl<'a> Op<'a> {
         }
     }
 
-    /// The value; empty for a delete; for a range, its end.
+    /// The value. It is empty for a delete, and is the end key for a range delete.
     #[must_use]
     pub fn value(&self) -> &'a [u8] {
         match *self {
@@ -128,7 +128,7 @@ impl<'a> Op<'a> {
         }
     }
 
-    /// The kind of entry it creates.
+    /// The kind of entry that the operation creates.
     #[must_use]
     pub fn kind(&self) -> ValueKind {
         match self {
@@ -144,13 +144,13 @@ impl WriteBatch {
     /// Creates an empty batch.
     #[must_use]
     pub fn new() -> WriteBatch {
-        // Enough for a typical pair, so that it costs only one allocation.
+        // Enough for a typical key-value pair, so that such a batch needs only one allocation.
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(&[BATCH_VERSION, 0, 0, 0, 0]);
         WriteBatch { bytes, count: 0, time_ms: None, names_keyspace: false, refused: None }
     }
 
-    /// Sets a key's value. Key at most 65,535 bytes, value at most 256 MiB.
+    /// Sets a key's value. The key may have at most 65,535 bytes and the value at most 256 MiB.
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> &mut WriteBatch {
         self.push(ValueKind::Put, &key.stored(), value.as_ref())
     }
@@ -168,8 +168,9 @@ impl WriteBatch {
 
     /// Sets the store's time, in milliseconds since 1970, for a store whose clock is [`Clock::Written`](crate::Clock).
     ///
-    /// It should never go back. With [`Clock::System`](crate::Clock), going back corrects a system clock that had run
-    /// ahead: values that only seemed to have expired are back, unless a merge has dropped them.
+    /// The time should never move backward. With [`Clock::System`](crate::Clock), moving it
+    /// backward corrects a system clock that had run ahead: values that expired too early reappear,
+    /// unless a compaction has dropped them.
     pub fn set_time(&mut self, now_ms: u64) -> &mut WriteBatch {
         self.push(ValueKind::Put, &TIME_KEY, now_ms.to_string().as_bytes())
     }
@@ -207,7 +208,8 @@ impl WriteBatch {
         self.push_after(kind, key, &[], value)
     }
 
-    /// The same with attributes, which are stored before the value.
+    /// Adds an operation on a stored key. `head` holds the encoded attributes, which are stored
+    /// before the value.
     #[inline]
     fn push_after(
         &mut self,
@@ -271,18 +273,20 @@ impl WriteBatch {
         self.between(BatchPlace::default(), self.count).flatten()
     }
 
-    /// The place after the last operation.
+    /// The position after the last operation.
     pub(crate) fn end(&self) -> BatchPlace {
         BatchPlace { count: self.count, size: self.bytes.len() - BATCH_HEADER_SIZE }
     }
 
-    /// The operations from a place on, among the first `count`. They were encoded or checked here, so none is an error.
+    /// Decodes the operations from position `from` up to, but excluding, operation number `count`.
+    /// The batch was encoded or validated by this type, so the decoder yields no errors.
     pub(crate) fn between(&self, from: BatchPlace, count: u32) -> Decoder<'_> {
         let cursor = ByteReader::new(&self.bytes[BATCH_HEADER_SIZE + from.size..]);
         Decoder { cursor, left: count - from.count }
     }
 
-    /// Keeps the first `count` operations; it looks for their end from an earlier place.
+    /// Keeps the first `count` operations. The search for their end starts at the position
+    /// `earlier`.
     pub(crate) fn truncate(&mut self, earlier: BatchPlace, count: u32) {
         let mut ops = self.between(earlier, count);
         ops.by_ref().take((count - earlier.count) as usize).for_each(drop);
@@ -293,12 +297,13 @@ impl WriteBatch {
         self.names_keyspace = self.names_keyspace && self.has_keyspace_name();
     }
 
-    /// Forgets the operations that were left out for exceeding a limit.
+    /// Clears the error recorded for operations that exceeded a limit and were left out.
     pub(crate) fn pardon(&mut self) {
         self.refused = None;
     }
 
-    /// Whether it writes the name of a keyspace, as a batch from another store's change feed may.
+    /// Whether the batch writes the name of a keyspace. A batch from another store's change feed
+    /// may do so.
     pub(crate) fn names_keyspace(&self) -> bool {
         self.names_keyspace
     }
@@ -338,7 +343,8 @@ impl WriteBatch {
         &self.bytes
     }
 
-    /// Takes the encoded batch out, if nearly all of it is huge values. Only its count and its time stay.
+    /// Moves the encoded bytes out if huge values make up nearly all of them. The batch then keeps
+    /// only its operation count and its time.
     #[inline]
     pub(crate) fn take_if_huge(&mut self) -> Option<Vec<u8>> {
         let huge = || self.ops().map(|op| op.value().len()).filter(|size| *size >= HUGE_SIZE);
@@ -347,7 +353,8 @@ impl WriteBatch {
         is_huge.then(|| std::mem::take(&mut self.bytes))
     }
 
-    /// Takes its memory as an empty batch, unless that is none or more than `size_max` bytes. Only its length is left of it.
+    /// Moves the buffer into a new, empty batch for reuse. Returns `None` if the buffer's capacity
+    /// is zero or exceeds `size_max` bytes. Afterwards only `len` is meaningful on this batch.
     pub(crate) fn take_memory(&mut self, size_max: usize) -> Option<WriteBatch> {
         (1..=size_max).contains(&self.bytes.capacity()).then(|| {
             let bytes = std::mem::take(&mut self.bytes);
@@ -429,10 +436,11 @@ impl fmt::Debug for WriteBatch {
     }
 }
 
-/// Decodes the operations of a batch one by one; an invalid one is returned as an error, which ends the iterator.
+/// Decodes the operations of a batch one by one. An invalid operation yields an error, which ends
+/// the iteration.
 ///
-/// Only after the iterator has ended without an error is it certain that the count is right and
-/// nothing follows. [`validate`] runs it to the end.
+/// The count is known to be right, with no trailing bytes, only after the iterator has ended
+/// without an error. [`validate`] runs the iterator to the end.
 #[derive(Clone, Debug)]
 pub struct Decoder<'a> {
     cursor: ByteReader<'a>,
@@ -444,7 +452,7 @@ impl<'a> Decoder<'a> {
     /// Decodes the batch's version and count.
     ///
     /// # Errors
-    /// The reason.
+    /// The batch is too large, its header is truncated, or its version is unknown.
     pub fn new(bytes: &'a [u8]) -> Result<Decoder<'a>, String> {
         if bytes.len() > BATCH_SIZE_MAX {
             return Err(format!("batch has {} bytes, limit is {BATCH_SIZE_MAX}", bytes.len()));
@@ -520,7 +528,7 @@ impl<'a> Iterator for Decoder<'a> {
 /// Validates an encoded batch and returns the number of its operations.
 ///
 /// # Errors
-/// The first thing wrong with it.
+/// A description of the first problem found.
 pub fn validate(bytes: &[u8]) -> Result<u32, String> {
     let mut decoder = Decoder::new(bytes)?;
     let count = decoder.left();

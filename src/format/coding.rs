@@ -1,4 +1,5 @@
-//! Integers, sized bytes, tagged fields and checksums: the building blocks of every format here.
+//! Integers, length-prefixed bytes, tagged fields and checksums: the building blocks of every
+//! format here.
 //!
 //! Fixed-size integers are little-endian. A varint is LEB128: seven bits per byte, low bits first,
 //! at most ten bytes. Only the shortest form is accepted, so that equal values have equal bytes.
@@ -42,7 +43,7 @@ pub(crate) fn put_numbers(out: &mut Vec<u8>, tag: u8, numbers: &[u64]) {
     put_filled(out, tag, |bytes| numbers.iter().for_each(|&number| put_varint(bytes, number)));
 }
 
-/// The varints in a field; `None` if there is anything else.
+/// Decodes a field that consists of varints. Returns `None` if it contains anything else.
 pub(crate) fn numbers(bytes: &[u8]) -> Option<Vec<u64>> {
     let mut cursor = ByteReader::new(bytes);
     std::iter::from_fn(|| (!cursor.is_empty()).then(|| cursor.varint())).collect()
@@ -124,7 +125,7 @@ impl<'a> ByteReader<'a> {
         None
     }
 
-    /// A varint length of at most `size_max` and that many bytes.
+    /// Reads a varint length of at most `size_max`, followed by that many bytes.
     pub fn sized(&mut self, size_max: usize) -> Option<&'a [u8]> {
         let size = usize::try_from(self.varint()?).ok()?;
         if size > size_max {
@@ -140,7 +141,7 @@ impl<'a> ByteReader<'a> {
     }
 }
 
-/// The value that a checksum at `offset` in the file `id` is XORed with.
+/// Returns the "mix": the value that a checksum at `offset` in the file `id` is XORed with.
 ///
 /// Within one file no two offsets below 4 GiB share a mix, so intact bytes in the wrong place fail
 /// their checksum. And since XOR is its own inverse, a block copied verbatim to another place or
@@ -158,7 +159,8 @@ fn fold(value: u64) -> u32 {
 /// CRC-32 (IEEE, as in zlib) of the concatenated parts.
 #[must_use]
 pub fn crc32(parts: &[&[u8]]) -> u32 {
-    // A new one first asks what the processor can do, which takes as long as the checksum of a small record.
+    // `Hasher::new` detects CPU features, which takes as long as checksumming a small record, so
+    // clone a cached hasher.
     static FRESH: LazyLock<Hasher> = LazyLock::new(Hasher::new);
     let mut hasher = FRESH.clone();
     for part in parts {
@@ -174,7 +176,7 @@ pub enum FlippedBit {
     Data {
         /// Index of the byte.
         byte: usize,
-        /// Number of the bit within it.
+        /// Index of the bit within the byte.
         bit: u8,
     },
     /// A bit of the stored checksum itself.
@@ -185,7 +187,8 @@ pub enum FlippedBit {
 }
 
 impl FlippedBit {
-    /// Its byte and bit, if the checksum follows the `size` bytes that it covers.
+    /// Returns the byte and bit index of the flip, assuming that the checksum is stored right after
+    /// the `size` bytes that it covers.
     pub(crate) fn place(self, size: usize) -> (usize, u8) {
         match self {
             FlippedBit::Data { byte, bit } => (byte, bit),
@@ -198,14 +201,15 @@ impl FlippedBit {
 /// instead of `stored` (both with or both without the mix), if there is one.
 ///
 /// CRC is linear: flipping one bit changes it by a constant that depends only on how many bits
-/// follow, so a single pass over the positions suffices, without trying each bit. For random
-/// damage, the chance of a false result is `8 × size` in 2³².
+/// follow. So a single pass over the positions suffices, without recomputing the checksum for each
+/// bit. For random corruption, the chance of a false result is `8 × size` in 2³².
 #[must_use]
 pub fn find_flipped_bit(stored: u32, computed: u32, size: usize) -> Option<FlippedBit> {
     flipped_bit_by(0xedb8_8320, stored ^ computed, size)
 }
 
-/// The same for any CRC of 32 bits, by its reversed polynomial and the difference of the two checksums.
+/// Like [`find_flipped_bit`], for any 32-bit CRC. Takes the reversed polynomial and the XOR of the
+/// two checksums.
 pub(crate) fn flipped_bit_by(polynomial: u32, syndrome: u32, size: usize) -> Option<FlippedBit> {
     if syndrome.count_ones() == 1 {
         return Some(FlippedBit::Checksum { bit: syndrome.trailing_zeros() as u8 });
@@ -228,7 +232,7 @@ pub(crate) fn flipped_bit_by(polynomial: u32, syndrome: u32, size: usize) -> Opt
 mod tests {
     use super::*;
 
-    /// Every varint of every length comes back, and a longer form of the same value does not.
+    /// Varints of every length round-trip. Truncated and overlong encodings are rejected.
     #[test]
     fn varints_round_trip_in_their_shortest_form_only() {
         for shift in 0..64 {
@@ -247,7 +251,7 @@ mod tests {
         assert_eq!(ByteReader::new(&[0xff; 10]).varint(), None);
     }
 
-    /// Flips every bit of some bytes and of their checksum, and checks that it is found.
+    /// Flips every bit of some bytes and of their checksum, and checks that each flip is located.
     #[test]
     fn every_flipped_bit_is_found() {
         let bytes: Vec<u8> = (0..67u8).map(|i| i.wrapping_mul(31)).collect();

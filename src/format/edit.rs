@@ -23,39 +23,39 @@ pub const HINT_TAG_MIN: u8 = 128;
 /// removals come before additions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Edit {
-    /// When it was made, in milliseconds since 1970. For information only.
+    /// When the edit was made, in milliseconds since 1970. For information only.
     pub time_ms: u64,
-    /// Why it was made.
+    /// Why the edit was made.
     pub reason: Reason,
-    /// The background job that made it; 0 if none did.
+    /// The background job that made the edit, or 0 if no job made it.
     pub job: u64,
-    /// The store's identity and format; in the first edit of each manifest.
+    /// The store's identity and format. Present in the first edit of each manifest.
     pub store: Option<StoreInfo>,
     /// Every file number from this one on is unused.
     pub next_file: Option<FileNumber>,
-    /// Everything up to this sequence number is in tables.
+    /// Every operation up to this sequence number is in SSTables.
     pub last_seqno: Option<SeqNo>,
-    /// Logs that were created.
+    /// WALs that were created.
     pub logs_added: Vec<LogMeta>,
-    /// Logs that were preallocated to this new size.
+    /// WALs that were preallocated further, each with its new size.
     pub logs_grown: Vec<(FileNumber, u64)>,
-    /// Logs whose last valid frame ends at this offset, as recovery found.
+    /// WALs that were recovered, each with the offset at which its last valid frame ends.
     pub logs_ended: Vec<(FileNumber, u64)>,
-    /// Logs that are no longer needed.
+    /// WALs that are no longer needed.
     pub logs_dropped: Vec<FileNumber>,
-    /// No log with this number or a smaller one is needed.
+    /// No WAL with this number or a smaller one is needed.
     pub logs_dropped_upto: Option<FileNumber>,
-    /// All bytes of this log before this offset are on stable storage.
+    /// A WAL and the offset up to which it is synced.
     pub log_synced: Option<(FileNumber, u64)>,
-    /// Tables that were created, or moved here from another level.
+    /// SSTables that were created or moved, each with its new level.
     pub tables_added: Vec<(Level, TableMeta)>,
-    /// Tables that are no longer part of this level.
+    /// SSTables that were removed, each with its former level.
     pub tables_removed: Vec<(Level, FileNumber)>,
-    /// The history before this manifest; in its first edit.
+    /// The history before this manifest. Present in the manifest's first edit.
     pub lineage: Option<Lineage>,
     /// Totals over the store's lifetime, as of this edit.
     pub counters: Option<Counters>,
-    /// When the operations that it brings into tables were written. For information only.
+    /// The write times of the operations that this edit moves into SSTables. For information only.
     pub timeline: Timeline,
 }
 
@@ -82,43 +82,43 @@ pub enum Reason {
     /// The store was created.
     #[default]
     Create = 1,
-    /// A memtable was flushed to a table.
+    /// A memtable was flushed to an SSTable.
     Flush = 2,
-    /// Tables were merged.
+    /// SSTables were compacted.
     Compaction = 3,
-    /// A table was moved to another level without a rewrite.
+    /// An SSTable was moved to another level without a rewrite.
     Move = 4,
-    /// Tables were built outside the store and added.
+    /// SSTables were built outside the store and added.
     Ingest = 5,
-    /// A log was recovered.
+    /// A WAL was recovered.
     Recovery = 6,
-    /// A log was preallocated further.
+    /// A WAL was preallocated further.
     Grow = 7,
     /// A new manifest was started.
     Rollover = 8,
-    /// A new log was started.
+    /// A new WAL was started.
     Rotate = 9,
 }
 
 /// A store's identity and format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StoreInfo {
-    /// Its identity.
+    /// The store's id.
     pub id: StoreId,
-    /// The name of its key order.
+    /// The name of the comparator that orders the keys.
     pub comparator: String,
-    /// The newest format version any of its files may have.
+    /// The newest format version that any of the store's files may have.
     pub format_version: u16,
 }
 
-/// A log as recorded in the manifest.
+/// A WAL as recorded in the manifest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LogMeta {
-    /// The number in its name.
+    /// The number in the file's name.
     pub number: FileNumber,
-    /// Its identity.
+    /// The file's id.
     pub id: FileId,
-    /// Its preallocated size in bytes. If the file is shorter, a part of it is missing.
+    /// The preallocated size in bytes. If the file is shorter, a part of it is missing.
     pub size: u64,
 }
 
@@ -140,28 +140,29 @@ pub struct Counters {
     pub flushes: u64,
     /// Compactions run, not counting moves.
     pub compactions: u64,
-    /// Bytes of the tables that flushes and ingests wrote.
+    /// Bytes of the SSTables that flushes and ingests wrote.
     pub flushed_bytes: u64,
-    /// Bytes of the tables that compactions read.
+    /// Bytes of the SSTables that compactions read.
     pub compacted_bytes_in: u64,
-    /// Bytes of the tables that compactions wrote.
+    /// Bytes of the SSTables that compactions wrote.
     pub compacted_bytes_out: u64,
-    /// Bytes of keys and values written by users that have reached tables.
+    /// Bytes of user keys and values that have reached SSTables.
     pub user_bytes: u64,
 }
 
 impl Edit {
-    /// The payload.
+    /// Encodes the edit as the payload of a manifest frame.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         fields::encode(self)
     }
 
-    /// Reads a payload.
+    /// Decodes the payload of a manifest frame.
     ///
     /// # Errors
-    /// The reason. Unknown fields are an error, because a partly understood edit would give a wrong
-    /// state; those from [`HINT_TAG_MIN`] on are skipped.
+    /// The payload is malformed. An unknown field is an error, because a partly understood edit
+    /// would produce a wrong state. Unknown fields with a tag of [`HINT_TAG_MIN`] or higher are
+    /// skipped.
     pub fn decode(payload: &[u8]) -> Result<Edit, String> {
         let mut edit = Edit::default();
         let mut cursor = ByteReader::new(payload);

@@ -1,12 +1,12 @@
-//! The filter of a table: a Bloom filter whose probes for one key all lie in one cache line.
+//! An SSTable's Bloom filter. All probes for one key lie in one cache line.
 //!
-//! Invariants: a key that was passed to [`build`] is always reported as possible; a damaged filter
-//! is an error from [`Filter::decode`] (or earlier, from the block's checksum), never a "no". The
-//! layout is in [`format::table`](super::table).
+//! Invariants: a key that was passed to [`build`] is always reported as possibly present. A corrupt
+//! filter causes an error from [`Filter::decode`] (or earlier, from the block's checksum), never a
+//! false negative. The layout is in [`format::table`](super::table).
 
 use super::block::CONTENT_SIZE_MAX;
 
-/// Size of what comes before the lines, in bytes.
+/// Size of the header before the cache lines, in bytes.
 pub(super) const HEADER_SIZE: usize = 8;
 
 /// Size of a line, in bytes.
@@ -23,7 +23,8 @@ pub fn hash(user_key: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(user_key)
 }
 
-/// The content of a filter block for these hashes; with 0 bits per key, a filter that lets all keys pass.
+/// Builds the content of a filter block for these hashes. With 0 bits per key, the filter lets all
+/// keys pass.
 #[must_use]
 pub fn build(hashes: &[u64], bits_per_key: u32) -> Vec<u8> {
     let bits = hashes.len() as u64 * u64::from(bits_per_key);
@@ -61,7 +62,7 @@ pub fn insert(content: &mut [u8], hash: u64) {
     }
 }
 
-/// A filter in memory. The default one knows no key to be absent.
+/// A decoded Bloom filter. The default filter lets all keys pass.
 #[derive(Debug, Default)]
 pub struct Filter {
     probes: u8,
@@ -72,7 +73,7 @@ impl Filter {
     /// Decodes the content of a filter block.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The header is invalid or does not match the content's size.
     pub fn decode(content: &[u8]) -> Result<Filter, String> {
         let Some((header, bytes)) = content.split_first_chunk::<HEADER_SIZE>() else {
             return Err(format!("{} bytes of content, less than its header", content.len()));
@@ -92,21 +93,22 @@ impl Filter {
         Ok(Filter { probes, lines })
     }
 
-    /// Decodes lines of a filter that has this many probes.
+    /// Decodes a part of a filter: consecutive cache lines, without the header.
     #[must_use]
     pub fn piece(probes: u8, lines: &[u8]) -> Filter {
         let lines = lines.chunks_exact(LINE_SIZE).map(Line::from_bytes).collect();
         Filter { probes: probes.min(PROBES_MAX), lines }
     }
 
-    /// Like [`Filter::may_contain`], for a key that belongs to this line.
+    /// Like [`Filter::may_contain`], but probes the cache line with index `line`, which the caller
+    /// has computed for the key.
     #[must_use]
     #[inline]
     pub fn may_contain_in(&self, line: usize, hash: u64) -> bool {
         self.lines.get(line).is_none_or(|line| line.has(hash as u32, self.probes))
     }
 
-    /// Returns `false` if no user key with this hash is in the table.
+    /// Returns `false` if the SSTable definitely has no user key with this hash.
     #[must_use]
     #[inline]
     pub fn may_contain(&self, hash: u64) -> bool {
@@ -143,7 +145,8 @@ impl Filter {
     }
 }
 
-/// The line to which a key belongs, among so many: the upper half of the hash, scaled to their number.
+/// Returns the index of the cache line for a key: the upper half of the hash, scaled to the number
+/// of lines.
 #[must_use]
 #[inline]
 pub fn line_index(hash: u64, lines: u32) -> usize {
@@ -176,7 +179,8 @@ impl Line {
     }
 }
 
-/// The bits that a key sets in its line: the top nine bits of the low half, then of its multiples.
+/// The bits that a key sets in its cache line. Each probe takes the top nine bits of `hash`, which
+/// is multiplied by `STEP` between probes.
 #[inline]
 fn bits(hash: u32, probes: u8) -> impl Iterator<Item = usize> {
     let mut state = hash;
@@ -208,7 +212,7 @@ mod tests {
         assert!((0.4..0.5).contains(&filter.fill()));
     }
 
-    /// The same for every number of bits per key, and for tables with one key and with none.
+    /// Tries 0 to 39 bits per key with several key counts, including zero and one.
     #[test]
     fn no_key_is_hidden_whatever_the_size() {
         for bits_per_key in 0..40 {
@@ -220,7 +224,8 @@ mod tests {
         }
     }
 
-    /// Keys set one by one in an empty filter of the same size make the same bytes.
+    /// Inserting the keys one by one into an empty filter of the same size produces the same bytes
+    /// as `build`.
     #[test]
     fn a_filter_can_be_made_key_by_key() {
         let present = hashes(0..1_000);
@@ -232,8 +237,8 @@ mod tests {
         insert(&mut [6, 0, 0, 0, 9, 0, 0, 0, 1], 5);
     }
 
-    /// A later writer may choose other numbers of probes; all probes of a reader that believes the
-    /// header find their bits.
+    /// A later writer may choose a different number of probes, so the reader must use the number in
+    /// the header.
     #[test]
     fn the_probes_in_the_header_are_the_ones_used() {
         let present = hashes(0..50);
@@ -247,14 +252,14 @@ mod tests {
         assert!(passed(&one) > 10 * passed(&six));
     }
 
-    /// The hash is XXH3 as specified (its published value for no input), and a probe is where the
-    /// format says it is: computed here a second time, bit by bit.
+    /// Checks the hash against the published XXH3 value for empty input, and recomputes the probe
+    /// positions independently from the format's description.
     #[test]
     fn hash_and_bits_are_as_documented() {
         assert_eq!(hash(b""), 0x2d06_8005_38d3_94c2);
         let hash = 0x8000_0000_0123_4567;
         let content = build(&[hash; 60], 10);
-        let line = 8 + 64; // 600 bits are two lines, and the upper half says: the second.
+        let line = 8 + 64; // 600 bits need two lines; the hash selects the second.
         let mut expected = vec![0; 2 * 64];
         let mut state = 0x0123_4567u32;
         for _ in 0..6 {
@@ -267,7 +272,7 @@ mod tests {
         assert_eq!(line + 64, content.len());
     }
 
-    /// Sizes, probes and reserved bytes that no writer writes are refused, and so is every cut.
+    /// Invalid sizes, probe counts and reserved bytes are rejected, and so is every truncation.
     #[test]
     fn a_wrong_header_is_an_error() {
         let content = build(&hashes(0..100), 10);

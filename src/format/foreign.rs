@@ -1,4 +1,5 @@
-//! Recognizes files of other programs by their first bytes, and decodes those of LevelDB.
+//! Recognizes files of other programs by their first bytes, and decodes the files of LevelDB,
+//! RocksDB and Pebble.
 
 #[cfg(feature = "cli")]
 pub mod batch;
@@ -40,7 +41,8 @@ const OFFICE: &str = "an Office file; save its sheet as CSV";
 
 const ZIP: &[u8] = b"PK\x03\x04";
 
-/// The name of the first member tells these from other ZIP archives.
+/// Signatures of Office files. The name of the first member distinguishes them from other ZIP
+/// archives.
 const ZIPPED: [(usize, &[u8], &str); 5] = [
     (30, b"[Content_Types].xml", OFFICE),
     (30, b"_rels/", OFFICE),
@@ -49,7 +51,7 @@ const ZIPPED: [(usize, &[u8], &str); 5] = [
     (30, b"mimetypeapplication/vnd.oasis", OFFICE),
 ];
 
-/// Signatures of other files that might be mistaken for a dump. The first that fits counts.
+/// Signatures of other files that might be mistaken for a dump. The first match wins.
 const OTHERS: [(usize, &[u8], &str); 12] = [
     (
         0,
@@ -89,7 +91,8 @@ pub fn recognise(head: &[u8]) -> Option<&'static str> {
     database(head).or(zipped).or_else(|| find(&OTHERS, head))
 }
 
-/// Whether this is a `CURRENT` of LevelDB or one of its relatives; ours has a checksum.
+/// Whether `bytes` is the `CURRENT` file of LevelDB or one of its relatives. BeachDB's `CURRENT`
+/// has a checksum.
 pub(crate) fn is_plain_current(bytes: &[u8]) -> bool {
     let number = bytes.strip_prefix(b"MANIFEST-").and_then(|rest| rest.strip_suffix(b"\n"));
     number.is_some_and(|digits| digits.len() >= 6 && digits.iter().all(u8::is_ascii_digit))

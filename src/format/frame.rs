@@ -32,15 +32,17 @@ pub const PAYLOAD_SIZE_MAX: usize = 1 << 30;
 /// The first two bytes of a frame.
 pub const MAGIC: [u8; 2] = [0xbe, 0xac];
 
-/// The padding byte after the payload, one to eight times, up to the next multiple of [`FRAME_ALIGN`].
+/// The padding byte. It follows the payload one to eight times, up to the next multiple of
+/// [`FRAME_ALIGN`].
 ///
-/// If a torn write leaves zeros in its place, six bits differ, so it never looks like one flipped
-/// bit. And due to the alignment, every sector of a frame has at least eight bytes of it, too many
-/// for garbage to match by chance with only one bit wrong.
+/// If a torn write leaves a zero in place of this byte, six bits differ, so the torn write never
+/// looks like one flipped bit. Because frames are aligned, every sector that a frame touches holds
+/// at least eight bytes of the frame. That is too many for garbage to match by chance with only one
+/// bit wrong.
 pub const TERMINATOR: u8 = 0xb7;
 
-/// Largest payload that is searched for a flipped bit. In larger ones, torn writes would too often
-/// look like one by chance.
+/// Largest payload that is searched for a flipped bit. In a larger payload, a torn write would too
+/// often look like a single flip by chance.
 pub const MEND_SIZE_MAX: usize = 4096;
 
 /// Number of bytes of the header that its checksum covers.
@@ -54,17 +56,17 @@ const CHECKED_SIZE: usize = FRAME_HEADER_SIZE - 4;
 pub enum FrameKind {
     /// A write batch and its first sequence number: [`BatchPayload`].
     Batch = 1,
-    /// What is on stable storage: [`MarkPayload`].
+    /// A sync mark, which records how far files are synced: [`MarkPayload`].
     Mark = 2,
     /// The store was closed; written twice in a row: [`ClosePayload`].
     Close = 3,
-    /// The log was rotated and ends here: [`EndPayload`].
+    /// The WAL was rotated and ends here: [`EndPayload`].
     End = 4,
     /// A version edit, in manifests: [`super::edit::Edit`].
     Edit = 5,
-    /// Something is missing here, in salvaged logs: [`GapPayload`].
+    /// In a salvaged WAL, marks the place where bytes were dropped: [`GapPayload`].
     Gap = 6,
-    /// When the batches after it were written: [`TimePayload`].
+    /// The write time of the batches that follow: [`TimePayload`].
     Time = 7,
 }
 
@@ -90,7 +92,7 @@ pub enum Decoded<'a> {
     },
     /// The header's bytes are all zero: nothing was written here, or the write was lost.
     Zeros,
-    /// Neither a frame nor zeros.
+    /// The bytes are neither a valid frame nor zeros.
     Damaged {
         /// What was found and what was expected.
         detail: String,
@@ -104,7 +106,7 @@ pub enum Decoded<'a> {
 pub struct Head {
     /// The kind of the payload.
     pub kind: FrameKind,
-    /// The promise; see [`Decoded::Frame`].
+    /// The frame's promise: how far the file was synced. See [`Decoded::Frame`].
     pub synced_upto: u64,
     /// Size of the payload in bytes, at most [`PAYLOAD_SIZE_MAX`].
     pub payload_size: usize,
@@ -122,8 +124,8 @@ enum NoHead {
     Content(String),
 }
 
-/// Appends a frame that will lie at `offset` of the file `id`; the payload is the concatenation of
-/// the parts.
+/// Appends a frame that will be written at `offset` in the file `id`. The payload is the
+/// concatenation of the parts.
 ///
 /// # Panics
 /// When the payload is larger than [`PAYLOAD_SIZE_MAX`], or the offset is not aligned.
@@ -139,7 +141,8 @@ pub fn encode(
     assemble(out, &header, payload, Vec::extend_from_slice);
 }
 
-/// Appends the frame with this header and payload, whose parts `add` appends.
+/// Appends a frame with this header and payload. `add` is called to append each part of the
+/// payload.
 #[inline]
 pub(crate) fn assemble(
     out: &mut Vec<u8>,
@@ -183,8 +186,9 @@ pub fn encode_header(
 
 /// Decodes the frame at the start of `bytes`, which are at `offset` in the file `id`.
 ///
-/// Always searches the header for a flipped bit, and the payload up to [`MEND_SIZE_MAX`]. Reports
-/// one only if flipping it back leaves nothing else wrong with the frame in `bytes`.
+/// If a checksum fails, searches for a single flipped bit: always in the header, and in the payload
+/// if it has at most [`MEND_SIZE_MAX`] bytes. A flip is reported only if undoing it leaves no other
+/// error in the frame.
 #[must_use]
 pub fn decode(bytes: &[u8], id: FileId, offset: u64) -> Decoded<'_> {
     let start = &bytes[..bytes.len().min(FRAME_HEADER_SIZE)];
@@ -210,7 +214,8 @@ pub fn decode(bytes: &[u8], id: FileId, offset: u64) -> Decoded<'_> {
 /// Decodes only the header of the frame at the start of `bytes`; `None` unless it is intact.
 #[must_use]
 pub fn head(bytes: &[u8], id: FileId, offset: u64) -> Option<Head> {
-    // A cheap check first: a search for frames calls this at every magic that it finds.
+    // Do a cheap check first, because the search for frames calls this at every occurrence of the
+    // magic bytes.
     let plausible = bytes.starts_with(&MAGIC) && bytes.get(3) == Some(&0);
     if plausible { parse(bytes, mix(id, offset)).ok() } else { None }
 }
@@ -262,7 +267,7 @@ fn parse(bytes: &[u8], mix: u32) -> Result<Head, NoHead> {
     }
 }
 
-/// The payload and the bytes after it, if all are there.
+/// Returns the payload and the terminator, or `None` if the frame is truncated.
 fn decode_payload<'a>(head: &Head, bytes: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     Some(bytes.get(FRAME_HEADER_SIZE..head.size())?.split_at(head.payload_size))
 }

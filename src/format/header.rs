@@ -1,7 +1,8 @@
 //! The header of a WAL or manifest: its first 64 bytes, which identify the file and its store.
 //!
-//! The layout is in [`frame`](super::frame), whose files begin with it. The header's checksum has no
-//! [`mix`](super::coding::mix), since the header contains the id to mix into everything after it.
+//! The layout is documented in [`frame`](super::frame). The header's checksum has no
+//! [`mix`](super::coding::mix), because the header itself holds the file id from which the mix is
+//! computed.
 
 use std::fmt;
 
@@ -14,7 +15,7 @@ use crate::types::{FileId, FileNumber, StoreId};
 /// Size of a header, which is also the offset of the first frame.
 pub const HEADER_SIZE: usize = 64;
 
-/// Bytes covered by the header's checksum: all before it.
+/// The number of bytes that the header's checksum covers: all bytes before the checksum.
 const CHECKED_SIZE: usize = HEADER_SIZE - 4;
 
 /// The kinds of file that begin with a [`Header`].
@@ -37,7 +38,7 @@ impl FileKind {
         }
     }
 
-    /// Its name in errors and tools.
+    /// The kind's name in error messages and tool output.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -70,13 +71,13 @@ pub struct Header {
     /// The format version of the file; at least 1.
     #[serde(rename = "format_version")]
     pub version: u16,
-    /// The number in its name when it was created.
+    /// The number in the file's name when it was created.
     pub number: FileNumber,
     /// The file's id, mixed into each of its frames.
     pub id: FileId,
-    /// The store it belongs to.
+    /// The store that the file belongs to.
     pub store: StoreId,
-    /// When it was created, in milliseconds since 1970.
+    /// When the file was created, in milliseconds since 1970.
     #[serde(flatten, serialize_with = "crate::types::created")]
     pub created_ms: u64,
 }
@@ -86,16 +87,16 @@ pub struct Header {
 pub enum HeaderError {
     /// There are fewer than 64 bytes.
     TooShort,
-    /// They begin with these bytes: another kind of file, or not a BeachDB file.
+    /// The file begins with these bytes, so it is another kind of file or not a BeachDB file.
     NotOurs([u8; 8]),
-    /// Intact, but of this later format version.
+    /// The header is intact, but has this later format version.
     Newer(u16),
-    /// Ours, but damaged, for this reason.
+    /// The header is a corrupt BeachDB header, for this reason.
     Damaged(String),
 }
 
 impl Header {
-    /// The 64 bytes.
+    /// Encodes the header.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_SIZE] {
         let mut out = Vec::with_capacity(HEADER_SIZE);
@@ -116,8 +117,8 @@ impl Header {
     /// Decodes the header at the start of `bytes`, which should be a file of this kind.
     ///
     /// # Errors
-    /// The reason. A header that is one flipped bit away from a valid one is
-    /// [`HeaderError::Damaged`], so that damage is not mistaken for a foreign file.
+    /// See [`HeaderError`]. A header that is one flipped bit away from a valid header is
+    /// [`HeaderError::Damaged`], so that corruption is not mistaken for a foreign file.
     pub fn decode(bytes: &[u8], kind: FileKind) -> Result<Header, HeaderError> {
         let bytes: &[u8; HEADER_SIZE] = bytes.first_chunk().ok_or(HeaderError::TooShort)?;
         let words = bytes.as_chunks::<8>().0;
@@ -179,7 +180,8 @@ mod tests {
         }
     }
 
-    /// With the checksum recomputed, so that only what `change` did is wrong.
+    /// Applies `change` to a header and recomputes the checksum, so that the change is the only
+    /// defect.
     fn resealed(change: impl FnOnce(&mut [u8])) -> [u8; HEADER_SIZE] {
         let mut bytes = header().encode();
         change(&mut bytes);
@@ -188,7 +190,8 @@ mod tests {
         bytes
     }
 
-    /// The bytes are written out by hand; the checksum is python3's `zlib.crc32` of the first 60.
+    /// The expected bytes are derived from the format's description. The checksum is python3's
+    /// `zlib.crc32` of the first 60 bytes.
     #[test]
     fn a_header_has_these_bytes() {
         let golden = hex::decode(
@@ -210,8 +213,8 @@ mod tests {
         assert_eq!(Header::decode(&golden, FileKind::Wal), Ok(header()));
     }
 
-    /// Every bit of the 64 bytes is flipped in turn: none is read, none is called foreign, and all
-    /// are recognised as one flipped bit.
+    /// Flips each bit of a header in turn. Every result is reported as corruption caused by one
+    /// flipped bit, never accepted or mistaken for a foreign file.
     #[test]
     fn every_flipped_bit_of_a_header_is_damage() {
         for bit in 0..HEADER_SIZE * 8 {
@@ -226,7 +229,7 @@ mod tests {
         }
     }
 
-    /// Each way of not being a valid header gives its own error.
+    /// Each kind of invalid header produces its own error.
     #[test]
     fn a_header_that_is_not_ours_says_why() {
         let bytes = header().encode();

@@ -21,7 +21,8 @@ pub const VALUE_SIZE_MAX: usize = 256 << 20;
 pub struct Trailer(pub u64);
 
 impl Trailer {
-    /// Sorts right before the newest version of a key that is visible at `seqno`: the target of a seek for it.
+    /// The trailer to seek to for a read at `seqno`. It sorts right before the newest version of a
+    /// key that is visible at `seqno`.
     #[must_use]
     pub fn seek(seqno: SeqNo) -> Trailer {
         Trailer(seqno.0 << 8 | 0xff)
@@ -100,7 +101,7 @@ pub fn separator(last: &[u8], next: &[u8]) -> Option<Vec<u8>> {
     (common..last.len().saturating_sub(1)).find_map(raised)
 }
 
-/// An owned internal key, used as the bound of a table. Serializes as the user key alone.
+/// An owned internal key, used as the bound of an SSTable. Serializes as the user key alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(transparent)]
 pub struct InternalKey {

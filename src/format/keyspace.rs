@@ -1,8 +1,8 @@
 //! Keyspaces: separate sets of keys in one tree.
 //!
-//! A stored key is the user key after a prefix: `ff ff` and the number of its keyspace. Keys in the default keyspace,
-//! number 0, have no prefix unless they begin with `ff ff` themselves. So stored keys sort by keyspace, then by user
-//! key.
+//! A stored key is a prefix followed by the user key. The prefix is `ff ff` and the keyspace's
+//! number. Keys in the default keyspace, number 0, have no prefix unless they begin with `ff ff`
+//! themselves. So stored keys sort by keyspace, then by user key.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,17 +14,20 @@ use super::ranges::after_prefix;
 /// The first bytes of every prefix.
 const LEAD: [u8; 2] = [0xff; 2];
 
-/// Numbers from this one on take four bytes, with the highest bit of the first one set; smaller numbers take one byte.
+/// Keyspace numbers from this value on are encoded in four bytes, with the highest bit set. Smaller
+/// numbers take one byte.
 const WIDE_FROM: u32 = 0x80;
 const WIDE: u32 = 1 << 31;
 
-/// The comparator name of a store with keyspaces. Older stores have that of their tables, `bytewise`.
+/// The comparator name of a store with keyspaces. Older stores use the comparator name of their
+/// SSTables, `bytewise`.
 pub const STORE_ORDER: &str = "bytewise in keyspaces";
 
 /// A named set of keys in a store, separate from all others.
 ///
-/// Wherever a key is expected, `users.key("ada")` is the key `ada` in the keyspace `users`. The keyspace itself
-/// stands for its empty key, which is a prefix of all others: `db.prefix(users)` is everything in it.
+/// Wherever a key is expected, `users.key("ada")` is the key `ada` in the keyspace `users`. A
+/// keyspace can itself be used as a key. It then means its empty key, which is a prefix of all its
+/// other keys, so `db.prefix(users)` returns the whole keyspace.
 ///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
@@ -43,9 +46,9 @@ pub struct Keyspace(pub(crate) u32);
 impl Keyspace {
     /// The keyspace of plain keys.
     pub const DEFAULT: Keyspace = Keyspace(0);
-    /// The store's own keyspace.
+    /// The internal keyspace, which holds the store's own metadata.
     pub(crate) const SYSTEM: Keyspace = Keyspace(1);
-    /// A number that is never assigned.
+    /// A placeholder for keyspaces that do not exist. Its number is never assigned.
     pub(crate) const NOWHERE: Keyspace = Keyspace(WIDE - 2);
 
     /// A key in this keyspace.
@@ -63,7 +66,7 @@ impl Keyspace {
     /// Checks that this is a valid keyspace name; `#7` refers to the keyspace with that number.
     ///
     /// # Errors
-    /// Why it is invalid.
+    /// Why the name is invalid.
     pub fn check_name(name: &str) -> Result<(), String> {
         if name.starts_with('#') {
             return name.parse::<Keyspace>().map(drop);
@@ -75,7 +78,8 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Checks that a value may be stored under this key. All unknown names share one number, which has to stay empty.
+    /// Checks that the key's keyspace exists, so that a value may be stored under the key. All
+    /// unknown keyspace names map to one placeholder number, which must stay empty.
     #[inline]
     pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
         match Keyspace::split(stored).0 {
@@ -120,7 +124,7 @@ impl Keyspace {
         (!is_open).then(|| Keyspace::split(to).1)
     }
 
-    /// Whether this stored key has a prefix. If so, every greater one has too.
+    /// Whether this stored key has a keyspace prefix. If so, every greater key also has one.
     #[must_use]
     pub fn has_prefix(stored: &[u8]) -> bool {
         stored >= &LEAD[..]
@@ -156,7 +160,8 @@ pub const DEFAULT_NAME: &str = "default";
 /// The longest name, in bytes.
 const NAME_SIZE_MAX: usize = 255;
 
-/// Parses `default`, or `#7` for the keyspace with that number, whatever its name. Other names need a store.
+/// Parses `default`, or `#7` for the keyspace with that number. Other names can only be resolved by
+/// a store.
 impl FromStr for Keyspace {
     type Err = String;
 
@@ -174,7 +179,8 @@ impl FromStr for Keyspace {
     }
 }
 
-/// Formats as `#7`, its number, by which it can be found if its name is lost.
+/// Formats the keyspace as its number, such as `#7`. The number still identifies the keyspace if
+/// its name is lost.
 impl fmt::Display for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.0)
@@ -192,7 +198,7 @@ impl StoredKey {
         StoredKey(bytes.into())
     }
 
-    /// Its stored form.
+    /// Returns the key's stored form.
     #[must_use]
     pub fn into_stored(self) -> Vec<u8> {
         self.0
@@ -237,7 +243,7 @@ impl Key for KeyRef<'_> {
     }
 }
 
-/// Stands for the empty key, which is a prefix of all others in the keyspace.
+/// As a key, a keyspace means its empty key, which is a prefix of all its other keys.
 impl Key for Keyspace {
     fn stored(&self) -> Cow<'_, [u8]> {
         Keyspace::stored(*self, &[])
@@ -250,7 +256,8 @@ pub struct KeyBounds {
     from: Bound<Vec<u8>>,
     to: Bound<Vec<u8>>,
     keyspace: Keyspace,
-    /// Whether the reader wants stored keys rather than user keys.
+    /// Whether the reader uses stored keys as they are, without adding or stripping a keyspace
+    /// prefix.
     is_plain: bool,
 }
 
@@ -261,14 +268,15 @@ impl KeyBounds {
         KeyBounds::within(Keyspace::DEFAULT, Bound::Unbounded, Bound::Unbounded)
     }
 
-    /// The whole store, by stored keys.
+    /// The whole store, across all keyspaces. Keys are read in their stored form.
     #[must_use]
     pub fn everything() -> KeyBounds {
         let (from, to) = (Bound::Unbounded, Bound::Unbounded);
         KeyBounds { from, to, keyspace: Keyspace::DEFAULT, is_plain: true }
     }
 
-    /// The keys in a range, which stay within one keyspace: that of its first bound. `..` is all of the default keyspace.
+    /// The keys in a range, limited to the keyspace of the range's first bound. `..` is the whole
+    /// default keyspace.
     pub fn range<K: Key, R: RangeBounds<K>>(range: R) -> KeyBounds {
         let owned = |bound: Bound<&K>| bound.map(|key| key.stored().into_owned());
         let (from, to) = (owned(range.start_bound()), owned(range.end_bound()));
@@ -303,7 +311,7 @@ impl KeyBounds {
         KeyBounds { from, to, keyspace, is_plain: false }
     }
 
-    /// The same range in a store from before keyspaces.
+    /// Converts the range for a store whose format predates keyspaces.
     #[must_use]
     pub fn plain(self) -> KeyBounds {
         if self.keyspace != Keyspace::DEFAULT {
@@ -344,7 +352,8 @@ impl KeyBounds {
         (key(self.from, false), key(self.to, true))
     }
 
-    /// A key to seek to, as an iterator over this range has it.
+    /// Converts a stored key into a seek target for an iterator over this range. Fails if the key
+    /// is in a different keyspace that is not the default.
     pub(crate) fn user_key<'k>(&self, stored: &'k [u8]) -> Result<&'k [u8], String> {
         match Keyspace::split(stored) {
             (Keyspace::DEFAULT, key) => Ok(key),
@@ -378,7 +387,8 @@ impl KeyBounds {
         }
     }
 
-    /// Keys whose first byte is less than this are not after the range, and have no prefix.
+    /// Returns a threshold for a fast check: a key whose first byte is below it is not past the
+    /// range's end and has no keyspace prefix.
     #[must_use]
     pub fn plain_below(&self) -> u8 {
         self.to().map_or(0xff, |(to, _)| to.first().copied().unwrap_or_default())
@@ -390,7 +400,7 @@ impl KeyBounds {
         edge(&self.from)
     }
 
-    /// The upper bound, likewise.
+    /// The upper bound, if any, and whether it is inclusive.
     #[must_use]
     pub fn to(&self) -> Option<(&[u8], bool)> {
         edge(&self.to)
@@ -446,7 +456,8 @@ mod tests {
         }
     }
 
-    /// Every range and every prefix against every key: a range holds just what lies between its ends in its keyspace.
+    /// Checks ranges and prefixes against every key: a range contains exactly the keys of its own
+    /// keyspace that lie between its bounds.
     #[test]
     fn a_range_stays_in_its_keyspace() {
         let all = all();

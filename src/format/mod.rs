@@ -1,5 +1,5 @@
-//! The on-disk formats. Pure: slices in, structures out, never a panic. A decoder returns only a
-//! reason; the caller adds the file and offset.
+//! The on-disk formats. This code is pure: it takes slices, returns structures and never panics on
+//! bad input. A decoder's error is only a reason; the caller adds the file and offset.
 
 pub mod attributes;
 pub mod batch;
@@ -22,5 +22,6 @@ pub mod timeline;
 /// The format version this code writes, and the newest it reads.
 pub const FORMAT_VERSION: u16 = 3;
 
-/// The version of the tables that this code writes, and the newest it reads: they are as they were in that format version.
+/// The SSTable version this code writes, and the newest it reads. It is the format version in which
+/// the SSTable layout last changed.
 pub const TABLE_VERSION: u16 = 2;

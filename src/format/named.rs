@@ -1,17 +1,20 @@
-//! Whether a file is the one that the manifest names. Pure; opening, `check`, `repair` and `find` all go by it.
+//! Checks whether a file is the one that the manifest refers to. These pure functions are shared by
+//! opening a store, `check`, `repair` and `find`.
 //!
-//! Each function returns what is wrong, if anything is.
+//! Each function returns a description of the mismatch, or `None` if the file matches.
 
 use super::header::Header;
 use super::table::{Footer, TableMeta};
 use crate::types::{FileId, FileNumber, StoreId};
 
-/// A log or manifest may have grown, but never has less than it is known to have had.
+/// Checks the size of a WAL or manifest. The file may have grown, but must not be smaller than its
+/// known size.
 pub(crate) fn too_short(size: u64, least: u64) -> Option<String> {
     (size < least).then(|| format!("it has {size} bytes, expected at least {least}"))
 }
 
-/// Compares the header of a log or manifest with as much as is known of the file.
+/// Compares the header of a WAL or manifest with the expected store, id and number, where these are
+/// known.
 pub(crate) fn other_file(
     header: &Header,
     store: Option<StoreId>,
@@ -30,12 +33,13 @@ pub(crate) fn other_file(
     Some(format!("a foreign or older file: {what}"))
 }
 
-/// A table never changes its size.
+/// Checks the size of an SSTable, which never changes.
 pub(crate) fn other_size(size: u64, meta: &TableMeta) -> Option<String> {
     (size != meta.size).then(|| format!("it has {size} bytes, the manifest says {}", meta.size))
 }
 
-/// A table is known by its id alone: a checkpoint links it into another store.
+/// Checks the file id of an SSTable. The store id is not compared, because a checkpoint links the
+/// SSTable into another store.
 pub(crate) fn other_table(footer: &Footer, meta: &TableMeta) -> Option<String> {
     let (id, said) = (footer.id, meta.id);
     (id != said).then(|| format!("its file id is {id}, the manifest says {said}"))

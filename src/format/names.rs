@@ -6,7 +6,7 @@
 use super::coding::crc32;
 use crate::types::FileNumber;
 
-/// Names the current manifest.
+/// The file that names the current manifest.
 pub const CURRENT: &str = "CURRENT";
 
 /// Size of `CURRENT` while manifest numbers have six digits.
@@ -19,13 +19,13 @@ pub const CURRENT_TEMP: &str = "CURRENT.tmp";
 /// checkpoint is unfinished.
 pub const CHECKPOINT_TEMP: &str = "CHECKPOINT.tmp";
 
-/// Names the process that holds the store's lock.
+/// The lock file. It names the process that holds the store's lock.
 pub const LOCK: &str = "LOCK";
 
-/// The directory for the log of a cluster's server, which is a separate store.
+/// The directory that holds a cluster server's Raft log, which is a separate store.
 pub const CLUSTER_LOG: &str = "raft";
 
-/// The directory for a store that such a server is receiving.
+/// The directory into which a cluster server receives a Raft snapshot.
 pub const CLUSTER_INCOMING: &str = "raft.incoming";
 
 const MANIFEST_PREFIX: &str = "MANIFEST-";
@@ -33,13 +33,14 @@ const MANIFEST_PREFIX: &str = "MANIFEST-";
 /// A parsed name in a store's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FileName {
-    /// A sorted table, `000007.sst`.
+    /// An SSTable, `000007.sst`.
     Table(FileNumber),
-    /// A table that does not count: unfinished ([`table_temp`]), obsolete ([`table_obsolete`]), or [`table_kept`].
+    /// An SSTable that is not live: unfinished ([`table_temp`]), obsolete ([`table_obsolete`]), or
+    /// retained ([`table_kept`]).
     TableAside(FileNumber),
     /// A write-ahead log, `000006.wal`.
     Log(FileNumber),
-    /// A log whose writes are in tables, kept to be looked at: `000006.wal.old`.
+    /// A retained WAL, whose writes are already in SSTables: `000006.wal.old`.
     OldLog(FileNumber),
     /// A manifest, `MANIFEST-000005`.
     Manifest(FileNumber),
@@ -55,43 +56,43 @@ pub enum FileName {
     Other,
 }
 
-/// The name of a table.
+/// The name of an SSTable.
 #[must_use]
 pub fn table(number: FileNumber) -> String {
     format!("{number}.sst")
 }
 
-/// The temporary name of a table, until right before an edit adds it.
+/// The temporary name that an SSTable has until right before an edit adds it.
 #[must_use]
 pub fn table_temp(number: FileNumber) -> String {
     format!("{number}.sst.tmp")
 }
 
-/// The name of a table that an edit has removed, while it is still being read.
+/// The name of an SSTable that an edit has removed but that is still being read.
 #[must_use]
 pub fn table_obsolete(number: FileNumber) -> String {
     format!("{number}.sst.old")
 }
 
-/// The second name of an ingested table, while it is kept like an old log.
+/// The second name of an ingested SSTable, under which it is retained like a WAL.
 #[must_use]
 pub fn table_kept(number: FileNumber) -> String {
     format!("{number}.ingest.old")
 }
 
-/// Whether this is such a name, or a path that ends with one.
+/// Whether the path's file name has the form that [`table_kept`] produces.
 pub(crate) fn is_table_kept(path: &(impl AsRef<std::path::Path> + ?Sized)) -> bool {
     let name = path.as_ref().file_name().and_then(|name| name.to_str()).unwrap_or_default();
     name.strip_suffix(".ingest.old").and_then(parse_number).is_some()
 }
 
-/// The name of a log.
+/// The name of a WAL.
 #[must_use]
 pub fn log(number: FileNumber) -> String {
     format!("{number}.wal")
 }
 
-/// The name of a log that an edit has dropped, while it is kept.
+/// The name of a retained WAL: one that an edit has dropped but that is kept on disk.
 #[must_use]
 pub fn old_log(number: FileNumber) -> String {
     format!("{number}.wal.old")
@@ -154,13 +155,14 @@ impl FileName {
     }
 }
 
-/// The first file number above all in these names.
+/// Returns the first file number that is greater than every number in these names.
 pub(crate) fn number_above(names: &[String]) -> FileNumber {
     let seen = names.iter().filter_map(|name| parse(name).number());
     FileNumber(seen.map(|number| number.0.saturating_add(1)).max().unwrap_or(1))
 }
 
-/// A number exactly as [`FileNumber`] displays it: six digits, or more without a leading zero.
+/// Parses a number exactly as [`FileNumber`] displays it: six digits, or more without a leading
+/// zero.
 fn parse_number(digits: &str) -> Option<FileNumber> {
     let plain = digits.len() >= 6 && digits.bytes().all(|byte| byte.is_ascii_digit());
     if !plain || (digits.len() > 6 && digits.starts_with('0')) {
@@ -177,7 +179,8 @@ pub fn encode_current(number: FileNumber) -> String {
     format!("{name} crc32={crc:08x}\n")
 }
 
-/// The manifest that `CURRENT` names; it must match what [`encode_current`] writes, byte for byte.
+/// Returns the number of the manifest that `CURRENT` names. The content must match the output of
+/// [`encode_current`] byte for byte.
 ///
 /// # Errors
 /// What was found and what was expected.
@@ -230,7 +233,8 @@ mod tests {
         assert_eq!(parse("LOCK"), FileName::Lock);
     }
 
-    /// Names that are almost ours: accepting one could delete a foreign file.
+    /// Names that closely resemble BeachDB's must be rejected, or the store could delete a foreign
+    /// file.
     #[test]
     fn names_that_are_nearly_ours_are_not() {
         for name in [
@@ -268,7 +272,7 @@ mod tests {
         assert_eq!(encode_current(FileNumber(5)), "MANIFEST-000005 crc32=5d689b3a\n");
     }
 
-    /// Every flipped bit, every cut and every byte after it make `CURRENT` invalid.
+    /// Any flipped bit, truncation or trailing byte makes `CURRENT` invalid.
     #[test]
     fn current_is_exact_to_the_byte() {
         let content = encode_current(FileNumber(5)).into_bytes();

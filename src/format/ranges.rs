@@ -1,8 +1,8 @@
 //! Range tombstones: a single operation that deletes a range of keys.
 //!
-//! They are kept as disjoint key spans, each with the sequence numbers of the deletes that cover it. A span
-//! keeps only the newest delete for each reader, so a queue that keeps deleting at its front needs only a few
-//! spans.
+//! Range tombstones are stored as disjoint key spans, each with the sequence numbers of the deletes
+//! that cover it. A span keeps only the newest delete that each reader can see, so a queue that
+//! keeps deleting at its front needs only a few spans.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -17,29 +17,31 @@ use crate::types::{SeqNo, ValueKind};
 /// Deletes every older version of the keys in a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RangeTombstone {
-    /// The first key, which is also the key of its entry in a batch, log or table.
+    /// The first key of the range. This is also the key of the tombstone's entry in a batch, WAL or
+    /// SSTable.
     pub from: Vec<u8>,
-    /// The end of the range, exclusive; empty if it has none. This is the entry's value.
+    /// The end of the range, exclusive; empty if the range is unbounded. This is the entry's value.
     pub to: Vec<u8>,
-    /// Its sequence number.
+    /// The tombstone's sequence number.
     pub seqno: SeqNo,
 }
 
 impl RangeTombstone {
-    /// Sequence number and kind of its entry.
+    /// The sequence number and kind of the tombstone's entry.
     #[must_use]
     pub fn trailer(&self) -> Trailer {
         Trailer::new(self.seqno, ValueKind::DeleteRange)
     }
 
-    /// Whether it covers any keys from `smallest` to `largest`.
+    /// Whether the tombstone covers any key from `smallest` to `largest`.
     #[must_use]
     pub fn touches(&self, smallest: &[u8], largest: &[u8]) -> bool {
         self.from.as_slice() <= largest && !is_over(&self.to, smallest)
     }
 }
 
-/// The inclusive start and exclusive end of a range, as a range tombstone has them; `None` if the range is empty.
+/// Converts a range to the inclusive start and exclusive end of a range tombstone. Returns `None`
+/// if the range is empty.
 #[must_use]
 pub fn ends(range: &KeyBounds) -> Option<(Vec<u8>, Vec<u8>)> {
     let from = match range.from() {
@@ -53,7 +55,8 @@ pub fn ends(range: &KeyBounds) -> Option<(Vec<u8>, Vec<u8>)> {
         Some((key, false)) => key.to_vec(),
         None => Vec::new(),
     };
-    // An end longer than any key is equivalent to its truncation.
+    // Truncating the end to one byte more than the longest key does not change which keys are
+    // covered.
     to.truncate(KEY_SIZE_MAX + 1);
     (!is_over(&to, &from)).then_some((from, to))
 }
@@ -74,12 +77,12 @@ pub fn within_prefix<'k>(from: &'k [u8], to: &[u8], prefix: &'k [u8]) -> (&'k [u
     (from.max(prefix), ends.filter(|end| !end.is_empty()).min().unwrap_or_default())
 }
 
-/// Whether a range that ends before `to` ends before `key`.
+/// Whether `key` lies past the exclusive end `to` of a range. An empty `to` means unbounded.
 fn is_over(to: &[u8], key: &[u8]) -> bool {
     !to.is_empty() && to <= key
 }
 
-/// Finds the last of all current and possible reads that does not see a sequence number.
+/// Returns the highest sequence number below the given one that a snapshot or a new read can use.
 pub type ReaderBefore<'a> = &'a dyn Fn(SeqNo) -> Option<SeqNo>;
 
 /// The range tombstones of a memtable, of a tree, or of a store.
@@ -93,9 +96,9 @@ pub struct RangeTombstones {
 #[derive(Debug)]
 struct Span {
     to: Vec<u8>,
-    /// Newest first.
+    /// The sequence numbers of the deletes, newest first.
     deletes: Vec<SeqNo>,
-    /// Whether something may have been written in the span after the newest delete.
+    /// Whether a key in the span may have been written after the newest delete.
     is_renewed: AtomicBool,
 }
 
@@ -109,32 +112,36 @@ impl Clone for Span {
 /// The newest tombstone that covers a key for a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Covered<'a> {
-    /// It covers the keys from this one on,
+    /// The first key of the covered span.
     pub from: &'a [u8],
-    /// up to this one; empty without an end.
+    /// The exclusive end of the covered span; empty if it is unbounded.
     pub to: &'a [u8],
-    /// Its sequence number: everything older is deleted.
+    /// The tombstone's sequence number. All older versions in the span are deleted.
     pub seqno: SeqNo,
-    /// Whether nothing in the span was written after it, if writes were tracked.
+    /// Whether no key in the span was written after the tombstone. Only meaningful if writes were
+    /// tracked.
     pub is_final: bool,
 }
 
 impl RangeTombstones {
-    /// Whether there are none.
+    /// Whether there are no range tombstones.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.spans.is_empty()
     }
 
-    /// Adds a tombstone. `readers` are the sequence numbers of all current and possible reads, ascending; with `None`,
-    /// any is possible. With readers, it must be newer than the existing ones, and every write must have been reported
-    /// with [`RangeTombstones::wrote`].
+    /// Adds a tombstone.
+    ///
+    /// `readers` lists, in ascending order, every sequence number that a current or future read can
+    /// use. `None` means that reads can use any sequence number. If `readers` is given, the
+    /// tombstone must be newer than the existing ones, and every write must have been reported with
+    /// [`RangeTombstones::wrote`].
     pub fn insert(&mut self, tombstone: &RangeTombstone, readers: Option<&[SeqNo]>) {
         let before = readers.map(|all| |newer| all.iter().copied().rfind(|reader| *reader < newer));
         self.cover(tombstone, before.as_ref().map(|it| it as ReaderBefore<'_>), false);
     }
 
-    /// Adds all of `newer`, as [`RangeTombstones::insert`] does with one.
+    /// Adds every tombstone in `newer`, like [`RangeTombstones::insert`].
     pub fn append(&mut self, newer: RangeTombstones, readers: Option<ReaderBefore<'_>>) {
         for (from, Span { to, deletes, is_renewed }) in newer.spans {
             let is_renewed = is_renewed.into_inner();
@@ -145,7 +152,8 @@ impl RangeTombstones {
         }
     }
 
-    /// `is_renewed` says whether something may have been written there since.
+    /// Adds a tombstone to the spans. `has_newer_writes` is whether a key in its range may have
+    /// been written after it.
     fn cover(&mut self, it: &RangeTombstone, readers: Option<ReaderBefore<'_>>, is_renewed: bool) {
         let RangeTombstone { from, to, seqno } = it;
         if is_over(to, from) {
@@ -190,8 +198,9 @@ impl RangeTombstones {
         }
     }
 
-    /// Merges the spans on either side of a key if no reader can tell the difference. The newer delete then covers
-    /// both, unless something was written between the two.
+    /// Merges the spans on either side of `key` if no reader could observe the difference. The
+    /// newer delete then covers both spans. They are not merged if the older span may have been
+    /// written to since its delete.
     fn join_before(&mut self, key: &[u8], readers: Option<ReaderBefore<'_>>) {
         let Some(readers) = readers else { return };
         let mut before = self.spans.range_mut::<[u8], _>(up_to(key)).rev();
@@ -220,16 +229,16 @@ impl RangeTombstones {
         self.spans.insert(key.to_vec(), rest);
     }
 
-    /// Approximate memory that they take, in bytes.
+    /// Approximate memory used by the tombstones, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        // Each of the three lists takes some memory more than its bytes.
+        // Each of a span's three vectors has some allocation overhead.
         let entry = size_of::<(Vec<u8>, Span)>() as u64 + 3 * 16;
         let keys = self.spans.iter().map(|(from, span)| (from.len() + span.to.len()) as u64);
         keys.map(|keys| entry + keys).sum()
     }
 
-    /// Spans of keys in their order, each with its newest tombstone.
+    /// Returns the spans in key order, each with its newest tombstone.
     pub fn spans(&self) -> impl Iterator<Item = Covered<'_>> {
         self.spans.keys().filter_map(|from| self.over(from, SeqNo::MAX))
     }
@@ -256,8 +265,8 @@ impl RangeTombstones {
         Some(Covered { from, to: &span.to, seqno: *seqno, is_final })
     }
 
-    /// Whether the tombstones hide a version from all readers. `readers` are the sequence numbers of current
-    /// reads, ascending; all other reads see the latest state.
+    /// Whether the tombstones hide a version from all readers. `readers` holds the sequence numbers
+    /// of current reads in ascending order. All other reads see the latest state.
     #[must_use]
     pub fn bury(&self, key: &[u8], version: SeqNo, readers: &[SeqNo]) -> bool {
         let reader = readers.get(readers.partition_point(|reader| *reader < version));
@@ -265,7 +274,8 @@ impl RangeTombstones {
         newest.is_some_and(|newest| newest.seqno > version)
     }
 
-    /// Whether tombstones up to `upto` delete everything from `smallest` to `largest` that is not newer than `version`.
+    /// Whether the tombstones up to sequence number `upto` delete all entries from `smallest` to
+    /// `largest` whose sequence number is at most `version`.
     #[must_use]
     pub fn bury_all(&self, smallest: &[u8], largest: &[u8], version: SeqNo, upto: SeqNo) -> bool {
         let mut at = smallest;
@@ -308,10 +318,12 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Bound::Unbounded, Bound::Excluded(key))
 }
 
-/// Drops the deletes, given newest first, that are not the newest for any reader.
+/// Drops each delete that is not the newest visible delete for any reader. `deletes` is ordered
+/// newest first.
 ///
-/// Thousands of snapshots may each need one of their own. So a new delete looks at those before it until one is needed, and
-/// beyond that only now and then, the more seldom the more there are.
+/// Thousands of snapshots may each need their own delete, so a full pass can be expensive. In a
+/// long list, this usually checks the older deletes only up to the first one that is needed. A full
+/// pass runs occasionally, and less often the longer the list is.
 fn keep_needed(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
     const FEW: u64 = 64;
     let is_needed = |delete: SeqNo, newer| readers(newer).is_some_and(|reader| reader >= delete);
@@ -351,7 +363,8 @@ mod tests {
         assert_eq!(after_prefix(b"\xff"), None);
     }
 
-    /// Deleting at the front of a queue leaves one span, or a few, whichever way it is done.
+    /// Deleting at the front of a queue leaves only a few spans, whether the deleted ranges are
+    /// adjacent or all begin at the same key.
     #[test]
     fn a_queue_leaves_few_spans() {
         let mut adjacent = RangeTombstones::default();
@@ -368,8 +381,8 @@ mod tests {
     }
 
     proptest! {
-        /// Compared with a plain list, every known reader finds the newest delete over each key, or a newer one if
-        /// nothing was written in between that could make a difference.
+        /// Compares the spans with a plain list of tombstones. Every known reader finds the newest
+        /// delete over each key, or a newer delete if no write in between could change the result.
         #[test]
         fn every_reader_finds_what_deletes_a_key(
             steps in prop::collection::vec((0..12u8, 0..13u8, 0..6u8), 1..60),
@@ -411,7 +424,8 @@ mod tests {
                     }
                 }
             }
-            // Added in any order, for any reader.
+            // Without a list of readers, tombstones may be added in any order and read at any
+            // sequence number.
             all.sort_by_key(|it| it.from.clone());
             let mut complete = RangeTombstones::default();
             all.iter().for_each(|it| complete.insert(it, None));

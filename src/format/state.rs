@@ -12,12 +12,12 @@ use super::table::TableMeta;
 use super::timeline::Timeline;
 use crate::types::{FileNumber, Level, SeqNo};
 
-/// A log the manifest names.
+/// A live WAL, as recorded in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogState {
     /// Number, id and preallocated size.
     pub meta: LogMeta,
-    /// The end of its valid content, if recovery has recorded it: the rest does not count.
+    /// The end of the WAL's valid content, if recovery has recorded it. Later bytes are ignored.
     pub end: Option<u64>,
 }
 
@@ -28,15 +28,16 @@ pub struct State {
     pub store: Option<StoreInfo>,
     /// The next unused file number.
     pub next_file: FileNumber,
-    /// Every operation up to this one is in a table.
+    /// Every operation up to this sequence number is in an SSTable.
     pub last_seqno: SeqNo,
-    /// The logs that hold what is not in a table yet, oldest first.
+    /// The WALs that hold writes that are not yet in an SSTable, oldest first.
     pub logs: BTreeMap<FileNumber, LogState>,
-    /// Every log up to this number has been dropped: any such file is an orphan.
+    /// Every WAL up to this number has been dropped, so any such file is an orphan.
     pub logs_dropped_upto: FileNumber,
-    /// The newest promise about a log: its bytes before the offset are on stable storage.
+    /// The newest promise about a WAL: its number and the offset up to which it is synced.
     pub log_synced: Option<(FileNumber, u64)>,
-    /// The tables. Shared by copies of a state until one of them takes an edit.
+    /// The SSTables. Clones of a state share the tree until one of them applies an edit (copy on
+    /// write).
     pub tree: Arc<Tree>,
     /// The history before this manifest, if it is not the first.
     pub lineage: Option<Lineage>,
@@ -44,7 +45,7 @@ pub struct State {
     pub counters: Counters,
     /// Number of edits in the store's lifetime, including earlier manifests.
     pub edits: u64,
-    /// When the operations in tables were written.
+    /// The write times of the operations in SSTables.
     pub timeline: Timeline,
 }
 
@@ -52,8 +53,8 @@ impl State {
     /// Applies one edit.
     ///
     /// # Errors
-    /// How the edit contradicts the state: it names a file that does not exist, adds one twice, or
-    /// makes tables below L0 overlap. The state is then unusable.
+    /// The edit contradicts the state: it names a file that does not exist, adds a file twice, or
+    /// makes SSTables below L0 overlap. The state is then unusable.
     pub fn apply(&mut self, edit: &Edit) -> Result<(), String> {
         self.edits = self.edits.saturating_add(1);
         if let Some(store) = &edit.store {
@@ -107,7 +108,7 @@ impl State {
         State { tree: Arc::new(self.tree.around(edit)), ..self.clone() }.apply(edit)
     }
 
-    /// Every table with its level, in tree order.
+    /// Every SSTable with its level, in tree order.
     pub fn tables(&self) -> impl Iterator<Item = (Level, &TableMeta)> {
         self.tree.tables()
     }

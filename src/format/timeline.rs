@@ -1,43 +1,44 @@
-//! When operations were written: from sequence numbers to times, and back.
+//! Maps sequence numbers to write times, and times back to sequence numbers.
 //!
-//! The times are the system clock's, for people; nothing in the engine depends on them. That clock may have gone back, so
-//! times need not ascend with the numbers.
+//! The times come from the system clock and are informational; nothing in the engine depends on
+//! them. The clock may have moved backward, so times need not ascend with sequence numbers.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::coding::{numbers, put_varint};
 use crate::types::{SeqNo, utc};
 
-/// A mark of the time holds for the writes of this many milliseconds.
+/// One time mark covers the writes of this many milliseconds.
 pub const MARK_MS: u64 = 1000;
 
-/// A timeline is thinned to this many stretches when it has twice as many.
+/// A timeline is thinned to this many runs when it reaches twice as many.
 const STRETCHES_KEPT: usize = 1024;
 
-/// A stretch of time, in milliseconds since 1970, with both ends.
+/// An inclusive time interval, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {
-    /// Not before this.
+    /// The start of the interval.
     pub from_ms: u64,
-    /// Not after this.
+    /// The end of the interval, inclusive.
     pub to_ms: u64,
 }
 
 impl Period {
-    /// The second that begins with a mark of the time.
+    /// The one-second period that a time mark at `time_ms` covers.
     #[must_use]
     pub fn of_mark(time_ms: u64) -> Period {
         Period { from_ms: time_ms, to_ms: time_ms.saturating_add(MARK_MS - 1) }
     }
 
-    /// The shortest period that has both.
+    /// The shortest period that contains both periods.
     #[must_use]
     pub fn with(self, other: Period) -> Period {
         Period { from_ms: self.from_ms.min(other.from_ms), to_ms: self.to_ms.max(other.to_ms) }
     }
 }
 
-/// Its beginning if it is as short as a mark's, otherwise both ends; to the second.
+/// Formats the period to the second. Shows only its start if it is no longer than a time mark's
+/// period, and otherwise both ends.
 impl std::fmt::Display for Period {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [from, to] = [self.from_ms, self.to_ms].map(utc);
@@ -63,20 +64,20 @@ impl Serialize for Period {
 /// Consecutive operations, and when they were written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimedRun {
-    /// The first of them.
+    /// The first sequence number of the run.
     pub first: SeqNo,
-    /// The last of them.
+    /// The last sequence number of the run.
     pub last: SeqNo,
-    /// When.
+    /// The period in which the operations were written.
     pub period: Period,
 }
 
-/// When operations were written, as far as that is known: stretches that ascend and do not overlap.
+/// The known write times of operations, as runs of sequence numbers that ascend and do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline(Vec<TimedRun>);
 
 impl Timeline {
-    /// The stretches, by their sequence numbers.
+    /// The runs, ordered by sequence number.
     #[must_use]
     pub fn stretches(&self) -> &[TimedRun] {
         &self.0
@@ -88,7 +89,8 @@ impl Timeline {
         self.period_over(seqno, seqno)
     }
 
-    /// When the operations from `first` to `last` were written; `None` unless that is known of both.
+    /// When the operations from `first` to `last` were written. Returns `None` unless the times of
+    /// both `first` and `last` are known.
     #[must_use]
     pub fn period_over(&self, first: SeqNo, last: SeqNo) -> Option<Period> {
         let found = &self.0[self.touching(first, last)];
@@ -96,8 +98,9 @@ impl Timeline {
         found.iter().map(|it| it.period).reduce(Period::with).filter(|_| is_known)
     }
 
-    /// Where in the order of operations a moment was: everything up to the first number was certainly written by then, and
-    /// everything after the second certainly later. They are 0 and [`SeqNo::MAX`] if nothing says so.
+    /// Bounds the last sequence number that was written by `time_ms`. Every operation up to the
+    /// first result was certainly written by then, and every operation after the second result was
+    /// certainly written later. An unknown bound is 0 or [`SeqNo::MAX`].
     #[must_use]
     pub fn last_at(&self, time_ms: u64) -> (SeqNo, SeqNo) {
         let earlier = self.0.iter().take_while(|it| it.period.to_ms <= time_ms).last();
@@ -108,7 +111,7 @@ impl Timeline {
         )
     }
 
-    /// Records a stretch, in place of what was known about its operations.
+    /// Records a run, replacing any earlier times for its operations.
     pub fn set(&mut self, new: TimedRun) {
         let touched = self.touching(new.first, new.last);
         let old = &self.0[touched.clone()];
@@ -119,12 +122,13 @@ impl Timeline {
         self.0.splice(touched, [before, Some(new), after].into_iter().flatten());
     }
 
-    /// Records a mark of the time, which holds until the next one.
+    /// Records a time mark. It applies to the operations from `first` up to the next mark.
     pub fn mark(&mut self, first: SeqNo, time_ms: u64) {
         self.add(&[TimedRun { first, last: SeqNo::MAX, period: Period::of_mark(time_ms) }]);
     }
 
-    /// Records stretches, and stays small: the older ones are, the more of them become one.
+    /// Records runs. To keep the timeline small, neighbouring runs are merged, and older runs more
+    /// coarsely.
     pub fn add(&mut self, stretches: &[TimedRun]) {
         stretches.iter().for_each(|it| self.set(*it));
         if self.0.len() >= 2 * STRETCHES_KEPT {
@@ -132,13 +136,14 @@ impl Timeline {
         }
     }
 
-    /// Forgets what comes after `last`.
+    /// Discards the times of operations after `last`.
     pub fn end_at(&mut self, last: SeqNo) {
         self.0.retain(|it| it.first <= last);
         self.0.last_mut().into_iter().for_each(|it| it.last = it.last.min(last));
     }
 
-    /// Joins neighbours until at most `count` are left. What is joined lasts the same small part of its age everywhere.
+    /// Merges neighbouring runs until at most `count` are left. The duration of a merged run is
+    /// limited to a fraction of its age, and the fraction is the same for all runs.
     pub fn thin(&mut self, count: usize) {
         let now_ms = self.0.last().map_or(0, |it| it.period.to_ms);
         let mut part = 1.0 / count as f64;
@@ -155,17 +160,17 @@ impl Timeline {
             });
             part *= 1.4;
         }
-        // What has gaps between cannot be joined.
+        // Runs with gaps between them cannot be merged, so drop the oldest if too many remain.
         self.0.drain(..self.0.len().saturating_sub(count));
     }
 
-    /// The places of the stretches that have any of these operations.
+    /// The indexes of the runs that contain any operation from `first` to `last`.
     fn touching(&self, first: SeqNo, last: SeqNo) -> std::ops::Range<usize> {
         let start = self.0.partition_point(|it| it.last < first);
         start..self.0.partition_point(|it| it.first <= last).max(start)
     }
 
-    /// Appends four varints for each stretch, each relative to what comes before it.
+    /// Appends four varints for each run, each as a delta from an earlier value.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let (mut seqno, mut time_ms) = (0, 0_u64);
         for TimedRun { first, last, period: Period { from_ms, to_ms } } in &self.0 {
@@ -199,8 +204,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Whatever the clock does, and however much is joined, each operation's period has the time of its write, and a moment
-        /// is placed right.
+        /// However the clock moves and however many runs are merged, each operation's period
+        /// contains its write time, and `last_at` returns correct bounds.
         #[test]
         fn a_thinned_timeline_is_still_true(
             steps in prop::collection::vec((1..50_u64, prop_oneof![9 => 1000..90_000_i64, 1 => -90_000..0_i64]), 1..200),
@@ -232,7 +237,8 @@ mod tests {
     }
 
     proptest! {
-        /// Numbers at the ends of their range: what is decoded can be used in every way, and is written as it was read.
+        /// Decodes extreme numbers. Every timeline that decodes can be added, thinned and printed,
+        /// and re-encodes to the same bytes.
         #[test]
         fn no_numbers_are_too_odd(
             all in prop::collection::vec(prop::collection::vec(prop_oneof![4 => 0..3_u64, 1 => Just(SeqNo::MAX.0 - 1), 1 => any::<u64>()], 0..13), 1..20),

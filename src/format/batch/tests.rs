@@ -16,7 +16,7 @@ fn owned(op: Op<'_>) -> (Vec<u8>, Option<Vec<u8>>) {
     }
 }
 
-/// The bytes are written out by hand from the format's description.
+/// The expected bytes are derived from the format's description, not from the encoder.
 #[test]
 fn a_batch_has_these_bytes() {
     let golden = [
@@ -40,7 +40,7 @@ fn a_batch_has_these_bytes() {
     assert_eq!(ops.len(), 4);
 }
 
-/// No proper prefix of a batch is a batch, and neither is a batch with a byte after it.
+/// Every proper prefix of a batch is invalid, and so is a batch with a trailing byte.
 #[test]
 fn every_cut_of_a_batch_is_refused() {
     let batch = sample();
@@ -52,8 +52,8 @@ fn every_cut_of_a_batch_is_refused() {
     assert!(validate(&longer).unwrap_err().contains("after its last operation"));
 }
 
-/// Each wrong batch is refused for its own reason, so no check hides behind another; after the
-/// reason the decoder ends.
+/// Each malformed batch is rejected with its own message, so no check is masked by another. The
+/// decoder ends after the error.
 #[test]
 fn every_wrong_batch_is_refused_for_its_own_reason() {
     let cases: [(&str, &str); 10] = [
@@ -79,7 +79,8 @@ fn every_wrong_batch_is_refused_for_its_own_reason() {
     }
 }
 
-/// A broken limit is remembered, the operation is left out, and clearing forgets both.
+/// An operation that exceeds a limit is left out and the error is recorded. `clear` resets the
+/// batch, including the error.
 #[test]
 fn a_batch_beyond_the_limits_is_refused_as_a_whole() {
     let too_long = vec![0; KEY_SIZE_MAX + 1];
@@ -95,7 +96,8 @@ fn a_batch_beyond_the_limits_is_refused_as_a_whole() {
     assert_eq!(batch.ops().next().map(|op| op.key().len()), Some(KEY_SIZE_MAX));
 }
 
-/// Values of 256 MiB are within the limits, one more byte is not, and two do not fit a batch.
+/// A value of 256 MiB is accepted and one more byte is not. Two such values do not fit into one
+/// batch.
 #[test]
 fn values_and_batches_have_a_largest_size() {
     let value = vec![0; VALUE_SIZE_MAX + 1];
@@ -111,7 +113,8 @@ fn values_and_batches_have_a_largest_size() {
 }
 
 proptest! {
-    /// Whatever is put in comes out in the same order, and equal batches have equal bytes.
+    /// Operations are decoded in the order in which they were added, and equal batches have equal
+    /// bytes.
     #[test]
     fn batches_round_trip(
         ops in prop::collection::vec(
@@ -127,7 +130,7 @@ proptest! {
                 None => batch.delete(key),
             };
         }
-        // Few keys are stored otherwise than as they are.
+        // The stored form of a few keys differs from the user key.
         let stored = ops.iter().map(|(key, value)| (key.stored().into_owned(), value.clone()));
         prop_assert_eq!(batch.ops().map(owned).collect::<Vec<_>>(), stored.collect::<Vec<_>>());
         let again = WriteBatch::from_bytes(batch.as_bytes()).unwrap();
@@ -136,8 +139,8 @@ proptest! {
         prop_assert_eq!(again.is_empty(), ops.is_empty());
     }
 
-    /// Arbitrary bytes after a right header never panic, and what is accepted is the one encoding
-    /// of its operations.
+    /// Arbitrary bytes after a valid header never cause a panic, and an accepted batch is the
+    /// canonical encoding of its operations.
     #[test]
     fn hostile_bytes_are_refused_or_canonical(
         count in 0u32..4, body in prop::collection::vec(0u8..4, 0..24)

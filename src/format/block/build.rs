@@ -22,7 +22,7 @@ impl Builder {
         Builder::default()
     }
 
-    /// Whether it has no entries.
+    /// Whether the builder has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.key_ends.is_empty()
@@ -45,15 +45,15 @@ impl Builder {
         )
     }
 
-    /// Size that the content would have if the keys had no common prefix: an upper bound, and about
-    /// the memory used.
+    /// Size that the content would have if the keys had no common prefix. This is an upper bound on
+    /// the size, and approximates the memory used.
     #[must_use]
     pub fn raw_size(&self) -> u64 {
         let (keys, values) = (self.keys.len() as u64, self.values.len() as u64);
         content_size(self.key_ends.len(), 0, keys, values)
     }
 
-    /// The first user key; `None` without entries.
+    /// The first user key, or `None` if there are no entries.
     #[must_use]
     pub fn first_key(&self) -> Option<&[u8]> {
         self.key_ends.first().map(|end| &self.keys[..*end])
@@ -75,7 +75,7 @@ impl Builder {
         )
     }
 
-    /// Appends an entry. The caller must keep the order.
+    /// Appends an entry. The caller must add entries in ascending order.
     pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) {
         assert!(self.add_within(u64::MAX, user, trailer, value), "every entry fits");
     }
@@ -119,7 +119,7 @@ impl Builder {
         self.clear();
     }
 
-    /// The content of a block with a single entry, up to where its value begins.
+    /// Returns the content of a block with a single entry, up to the start of the value.
     pub(crate) fn head_of(user: &[u8], trailer: Trailer, value_size: usize) -> Vec<u8> {
         let (mut builder, mut head) = (Builder::new(), Vec::new());
         builder.add(user, trailer, &[]);

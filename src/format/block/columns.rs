@@ -1,7 +1,8 @@
-//! The columns of a data block, arranged for compression.
+//! Rearranges the columns of a data block so that they compress better.
 //!
-//! Ends grow from entry to entry, and trailers differ in one or two bytes out of eight: LZ4 finds nothing to save in them.
-//! So it gets sizes instead of ends, and the trailers byte by byte: the first byte of each, then the second of each.
+//! End offsets grow from entry to entry, and trailers differ in one or two bytes out of eight, so
+//! LZ4 cannot compress either. Therefore end offsets are replaced by sizes, and the trailers are
+//! transposed: the first byte of every trailer, then the second byte of every trailer, and so on.
 
 use std::ops::Range;
 
@@ -10,17 +11,18 @@ use super::{FLAG_WIDE, HEADER_SIZE};
 /// Size of a trailer, in bytes.
 const ROW: usize = 8;
 
-/// Where the columns of a block are.
+/// The byte ranges of a block's columns.
 pub(super) struct Columns {
     count: usize,
     trailers: Range<usize>,
-    /// The ends of keys, then those of values.
+    /// The end offsets of the keys, followed by the end offsets of the values.
     pub(super) ends: Range<usize>,
     pub(super) wide: bool,
 }
 
 impl Columns {
-    /// None if the bytes are too few for what their header says.
+    /// Locates the columns. Returns `None` if the header states no entries, or more entries than
+    /// `content` can hold.
     pub(super) fn of(content: &[u8]) -> Option<Columns> {
         let &[c0, c1, c2, c3, flags, _, p0, p1] = content.first_chunk::<HEADER_SIZE>()?;
         let count = u32::from_le_bytes([c0, c1, c2, c3]) as usize;
@@ -33,7 +35,7 @@ impl Columns {
     }
 }
 
-/// Arranges the columns; returns `false` if the bytes are not a block.
+/// Rearranges the columns for compression. Returns `false` if the bytes are not a block.
 pub(super) fn arrange(content: &mut [u8]) -> bool {
     let Some(Columns { count, trailers, ends, wide }) = Columns::of(content) else { return false };
     let rows = content[trailers.clone()].to_vec();
@@ -71,7 +73,9 @@ pub(super) fn restore(content: &mut [u8]) -> bool {
     true
 }
 
-/// Replaces each number of `N` bytes in both halves. `by` gets it and what it returned second for the one before.
+/// Rewrites each `N`-byte number in both halves of `numbers`. `by` takes a number and an
+/// accumulator, and returns the new number and the next accumulator. The accumulator starts at 0 in
+/// each half.
 fn replace<const N: usize>(numbers: &mut [u8], by: impl Fn(u32, u32) -> (u32, u32)) {
     let (keys, values) = numbers.split_at_mut(numbers.len() / 2);
     for half in [keys, values] {
@@ -86,7 +90,8 @@ fn replace<const N: usize>(numbers: &mut [u8], by: impl Fn(u32, u32) -> (u32, u3
     }
 }
 
-/// The offset in a block's content of the byte that is at `at` once its columns are arranged.
+/// Maps the offset `at` in the rearranged content to the offset of the same byte in the original
+/// content.
 #[must_use]
 pub fn origin(content: &[u8], at: u64) -> u64 {
     let Some(Columns { count, trailers, .. }) = Columns::of(content) else { return at };
@@ -105,7 +110,8 @@ mod tests {
     use crate::format::block::Builder;
     use crate::format::key::Trailer;
 
-    /// Blocks with narrow and with wide ends come back as they were, and each byte is found where it went.
+    /// Blocks with narrow and with wide end offsets round-trip, and `origin` maps each byte back to
+    /// its original offset.
     #[test]
     fn columns_are_put_back() {
         for value_size in [0, 3, 5_000] {
@@ -126,7 +132,7 @@ mod tests {
         }
     }
 
-    /// What is no block is left as it is.
+    /// Bytes that are not a block are left unchanged.
     #[test]
     fn other_bytes_are_refused() {
         for mut bytes in [vec![], vec![0; 8], vec![0xff; 8], vec![1; 30], vec![0; 100]] {

@@ -14,7 +14,8 @@ pub struct Block {
     // Kept small, so that a cached block takes one cache line besides its content.
     content: Box<[u8]>,
     count: u32,
-    /// Offsets of the suffixes and the values; those of the earlier regions follow from the count.
+    /// Offsets of the suffixes and the values. The offsets of the earlier regions are computed from
+    /// the count.
     suffixes: u32,
     values: u32,
     prefix_size: u16,
@@ -25,7 +26,7 @@ impl Block {
     /// Creates a block from its content, after checking the structure.
     ///
     /// # Errors
-    /// What is wrong: a region that does not fit, ends that descend, or extra bytes.
+    /// A region does not fit, the end offsets descend, or there are trailing bytes.
     pub fn new(content: Vec<u8>) -> Result<Block, String> {
         let mut header = ByteReader::new(&content);
         let fields = (|| Some((header.u32()?, header.u8()?, header.u8()?, header.u16()?)))();
@@ -49,7 +50,7 @@ impl Block {
         if fixed > content.len() as u64 {
             return Err(format!("{count} entries do not fit into {} bytes", content.len()));
         }
-        // It fits into the content, whose size is limited, so no sum below overflows.
+        // `fixed` is at most the content size, which is limited, so no sum below overflows.
         let suffixes = fixed as u32;
         let content = content.into_boxed_slice();
         let mut block = Block { content, count, suffixes, values: suffixes, prefix_size, wide };
@@ -66,8 +67,9 @@ impl Block {
         }
     }
 
-    /// Size of the first of several blocks whose contents follow each other, by what its header and its ends say; none
-    /// if the bytes are too few.
+    /// Returns the size of the first block in `contents`, a concatenation of block contents. The
+    /// size is computed from the block's header and end offsets. Returns `None` if `contents` is
+    /// too short.
     #[must_use]
     pub fn size_of_first(contents: &[u8]) -> Option<usize> {
         let Columns { ends, wide, .. } = Columns::of(contents)?;
@@ -82,8 +84,8 @@ impl Block {
         (size <= contents.len()).then_some(size)
     }
 
-    /// Checks that the ends in the region at `ends` ascend, that the sizes between them are
-    /// allowed, and that the region at `data` fits into the content; returns the last end.
+    /// Checks that the end offsets stored at `ends` ascend, that no item exceeds `size_max`, and
+    /// that the region at `data` fits into the content. Returns the last end offset.
     fn check_ends(
         &self,
         what: &str,
@@ -116,7 +118,7 @@ impl Block {
         self.count as usize
     }
 
-    /// Bytes of content.
+    /// Size of the content in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.content.len()
@@ -134,13 +136,14 @@ impl Block {
         self.content.into_vec()
     }
 
-    /// Whether it is a single entry with a huge value.
+    /// Whether the block is a single entry with a huge value.
     #[inline]
     pub(crate) fn is_huge(&self) -> bool {
         self.size() >= HUGE_SIZE && self.count == 1
     }
 
-    /// Its first entry without the value: enough to keep a place in a merge.
+    /// Returns a block with only the first entry's key and no value. This is enough to keep a
+    /// position in a merging iterator.
     #[cold]
     pub(crate) fn stand_in(&self) -> Block {
         let content = Builder::head_of(&self.user_key(0), self.trailer(0), 0);
@@ -221,7 +224,7 @@ impl Block {
     }
 
     /// Reads one byte of each cache line that a search may need, so that the cache misses overlap.
-    /// For blocks that are not in the processor's cache.
+    /// Use this for blocks that are not in the CPU cache.
     #[inline]
     pub fn touch_keys(&self) {
         const LINE: usize = 64;
@@ -231,9 +234,10 @@ impl Block {
         std::hint::black_box(lines.fold(0, |sum: u8, byte| sum | byte));
     }
 
-    /// Position of the first entry whose key is not less than the given one; the count if there is none.
+    /// Returns the index of the first entry whose key is not less than the given key, or the entry
+    /// count if there is no such entry.
     ///
-    /// Meaningless if the keys do not ascend, but always within bounds.
+    /// If the keys do not ascend, the result is meaningless but still within bounds.
     #[must_use]
     pub fn lower_bound(&self, user: &[u8], trailer: Trailer) -> usize {
         match self.place(user) {
@@ -243,8 +247,8 @@ impl Block {
         }
     }
 
-    /// [`Block::lower_bound`] among `candidates`, for a key that consists of the prefix and
-    /// `suffix`.
+    /// Like [`Block::lower_bound`], but searches only `candidates`. The key is the block's prefix
+    /// followed by `suffix`.
     #[must_use]
     pub fn search(&self, candidates: Range<usize>, suffix: &[u8], trailer: Trailer) -> usize {
         let Range { mut start, mut end } = candidates;
@@ -276,7 +280,7 @@ impl Block {
     /// Checks that each key is greater than the one before it.
     ///
     /// # Errors
-    /// Which entry is out of order.
+    /// The message names the entry that is out of order.
     pub fn verify_order(&self) -> Result<(), String> {
         for index in 1..self.count() {
             let ordering = self.compare_suffix(index - 1, self.suffix(index), self.trailer(index));
@@ -305,7 +309,8 @@ impl Block {
 
     #[inline]
     fn compare_suffix(&self, index: usize, suffix: &[u8], trailer: Trailer) -> Ordering {
-        // As `key::compare`, but the trailer, a cache line of its own, is loaded only on a tie.
+        // Like `key::compare`, but loads the trailer only on a tie, because it is in a different
+        // cache line.
         compare_bytes(self.suffix(index), suffix).then_with(|| trailer.cmp(&self.trailer(index)))
     }
 
@@ -329,7 +334,7 @@ impl Block {
     }
 }
 
-/// Compares like slices, but without a call if the first eight bytes decide.
+/// Compares two byte slices, avoiding a `memcmp` call if their first eight bytes differ.
 #[inline]
 fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
     if let (Some(x), Some(y)) = (a.first_chunk::<8>(), b.first_chunk::<8>()) {
@@ -346,8 +351,8 @@ fn compare_bytes(a: &[u8], b: &[u8]) -> Ordering {
 pub enum PrefixPlace<'k> {
     /// Before every key that begins with the prefix.
     Before,
-    /// After every such key.
+    /// After every key that begins with the prefix.
     After,
-    /// It begins with the prefix; this is the rest.
+    /// The key begins with the prefix. Holds the rest of the key.
     Within(&'k [u8]),
 }

@@ -1,9 +1,9 @@
-//! Blocks: the units of a table, and their form in the file.
+//! SSTable blocks and their on-disk form.
 //!
-//! [`Block`] and [`Builder`] are the content of data and index blocks: sorted entries that are
-//! searched without decoding them. [`Sealer`] and [`unseal`] convert the content of any
-//! [`BlockKind`] to its stored form and back: compression, trailer, checksum. The exact layout is
-//! documented in [`format::table`](super::table).
+//! [`Block`] reads and [`Builder`] writes the content of data and index blocks: sorted entries that
+//! can be searched without decoding them. [`Sealer`] converts the content of any [`BlockKind`] to
+//! its stored ("sealed") form by compressing it and adding a trailer with a checksum, and
+//! [`unseal`] converts it back. The exact layout is documented in [`format::table`](super::table).
 //!
 //! Invariants: content accepted by [`Block::new`] can be read at every index without further
 //! checks, but only [`Block::verify_order`] checks that its keys ascend. A sealed block can be
@@ -23,16 +23,17 @@ pub use seal::{
 };
 pub(crate) use seal::{mix_of, stated_size};
 
-/// Largest content of a block, in bytes: 1 GiB. A larger size in a file is damage.
+/// Largest content of a block, in bytes: 1 GiB. A larger size in a file is corruption.
 pub const CONTENT_SIZE_MAX: u32 = 1 << 30;
 
-/// From this size on, a value is too large to be copied in passing, or to be held while others have their turn.
+/// Size in bytes from which a value counts as huge. The engine avoids copying huge values and
+/// holding them in memory while it processes other entries.
 pub(crate) const HUGE_SIZE: usize = 2 << 20;
 
 /// Size of the header of a data or index block's content, before the common prefix.
 const HEADER_SIZE: usize = 8;
 
-/// Flag: the ends of keys and values are `u32` instead of `u16`.
+/// Flag: the end offsets of keys and values are `u32` instead of `u16`.
 const FLAG_WIDE: u8 = 1;
 
 #[cfg(test)]

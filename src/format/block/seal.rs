@@ -17,8 +17,8 @@ use crate::types::FileId;
 /// Size of the trailer of each block: kind, compression, content size, checksum.
 pub const TRAILER_SIZE: usize = 12;
 
-/// LZ4 cannot compress more than this many bytes of content into one byte; a trailer that claims
-/// more is damaged, and nothing is allocated for it.
+/// LZ4 cannot compress more than this many bytes of content into one byte. A trailer that claims a
+/// higher ratio is corrupt, and is rejected before any memory is allocated.
 const LZ4_RATIO_MAX: u64 = 256;
 
 /// The kind of a block. The numbers are stored on disk.
@@ -26,15 +26,15 @@ const LZ4_RATIO_MAX: u64 = 256;
 #[strum(serialize_all = "lowercase")]
 #[repr(u8)]
 pub enum BlockKind {
-    /// Entries of the table.
+    /// The SSTable's entries.
     Data = 1,
     /// A separator and the handle for each data block.
     Index = 2,
-    /// The filter, which rules out most absent user keys.
+    /// The Bloom filter, which rules out most absent user keys.
     Filter = 3,
-    /// The table's origin and counts.
+    /// The SSTable's origin and statistics.
     Properties = 4,
-    /// Where the parts of filter and index are, and their checksums.
+    /// The locations and checksums of the parts of the Bloom filter and the index.
     Root = 5,
 }
 
@@ -51,25 +51,27 @@ pub enum Compression {
     Lz4 = 1,
 }
 
-/// What a trailer says instead of [`Compression::Lz4`] if the columns were arranged before.
+/// The compression code that a trailer stores instead of [`Compression::Lz4`] if the columns were
+/// rearranged before compression.
 const LZ4_OF_COLUMNS: u8 = 2;
 
-/// How many samples of a huge value are compressed first, and their size.
+/// The number and size of the samples that are compressed to test whether a huge value is
+/// compressible.
 const SAMPLES: usize = 16;
 const SAMPLE_SIZE: usize = 128 << 10;
 
-/// Seals the blocks of one file.
+/// Converts the blocks of one file to their stored form.
 pub struct Sealer {
     id: FileId,
     compression: Compression,
     /// Reused from block to block, because creating it takes as long as compressing a block.
     table: CompressTable,
-    /// Memory for the arranged content.
+    /// Reusable buffer for the content with rearranged columns.
     arranged: Vec<u8>,
 }
 
 impl Sealer {
-    /// Creates a sealer for the file `id`; `compression` is what it tries on data blocks.
+    /// Creates a sealer for the file `id`. It tries to compress data blocks with `compression`.
     #[must_use]
     pub fn new(id: FileId, compression: Compression) -> Sealer {
         Sealer { id, compression, table: CompressTable::default(), arranged: Vec::new() }
@@ -77,8 +79,8 @@ impl Sealer {
 
     /// Appends the stored form of a block for `offset` in the file, and returns its size including the trailer.
     ///
-    /// Data blocks are stored compressed only if that saves an eighth. Other kinds, which are read
-    /// once when the table is opened, are never compressed.
+    /// A data block is stored compressed only if that saves at least an eighth of its size. Other
+    /// kinds of blocks are read once, when the SSTable is opened, and are never compressed.
     pub fn seal(&mut self, out: &mut Vec<u8>, kind: BlockKind, content: &[u8], offset: u64) -> u32 {
         assert!(content.len() <= CONTENT_SIZE_MAX as usize, "block of {} bytes", content.len());
         let start = out.len();
@@ -94,7 +96,8 @@ impl Sealer {
         (out.len() - start) as u32
     }
 
-    /// The stored form of a data block whose content is `head` and a huge `value`, in parts, so that the value is not copied.
+    /// Seals a data block whose content is `head` followed by a huge `value`. Returns the stored
+    /// form in three parts, so that the value is not copied.
     pub(crate) fn seal_huge<'v>(
         &self,
         head: Vec<u8>,
@@ -128,8 +131,8 @@ impl Sealer {
     }
 
     /// Copies a sealed block, including its trailer, from `from_offset` in the file `from` to
-    /// `offset` in this one: only its checksum is re-mixed. Returns its size, like
-    /// [`Sealer::seal`].
+    /// `offset` in this file. Only the checksum changes: it is re-mixed for the new location.
+    /// Returns the block's size, like [`Sealer::seal`].
     pub fn copy(
         &self,
         out: &mut Vec<u8>,
@@ -143,7 +146,8 @@ impl Sealer {
         sealed.len() as u32
     }
 
-    /// What [`Sealer::copy`] appends: all bytes but the checksum, and the new one.
+    /// Returns the bytes that [`Sealer::copy`] appends: the block without its checksum, and the
+    /// checksum for the new location.
     pub(crate) fn moved<'b>(
         &self,
         sealed: &'b [u8],
@@ -155,8 +159,8 @@ impl Sealer {
         (bytes, (u32::from_le_bytes(*crc) ^ mix).to_le_bytes())
     }
 
-    /// Appends the compressed content if that is worthwhile, and returns how it was compressed; otherwise leaves `out`
-    /// unchanged.
+    /// Appends the compressed content and returns its compression code. If compression saves too
+    /// little, leaves `out` unchanged and returns `None`.
     fn compress(&mut self, out: &mut Vec<u8>, content: &[u8]) -> Option<u8> {
         self.arranged.clear();
         self.arranged.extend_from_slice(content);
@@ -170,16 +174,18 @@ impl Sealer {
     }
 }
 
-/// Compresses a huge value and the bytes before it into two parts of one LZ4 block, if that saves an eighth.
+/// Compresses `head` followed by a huge value into one LZ4 block, returned in two parts. Returns
+/// `None` if that saves less than an eighth.
 fn pack_huge(head: &[u8], value: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let pack =
         |bytes: &[u8]| Some(compress(bytes)).filter(|it| it.len() <= bytes.len() - bytes.len() / 8);
-    // Trying all of it in vain would take as much memory again.
+    // Try samples first: compressing all of an incompressible value would double the memory used.
     let samples = value.chunks(value.len().div_ceil(SAMPLES));
     samples.map(|part| &part[..part.len().min(SAMPLE_SIZE)]).find_map(pack)?;
     let mut rest = pack(value)?;
-    // LZ4 begins with literal bytes, and `head` joins them. Their number is in the upper half of the first byte; if that is 15,
-    // the next bytes are added, up to one that is not 255.
+    // An LZ4 block begins with a run of literal bytes, and `head` is prepended to that run. The
+    // run's length is in the upper four bits of the first byte. If they are 15, the following bytes
+    // are added to the length, up to and including the first byte that is not 255.
     let (literals, matched) = (usize::from(rest[0] >> 4), rest[0] & 15);
     let more = if literals == 15 { rest[1..].iter().position(|byte| *byte < 255)? + 1 } else { 0 };
     let literals = literals + rest.drain(..=more).skip(1).map(usize::from).sum::<usize>();
@@ -199,9 +205,9 @@ impl fmt::Debug for Sealer {
 pub struct Sealed<'a> {
     /// The kind of the block.
     pub kind: BlockKind,
-    /// How it is compressed.
+    /// The block's compression.
     pub compression: Compression,
-    /// Whether its columns were arranged before.
+    /// Whether the columns were rearranged before compression.
     pub is_arranged: bool,
     /// Size of its content, in bytes.
     pub content_size: u32,
@@ -212,7 +218,8 @@ pub struct Sealed<'a> {
 /// Verifies a block, including its trailer, that was read at `offset` in the file `id`.
 ///
 /// # Errors
-/// What is wrong. The checksum is verified first, because nothing else can be trusted before.
+/// The checksum or the trailer is invalid. The checksum is verified first, because no other field
+/// can be trusted until then.
 pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String> {
     let Some((stored, trailer)) = bytes.split_last_chunk::<TRAILER_SIZE>() else {
         return Err(format!("{} bytes, less than a block's trailer", bytes.len()));
@@ -245,18 +252,20 @@ pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String
     Ok(Sealed { kind, compression, is_arranged, content_size, stored })
 }
 
-/// The value that was mixed into the checksum at the end of these bytes, if they are intact.
+/// Recovers the mix (see `coding::mix`) from the checksum at the end of `bytes`, assuming that the
+/// bytes are intact.
 pub(crate) fn mix_of(bytes: &[u8]) -> Option<u32> {
     let (checked, stored) = bytes.split_last_chunk()?;
     Some(coding::crc32(&[checked]) ^ u32::from_le_bytes(*stored))
 }
 
-/// The size of a stored block's content, if its trailer is to be believed.
+/// The content size stated in a stored block's trailer. The trailer is not verified.
 pub(crate) fn stated_size(bytes: &[u8]) -> u32 {
     bytes.last_chunk::<8>().and_then(|end| ByteReader::new(end).u32()).unwrap_or(0)
 }
 
-/// What a trailer says of the compression, and whether the columns were arranged before.
+/// Decodes a trailer's compression code into the compression and whether the columns were
+/// rearranged.
 #[must_use]
 pub fn compression_of(code: u8) -> Option<(Compression, bool)> {
     match code {
@@ -268,8 +277,7 @@ pub fn compression_of(code: u8) -> Option<(Compression, bool)> {
 /// Verifies a block like [`check`] and returns its content.
 ///
 /// # Errors
-/// What is wrong with the block, or that it is not of the `expected` kind. The message begins with
-/// that kind.
+/// The block is corrupt or not of the `expected` kind. The message begins with the expected kind.
 pub fn unseal(
     expected: BlockKind,
     mut bytes: Vec<u8>,
@@ -294,7 +302,7 @@ pub fn unseal(
 /// Returns how the block was compressed.
 ///
 /// # Errors
-/// As [`unseal`]; `content` is then meaningless.
+/// The same errors as [`unseal`]. After an error, `content` is unspecified.
 pub fn unseal_into(
     expected: BlockKind,
     bytes: &[u8],

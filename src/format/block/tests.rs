@@ -22,7 +22,7 @@ fn content(entries: &[(&[u8], u64, &[u8])]) -> Vec<u8> {
     content
 }
 
-/// Four entries, by which most of the tests below measure.
+/// The content of a block with four entries, which most tests below use.
 fn four() -> Vec<u8> {
     content(&[
         (b"apple", 0x301, b"red"),
@@ -43,7 +43,8 @@ fn read_all(block: &Block) {
     let _ = block.verify_order();
 }
 
-/// Searches for each key and for what lies between keys, before, after and within the prefix.
+/// Searches for each key and for absent keys: between the keys, and before, after and within the
+/// common prefix.
 #[test]
 fn a_search_finds_the_first_entry_not_less() {
     let block = Block::new(four()).unwrap();
@@ -73,7 +74,8 @@ fn a_search_finds_the_first_entry_not_less() {
     assert!(!block.key_is(0, b"appl") && !block.key_is(0, b"apples") && !block.key_is(0, b"a"));
 }
 
-/// Blocks on both sides of the size at which offsets become wide, by keys and by values.
+/// Builds blocks just below and above the size at which offsets become wide, once with large values
+/// and once with large keys.
 #[test]
 fn wide_offsets_begin_where_narrow_ones_end() {
     for (size, wide) in [(65_530, 0), (65_535, 0), (65_536, 1), (200_000, 1)] {
@@ -90,7 +92,7 @@ fn wide_offsets_begin_where_narrow_ones_end() {
     assert_eq!((block.user_key(0), block.user_key(1), block.value(1)), (a, b, &b"y"[..]));
 }
 
-/// Contents as no writer makes them, each with the reason it is refused for.
+/// Each kind of malformed content is rejected with its own message.
 #[test]
 fn every_structural_error_has_a_reason() {
     type Change = fn(&mut Vec<u8>);
@@ -117,8 +119,7 @@ fn every_structural_error_has_a_reason() {
     }
 }
 
-/// Two entries change places: the structure is sound, the order is not, and only the check of the
-/// order says so.
+/// Swaps two entries. The structure is still valid, so only `verify_order` reports an error.
 #[test]
 fn order_is_checked_apart_from_structure() {
     let block = Block::new(content(&[(b"b", 0x201, b""), (b"a", 0x101, b"")])).unwrap();
@@ -132,8 +133,8 @@ fn order_is_checked_apart_from_structure() {
 }
 
 proptest! {
-    /// Sound content, damaged at random behind the back of the checksum: refused, or readable
-    /// everywhere without a panic.
+    /// Corrupts valid content at random, bypassing the checksum. The content must be rejected, or
+    /// be readable at every index without a panic.
     #[test]
     fn accepted_content_can_be_read_everywhere(
         damage in proptest::collection::vec((0..68usize, any::<u8>()), 0..4),
@@ -154,7 +155,7 @@ proptest! {
         }
     }
 
-    /// Sorted entries of any bytes come back, and each key is found where it is.
+    /// Sorted entries with arbitrary bytes round-trip, and a search finds each key at its index.
     #[test]
     fn entries_round_trip(
         mut keys in proptest::collection::vec(
@@ -174,7 +175,7 @@ proptest! {
         }
     }
 
-    /// Content of any kind, compressible or not, comes back from the file's form.
+    /// Any content, compressible or not, round-trips through its stored form.
     #[test]
     fn sealed_content_round_trips(
         noise in proptest::collection::vec(any::<u8>(), 0..300),
@@ -197,7 +198,7 @@ proptest! {
     }
 }
 
-/// Compressible data is compressed if asked for, and only data is.
+/// Only data blocks are compressed, and only if compression is enabled and saves enough.
 #[test]
 fn only_data_is_compressed_and_only_if_it_pays() {
     let compressed = |compression, kind, content: &[u8]| {
@@ -214,8 +215,8 @@ fn only_data_is_compressed_and_only_if_it_pays() {
     assert!(!compressed(Compression::Lz4, BlockKind::Data, &noise));
 }
 
-/// Every bit of two sealed blocks is flipped, every cut made, and the blocks are opened with the
-/// wrong id, offset and kind: always an error that begins with the kind that was expected.
+/// Flips every bit of two sealed blocks, truncates them at every length, and opens them with the
+/// wrong id, offset and kind. Each attempt fails, and the error begins with the expected kind.
 #[test]
 fn a_sealed_block_opens_only_as_it_is_and_where_it_is() {
     for content in [&b"the same again, the same again, the same again"[..], b"short"] {
@@ -239,8 +240,8 @@ fn a_sealed_block_opens_only_as_it_is_and_where_it_is() {
     }
 }
 
-/// Trailers with a right checksum that make impossible claims are refused before anything is
-/// allocated for them.
+/// A trailer with a valid checksum but impossible fields is rejected before any memory is
+/// allocated.
 #[test]
 fn hostile_sizes_are_refused() {
     let sealed = |stored: &[u8], kind: u8, compression: u8, reserved: u8, size: u32| {
@@ -272,7 +273,7 @@ fn hostile_sizes_are_refused() {
     }
 }
 
-/// Whatever number of literal bytes the compressed value begins with, and if it cannot be compressed.
+/// Covers many lengths of the compressed value's leading literal run, and an incompressible value.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_block_sealed_in_parts_has_the_same_content() {

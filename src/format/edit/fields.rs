@@ -1,4 +1,4 @@
-//! The fields of an edit, each with its tag. The numbers are on disk and are not used again.
+//! The tagged fields of an edit. The tags are stored on disk and must never be reused.
 
 use super::{Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
@@ -23,7 +23,7 @@ const TABLE_REMOVED: u8 = 14;
 const LINEAGE: u8 = 15;
 const COUNTERS: u8 = 16;
 const TIMELINE: u8 = 128;
-// Tags 129 and 130 belong to `purged`.
+// Tags 129 to 131 belong to `purged`.
 
 /// The fields that every edit has.
 pub(super) const REQUIRED: [u8; 3] = [TIME, REASON, JOB];
@@ -33,7 +33,7 @@ pub(super) fn may_repeat(tag: u8) -> bool {
     matches!(tag, LOG_ADDED | LOG_GROWN | LOG_ENDED | LOG_DROPPED | TABLE_ADDED | TABLE_REMOVED)
 }
 
-/// Fields in the order of their tags, those of one tag in the order of the list.
+/// Encodes the fields in tag order. Repeated fields keep the order of their list.
 pub(super) fn encode(edit: &Edit) -> Vec<u8> {
     let mut fields = Vec::new();
     let out = &mut fields;
@@ -103,7 +103,7 @@ fn encode_logs(out: &mut Vec<u8>, edit: &Edit) {
     }
 }
 
-/// Reads one field into the edit. Its content must be used up.
+/// Decodes one field into the edit. Trailing bytes in the field are an error.
 pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), String> {
     let mut cursor = ByteReader::new(bytes);
     let known = match tag {
@@ -119,7 +119,7 @@ pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), Strin
     }
 }
 
-/// Reads a field that the state does not depend on, if it makes sense.
+/// Decodes a hint: a field that the state does not depend on. A malformed hint is ignored.
 pub(super) fn decode_hint(edit: &mut Edit, tag: u8, bytes: &[u8]) {
     if tag == TIMELINE {
         edit.timeline = Timeline::decode(bytes).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The hints in a manifest whose predecessors were removed. They keep what readers need of those, without any key.
+//! Hints stored in a manifest whose predecessors were removed. They preserve the facts that readers
+//! still need from the removed manifests, and contain no user keys.
 
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::types::{FileId, FileNumber, SeqNo};
@@ -7,14 +8,15 @@ const DROPPED_LOGS: u8 = 129;
 const PAST_TREES: u8 = 130;
 const LAST_INGEST: u8 = 131;
 
-/// What the removed manifests said about a dropped WAL. A position of the change feed may still refer to it.
+/// The removed manifests' record of a dropped WAL. A change feed position may still refer to that
+/// WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedLog {
     pub(crate) number: FileNumber,
     pub(crate) id: FileId,
-    /// The offset at which a recovery ended it.
+    /// The offset at which recovery ended the WAL.
     pub(crate) end: Option<u64>,
-    /// The last sequence number in SSTables when it was dropped.
+    /// The last sequence number in SSTables when the WAL was dropped.
     pub(crate) dropped_at: SeqNo,
 }
 
@@ -43,13 +45,14 @@ impl DroppedLog {
     }
 }
 
-/// Identifies an ingest. A position of the change feed may be right after it.
+/// Identifies an ingest. A change feed position may lie right after an ingest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IngestId {
-    /// The WAL that was live at the time.
+    /// The WAL that was live at the time of the ingest.
     pub(crate) log: FileNumber,
     pub(crate) seqno: SeqNo,
-    /// The low bits of its first SSTable's id. They tell it from another history's ingest with the same sequence number.
+    /// The low bits of the id of the first ingested SSTable. They distinguish this ingest from one
+    /// with the same sequence number in a diverged history.
     pub(crate) checksum: u32,
 }
 
@@ -67,15 +70,16 @@ impl IngestId {
     }
 }
 
-/// The SSTables of a store after an edit that changed them. A backup has the SSTables of one such tree.
+/// Identifies the set of SSTables that a store had after an edit changed it. Every backup holds one
+/// such set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PastTree {
     /// The number of the edit, and its time in milliseconds since 1970.
     pub(crate) edit: u64,
     pub(crate) time_ms: u64,
-    /// The exclusive or of the SSTables' ids.
+    /// The XOR of the SSTables' ids.
     pub(crate) tables: u64,
-    /// The last operation in them.
+    /// The sequence number of the last operation in the SSTables.
     pub(crate) upto: SeqNo,
 }
 

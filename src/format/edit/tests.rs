@@ -28,7 +28,7 @@ fn table() -> TableMeta {
     }
 }
 
-/// An edit with everything in it.
+/// An edit that uses every field except the timeline.
 fn full() -> Edit {
     Edit {
         timeline: Default::default(),
@@ -55,7 +55,7 @@ fn full() -> Edit {
     }
 }
 
-/// The bytes are written out by hand from the format's description.
+/// The expected bytes are derived from the format's description, not from the encoder.
 #[test]
 fn an_edit_has_these_bytes() {
     let edit = Edit {
@@ -80,8 +80,8 @@ fn an_edit_has_these_bytes() {
     assert_eq!(Edit::decode(&edit.encode()), Ok(edit));
 }
 
-/// The edit with everything comes back, cut anywhere it is refused or lacks something, and never
-/// equals the whole.
+/// The full edit round-trips. When truncated at any length, it is rejected or decodes to a
+/// different edit.
 #[test]
 fn no_cut_of_an_edit_is_the_edit() {
     let bytes = full().encode();
@@ -91,7 +91,7 @@ fn no_cut_of_an_edit_is_the_edit() {
     }
 }
 
-/// A field of a later version stops the reader, unless it is a hint.
+/// A field from a later format version is an error, unless it is a hint.
 #[test]
 fn unknown_fields_are_errors_and_unknown_hints_are_not() {
     let mut bytes = full().encode();
@@ -101,7 +101,7 @@ fn unknown_fields_are_errors_and_unknown_hints_are_not() {
     assert_eq!(Edit::decode(&bytes), Err("unknown field 99".to_owned()));
 }
 
-/// Each malformed field is refused for its own reason.
+/// Each malformed field is rejected with its own message.
 #[test]
 fn every_wrong_field_is_refused_for_its_own_reason() {
     let cases: [(u8, &[u8], &str); 12] = [
@@ -203,13 +203,13 @@ prop_compose! {
 }
 
 proptest! {
-    /// Any edit comes back, field by field.
+    /// Every edit round-trips with all its fields.
     #[test]
     fn edits_round_trip(edit in edits()) {
         prop_assert_eq!(Edit::decode(&edit.encode()), Ok(edit));
     }
 
-    /// Arbitrary bytes, arranged as fields and not, never panic.
+    /// Decoding never panics on arbitrary bytes, whether or not they are framed as fields.
     #[test]
     fn hostile_edits_do_not_panic(
         fields in vec((0u8..20, vec(any::<u8>(), 0..12)), 0..6), tail in vec(any::<u8>(), 0..4)

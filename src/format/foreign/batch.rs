@@ -1,4 +1,4 @@
-//! What is in a log's record: a batch of operations, and of markers of RocksDB's transactions.
+//! Decodes a foreign WAL record: a batch of operations and of RocksDB's transaction markers.
 
 use super::content::Undecodable::{self, Malformed, Unknown};
 use super::content::{family, sized};
@@ -7,7 +7,7 @@ use super::dialect::ForeignKind;
 use crate::format::coding::ByteReader;
 use crate::format::key::Trailer;
 
-/// RocksDB's types with a family, and those of the same operations without one.
+/// Maps RocksDB's operation types that carry a column family to the equivalent types without one.
 const WITH_FAMILY: [(u8, u8); 8] =
     [(4, 0), (5, 1), (6, 2), (8, 7), (14, 15), (16, 17), (23, 22), (25, 24)];
 
@@ -16,46 +16,49 @@ const SEQNO_END: u64 = 1 << 56;
 /// An operation of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForeignOp<'a> {
-    /// Its column family.
+    /// The operation's column family.
     pub family: u32,
     /// The user key.
     pub key: &'a [u8],
-    /// Sequence number and type, as a table would have them.
+    /// Sequence number and type, as an SSTable would store them.
     pub trailer: Trailer,
-    /// What the type means.
+    /// The meaning of the type byte.
     pub kind: ForeignKind,
-    /// Empty for a deletion.
+    /// The value; empty for a deletion.
     pub value: &'a [u8],
-    /// It is between [`BatchItem::Begin`] and [`BatchItem::Prepared`], and its real number comes with the commit.
+    /// Whether the operation lies between [`BatchItem::Begin`] and [`BatchItem::Prepared`]. If so,
+    /// its real sequence number is assigned at the commit.
     pub is_prepared: bool,
 }
 
-/// What a batch is made of.
+/// An element of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchItem<'a> {
     /// An operation.
     Op(ForeignOp<'a>),
-    /// Bytes that the program wants in the log, and nowhere else.
+    /// Application data that is written only to the WAL (RocksDB's `PutLogData`).
     Note(&'a [u8]),
     /// The operations of a transaction follow.
     Begin {
-        /// It writes before its commit. Such a store gives one number to a whole batch, so all numbers in its logs are uncertain.
+        /// Whether the transaction writes before its commit. Such a store gives one sequence number
+        /// to a whole batch, so all sequence numbers in its WALs are uncertain.
         is_early: bool,
     },
-    /// The end of these operations, and the name of their transaction.
+    /// Ends the prepared operations of the named transaction.
     Prepared(&'a [u8]),
-    /// The transaction of this name counts: see [`ForeignBatch::commit`]. With the time for its keys, if they have one.
+    /// Commits the named transaction; see [`ForeignBatch::commit`]. Also holds the commit
+    /// timestamp, if the keys have timestamps.
     Commit(&'a [u8], Option<&'a [u8]>),
-    /// The transaction of this name is given up.
+    /// Rolls back the named transaction.
     Rollback(&'a [u8]),
 }
 
-/// The items of a batch, which are all known to be readable.
+/// An iterator over the items of a batch that has been fully validated.
 #[derive(Clone, Debug)]
 pub struct ForeignBatch<'a> {
-    /// The sequence number that it begins with.
+    /// The batch's first sequence number.
     pub first: u64,
-    /// The number of its operations, prepared ones included.
+    /// The number of operations, including prepared ones.
     pub count: u32,
     dialect: Dialect,
     reader: ByteReader<'a>,
@@ -64,10 +67,10 @@ pub struct ForeignBatch<'a> {
 }
 
 impl<'a> ForeignBatch<'a> {
-    /// The batch in a record.
+    /// Decodes the batch in a WAL record.
     ///
     /// # Errors
-    /// If any item cannot be read: a batch counts whole or not at all.
+    /// If any item cannot be decoded. A batch is atomic, so none of it is returned.
     pub fn decode(dialect: Dialect, record: &'a [u8]) -> Result<ForeignBatch<'a>, Undecodable> {
         let mut reader = ByteReader::new(record);
         let (first, count) = reader.u64().zip(reader.u32()).ok_or(Malformed)?;
@@ -80,14 +83,16 @@ impl<'a> ForeignBatch<'a> {
         if found == u64::from(count) && !trial.is_prepared { Ok(batch) } else { Err(Malformed) }
     }
 
-    /// After a [`BatchItem::Commit`]: gives the next numbers to the transaction's operations, and returns the first of them.
+    /// Assigns the next `count` sequence numbers to a transaction's operations and returns the
+    /// first of them. Call this after a [`BatchItem::Commit`].
     pub fn commit(&mut self, count: u64) -> u64 {
         let first = self.next;
         self.next = first.saturating_add(count).min(SEQNO_END - 1);
         first
     }
 
-    /// Only the operations. If there is a commit among them, those after it have numbers that are too low.
+    /// Returns only the operations. Operations that follow a commit marker get sequence numbers
+    /// that are too low.
     pub fn ops(self) -> impl Iterator<Item = ForeignOp<'a>> {
         self.filter_map(|item| if let BatchItem::Op(op) = item { Some(op) } else { None })
     }
@@ -137,7 +142,7 @@ impl<'a> ForeignBatch<'a> {
         }?;
         let key = sized(reader)?;
         let value = if matches!(byte, 0 | 7 | 20) { &[] } else { sized(reader)? };
-        // Pebble's type 23 has the size of what it deletes.
+        // The value of Pebble's type 23 is only the size of the deleted entry.
         let value = if kind == ForeignKind::Deletion { &[] } else { value };
         let trailer = Trailer(self.next << 8 | u64::from(byte));
         self.next += u64::from(!*is_prepared);

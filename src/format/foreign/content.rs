@@ -1,41 +1,45 @@
-//! What batches, edits and tables have in common.
+//! Types and helpers shared by the decoders for foreign batches, edits and SSTables.
 
 use crate::format::coding::ByteReader;
 use crate::format::key::Trailer;
 
-/// Why intact bytes cannot be read.
+/// Why bytes with a valid checksum cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Undecodable {
-    /// No engine writes this.
+    /// No engine writes these bytes.
     Malformed,
-    /// Another engine may; what it is.
+    /// An engine may write these bytes, but the feature is unsupported. The string describes the
+    /// feature.
     Unknown(String),
 }
 
-/// The user key and the trailer of a key in a table or manifest.
+/// Splits an internal key from an SSTable or manifest into its user key and trailer.
 #[must_use]
 pub fn split_key(key: &[u8]) -> Option<(&[u8], Trailer)> {
     key.split_last_chunk().map(|(user, trailer)| (user, Trailer(u64::from_le_bytes(*trailer))))
 }
 
-/// What a manifest says of a table.
+/// An SSTable as recorded in a foreign manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedTable {
-    /// Its size in bytes.
+    /// The file size in bytes.
     pub size: u64,
-    /// Its first and last user key, in the store's order. Either may be an end of a range deletion.
+    /// The first and last user key, in the store's order. Either may be a bound of a range
+    /// deletion.
     pub keys: (Vec<u8>, Vec<u8>),
-    /// Whether the last is only the end of a range deletion, and no key of it.
+    /// Whether the last key is only the exclusive end of a range deletion.
     pub is_end_excluded: bool,
-    /// Its smallest and largest sequence number; LevelDB does not say them.
+    /// The smallest and largest sequence number. LevelDB does not record them.
     pub seqnos: Option<(u64, u64)>,
-    /// Which of RocksDB's `db_paths` it is in.
+    /// The index of the file's directory in RocksDB's `db_paths`.
     pub path: u64,
-    /// The oldest blob file that it refers to.
+    /// The oldest blob file that the SSTable refers to.
     pub oldest_blob: Option<u64>,
-    /// Whether it has range keys of Pebble; then `keys` are of its other keys, if it has any.
+    /// Whether the SSTable has Pebble range keys. If so, `keys` bounds its point keys, if it has
+    /// any.
     pub has_range_keys: bool,
-    /// Whether its keys lack the times that the comparator and the logs have.
+    /// Whether the SSTable's keys omit the user-defined timestamps that the comparator and the WALs
+    /// use.
     pub lacks_times: bool,
 }
 

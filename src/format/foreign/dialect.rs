@@ -1,39 +1,40 @@
-//! Which engine wrote a file: the same number means different things to each.
+//! Identifies the engine that wrote a file. The same type byte or tag means different things in
+//! different engines.
 
 use super::content::Undecodable;
 
-/// An engine, with its ports.
+/// A storage engine, including its ports and forks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// Google's, Chromium's, Mojang's, goleveldb, the Java port.
+    /// LevelDB: the versions of Google, Chromium and Mojang, goleveldb, and the Java port.
     LevelDb,
-    /// From version 2 on.
+    /// RocksDB 2 or later.
     RocksDb,
-    /// With tables in rows.
+    /// Pebble with row-based SSTables.
     Pebble,
 }
 
-/// What a version of a key is.
+/// The kind of a foreign entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForeignKind {
-    /// A value as it is.
+    /// A plain value.
     Value,
     /// A deletion of any kind.
     Deletion,
-    /// An operand for the program's merge operator.
+    /// An operand for the application's merge operator.
     Merge,
-    /// A deletion of the keys from this one to the value, which is not included.
+    /// A range deletion. The key is the start, and the value is the exclusive end.
     RangeDeletion,
-    /// Where the value is in a blob file.
+    /// A reference to a value in a blob file.
     Blob,
-    /// Named columns.
+    /// A wide-column entity: a set of named columns.
     Columns,
-    /// A value, followed by eight bytes of time.
+    /// A value followed by an eight-byte time.
     TimedValue,
 }
 
 impl ForeignKind {
-    /// Its name in JSON; dumps print it in capitals.
+    /// The kind's name in JSON. Dumps print it in capitals.
     #[must_use]
     pub fn id(self) -> &'static str {
         match self {
@@ -49,7 +50,7 @@ impl ForeignKind {
 }
 
 impl Dialect {
-    /// Its name for people.
+    /// The engine's display name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -59,7 +60,7 @@ impl Dialect {
         }
     }
 
-    /// Its name in JSON.
+    /// The engine's name in JSON.
     #[must_use]
     pub fn id(self) -> &'static str {
         match self {
@@ -69,10 +70,10 @@ impl Dialect {
         }
     }
 
-    /// What the last byte of a trailer means.
+    /// Decodes the type byte of a trailer.
     ///
     /// # Errors
-    /// If this engine has no such kind, or it is not read.
+    /// If this engine has no such kind, or the kind is unsupported.
     pub fn kind(self, byte: u8) -> Result<ForeignKind, Undecodable> {
         use Dialect::{LevelDb, Pebble, RocksDb};
         Ok(match (self, byte) {

@@ -1,4 +1,5 @@
-//! What is in a manifest's record: an edit; and the state that edits add up to.
+//! Decodes the version edits in a foreign manifest, and builds the state that results from applying
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +8,35 @@ use super::content::{NamedTable, family, number, sized, split_key};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use crate::format::coding::ByteReader;
 
-/// Tags of RocksDB with this bit may be skipped; fields with the other may not.
+/// A reader may skip RocksDB tags that have the `SKIPPABLE_TAG` bit. It must not skip fields that
+/// have the `NEEDED_FIELD` bit.
 const SKIPPABLE_TAG: u64 = 1 << 13;
 const NEEDED_FIELD: u64 = 1 << 6;
 
 const VIRTUAL: &str = "virtual tables of Pebble";
 const BLOBS: &str = "blob files of Pebble";
 
-/// So many values in a blob file, with so many bytes.
+/// A number of values in a blob file, and their size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BlobAmount {
-    /// Values.
+    /// The number of values.
     pub count: u64,
-    /// Their bytes, with keys and headers.
+    /// Their size in bytes, including keys and headers.
     pub size: u64,
 }
 
 /// One record of a manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForeignEdit {
-    /// The column family that it is about.
+    /// The column family that the edit applies to.
     pub family: u32,
-    /// It makes that family, with this name.
+    /// The column family's name, if the edit creates the column family.
     pub family_added: Option<String>,
-    /// It drops that family.
+    /// Whether the edit drops the column family.
     pub is_family_dropped: bool,
-    /// It is one of a group, of which so many follow.
+    /// If the edit is part of an atomic group, the number of edits that follow in the group.
     pub group_rest: Option<u64>,
-    /// The store's name for itself.
+    /// The database id.
     pub id: Option<String>,
     /// See [`ForeignFamily`].
     pub comparator: Option<String>,
@@ -48,27 +50,27 @@ pub struct ForeignEdit {
     pub next_file: Option<u64>,
     /// See [`ForeignState`].
     pub last_seqno: Option<u64>,
-    /// Level and number of each.
+    /// The level and file number of each removed SSTable.
     pub tables_removed: Vec<(u8, u64)>,
-    /// The same, and what is known of each.
+    /// The level, file number and metadata of each added SSTable.
     pub tables_added: Vec<((u8, u64), NamedTable)>,
-    /// Blob files by number.
+    /// The added blob files, by file number.
     pub blobs_added: Vec<(u64, BlobAmount)>,
-    /// What has become garbage in blob files.
+    /// The new garbage in blob files, by file number.
     pub garbage: Vec<(u64, BlobAmount)>,
-    /// Logs by number, and up to where each is synced.
+    /// The number of each tracked WAL, and the offset up to which it is synced.
     pub logs_tracked: Vec<(u64, Option<u64>)>,
-    /// Logs below this number are not tracked any longer.
+    /// WALs below this number are no longer tracked.
     pub logs_tracked_from: Option<u64>,
-    /// The tags that say nothing about what a read returns.
+    /// The tags in the edit that do not affect the result of any read.
     pub other_tags: Vec<u64>,
 }
 
 impl ForeignEdit {
-    /// The edit in a record.
+    /// Decodes the edit in a manifest record.
     ///
     /// # Errors
-    /// If any part of it cannot be read.
+    /// If any part of the edit cannot be decoded.
     pub fn decode(dialect: Dialect, record: &[u8]) -> Result<ForeignEdit, Undecodable> {
         let (mut edit, reader) = (ForeignEdit::default(), &mut ByteReader::new(record));
         while !reader.is_empty() {
@@ -98,7 +100,8 @@ impl ForeignEdit {
                 return Err(Unknown(format!("an edit of RocksDB or Pebble (tag {tag})")));
             }
             (Pebble, 10) => {
-                // Where a range was cut out: two keys and two numbers. The tables that this changed are named as well.
+                // An excised range: two keys and two numbers. The edit lists the affected SSTables
+                // separately.
                 sized(reader).and_then(|_| sized(reader))?;
                 number(reader).and_then(|_| number(reader))?;
                 self.other_tags.push(tag);
@@ -182,7 +185,7 @@ fn level(reader: &mut ByteReader<'_>) -> Result<u8, Undecodable> {
     Ok(number(reader).ok().filter(|level| *level < 100).ok_or(Malformed)? as u8)
 }
 
-/// A name that is safe to print.
+/// Reads a name and escapes it if it is not safe to print.
 fn name(reader: &mut ByteReader<'_>) -> Result<String, Undecodable> {
     let bytes = sized(reader)?;
     let text = str::from_utf8(bytes).ok().filter(|text| !text.contains(char::is_control));
@@ -196,7 +199,8 @@ fn skip(field: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
     }
 }
 
-/// A blob file's number and an amount; so many sized bytes about its checksum follow, then fields.
+/// Reads a blob file's number and amount. Then skips `skipped` length-prefixed checksum strings and
+/// the custom fields.
 fn blobs(reader: &mut ByteReader<'_>, skipped: usize) -> Result<(u64, BlobAmount), Undecodable> {
     let found = (number(reader)?, BlobAmount { count: number(reader)?, size: number(reader)? });
     (0..skipped).try_for_each(|_| sized(reader).map(drop))?;
@@ -217,23 +221,24 @@ fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), Undeco
     }
 }
 
-/// What a manifest says of a column family. LevelDB and Pebble have only number 0.
+/// A column family as recorded in a manifest. LevelDB and Pebble have only column family 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForeignFamily {
-    /// Its name; that of number 0 is `default`.
+    /// The name. Column family 0 is called `default`.
     pub name: String,
-    /// The name of the order of its keys.
+    /// The name of the comparator.
     pub comparator: Option<String>,
-    /// Its operations count in the logs from this number on.
+    /// The number of the first WAL whose operations on this column family are live.
     pub log: Option<u64>,
-    /// The tables by level and number.
+    /// The SSTables by level and file number.
     pub tables: BTreeMap<(u8, u64), NamedTable>,
-    /// What is in each blob file, and what of that is garbage.
+    /// The total content and the garbage of each blob file.
     blobs: BTreeMap<u64, (BlobAmount, BlobAmount)>,
 }
 
 impl ForeignFamily {
-    /// The blob files that count: number, content, garbage. RocksDB removes those that are older than all that tables refer to.
+    /// Returns the number, total content and garbage of each live blob file. RocksDB removes blob
+    /// files that are older than every blob file that an SSTable refers to.
     pub fn blobs(&self) -> impl Iterator<Item = (u64, BlobAmount, BlobAmount)> {
         let oldest = self.tables.values().filter_map(|table| table.oldest_blob).min();
         let kept = oldest.into_iter().flat_map(|oldest| self.blobs.range(oldest..));
@@ -258,23 +263,23 @@ impl ForeignFamily {
     }
 }
 
-/// The sum of a manifest's edits.
+/// The state that results from applying a manifest's edits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignState {
-    /// By number, without those that were dropped. Number 0 is always there.
+    /// The column families by number, excluding dropped ones. Column family 0 always exists.
     pub families: BTreeMap<u32, ForeignFamily>,
-    /// One earlier log that counts; 0 for none.
+    /// The number of one earlier WAL that is still live, or 0 for none.
     pub previous_log: u64,
-    /// RocksDB needs no log below this number, not even for a prepared transaction.
+    /// RocksDB needs no WAL below this number, not even for a prepared transaction.
     pub log_to_keep: Option<u64>,
     /// The first file number that was not used.
     pub next_file: Option<u64>,
     /// The last sequence number when the last edit was written.
     pub last_seqno: Option<u64>,
-    /// The logs that RocksDB tracks, and up to where each is synced.
+    /// The WALs that RocksDB tracks, and the offset up to which each is synced.
     pub tracked_logs: BTreeMap<u64, Option<u64>>,
     tracked_from: u64,
-    /// The edits of a group that is not whole yet.
+    /// The edits of an atomic group that is not yet complete.
     group: Vec<ForeignEdit>,
 }
 
@@ -295,10 +300,11 @@ impl Default for ForeignState {
 }
 
 impl ForeignState {
-    /// Adds an edit; one of a group once the group is whole.
+    /// Applies an edit. An edit in an atomic group is buffered until the group is complete.
     ///
     /// # Errors
-    /// If it breaks off a group, or it or its group does not fit the families. The state is unreliable from then on.
+    /// If the edit interrupts an atomic group, or if the edit or its group is inconsistent with the
+    /// existing column families. The state is unreliable after an error.
     pub fn apply(&mut self, edit: ForeignEdit) -> Result<(), Undecodable> {
         let expected = self.group.last().and_then(|last| last.group_rest?.checked_sub(1));
         let fits = expected.is_none() || expected == edit.group_rest;
@@ -313,16 +319,16 @@ impl ForeignState {
         if fits { Ok(()) } else { Err(Malformed) }
     }
 
-    /// The number of edits that do not count because their group is not whole.
+    /// The number of edits that are not applied because their atomic group is incomplete.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.group.len()
     }
 
-    /// Whether it has what the engine needs to open the store.
+    /// Whether the state has every field that the engine needs to open the store.
     #[must_use]
     pub fn is_complete(&self, dialect: Dialect) -> bool {
-        // Pebble leaves out a log number of 0.
+        // Pebble omits a WAL number of 0.
         let has_log = dialect == Pebble || self.families.values().any(|it| it.log.is_some());
         has_log && self.next_file.is_some() && self.last_seqno.is_some()
     }

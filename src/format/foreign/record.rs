@@ -1,6 +1,8 @@
-//! Logs and manifests: records, in pieces that never cross a block of 32 KiB.
+//! The record format of foreign WALs and manifests. A record is split into fragments ("pieces" in
+//! the type names) that never cross a 32 KiB block.
 //!
-//! RocksDB and Pebble use some types differently, but with headers of different sizes: so the checksum tells whose piece it is.
+//! RocksDB and Pebble give some fragment types different meanings, but use headers of different
+//! sizes for them. The checksum therefore shows which engine wrote a fragment.
 
 use super::content::Undecodable;
 use super::table::ForeignFormat;
@@ -12,57 +14,57 @@ pub const BLOCK_SIZE: usize = 32 << 10;
 /// Size of LevelDB's header: checksum, size and type. Fewer bytes at the end of a block are padding.
 pub const HEADER_SIZE: usize = 7;
 
-/// With the log's number, in a log whose file may be reused.
+/// Size of the header of a recyclable WAL, which adds the WAL's number.
 const NUMBERED_SIZE: usize = 11;
 
-/// With how far the log was synced as well; only Pebble writes it.
+/// Size of the header that adds both the WAL's number and its synced offset. Only Pebble writes it.
 pub const SYNCED_SIZE: usize = 19;
 
 const MASK: u32 = 0xa282_ead8;
 
-/// What is at some place in a block.
+/// The result of decoding a fragment at some offset in a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordPiece<'a> {
-    /// A piece with the right checksum.
+    /// A fragment with a valid checksum.
     Intact {
-        /// What it is for.
+        /// The fragment's purpose.
         role: PieceRole,
-        /// Size of its header.
+        /// Size of the fragment's header.
         header: usize,
-        /// The lower half of its log's number, if the header has it.
+        /// The low 32 bits of the WAL's number, if the header includes it.
         log: Option<u32>,
-        /// What follows the header.
+        /// The payload after the header.
         data: &'a [u8],
     },
-    /// The bytes end inside a piece, which has at least this size with its header.
+    /// The fragment is truncated. Holds its minimum size, including the header.
     Cut(usize),
-    /// No piece begins here.
+    /// No fragment begins here.
     Invalid,
 }
 
-/// What a piece is for.
+/// The purpose of a fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PieceRole {
-    /// It is a part of a record, or all of it.
+    /// A part of a record, or a whole record.
     Part {
-        /// Whether the record begins with it.
+        /// Whether this is the record's first fragment.
         is_first: bool,
-        /// Whether the record ends with it.
+        /// Whether this is the record's last fragment.
         is_last: bool,
     },
-    /// RocksDB names the compression of the records that follow.
+    /// RocksDB: the compression of the records that follow.
     Compression,
-    /// RocksDB says how many bytes of time the keys of each family end with.
+    /// RocksDB: the size of the user-defined timestamp in the keys of each column family.
     TimeSizes,
-    /// RocksDB says number, size and last sequence number of the log before this one.
+    /// RocksDB: the number, size and last sequence number of the previous WAL.
     Previous,
-    /// Pebble has closed the log.
+    /// Pebble: the end marker of a closed WAL.
     End,
-    /// Its type; from 128 on, it may be skipped.
+    /// An unknown type. Types from 128 on may be skipped.
     Unknown(u8),
 }
 
-/// A CRC-32C as it is stored.
+/// Masks a CRC-32C for storage, as LevelDB does.
 #[must_use]
 pub fn masked(crc: u32) -> u32 {
     crc.rotate_right(15).wrapping_add(MASK)
@@ -84,13 +86,13 @@ fn headers(kind: u8) -> &'static [usize] {
     }
 }
 
-/// The piece of a known type that the rest of a block begins with.
+/// Decodes the fragment at the start of `bytes`, the rest of a block. Accepts only known types.
 #[must_use]
 pub fn piece(bytes: &[u8]) -> RecordPiece<'_> {
     piece_with(bytes, headers)
 }
 
-/// The same for any type. Too slow to try at every byte.
+/// Like [`piece`], but also accepts unknown types. This is too slow to try at every offset.
 #[must_use]
 pub fn any_piece(bytes: &[u8]) -> RecordPiece<'_> {
     match piece(bytes) {
@@ -108,7 +110,7 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
         return RecordPiece::Cut(HEADER_SIZE);
     };
     let log = reader.u32();
-    // Pebble's last piece has no checksum, and the number after its log's.
+    // Pebble's end marker has no checksum, and stores the WAL's number plus one.
     if let (0, 0, 5, Some(next)) = (stored, size, kind, log) {
         let (role, log) = (PieceRole::End, Some(next.wrapping_sub(1)));
         return RecordPiece::Intact { role, header: NUMBERED_SIZE, log, data: &[] };
@@ -135,7 +137,8 @@ fn piece_with(bytes: &[u8], headers: fn(u8) -> &'static [usize]) -> RecordPiece<
     RecordPiece::Invalid
 }
 
-/// The size of the data of the piece that these bytes begin with, if its header names this log. The checksum is not looked at.
+/// Returns the payload size stated by the fragment at the start of `bytes`, if its header has the
+/// WAL number `log`. The checksum is not verified.
 #[must_use]
 pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
     let mut reader = ByteReader::new(bytes);
@@ -143,12 +146,15 @@ pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
     (reader.u32()? == log).then_some(size.into())
 }
 
-/// Restores the one flipped bit that explains why the rest of a block does not begin with a piece: (byte, bit).
+/// Repairs the fragment at the start of `bytes`, the rest of a block, if a single flipped bit made
+/// it invalid. Returns the byte and bit index of the flip.
 ///
-/// Two flipped bits never look like one. Other damage does once in 2²⁹ ÷ the piece's size, at worst in 16,000 times.
+/// Two flipped bits are never mistaken for one. Other corruption is mistaken for a single flip once
+/// in 2²⁹ ÷ the fragment's size, at worst once in 16,000 cases.
 pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let [sum @ .., low, high, kind] = *bytes.first_chunk::<HEADER_SIZE>()?;
-    // Size and type say what the checksum covers, so their bits are tried.
+    // The size and type determine which bytes the checksum covers, so try flipping each of their
+    // bits.
     let mut flips: Vec<_> = (4..7).flat_map(|byte| (0..8).map(move |bit| (byte, bit))).collect();
     flips.extend(headers(kind).iter().filter_map(|header| {
         let summed = bytes.get(6..header + usize::from(u16::from_le_bytes([low, high])))?;
@@ -165,10 +171,10 @@ pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
     })
 }
 
-/// Whether a piece of [`PieceRole::Compression`] says that records are packed.
+/// Decodes a [`PieceRole::Compression`] fragment and returns whether the records are compressed.
 ///
 /// # Errors
-/// If they are, but not with Zstandard.
+/// If the fragment is malformed, or the compression is not Zstandard.
 pub fn is_packed(data: &[u8]) -> Result<bool, Undecodable> {
     match ByteReader::new(data).u32().ok_or(Undecodable::Malformed)? {
         number @ (0 | 7) => Ok(number == 7),
@@ -176,14 +182,16 @@ pub fn is_packed(data: &[u8]) -> Result<bool, Undecodable> {
     }
 }
 
-/// What a piece of [`PieceRole::TimeSizes`] says: families, and the bytes of time in their keys.
+/// Decodes a [`PieceRole::TimeSizes`] fragment into column families and the timestamp size of their
+/// keys.
 #[must_use]
 pub fn time_sizes(data: &[u8]) -> Vec<(u32, usize)> {
     let mut reader = ByteReader::new(data);
     std::iter::from_fn(|| Some((reader.u32()?, reader.u16()?.into()))).collect()
 }
 
-/// What a piece of [`PieceRole::Previous`] says.
+/// Decodes a [`PieceRole::Previous`] fragment into the previous WAL's number, size and last
+/// sequence number.
 #[must_use]
 pub fn previous_log(data: &[u8]) -> Option<[u64; 3]> {
     let mut reader = ByteReader::new(data);

@@ -1,4 +1,5 @@
-//! The tables of LevelDB, RocksDB and Pebble. The footer says how everything else is to be read.
+//! The SSTables of LevelDB, RocksDB and Pebble. The footer determines how the rest of the file is
+//! decoded.
 
 pub mod checksum;
 pub mod entries;
@@ -10,17 +11,18 @@ use super::dialect::Dialect;
 use crate::format::coding::ByteReader;
 use checksum::{BlockChecksum, ChecksumKind};
 
-/// Size of the footer of RocksDB and Pebble, and of LevelDB's.
+/// Size of the footer of RocksDB and Pebble. `FOOTER_SIZE_MIN` is the size of LevelDB's footer.
 pub const FOOTER_SIZE_MAX: u64 = 53;
 const FOOTER_SIZE_MIN: u64 = 48;
 
-/// Size of what follows each block: compression and checksum.
+/// Size of the trailer after each block: compression type and checksum.
 pub const TRAILER_SIZE: u64 = 5;
 
-/// The most bytes of a block, packed or not, and of a record.
+/// Maximum size in bytes of a block, compressed or not, and of a record.
 pub const SIZE_MAX: usize = 256 << 20;
 
-/// The last bytes of a table: whose it is, or what it is if it is not read.
+/// The magic numbers that end an SSTable, each with its engine or the name of an unsupported
+/// format.
 const MAGIC: [(u64, Result<Dialect, &str>); 6] = [
     (0xdb47_7524_8b80_fb57, Ok(Dialect::LevelDb)),
     (0x88e2_41b7_85f4_cff7, Ok(Dialect::RocksDb)),
@@ -30,75 +32,77 @@ const MAGIC: [(u64, Result<Dialect, &str>); 6] = [
     (0x9267_89d0_c5f1_7873, Err("the cuckoo format of RocksDB")),
 ];
 
-/// What follows the kind of checksum from RocksDB's format 6 on.
+/// The magic number that follows the checksum kind in the footer, from RocksDB's format 6 on.
 const EXTENDED_MAGIC: [u8; 4] = [0x3e, 0, 0x7a, 0];
 
-/// Where a block is.
+/// The location of a block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct ForeignHandle {
-    /// Its offset in the file.
+    /// The block's offset in the file.
     pub offset: u64,
-    /// Its size without the trailer.
+    /// The block's size without the trailer.
     pub size: u64,
 }
 
 impl ForeignHandle {
-    /// The handle that comes next.
+    /// Reads the next handle from `reader`.
     pub fn read(reader: &mut ByteReader<'_>) -> Option<ForeignHandle> {
         Some(ForeignHandle { offset: reader.varint()?, size: reader.varint()? })
     }
 
-    /// The offset after its trailer.
+    /// The offset after the block's trailer.
     #[must_use]
     pub fn end(self) -> u64 {
         self.offset.saturating_add(self.size).saturating_add(TRAILER_SIZE)
     }
 }
 
-/// How the blocks of a table are written.
+/// The block format of a foreign SSTable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForeignFormat {
-    /// Whose table it is.
+    /// The engine that wrote the SSTable.
     pub dialect: Dialect,
-    /// The version in the footer; 0 in that of LevelDB.
+    /// The format version in the footer; 0 for LevelDB's footer.
     pub version: u32,
-    /// The checksum of its blocks.
+    /// The checksum used for blocks.
     pub checksum: BlockChecksum,
 }
 
 impl ForeignFormat {
-    /// That of LevelDB.
+    /// LevelDB's format.
     pub const LEVELDB: ForeignFormat = ForeignFormat {
         dialect: Dialect::LevelDb,
         version: 0,
         checksum: BlockChecksum { kind: ChecksumKind::Crc32c, context: 0 },
     };
 
-    /// Whether a byte before each value says where it is.
+    /// Whether each value has a prefix byte that indicates where the value is stored.
     #[must_use]
     pub fn has_value_prefix(self) -> bool {
         self.dialect == Dialect::Pebble && self.version >= 3
     }
 }
 
-/// The end of a table.
+/// The footer of a foreign SSTable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForeignFooter {
-    /// Where it begins.
+    /// The footer's offset in the file.
     pub offset: u64,
-    /// Its dialect is that of the magic number, which later engines write too.
+    /// The format. Its dialect comes from the magic number alone, and later engines also write the
+    /// magic numbers of earlier engines.
     pub format: ForeignFormat,
     /// The meta index.
     pub meta: ForeignHandle,
-    /// The index; none if the meta index names it, and the footer has a checksum.
+    /// The index. `None` if the footer has a checksum; the meta index then holds the index's
+    /// handle.
     pub index: Option<ForeignHandle>,
 }
 
 impl ForeignFooter {
-    /// The footer in the last bytes of a table of `size` bytes.
+    /// Decodes the footer from `end`, the last bytes of an SSTable of `size` bytes.
     ///
     /// # Errors
-    /// If it is no footer, or that of a format that is not read.
+    /// If the bytes are not a footer, or the format is unsupported.
     pub fn decode(end: &[u8], size: u64) -> Result<ForeignFooter, Undecodable> {
         let dialect = magic(end).ok_or(Malformed)?.map_err(|what| Unknown(what.to_owned()))?;
         let is_short = dialect == Dialect::LevelDb;
@@ -141,7 +145,8 @@ impl ForeignFooter {
         is_intact.then_some(ForeignFooter { offset, format, meta, index: None })
     }
 
-    /// A footer with a checksum that one flipped bit in `end` explains, and that bit: (byte, bit).
+    /// Repairs a checksummed footer that has a single flipped bit in `end`. Returns the footer, and
+    /// the byte and bit index of the flip.
     #[must_use]
     pub fn mended(end: &[u8], size: u64) -> Option<(ForeignFooter, (usize, u8))> {
         let mut end = end.to_vec();
@@ -158,7 +163,8 @@ fn magic(end: &[u8]) -> Option<Result<Dialect, &'static str>> {
     MAGIC.iter().find(|it| end.ends_with(&it.0.to_le_bytes())).map(|it| it.1)
 }
 
-/// Whether these bytes end like a table of one of the engines, even one that is not read.
+/// Whether these bytes end with the magic number of a foreign SSTable, even one in an unsupported
+/// format.
 #[must_use]
 pub fn has_magic(end: &[u8]) -> bool {
     magic(end).is_some()

@@ -1,31 +1,31 @@
-//! RocksDB's values that are more than their bytes: references to blobs, and wide columns.
+//! Decodes RocksDB's structured values: blob references and wide columns.
 
 use super::content::Undecodable::{self, Malformed, Unknown};
 use super::record::masked;
 use crate::format::coding::ByteReader;
 
-/// What precedes the key and the value in a blob file.
+/// Size of the header before each key and value in a blob file, in bytes.
 pub const BLOB_HEADER_SIZE: usize = 32;
 
-/// Where a value is in a blob file.
+/// The location of a value in a blob file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlobPlace {
     /// The file's number.
     pub file: u64,
-    /// Of the value, after its header and key.
+    /// The offset of the value itself, which follows the record's header and key.
     pub offset: u64,
-    /// As it is stored.
+    /// The size of the value as stored, after any compression.
     pub size: u64,
-    /// As for a block.
+    /// The compression type, numbered as in a block trailer.
     pub compression: u8,
 }
 
 /// A reference to a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlobReference<'a> {
-    /// When it expires, in seconds since 1970.
+    /// The expiry time, in seconds since 1970.
     pub expires: Option<u64>,
-    /// Where the value is; without a place it is `inline`.
+    /// The location of the value, or `None` if the value is in `inline`.
     pub place: Option<BlobPlace>,
     /// The rest of the reference.
     pub inline: &'a [u8],
@@ -34,7 +34,7 @@ pub struct BlobReference<'a> {
 /// Decodes a reference to a blob.
 ///
 /// # Errors
-/// If it is malformed, or the blob is inside the table.
+/// If the reference is malformed, or the blob is inside the SSTable.
 pub fn blob_reference(bytes: &[u8]) -> Result<BlobReference<'_>, Undecodable> {
     let mut reader = ByteReader::new(bytes);
     let kind = reader.u8().filter(|kind| *kind <= 2).ok_or(Malformed)?;
@@ -61,7 +61,7 @@ pub fn blob<'a>(record: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     (is_intact && header.starts_with(sizes.as_flattened())).then_some(value)
 }
 
-/// Names and values. The column without a name, if any, is the first.
+/// The names and values of wide columns. The anonymous default column, if any, comes first.
 pub type WideColumns = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Decodes wide columns.

@@ -1,4 +1,4 @@
-//! The content of a log frame, whatever its kind.
+//! The decoded content of a WAL frame of any kind.
 
 use super::{
     BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload, TimePayload,
@@ -7,22 +7,22 @@ use super::{
 use crate::format::batch::{self, Op};
 use crate::types::{FileNumber, SeqNo};
 
-/// The content of a log frame.
+/// The decoded content of a WAL frame.
 #[derive(Clone, Copy, Debug)]
 pub enum LogRecord<'a> {
-    /// Operations.
+    /// A write batch and its number of operations.
     Batch(BatchPayload<'a>, u64),
-    /// How much was synced.
+    /// A sync mark.
     Mark(MarkPayload),
     /// The store was closed.
     Close(ClosePayload),
-    /// The log was rotated.
+    /// The WAL was rotated.
     End(EndPayload),
-    /// A salvage left something out.
+    /// A salvage dropped some bytes here.
     Gap(GapPayload),
-    /// When the next batches were written.
+    /// The write time of the batches that follow.
     Time(TimePayload),
-    /// Content that does not belong in a log, or cannot be decoded.
+    /// Content that does not belong in a WAL, or cannot be decoded.
     Nonsense,
 }
 
@@ -64,7 +64,8 @@ impl<'a> LogRecord<'a> {
         }
     }
 
-    /// The manifest that a mark or close names, and how far it was synced.
+    /// For a mark or close frame, returns the manifest's number and the offset up to which it was
+    /// synced.
     pub(crate) fn manifest_promise(&self) -> Option<(FileNumber, u64)> {
         match self {
             LogRecord::Mark(mark) => Some((mark.manifest, mark.manifest_synced)),
@@ -73,7 +74,7 @@ impl<'a> LogRecord<'a> {
         }
     }
 
-    /// The operations of a batch with their sequence numbers, up to the first damaged one.
+    /// The operations of a batch with their sequence numbers, up to the first corrupt operation.
     pub fn ops(&self) -> impl Iterator<Item = (SeqNo, Op<'a>)> + use<'a> {
         let (first, encoded): (SeqNo, &'a [u8]) = match self {
             LogRecord::Batch(payload, _) => (payload.first, payload.batch),

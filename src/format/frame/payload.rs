@@ -1,4 +1,4 @@
-//! The payloads of log frames, and their encodings.
+//! The payloads of WAL frames, and their encodings.
 
 use crate::format::coding::ByteReader;
 use crate::types::{FileNumber, SeqNo};
@@ -16,7 +16,7 @@ impl<'a> BatchPayload<'a> {
     /// Decodes a payload, but not the batch in it: see [`crate::format::batch::Decoder`].
     ///
     /// # Errors
-    /// The reason.
+    /// The payload is too short, or its sequence number is out of range.
     pub fn decode(payload: &'a [u8]) -> Result<BatchPayload<'a>, String> {
         let Some((first, batch)) = payload.split_first_chunk() else {
             return Err(wrong_size("batch", payload, "at least 8"));
@@ -28,34 +28,34 @@ impl<'a> BatchPayload<'a> {
         Ok(BatchPayload { first, batch })
     }
 
-    /// The first part of the payload; the encoded batch is the second.
+    /// Encodes the sequence number that begins the payload. The encoded batch must follow it.
     #[must_use]
     pub fn encode_first(first: SeqNo) -> [u8; 8] {
         first.0.to_le_bytes()
     }
 }
 
-/// The payload of [`FrameKind::Mark`](super::FrameKind::Mark): how much of the manifest was on stable storage
-/// when the mark was written. How much of the log was is in the frame's `synced_upto`.
+/// The payload of [`FrameKind::Mark`](super::FrameKind::Mark): how far the manifest was synced when
+/// the mark was written. The frame's `synced_upto` records how far the WAL was synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkPayload {
     /// The current manifest.
     pub manifest: FileNumber,
-    /// All its bytes before this offset were on stable storage.
+    /// The manifest was synced up to this offset.
     pub manifest_synced: u64,
 }
 
 impl MarkPayload {
-    /// The 16 bytes.
+    /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 16] {
         join([self.manifest.0, self.manifest_synced])
     }
 
-    /// Reads a payload.
+    /// Decodes the payload.
     ///
     /// # Errors
-    /// The reason.
+    /// The payload has the wrong size.
     pub fn decode(payload: &[u8]) -> Result<MarkPayload, String> {
         let [manifest, manifest_synced] = split("mark", payload)?;
         Ok(MarkPayload { manifest: FileNumber(manifest), manifest_synced })
@@ -65,76 +65,76 @@ impl MarkPayload {
 /// The payload of [`FrameKind::Close`](super::FrameKind::Close), written twice in a row by a clean close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClosePayload {
-    /// Where the log ended: the offset of the first of the two close frames.
+    /// The end of the WAL: the offset of the first of the two close frames.
     pub log_end: u64,
     /// The current manifest.
     pub manifest: FileNumber,
-    /// All its bytes before this offset were on stable storage.
+    /// The manifest was synced up to this offset.
     pub manifest_synced: u64,
 }
 
 impl ClosePayload {
-    /// The 24 bytes.
+    /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 24] {
         join([self.log_end, self.manifest.0, self.manifest_synced])
     }
 
-    /// Reads a payload.
+    /// Decodes the payload.
     ///
     /// # Errors
-    /// The reason.
+    /// The payload has the wrong size.
     pub fn decode(payload: &[u8]) -> Result<ClosePayload, String> {
         let [log_end, manifest, manifest_synced] = split("close", payload)?;
         Ok(ClosePayload { log_end, manifest: FileNumber(manifest), manifest_synced })
     }
 }
 
-/// The payload of [`FrameKind::End`](super::FrameKind::End), the last frame of a rotated log.
+/// The payload of [`FrameKind::End`](super::FrameKind::End), the last frame of a rotated WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndPayload {
-    /// Where the log ended: the offset of this frame.
+    /// The end of the WAL: the offset of this frame.
     pub log_end: u64,
 }
 
 impl EndPayload {
-    /// The 8 bytes.
+    /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 8] {
         join([self.log_end])
     }
 
-    /// Reads a payload.
+    /// Decodes the payload.
     ///
     /// # Errors
-    /// The reason.
+    /// The payload has the wrong size.
     pub fn decode(payload: &[u8]) -> Result<EndPayload, String> {
         let [log_end] = split("end", payload)?;
         Ok(EndPayload { log_end })
     }
 }
 
-/// The payload of [`FrameKind::Gap`](super::FrameKind::Gap), which only a salvage writes: what the damaged log
-/// had here could not be kept.
+/// The payload of [`FrameKind::Gap`](super::FrameKind::Gap). Only a salvage writes it, in place of
+/// bytes of the corrupt WAL that could not be recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GapPayload {
-    /// Where the damaged log's bytes that were left out began.
+    /// The offset of the dropped bytes in the corrupt WAL.
     pub offset: u64,
-    /// Number of bytes left out.
+    /// The number of dropped bytes.
     pub size: u64,
 }
 
 impl GapPayload {
-    /// The 16 bytes.
+    /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 16] {
         join([self.offset, self.size])
     }
 
-    /// Reads a payload.
+    /// Decodes the payload.
     ///
     /// # Errors
-    /// The reason.
+    /// The payload has the wrong size.
     pub fn decode(payload: &[u8]) -> Result<GapPayload, String> {
         let [offset, size] = split("gap", payload)?;
         Ok(GapPayload { offset, size })
@@ -147,21 +147,21 @@ impl GapPayload {
 pub struct TimePayload {
     /// The sequence number of the next operation.
     pub first: SeqNo,
-    /// By the system clock, in milliseconds since 1970.
+    /// The system clock's time, in milliseconds since 1970.
     pub time_ms: u64,
 }
 
 impl TimePayload {
-    /// The 16 bytes.
+    /// Encodes the payload.
     #[must_use]
     pub fn encode(&self) -> [u8; 16] {
         join([self.first.0, self.time_ms])
     }
 
-    /// Reads a payload.
+    /// Decodes the payload.
     ///
     /// # Errors
-    /// The reason.
+    /// The payload has the wrong size, or its sequence number is out of range.
     pub fn decode(payload: &[u8]) -> Result<TimePayload, String> {
         let [first, time_ms] = split("time", payload)?;
         if !(1..=SeqNo::MAX.0).contains(&first) {
@@ -171,7 +171,7 @@ impl TimePayload {
     }
 }
 
-/// The numbers one after the other, little-endian; `BYTES` is eight times `COUNT`.
+/// Concatenates the numbers in little-endian form. `BYTES` must be eight times `COUNT`.
 fn join<const COUNT: usize, const BYTES: usize>(numbers: [u64; COUNT]) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     for (place, number) in bytes.chunks_exact_mut(8).zip(numbers) {

@@ -28,8 +28,8 @@ fn sealed(magic: [u8; 2], kind: u8, reserved: u8, size: u32) -> Vec<u8> {
     out
 }
 
-/// The bytes are written out by hand; the checksums are python3's `zlib.crc32`, XORed with the mix
-/// 0x88888888 ^ 0x40.
+/// The expected bytes are derived from the format's description. The checksums come from python3's
+/// `zlib.crc32`, XORed with the mix 0x88888888 ^ 0x40.
 #[test]
 fn a_frame_has_these_bytes() {
     let golden = [
@@ -51,7 +51,7 @@ fn a_frame_has_these_bytes() {
     );
 }
 
-/// A frame cut anywhere is torn, and its size is known as soon as its header is there.
+/// A frame truncated at any length is torn. Its size is reported once the header is complete.
 #[test]
 fn every_cut_of_a_frame_is_torn() {
     let bytes = frame(b"some payload");
@@ -61,8 +61,8 @@ fn every_cut_of_a_frame_is_torn() {
     }
 }
 
-/// Every bit of frames of several sizes is flipped; the decoder names that bit. (A payload beyond
-/// the limit is damage too, but which bit is not looked for.)
+/// Flips every bit of frames of several sizes, and checks that the decoder locates the flip. A flip
+/// in a payload above `MEND_SIZE_MAX` is reported as corruption, but is not located.
 #[test]
 fn every_flipped_bit_of_a_frame_is_named() {
     for size in [0, 1, 40, 600] {
@@ -106,7 +106,8 @@ impl Decoded<'_> {
     }
 }
 
-/// Two flipped bits are damage that no single bit explains: pairs all over the frame.
+/// Flips pairs of bits throughout a frame. Each pair is reported as corruption that no single flip
+/// explains.
 #[test]
 fn two_flipped_bits_are_not_taken_for_one() {
     let bytes = frame(b"payload of a frame");
@@ -120,8 +121,9 @@ fn two_flipped_bits_are_not_taken_for_one() {
     }
 }
 
-/// A write that stopped at any byte, with zeros after it, is never one flipped bit: the terminator
-/// is always among what is missing. Payloads that end with zeros and single bits are the hard ones.
+/// A write that stopped at any byte and left zeros after it never looks like one flipped bit,
+/// because the terminator is always missing. The hard cases are payloads that end with zeros or
+/// with a single set bit.
 #[test]
 fn a_zeroed_tail_never_looks_like_a_flipped_bit() {
     let payloads: [&[u8]; 4] = [b"", &[0; 700], &[1; 300], b"\x80\0\0\0\0\0\0\x01"];
@@ -138,9 +140,9 @@ fn a_zeroed_tail_never_looks_like_a_flipped_bit() {
     }
 }
 
-/// The last sector of a frame was not written and holds garbage. It holds at least eight bytes of
-/// the frame, wherever that ends: here exactly those are random, many times. (With a single byte,
-/// one time in 32 would look like a flipped bit.)
+/// Simulates a frame whose last sector was not written and holds garbage. That sector holds at
+/// least eight bytes of the frame, so the test repeatedly randomizes exactly the last eight bytes.
+/// (With a single random byte, one case in 32 would look like a flipped bit.)
 #[test]
 fn garbage_in_a_last_sector_never_looks_like_a_flipped_bit() {
     let mut random = 1u64;
@@ -159,7 +161,7 @@ fn garbage_in_a_last_sector_never_looks_like_a_flipped_bit() {
     }
 }
 
-/// What disks fill unwritten space with.
+/// Tries the patterns that disks return for unwritten space: all zeros and all ones.
 #[test]
 fn fills_are_never_frames() {
     for size in [1, 23, 24, 25, 4096] {
@@ -173,7 +175,7 @@ fn fills_are_never_frames() {
     assert_eq!(decode(&[], ID, 0), Decoded::Torn { size: None });
 }
 
-/// The same intact bytes at another offset, or in a file with another id, are damage.
+/// An intact frame is reported as corrupt at another offset, or in a file with another id.
 #[test]
 fn misplaced_and_foreign_frames_are_damage() {
     let bytes = frame(b"somewhere else");
@@ -184,8 +186,8 @@ fn misplaced_and_foreign_frames_are_damage() {
     }
 }
 
-/// Headers whose checksum is right and whose content is not: each is refused for its own reason,
-/// and no size is believed that is beyond the limit.
+/// Each header with a valid checksum but invalid content is rejected with its own message. A size
+/// above the limit is never trusted.
 #[test]
 fn hostile_headers_are_refused() {
     let cases = [
@@ -209,7 +211,7 @@ fn hostile_headers_are_refused() {
     assert!(matches!(decode(&sealed(MAGIC, 6, 0, 0), ID, OFFSET), Decoded::Frame { .. }));
 }
 
-/// Every payload type comes back from its bytes, and from no other number of bytes.
+/// Every payload type round-trips, and rejects input of the wrong size.
 #[test]
 fn payloads_round_trip() {
     let mark = MarkPayload { manifest: FileNumber(5), manifest_synced: 300 };
@@ -236,7 +238,7 @@ fn payloads_round_trip() {
 }
 
 proptest! {
-    /// Frames of any content come back at any place, and the parts of a payload do not show.
+    /// Frames with any content round-trip at any offset, however the payload is split into parts.
     #[test]
     fn frames_round_trip(
         id: u64, place in 0..=u64::MAX / 8, synced: u64, kind in 1u8..=6,
@@ -255,7 +257,7 @@ proptest! {
         );
     }
 
-    /// Arbitrary bytes never panic and are no frame.
+    /// Arbitrary bytes never cause a panic and never decode as a frame.
     #[test]
     fn garbage_is_no_frame(mut bytes in prop::collection::vec(any::<u8>(), 0..200), magic: bool) {
         if magic && bytes.len() >= 2 {

@@ -1,6 +1,7 @@
-//! The tables that a manifest names, by level and position, and by number.
+//! The live SSTables of a manifest, indexed by level and position and by file number.
 //!
-//! The cost of an edit depends on what it names, not on the number of tables.
+//! The cost of applying an edit depends on the size of the edit, not on the total number of
+//! SSTables.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -10,25 +11,27 @@ use crate::format::edit::Edit;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
 
-/// The tables of a store.
+/// The SSTables of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tree {
     levels: [BTreeMap<TablePosition<Vec<u8>>, Arc<TableMeta>>; Level::COUNT],
     by_number: HashMap<FileNumber, (Level, Arc<TableMeta>)>,
 }
 
-/// The position of a table in its level: L0 has the newest table first, every other level is in key order.
+/// The position of an SSTable in its level. L0 is ordered newest first, and every other level is in
+/// key order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TablePosition<K> {
-    /// Tables of one ingest share their sequence number. One that was merged with older tables has
-    /// versions that the others hide, so it comes after them.
+    /// Orders L0 by highest sequence number, then lowest sequence number, then file number, all
+    /// descending. The SSTables of one ingest share a sequence number. If one of them was compacted
+    /// with older SSTables, it has versions that the others shadow, so it must come after them.
     Age(Reverse<(SeqNo, SeqNo, FileNumber)>),
     /// The first user key, which is unique below L0.
     Key(K),
 }
 
 impl<'a> TablePosition<&'a [u8]> {
-    /// The position that a table has, or would have, in a level.
+    /// The position that an SSTable has, or would have, in a level.
     #[must_use]
     pub fn of(level: Level, table: &'a TableMeta) -> TablePosition<&'a [u8]> {
         match level {
@@ -48,39 +51,39 @@ impl<'a> TablePosition<&'a [u8]> {
 }
 
 impl Tree {
-    /// Every table with its level, L0 first, each level in order.
+    /// Every SSTable with its level, L0 first, each level in order.
     pub fn tables(&self) -> impl Iterator<Item = (Level, &TableMeta)> {
         (0u8..).zip(&self.levels).flat_map(|(level, tables)| {
             tables.values().map(move |table| (Level(level), table.as_ref()))
         })
     }
 
-    /// The tables of a level in order; empty if there is no such level.
+    /// The SSTables of a level in order; empty if there is no such level.
     pub fn level(&self, level: Level) -> impl Iterator<Item = &TableMeta> {
         let tables = self.levels.get(usize::from(level.0));
         tables.into_iter().flat_map(|tables| tables.values().map(Arc::as_ref))
     }
 
-    /// The table with this number, and its level.
+    /// The SSTable with this number, and its level.
     #[must_use]
     pub fn table(&self, number: FileNumber) -> Option<(Level, &TableMeta)> {
         self.by_number.get(&number).map(|(level, table)| (*level, table.as_ref()))
     }
 
-    /// Number of tables.
+    /// The number of SSTables.
     #[must_use]
     pub fn count(&self) -> usize {
         self.by_number.len()
     }
 
-    /// The tables of a level below L0 that overlap `table`, which need not be one of them.
+    /// The SSTables of a level below L0 that overlap `table`. `table` need not be in the level.
     pub fn overlapping<'a>(
         &'a self,
         level: Level,
         table: &'a TableMeta,
     ) -> impl Iterator<Item = &'a TableMeta> {
         let place = TablePosition::of(level, table).to_owned();
-        // Its bounds may be reversed, since they have not been checked yet.
+        // The bounds of `table` are not validated yet and may be reversed.
         let last = (&table.largest.user).max(&table.smallest.user);
         let tables = self.levels.get(usize::from(level.0));
         tables.into_iter().flat_map(move |tables| {
@@ -92,8 +95,9 @@ impl Tree {
         })
     }
 
-    /// The part of the tree that an edit can contradict: the tables that it names, and those that
-    /// overlap the tables it adds. This part accepts an edit if and only if the whole tree does.
+    /// Returns the part of the tree that an edit can conflict with: the SSTables that the edit
+    /// names, and those that overlap the SSTables it adds. This part accepts the edit if and only
+    /// if the whole tree does.
     #[must_use]
     pub fn around(&self, edit: &Edit) -> Tree {
         let removed = edit.tables_removed.iter().map(|(_, number)| *number);
@@ -109,10 +113,10 @@ impl Tree {
         part
     }
 
-    /// Removes the tables that an edit removes, then inserts those that it adds.
+    /// Applies the edit's SSTable removals, then its additions.
     ///
     /// # Errors
-    /// How the edit contradicts the tree, which is then unusable.
+    /// The edit contradicts the tree. The tree is then unusable.
     pub(super) fn apply(&mut self, edit: &Edit) -> Result<(), String> {
         for (level, number) in &edit.tables_removed {
             check_level(*level)?;

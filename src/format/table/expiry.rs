@@ -1,14 +1,15 @@
-//! A summary of the deadlines in a table, so that a store knows when to merge it without reading it.
+//! A summary of the expiry times in an SSTable, so that the store can schedule its compaction
+//! without reading it.
 
 use super::fields::TaggedFields;
 use crate::format::coding::{numbers, put_numbers};
 
-/// When the values of a table expire, in milliseconds since 1970; by default never.
+/// When the values of an SSTable expire, in milliseconds since 1970. The default means never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableExpiry {
-    /// When the first of them expires.
+    /// The earliest expiry time.
     pub first_ms: u64,
-    /// When half of the table's entries have expired.
+    /// The time by which half of the SSTable's entries have expired.
     pub half_ms: u64,
 }
 
@@ -19,7 +20,7 @@ impl Default for TableExpiry {
 }
 
 impl TableExpiry {
-    /// Summarizes the deadlines of a table with this many entries.
+    /// Summarizes the expiry times of an SSTable that has `entries` entries in total.
     #[must_use]
     pub fn of(mut deadlines: Vec<u64>, entries: u64) -> TableExpiry {
         let Some(first_ms) = deadlines.iter().min().copied() else { return TableExpiry::default() };
@@ -29,7 +30,7 @@ impl TableExpiry {
         TableExpiry { first_ms, half_ms }
     }
 
-    /// Appends it as a field, unless nothing expires.
+    /// Appends the summary as a tagged field, unless no value expires.
     pub(super) fn encode(&self, out: &mut Vec<u8>, tag: u8) {
         if *self != TableExpiry::default() {
             put_numbers(out, tag, &[self.first_ms, self.half_ms]);

@@ -1,4 +1,4 @@
-//! The footer of a table: its last 64 bytes, which locate everything else.
+//! The footer of an SSTable: its last 64 bytes, which locate everything else.
 
 use serde::Serialize;
 
@@ -10,18 +10,18 @@ use crate::types::FileId;
 /// Size of the footer, in bytes.
 pub const FOOTER_SIZE: usize = 64;
 
-/// The last eight bytes of every table.
+/// The last eight bytes of every SSTable.
 pub const MAGIC: [u8; 8] = *b"BEACHSST";
 
 /// Number of bytes of the footer that its checksum covers.
 const CHECKED_SIZE: usize = 52;
 
-/// The place of a block in its file.
+/// The location of a block in its file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct Handle {
-    /// The offset of its first byte.
+    /// The offset of the block's first byte.
     pub offset: u64,
-    /// Its size in bytes, including the trailer.
+    /// The block's size in bytes, including the trailer.
     pub size: u32,
 }
 
@@ -43,16 +43,16 @@ impl Handle {
         cursor.is_empty().then_some(handle)
     }
 
-    /// The offset after the block; `None` if no file can be that long.
+    /// The offset after the block, or `None` if it overflows.
     #[must_use]
     pub fn end(self) -> Option<u64> {
         self.offset.checked_add(u64::from(self.size))
     }
 
-    /// Checks that this is a possible size for a block.
+    /// Checks that the handle's size is valid for a block.
     ///
     /// # Errors
-    /// If it is not.
+    /// If the size is too small or too large.
     pub fn check_size(self) -> Result<(), String> {
         let sizes = TRAILER_SIZE as u32 + 1..=CONTENT_SIZE_MAX + TRAILER_SIZE as u32;
         if sizes.contains(&self.size) {
@@ -62,7 +62,7 @@ impl Handle {
     }
 }
 
-/// The footer of a table.
+/// The footer of an SSTable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footer {
     /// The file's id, mixed into each checksum.
@@ -92,7 +92,7 @@ impl Footer {
         out.extend_from_slice(&MAGIC);
     }
 
-    /// Whether the bytes end with a table's magic, intact or not otherwise.
+    /// Whether the bytes end with the SSTable magic. The rest of the footer is not checked.
     #[must_use]
     pub fn has_magic(bytes: &[u8]) -> bool {
         bytes.ends_with(&MAGIC)
@@ -104,7 +104,7 @@ impl Footer {
     /// and the version are meaningful; they are at the same place in all versions.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The footer has the wrong size, magic or checksum, or an invalid field.
     pub fn decode(bytes: &[u8], offset: u64) -> Result<Footer, String> {
         let Ok(bytes) = <&[u8; FOOTER_SIZE]>::try_from(bytes) else {
             return Err(format!("footer: {} bytes instead of {FOOTER_SIZE}", bytes.len()));
@@ -131,7 +131,8 @@ impl Footer {
         Ok(footer)
     }
 
-    /// The fields without any check, with the reserved bytes and the stored checksum.
+    /// Reads the footer without validating it. Also returns the reserved bytes and the stored
+    /// checksum.
     pub(crate) fn read(bytes: &[u8]) -> Option<(Footer, [u8; 6], u32)> {
         let mut cursor = ByteReader::new(bytes);
         let id = FileId(cursor.u64()?);
@@ -141,7 +142,8 @@ impl Footer {
         Some((Footer { id, filter, properties, index, version }, cursor.array()?, cursor.u32()?))
     }
 
-    /// Whether everything except the magic is valid: then the magic itself is damaged.
+    /// Whether the footer is valid apart from its magic. If so, a wrong magic is corruption and not
+    /// a sign of a foreign file.
     #[must_use]
     pub fn is_intact_but_for_magic(bytes: &[u8], offset: u64) -> bool {
         let mut mended = bytes.to_vec();
@@ -154,7 +156,7 @@ impl Footer {
     /// filter to its end, without a gap.
     ///
     /// # Errors
-    /// Which of them does not end where the next begins.
+    /// The message names the block that does not end where the next part begins.
     pub fn check_places(&self, file_size: u64) -> Result<(), String> {
         let root = root_between(self.index, file_size);
         if self.version > 1 && root.is_none() {
@@ -167,14 +169,15 @@ impl Footer {
         }
     }
 
-    /// The root block, in a file of `file_size` bytes; none in version 1.
+    /// The root block of a file of `file_size` bytes, or `None` in version 1.
     #[must_use]
     pub fn root(&self, file_size: u64) -> Option<Handle> {
         root_between(self.index, file_size).filter(|_| self.version > 1)
     }
 }
 
-/// What is between index and footer: the root block, or nothing.
+/// Returns the region between the index and the footer, which is the root block, or `None` if it is
+/// empty.
 pub(super) fn root_between(index: Handle, file_size: u64) -> Option<Handle> {
     let offset = index.end()?;
     let size = file_size.checked_sub(FOOTER_SIZE as u64)?.checked_sub(offset)?;
@@ -182,7 +185,7 @@ pub(super) fn root_between(index: Handle, file_size: u64) -> Option<Handle> {
     Some(Handle { offset, size })
 }
 
-/// Like [`Footer::check_places`], for handles from elsewhere.
+/// Like [`Footer::check_places`], for handles that do not come from a footer.
 pub(super) fn check_places(
     filter: Handle,
     properties: Handle,

@@ -1,6 +1,7 @@
 //! The content of an index block, which finds the data block that may hold a key.
 //!
-//! It consists of leaves: blocks of entries, each for some of the data blocks. In version 1 there is a single one.
+//! The index is a sequence of leaves. Each leaf is a block of entries that covers a run of data
+//! blocks. Version 1 has a single leaf.
 
 use super::Handle;
 use crate::format::attributes::Attributes;
@@ -8,22 +9,24 @@ use crate::format::block::{Block, Builder};
 use crate::format::key::{self, InternalKey, Trailer};
 use crate::types::ValueKind;
 
-/// A leaf ends when it has this many bytes and this many entries: small enough to be read for one key, and large enough
-/// that the root is small beside the index, however long the keys are.
+/// A leaf is complete once it has at least this many bytes and this many entries. It is then small
+/// enough to be read for a single lookup, and large enough that the root stays much smaller than
+/// the index, however long the keys are.
 const LEAF_SIZE: u64 = 2048;
 const LEAF_ENTRIES: usize = 16;
 
-/// What the index says of a data block.
+/// The value of an index entry, which describes one data block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockPlace {
-    /// Where it is.
+    /// The block's location.
     pub handle: Handle,
-    /// When the last of its entries expires, in milliseconds since 1970; none unless all of them do.
+    /// The latest expiry time in the block, in milliseconds since 1970, or `None` if any entry
+    /// never expires.
     pub expires_ms: Option<u64>,
 }
 
 impl BlockPlace {
-    /// The place of this data block.
+    /// Computes the index value for this data block.
     #[must_use]
     pub fn of(handle: Handle, block: &Block) -> BlockPlace {
         let deadline = |entry| expiry(block.trailer(entry), block.value(entry));
@@ -44,14 +47,15 @@ impl BlockPlace {
     }
 }
 
-/// When an entry expires, if it does.
+/// Returns an entry's expiry time, if it has one.
 #[must_use]
 pub fn expiry(trailer: Trailer, value: &[u8]) -> Option<u64> {
     let kind = trailer.kind().filter(|kind| *kind == ValueKind::PutWith)?;
     Attributes::split(kind, value)?.0.expires_ms
 }
 
-/// A deadline at the end of a value; there may be none.
+/// Decodes the optional expiry time at the end of an index value. The outer `None` means that the
+/// bytes are malformed.
 pub(super) fn decode_expiry(bytes: &[u8]) -> Option<Option<u64>> {
     match bytes {
         [] => Some(None),
@@ -59,13 +63,14 @@ pub(super) fn decode_expiry(bytes: &[u8]) -> Option<Option<u64>> {
     }
 }
 
-/// Builds the index of a table from its data blocks, in order.
+/// Builds the index of an SSTable from its data blocks, in order.
 #[derive(Debug, Default)]
 pub struct IndexBuilder {
-    /// The leaves that are complete, and the entries of the next.
+    /// The encoded leaves that are complete. `entries` holds the leaf being built.
     leaves: Vec<u8>,
     entries: Builder,
-    /// The last block: its key in the index depends on what follows.
+    /// The most recent block. It is not in `entries` yet, because its separator depends on the next
+    /// block's first key.
     last: Option<(InternalKey, BlockPlace)>,
     form: IndexForm,
 }
@@ -83,7 +88,7 @@ pub enum IndexForm {
 }
 
 impl IndexForm {
-    /// Those that a table of this version can have.
+    /// Returns the forms that the index of an SSTable of this version can have.
     #[must_use]
     pub fn of_version(version: u16) -> &'static [IndexForm] {
         match version {
@@ -108,7 +113,7 @@ impl IndexBuilder {
         IndexBuilder::new(IndexForm::WholeKeys)
     }
 
-    /// Adds a data block, with its first user key, its last key and its place.
+    /// Adds a data block, given its first user key, its last key and its location.
     pub fn add(&mut self, first: &[u8], last: InternalKey, place: BlockPlace) {
         if let Some((before, place)) = self.last.replace((last, place)) {
             match key::separator(&before.user, first) {
@@ -152,7 +157,7 @@ impl IndexBuilder {
 /// The leaves in the content of an index block, each with the offset at which it begins.
 ///
 /// # Errors
-/// What is wrong with one of them.
+/// If a leaf is malformed.
 pub fn leaves(content: &[u8]) -> Result<Vec<(usize, Block)>, String> {
     let (mut leaves, mut at) = (Vec::new(), 0);
     while at < content.len() || leaves.is_empty() {
@@ -164,10 +169,12 @@ pub fn leaves(content: &[u8]) -> Result<Vec<(usize, Block)>, String> {
     Ok(leaves)
 }
 
-/// Whether a data block can end with this key, given its entry in the index, and whether it is the last of the table.
+/// Whether a data block's last key is consistent with the block's index entry. `is_last` is whether
+/// this is the SSTable's last block.
 ///
-/// The index stores a block's last key or a separator derived from it, so this check is strict: a
-/// block that lost its end is detected unless the remaining keys begin like the separator.
+/// The index stores a block's last key or a separator derived from it, so this check is strict. It
+/// detects a block that lost its last entries, unless the remaining last key yields the same
+/// separator.
 #[must_use]
 pub fn may_end_with(
     (index, position): (&Block, usize),
@@ -190,7 +197,7 @@ pub fn may_end_with(
 mod tests {
     use super::*;
 
-    /// All keys with up to `size` of these bytes.
+    /// All non-empty keys of up to `size` bytes over the alphabet `bytes`.
     fn keys(bytes: &[u8], size: usize) -> Vec<Vec<u8>> {
         let mut keys = vec![Vec::new()];
         for _ in 0..size {
@@ -205,8 +212,8 @@ mod tests {
         keys
     }
 
-    /// For all pairs of short keys, the separator is between them, and no shorter key is. The byte `c`
-    /// stands for all those between `b` and the last.
+    /// For all pairs of short keys, the separator lies between the two keys, and no shorter key
+    /// does. The byte `c` represents all bytes between `b` and `0xff`.
     #[test]
     fn a_separator_is_the_shortest_there_is() {
         let (keys, others) = (keys(b"ab\xff", 4), keys(b"abc\xff", 3));
@@ -221,8 +228,8 @@ mod tests {
         }
     }
 
-    /// Each block is accepted with its last key, and not with another one unless that begins like the
-    /// separator. The last block of a table must end with exactly the last key.
+    /// Each block is accepted with its own last key. Another key is accepted only if it yields the
+    /// same separator. The last block of an SSTable must end with exactly the key in the index.
     #[test]
     fn a_block_is_recognised_by_its_last_key() {
         let last = |user: &[u8]| InternalKey { user: user.to_vec(), trailer: Trailer(0x301) };
@@ -256,8 +263,8 @@ mod tests {
         }
     }
 
-    /// An index with many blocks has several leaves, which name all of them in order, whatever the size of the keys; the
-    /// deadline of a block is there if all of its entries have one.
+    /// An index of many blocks has several leaves, which list all blocks in order, with short and
+    /// with long keys. The expiry time of each block is preserved.
     #[test]
     fn an_index_is_made_of_leaves() {
         for key_size in [8, 3_000] {

@@ -1,4 +1,5 @@
-//! The metadata of a table in the manifest, so that opening a store opens no tables.
+//! The metadata of an SSTable in the manifest. It allows a store to be opened without opening any
+//! SSTable.
 
 use serde::Serialize;
 
@@ -10,54 +11,54 @@ use super::ranges::TableRanges;
 use crate::format::key::InternalKey;
 use crate::types::{FileId, FileNumber, SeqNo};
 
-/// The metadata of a table, as recorded in the manifest.
+/// The metadata of an SSTable, as recorded in the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TableMeta {
-    /// The number in its name.
+    /// The number in the file's name.
     pub number: FileNumber,
-    /// Its file id, as in its footer.
+    /// The file id, as in the footer.
     pub id: FileId,
     /// Size of the file, in bytes.
     pub size: u64,
     /// Number of entries, tombstones included.
     pub entries: u64,
-    /// Number of tombstones among them.
+    /// Number of entries that are tombstones.
     pub tombstones: u64,
     /// Total size of user keys and values, in bytes.
     pub raw_bytes: u64,
-    /// Its first key.
+    /// The first key.
     pub smallest: InternalKey,
-    /// Its last key.
+    /// The last key.
     pub largest: InternalKey,
-    /// Its lowest sequence number.
+    /// The lowest sequence number.
     pub min_seqno: SeqNo,
-    /// Its highest sequence number.
+    /// The highest sequence number.
     pub max_seqno: SeqNo,
-    /// Its filter block.
+    /// The location of the filter block.
     #[serde(skip)]
     pub filter: Handle,
-    /// Its properties block.
+    /// The location of the properties block.
     #[serde(skip)]
     pub properties: Handle,
-    /// Its index block.
+    /// The location of the index block.
     #[serde(skip)]
     pub index: Handle,
-    /// Its range tombstones.
+    /// The SSTable's range tombstones.
     #[serde(skip)]
     pub ranges: TableRanges,
-    /// When its values expire.
+    /// A summary of the expiry times of the SSTable's values.
     #[serde(skip)]
     pub expiry: TableExpiry,
 }
 
 impl TableMeta {
-    /// Whether the key ranges of two tables overlap.
+    /// Whether the key ranges of two SSTables overlap.
     #[must_use]
     pub fn overlaps(&self, other: &TableMeta) -> bool {
         self.smallest.user <= other.largest.user && other.smallest.user <= self.largest.user
     }
 
-    /// The metadata of a table with these properties, this footer and this size.
+    /// Builds the metadata of an SSTable from its properties, footer and file size.
     #[must_use]
     pub fn of(properties: &Properties, footer: &Footer, size: u64) -> TableMeta {
         TableMeta {
@@ -133,7 +134,7 @@ impl TableMeta {
         check_places(self.filter, self.properties, self.index, (self.root(), self.size))
     }
 
-    /// The root block; none in a table of version 1.
+    /// The root block, or `None` in an SSTable of version 1.
     #[must_use]
     pub fn root(&self) -> Option<Handle> {
         root_between(self.index, self.size)

@@ -1,4 +1,4 @@
-//! The properties of a table: its origin and its counts.
+//! The properties of an SSTable: its origin and its statistics.
 
 use std::cmp::Ordering;
 
@@ -15,7 +15,7 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId};
 /// The name of the only supported key order: unsigned bytes.
 pub const COMPARATOR: &str = "bytewise";
 
-/// How a table was created. The numbers are stored on disk.
+/// How an SSTable was created. The numbers are stored on disk.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, strum::Display, strum::FromRepr, Serialize,
 )]
@@ -26,47 +26,47 @@ pub enum Origin {
     /// A memtable was flushed.
     #[default]
     Flush = 1,
-    /// Other tables were merged.
+    /// Other SSTables were compacted.
     Compaction = 2,
-    /// It was built outside the store and ingested.
+    /// The SSTable was built outside the store and ingested.
     Ingest = 3,
-    /// It was salvaged from a damaged store.
+    /// The SSTable was salvaged from a corrupt store.
     Repair = 4,
 }
 
 /// The content of the properties block.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Properties {
-    /// The store it was written for.
+    /// The store that the SSTable was written for.
     pub store: StoreId,
     /// The file's id, as in the footer.
     #[serde(skip)]
     pub id: FileId,
-    /// The number it was written under.
+    /// The file number that the SSTable was written under.
     pub number: FileNumber,
     /// The format version, as in the footer.
     #[serde(skip)]
     pub format_version: u16,
-    /// The program that wrote it: `beachdb 0.1.0`.
+    /// The program that wrote the SSTable, such as `beachdb 0.1.0`.
     pub writer: String,
-    /// Why it was written.
+    /// Why the SSTable was written.
     pub origin: Origin,
-    /// The job that wrote it, as in the manifest.
+    /// The job that wrote the SSTable, as in the manifest.
     pub job: u64,
-    /// The level it was written for.
+    /// The level that the SSTable was written for.
     pub level: Level,
-    /// The tables it was merged from.
+    /// The input SSTables of the compaction that wrote this SSTable.
     pub inputs: Vec<FileNumber>,
-    /// When it was started, in milliseconds since 1970.
+    /// When writing began, in milliseconds since 1970.
     #[serde(flatten, serialize_with = "crate::types::created")]
     pub created_ms: u64,
     /// Number of entries, tombstones included.
     pub entries: u64,
-    /// Number of tombstones among them.
+    /// Number of entries that are tombstones.
     pub tombstones: u64,
     /// Number of different user keys.
     pub distinct_keys: u64,
-    /// Total size of the user keys, counting each entry's in full.
+    /// Total size of the user keys of all entries, before prefix compression.
     pub raw_key_bytes: u64,
     /// Total size of the values.
     pub raw_value_bytes: u64,
@@ -84,13 +84,14 @@ pub struct Properties {
     pub data_bytes: u64,
     /// The order of the keys: [`COMPARATOR`].
     pub comparator: String,
-    /// Its range tombstones, and up to which sequence number all others were applied to it.
+    /// The SSTable's range tombstones, and the sequence number up to which the store's range
+    /// tombstones were applied to it.
     #[serde(skip)]
     pub ranges: TableRanges,
-    /// When its values expire.
+    /// A summary of the expiry times of the SSTable's values.
     #[serde(skip)]
     pub expiry: TableExpiry,
-    /// When its entries were written, if that is known.
+    /// When the entries were written, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written: Option<Period>,
 }

@@ -1,4 +1,5 @@
-//! Range tombstones in a table's metadata, so that a store knows them without reading its tables.
+//! Range tombstones in an SSTable's metadata, so that the store can load them without reading any
+//! SSTable.
 
 use std::sync::Arc;
 
@@ -8,17 +9,17 @@ use crate::format::key::KEY_SIZE_MAX;
 use crate::format::ranges::RangeTombstone;
 use crate::types::SeqNo;
 
-/// The range tombstones in a table, and how far those of the store were applied to it.
+/// An SSTable's own range tombstones, and how far the store's range tombstones were applied to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableRanges {
-    /// The range tombstones among its entries, in internal key order.
+    /// The range tombstones among the SSTable's entries, in internal key order.
     pub tombstones: Arc<[RangeTombstone]>,
-    /// No range tombstone up to this sequence number deletes anything in the table.
+    /// No range tombstone up to this sequence number deletes any entry in the SSTable.
     pub applied_upto: SeqNo,
 }
 
 impl TableRanges {
-    /// Appends them as a field, unless there is nothing to store.
+    /// Appends `self` as a tagged field, unless it is empty.
     pub(super) fn encode(&self, out: &mut Vec<u8>, tag: u8) {
         if *self == TableRanges::default() {
             return;

@@ -1,4 +1,5 @@
-//! The content of a root block: what it takes to read a part of the filter or of the index alone.
+//! The content of a root block. It allows one partition ("piece") of the Bloom filter or one leaf
+//! of the index to be read and verified on its own.
 
 use super::index::{decode_expiry, leaves};
 use super::{BlockPlace, Handle};
@@ -7,39 +8,41 @@ use crate::format::coding::{ByteReader, crc32, mix};
 use crate::format::filter::{HEADER_SIZE, LINE_SIZE};
 use crate::types::FileId;
 
-/// Number of lines in each piece of a filter except the last: with them it has 4 KiB.
+/// Number of cache lines in each Bloom filter partition except the last. Such a partition has 4
+/// KiB.
 pub const PIECE_LINES: usize = 64;
 
 /// A decoded root block.
 #[derive(Debug)]
 pub struct Root {
-    /// What it says of the filter.
+    /// The partitions of the Bloom filter.
     pub filter: FilterPieces,
-    /// The last key of each leaf of the index, with its place.
+    /// Maps the last key of each index leaf to its [`LeafPlace`].
     pub leaves: Block,
 }
 
-/// The pieces of a filter.
+/// The partitions of a Bloom filter.
 #[derive(Debug)]
 pub struct FilterPieces {
     /// Probes for each key, as in the header of the filter.
     pub probes: u8,
-    /// Lines of the whole filter.
+    /// Number of cache lines in the whole filter.
     pub lines: u32,
-    /// The checksum of each piece.
+    /// The checksum of each partition.
     pub checksums: Vec<u32>,
 }
 
-/// What the root says of a leaf of the index.
+/// The root block's entry for one leaf of the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeafPlace {
-    /// Its size, in bytes. The first begins where the index block does, and each of the others where one ends.
+    /// The leaf's size in bytes. The leaves are contiguous from the start of the index block, so no
+    /// offset is stored.
     pub size: u32,
-    /// Its checksum.
+    /// The leaf's checksum.
     pub checksum: u32,
-    /// Number of data blocks in it.
+    /// Number of data blocks that the leaf covers.
     pub blocks: u32,
-    /// The latest deadline in it; none unless all of its data blocks have one.
+    /// The latest expiry time of those data blocks, or `None` if any of them has no expiry time.
     pub expires_ms: Option<u64>,
 }
 
@@ -54,10 +57,11 @@ impl LeafPlace {
 }
 
 impl Root {
-    /// The content of the root block of the table `id`, whose filter and index have this content at these offsets.
+    /// Builds the content of the root block of the SSTable `id` from the offset and content of its
+    /// filter and index blocks.
     ///
     /// # Errors
-    /// What is wrong with the index.
+    /// If the filter or the index is malformed.
     pub fn build(
         id: FileId,
         (filter_offset, filter): (u64, &[u8]),
@@ -93,7 +97,7 @@ impl Root {
     /// Decodes the content of a root block.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the content is malformed.
     pub fn decode(content: &[u8]) -> Result<Root, String> {
         let mut cursor = ByteReader::new(content);
         let header = (|| Some((cursor.u8()?, cursor.array::<3>()?, cursor.u32()?)))();
@@ -112,7 +116,7 @@ impl Root {
 }
 
 impl FilterPieces {
-    /// Where a piece is, given the filter block.
+    /// Returns the location of partition `number`, given the location of the filter block.
     #[must_use]
     pub fn place(&self, filter: Handle, number: usize) -> Handle {
         let lines = (self.lines as usize).saturating_sub(number * PIECE_LINES).min(PIECE_LINES);
@@ -121,7 +125,7 @@ impl FilterPieces {
     }
 }
 
-/// The offset of a piece in the content of its filter.
+/// The offset of a partition within the filter block's content.
 fn piece_start(number: usize) -> u64 {
     (HEADER_SIZE + number * PIECE_LINES * LINE_SIZE) as u64
 }
@@ -133,7 +137,8 @@ mod tests {
     use crate::format::key::{InternalKey, Trailer};
     use crate::format::table::IndexBuilder;
 
-    /// The root of a filter with several pieces and an index with several leaves names each of them, with its checksum.
+    /// The root lists every partition of the filter and every leaf of the index, each with its
+    /// checksum.
     #[test]
     fn a_root_names_all_parts() {
         let hashes: Vec<u64> = (0..10_000u32).map(|n| filter::hash(&n.to_le_bytes())).collect();

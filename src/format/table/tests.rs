@@ -61,7 +61,7 @@ fn properties_round_trip() {
     assert_eq!(Properties::decode(&bytes), Ok(none));
 }
 
-/// As for the properties, for what the manifest keeps.
+/// `TableMeta` round-trips, and `check` rejects contradictory fields.
 #[test]
 fn what_the_manifest_keeps_round_trips() {
     let meta = TableMeta::of(&properties(), &footer(), 280 + 64);
@@ -83,8 +83,8 @@ fn what_the_manifest_keeps_round_trips() {
     }
 }
 
-/// A later version may add fields; a field that is missing, doubled or cut short is an error, and
-/// so is a number or a key in a form that no writer gives it.
+/// Unknown fields are skipped, because a later version may add them. A missing, duplicate or
+/// truncated field is an error, and so is a malformed number or key.
 #[test]
 fn unknown_fields_are_stepped_over_and_known_ones_checked() {
     let mut bytes = Vec::new();
@@ -121,8 +121,8 @@ fn unknown_fields_are_stepped_over_and_known_ones_checked() {
     assert_eq!(TableMeta::decode(&[]), Err("no file number (field 1)".to_owned()));
 }
 
-/// Flips each bit of a footer: none goes unnoticed, and a damaged magic is told from a file that
-/// never was a table.
+/// Every flipped bit of a footer is detected. A corrupt magic is distinguished from a file that was
+/// never an SSTable.
 #[test]
 fn every_flipped_bit_of_a_footer_is_found() {
     let mut bytes = Vec::new();
@@ -144,8 +144,8 @@ fn every_flipped_bit_of_a_footer_is_found() {
     }
 }
 
-/// Footers with a right checksum that name impossible places: gaps, overlaps, sums past the end of
-/// the numbers, blocks without content.
+/// Rejects footers whose handles are impossible: gaps, overlaps, overflowing offsets and empty
+/// blocks.
 #[test]
 fn parts_that_do_not_meet_are_refused() {
     let wrong: [fn(&mut Footer); 7] = [

@@ -8,18 +8,19 @@ use super::TRAILER_SIZE;
 use crate::format::coding::flipped_bit_by;
 use crate::format::foreign::record::{masked, unmasked};
 
-/// In a larger block, other damage would too often look like one flipped bit.
+/// The largest block in which a flipped bit is repaired. In a larger block, other corruption would
+/// too often be mistaken for a single flip.
 const MENDED_SIZE_MAX: usize = 1 << 20;
 
 const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// The function of a checksum, by its number in the footer.
+/// A checksum algorithm, numbered as in the footer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::FromRepr, serde::Serialize)]
 #[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
 pub enum ChecksumKind {
-    /// Always zero: damage cannot be noticed.
+    /// The checksum is always zero, so corruption cannot be detected.
     None,
     /// CRC-32C, masked.
     Crc32c,
@@ -31,12 +32,12 @@ pub enum ChecksumKind {
     Xxh3,
 }
 
-/// How the blocks of a table are summed.
+/// How the block checksums of an SSTable are computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockChecksum {
-    /// The function.
+    /// The algorithm.
     pub kind: ChecksumKind,
-    /// Unless it is 0, it ties each checksum to its file and offset.
+    /// A value that ties each checksum to its file and offset, or 0 for none.
     pub context: u32,
 }
 
@@ -58,7 +59,8 @@ impl BlockChecksum {
         if self.context == 0 { 0 } else { self.context ^ folded(offset) }
     }
 
-    /// The checksum of this kind whose context makes a block with its trailer intact.
+    /// Derives the context from one block: returns the checksum of this kind under which `sealed`,
+    /// a block with its trailer, verifies at `offset`.
     #[must_use]
     pub fn fitted(kind: ChecksumKind, sealed: &[u8], offset: u64) -> Option<BlockChecksum> {
         let (block, stored) = sealed.split_last_chunk()?;
@@ -76,8 +78,12 @@ impl BlockChecksum {
         parts.is_some_and(|(block, sum)| self.of(block, offset) == u32::from_le_bytes(*sum))
     }
 
-    /// The one flipped bit that explains a wrong checksum: (byte, bit). A hash must be tried for each bit: that is done only if
-    /// `effort` has the bytes for it, and takes them from it.
+    /// Finds the single flipped bit that explains a wrong checksum, and returns its byte and bit
+    /// index.
+    ///
+    /// For a checksum other than a CRC, the block must be rehashed for every bit. `effort` is a
+    /// budget of bytes to hash: the search runs only if the budget covers it, and its cost is
+    /// subtracted.
     pub fn flipped_bit(self, sealed: &[u8], offset: u64, effort: &mut u64) -> Option<(usize, u8)> {
         let (block, sum) = sealed.split_last_chunk().filter(|_| sealed.len() <= MENDED_SIZE_MAX)?;
         let stored = u32::from_le_bytes(*sum);
@@ -86,7 +92,8 @@ impl BlockChecksum {
             return Some(in_sum?.place(block.len()));
         }
         if self.kind == ChecksumKind::Crc32c {
-            // A flip in the checksum shows only in its stored form, one in the block only in the other.
+            // A flip in the checksum is visible only in the masked form, and a flip in the block
+            // only in the unmasked form.
             let stored = unmasked(stored.wrapping_sub(self.added(offset)));
             let syndrome = Some(stored ^ crc32c::crc32c(block)).filter(|it| it.count_ones() > 1)?;
             return Some(flipped_bit_by(CRC32C_POLYNOMIAL, syndrome, block.len())?.place(0));
@@ -101,7 +108,8 @@ impl BlockChecksum {
         })
     }
 
-    /// The sizes of the intact blocks that these bytes may begin with, found by their checksums alone, in one pass.
+    /// Returns every size at which `bytes` begins with an intact block. The sizes are found from
+    /// the checksums alone, in one pass.
     pub fn block_sizes(self, bytes: &[u8], offset: u64) -> impl Iterator<Item = usize> {
         let (mut crc, mut summed) = (0, 0);
         let mut hashes = (Xxh32::new(0), Xxh64::new(0), Xxh3Default::new());
@@ -138,7 +146,8 @@ pub fn is_compression(byte: u8) -> bool {
     byte <= 7 || byte == 0x40
 }
 
-/// The offsets at which a trailer may be, if its checksum may be zero or not.
+/// Returns the offsets at which a block trailer could begin. A zero checksum is accepted only if
+/// `may_be_zero` is set.
 pub fn possible_sizes(bytes: &[u8], may_be_zero: bool) -> impl Iterator<Item = usize> {
     let trailers = bytes.windows(TRAILER_SIZE as usize).enumerate();
     trailers

@@ -1,45 +1,48 @@
-//! The entries of an unpacked block: of data, of an index, of properties.
+//! Reads the entries of a decompressed data, index or properties block.
 
 use std::ops::Range;
 
 use super::ForeignHandle;
 use crate::format::coding::ByteReader;
 
-/// The flags above the number of restarts. Bit 29 only helps a search.
+/// Flags in the high bits of the restart count. Bit 29 is only a search hint.
 const HAS_HASH: u32 = 1 << 31;
 const RESERVED: u32 = 1 << 30;
 const VALUES_APART: u32 = 1 << 28;
 
-/// How the entries of an index are written.
+/// The encoding of index entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IndexEncoding {
-    /// Values have no size, and most are only the change of the block's size.
+    /// Whether values are delta-encoded: they have no length, and most hold only the difference
+    /// from the previous block's size.
     pub is_delta: bool,
-    /// The block's first key follows the handle.
+    /// Whether the block's first key follows the handle.
     pub has_first_key: bool,
-    /// Keys have no trailer.
+    /// Whether keys are user keys, without a trailer.
     pub is_user_key: bool,
-    /// The entries lead to more blocks of the index.
+    /// Whether the index is partitioned, so that its entries point to further index blocks.
     pub has_two_levels: bool,
 }
 
-/// The entries of an unpacked block, one after the other.
+/// A forward cursor over the entries of a decompressed block.
 #[derive(Debug, Default)]
 pub struct ForeignEntries {
     bytes: Vec<u8>,
-    /// The entries that are left.
+    /// The byte range of the remaining entries.
     left: Range<usize>,
-    /// The restarts that are left, if values are apart from their keys; and where values end.
+    /// The byte range of the remaining restart points, if values are stored separately from their
+    /// keys.
     restarts: Option<Range<usize>>,
     values_end: usize,
     key: Vec<u8>,
     value: Range<usize>,
-    /// The last handle of an index.
+    /// The handle most recently read from an index block.
     handle: ForeignHandle,
 }
 
 impl ForeignEntries {
-    /// Before the first entry; none if the block does not end with restarts.
+    /// Creates a cursor before the first entry. Returns `None` if the block does not end with a
+    /// restart array.
     #[must_use]
     pub fn new(bytes: Vec<u8>) -> Option<ForeignEntries> {
         let (restarts, values) = layout(&bytes)?;
@@ -52,14 +55,14 @@ impl ForeignEntries {
         })
     }
 
-    /// Whether a block with entries may end like this. Takes no time.
+    /// A constant-time check of whether `bytes` ends like a non-empty block.
     #[must_use]
     pub fn may_be(bytes: &[u8]) -> bool {
-        // Pebble uses the highest bit of a restart.
+        // Pebble uses the highest bit of a restart point, so check only the low three bytes.
         layout(bytes).is_some_and(|(it, _)| it.start > 0 && bytes[it].starts_with(&[0; 3]))
     }
 
-    /// The block, to be filled again.
+    /// Returns the block's buffer for reuse.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
@@ -72,12 +75,13 @@ impl ForeignEntries {
         self.left.is_empty()
     }
 
-    /// Leaves out the entries that follow.
+    /// Skips all remaining entries.
     pub fn finish(&mut self) {
         self.left.start = self.left.end;
     }
 
-    /// Moves to the next entry, and returns its key and value; none at the end, or if it is malformed.
+    /// Moves to the next entry and returns its key and value. Returns `None` at the end, or if the
+    /// entry is malformed.
     #[inline]
     pub fn advance(&mut self) -> Option<(&[u8], &[u8])> {
         let left = &self.bytes[self.left.clone()];
@@ -103,7 +107,8 @@ impl ForeignEntries {
         Some((&self.key, self.value()))
     }
 
-    /// The same in an index: the key as it is written, the handle, and the bytes that follow it in the value.
+    /// Moves to the next entry of an index block. Returns the key as stored, the block handle, and
+    /// the bytes of the value after the handle.
     pub fn advance_index(
         &mut self,
         encoding: IndexEncoding,
@@ -138,13 +143,13 @@ impl ForeignEntries {
         &self.bytes[self.value.clone()]
     }
 
-    /// Where it is in the block.
+    /// The byte range of the current value within the block.
     #[must_use]
     pub fn value_place(&self) -> Range<usize> {
         self.value.clone()
     }
 
-    /// The part of `whole` that the entries so far stand for.
+    /// Scales `whole` by the fraction of the block's entry bytes that have been read so far.
     #[must_use]
     #[inline]
     pub fn share_of(&self, whole: u64) -> u64 {
@@ -152,7 +157,8 @@ impl ForeignEntries {
     }
 }
 
-/// Where the restarts of a block are, and where its values begin if they are apart.
+/// Returns the byte range of a block's restart array, and the offset of its values if they are
+/// stored separately.
 fn layout(bytes: &[u8]) -> Option<(Range<usize>, Option<usize>)> {
     let (mut rest, last) = bytes.split_last_chunk()?;
     let last = Some(u32::from_le_bytes(*last)).filter(|it| it & RESERVED == 0)?;

@@ -1,4 +1,4 @@
-//! What RocksDB and Pebble say of a table in the table itself.
+//! The properties that RocksDB and Pebble store in an SSTable.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,7 +7,8 @@ use super::entries::{ForeignEntries, IndexEncoding};
 use crate::format::coding::ByteReader;
 use crate::format::foreign::content::Undecodable;
 
-/// The most bytes of the names in a block: they share their beginnings, so they could take any amount of memory.
+/// Maximum total size of the property names in a block. Names are prefix-compressed, so a small
+/// block could otherwise expand without limit.
 const NAME_BYTES_MAX: usize = 16 << 20;
 
 const GLOBAL_SEQNO: &str = "rocksdb.external_sst_file.global_seqno";
@@ -16,7 +17,7 @@ const GLOBAL_SEQNO: &str = "rocksdb.external_sst_file.global_seqno";
 const FIXED: [&str; 3] =
     ["rocksdb.block.based.table.index.type", "rocksdb.external_sst_file.version", GLOBAL_SEQNO];
 
-/// What the names of properties that are varints contain.
+/// Substrings that identify the names of properties whose values are varints.
 const COUNTED: [&str; 13] = [
     ".num.",
     ".size",
@@ -38,7 +39,7 @@ const COUNTED: [&str; 13] = [
 pub struct ForeignProperties(pub BTreeMap<String, Vec<u8>>);
 
 impl ForeignProperties {
-    /// Those in an unpacked block.
+    /// Decodes the named values in a decompressed block.
     #[must_use]
     pub fn decode(block: Vec<u8>) -> Option<ForeignProperties> {
         let (mut entries, mut all, mut size) = (ForeignEntries::new(block)?, BTreeMap::new(), 0);
@@ -50,7 +51,8 @@ impl ForeignProperties {
         Some(ForeignProperties(all))
     }
 
-    /// Where in such a block the number of an ingested table is: RocksDB wrote it after the checksum.
+    /// Returns the byte range of an ingested SSTable's global sequence number within a properties
+    /// block. RocksDB overwrites these bytes after computing the checksum.
     #[must_use]
     pub fn late_bytes(block: Vec<u8>) -> Option<Range<usize>> {
         let mut entries = ForeignEntries::new(block)?;
@@ -70,25 +72,25 @@ impl ForeignProperties {
         reader.varint().filter(|_| is_counted && reader.is_empty())
     }
 
-    /// A name, unless it says that there is none.
+    /// Returns a string property, or `None` if it is missing, empty or `nullptr`.
     fn name(&self, name: &str) -> Option<String> {
         let value = self.0.get(name).filter(|it| !it.is_empty() && *it != b"nullptr")?;
         Some(String::from_utf8_lossy(value).into_owned())
     }
 
-    /// The name of the order of keys.
+    /// The name of the comparator.
     #[must_use]
     pub fn comparator(&self) -> Option<String> {
         self.name("rocksdb.comparator")
     }
 
-    /// The name of what joins merge operands.
+    /// The name of the merge operator.
     #[must_use]
     pub fn merge_operator(&self) -> Option<String> {
         self.name("rocksdb.merge.operator")
     }
 
-    /// The number of the column family; none in a table that was made outside a store.
+    /// The number of the column family, or `None` if the SSTable was built outside a store.
     #[must_use]
     pub fn family(&self) -> Option<u32> {
         let number = u32::try_from(self.number("rocksdb.column.family.id")?).ok();
@@ -101,40 +103,41 @@ impl ForeignProperties {
         self.name("rocksdb.column.family.name")
     }
 
-    /// For a table that was made to be ingested: its sequence number if that was written into it, or else 0.
+    /// For an SSTable built for ingestion, returns its global sequence number, or 0 if none was
+    /// written. Returns `None` for other SSTables.
     #[must_use]
     pub fn ingested(&self) -> Option<u64> {
         let is_ingested = self.number("rocksdb.external_sst_file.version")? == 2;
         is_ingested.then(|| self.number(GLOBAL_SEQNO).filter(|it| *it < 1 << 56).unwrap_or(0))
     }
 
-    /// Whether keys end with a time in the store, but not in this table.
+    /// Whether the store's keys have user-defined timestamps that this SSTable omits.
     #[must_use]
     pub fn lacks_timestamps(&self) -> bool {
         self.0.get("rocksdb.user.defined.timestamps.persisted").is_some_and(|it| *it == [0])
             && self.has_timestamps()
     }
 
-    /// Whether keys end with eight bytes of time.
+    /// Whether keys end with an eight-byte user-defined timestamp.
     #[must_use]
     pub fn has_timestamps(&self) -> bool {
         self.comparator().is_some_and(|it| it.ends_with(".u64ts"))
     }
 
-    /// Whether only Pebble writes these.
+    /// Whether these properties could only have been written by Pebble.
     #[must_use]
     pub fn is_of_pebble(&self) -> bool {
-        // RocksDB names no family only in tables that are to be ingested.
+        // RocksDB leaves the column family unknown only in SSTables built for ingestion.
         let has_no_family =
             self.0.contains_key("rocksdb.column.family.id") && self.family().is_none();
         has_no_family && !self.0.contains_key(FIXED[1])
             || self.0.keys().chain(&self.merge_operator()).any(|name| name.starts_with("pebble."))
     }
 
-    /// How the index is written.
+    /// Returns the encoding of the index.
     ///
     /// # Errors
-    /// If it is of an unknown kind.
+    /// If the index type is unknown.
     pub fn index_encoding(&self) -> Result<IndexEncoding, Undecodable> {
         match self.number(FIXED[0]).unwrap_or(0) {
             kind @ 0..=3 => Ok(IndexEncoding {
@@ -147,7 +150,7 @@ impl ForeignProperties {
         }
     }
 
-    /// The block that a meta index names so.
+    /// Returns the handle of the block that a meta index lists under `name`.
     #[must_use]
     pub fn handle(&self, name: &str) -> Option<super::ForeignHandle> {
         super::ForeignHandle::read(&mut ByteReader::new(self.0.get(name)?))

@@ -1,4 +1,4 @@
-//! The compressions of blocks.
+//! Decompresses the blocks of foreign SSTables.
 
 use std::fmt;
 
@@ -12,15 +12,15 @@ use crate::format::foreign::dialect::Dialect;
 
 const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
 
-/// How far deflate looks back.
+/// Size of deflate's sliding window, in bytes.
 const DEFLATE_WINDOW: usize = 32 << 10;
 
-/// How a block is packed.
+/// The compression of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, serde::Serialize)]
 #[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum ForeignCompression {
-    /// Not at all.
+    /// Uncompressed.
     None,
     /// Snappy.
     Snappy,
@@ -35,10 +35,10 @@ pub enum ForeignCompression {
 }
 
 impl ForeignCompression {
-    /// That of a block with its trailer.
+    /// Reads the compression from `sealed`, a block with its trailer.
     ///
     /// # Errors
-    /// If it is one that is not read.
+    /// If the compression is unsupported.
     pub fn of(sealed: &[u8], dialect: Dialect) -> Result<ForeignCompression, Undecodable> {
         let (packed, [number, _, _, _, _]) = sealed.split_last_chunk().ok_or(Malformed)?;
         let refused = |name: &str| Err(Unknown(format!("a block with compression {name}")));
@@ -61,7 +61,7 @@ impl ForeignCompression {
     }
 }
 
-/// Unpacks blocks, and keeps what the next one needs again.
+/// Decompresses blocks, and reuses its decoder and dictionary between them.
 #[derive(Default)]
 pub struct Unpacker {
     dictionary: Vec<u8>,
@@ -70,16 +70,17 @@ pub struct Unpacker {
 }
 
 impl Unpacker {
-    /// For the data blocks of a table with this dictionary.
+    /// Creates a decompressor for the data blocks of an SSTable with this compression dictionary.
     #[must_use]
     pub fn with_dictionary(dictionary: Vec<u8>) -> Unpacker {
         Unpacker { dictionary, ..Unpacker::default() }
     }
 
-    /// Replaces `content` with that of a block with its trailer.
+    /// Decompresses `sealed`, a block with its trailer, and replaces `content` with the result.
     ///
     /// # Errors
-    /// If its compression is not read, or it does not unpack to at most [`SIZE_MAX`] bytes.
+    /// If the compression is unsupported, or the block does not decompress to at most [`SIZE_MAX`]
+    /// bytes.
     pub fn unpack(
         &mut self,
         format: ForeignFormat,
@@ -111,7 +112,7 @@ impl Unpacker {
         if self.dictionary.is_empty() {
             return inflate::decompress_to_vec_with_limit(packed, SIZE_MAX).ok();
         }
-        // The decoder takes no dictionary, so that goes first, as a stored block.
+        // The decoder does not accept a dictionary, so prepend the dictionary as a stored block.
         let past = &self.dictionary[self.dictionary.len().saturating_sub(DEFLATE_WINDOW)..];
         let size = past.len() as u16;
         let packed = [&[0][..], &size.to_le_bytes(), &(!size).to_le_bytes(), past, packed].concat();
@@ -120,7 +121,7 @@ impl Unpacker {
     }
 
     fn lz4(&self, packed: &[u8], size: usize, content: &mut Vec<u8>) -> Option<()> {
-        // One byte stands for at most 255.
+        // One compressed byte expands to at most 255 bytes.
         content.resize(Some(size).filter(|it| *it <= packed.len().saturating_mul(255))?, 0);
         let written = match &self.dictionary[..] {
             [] => lz4_flex::block::decompress_into(packed, content),
@@ -132,7 +133,7 @@ impl Unpacker {
     pub(crate) fn zstd(&mut self, mut packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
         let decoder = self.zstd.get_or_insert_default();
         if self.dictionary_id.is_none() && !self.dictionary.is_empty() {
-            // Without the header of a dictionary, it is raw content.
+            // Bytes without a dictionary header are used as a raw content dictionary.
             let dictionary = Dictionary::decode_dict(&self.dictionary).unwrap_or(Dictionary {
                 id: 1,
                 fse: Default::default(),
@@ -160,7 +161,7 @@ impl fmt::Debug for Unpacker {
     }
 }
 
-/// The size of the content, if it precedes the packed bytes; and those.
+/// Splits a block into its decompressed size, if it has such a prefix, and the compressed bytes.
 fn sized(
     format: ForeignFormat,
     compression: ForeignCompression,
@@ -178,7 +179,7 @@ fn sized(
 }
 
 fn snappy(packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
-    // Three bytes stand for at most 64.
+    // Three compressed bytes expand to at most 64 bytes.
     let size_max = packed.len().saturating_mul(22).min(SIZE_MAX);
     content.resize(snap::raw::decompress_len(packed).ok().filter(|size| *size <= size_max)?, 0);
     snap::raw::Decoder::new().decompress(packed, content).ok().map(drop)

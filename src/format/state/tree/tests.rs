@@ -6,7 +6,7 @@ use crate::format::state::State;
 use crate::format::table::Handle;
 use crate::types::{FileId, ValueKind};
 
-/// A table of the keys `first..=last`, with sequence numbers that follow from its number.
+/// An SSTable with the keys `first..=last`. Its sequence numbers are derived from its file number.
 fn table(number: u64, first: u64, last: u64) -> TableMeta {
     let key = |key: u64| InternalKey {
         user: key.to_be_bytes().to_vec(),
@@ -41,8 +41,8 @@ fn numbers(tree: &Tree, level: u8) -> Vec<u64> {
     tree.level(Level(level)).map(|table| table.number.0).collect()
 }
 
-/// L0 is sorted by age and the others by key, for any order of edits; tables of one ingest are
-/// adjacent.
+/// L0 is sorted by age and the other levels by key, for any order of edits. The SSTables of one
+/// ingest are adjacent.
 #[test]
 fn each_level_has_its_order() {
     let mut tree = Tree::default();
@@ -57,7 +57,7 @@ fn each_level_has_its_order() {
     assert_eq!(tree.table(FileNumber(105)).map(|(level, _)| level), Some(Level(3)));
 }
 
-/// Everything an edit can say wrongly of tables is refused, each for its reason.
+/// Each kind of invalid SSTable change is rejected with its own message.
 #[test]
 fn an_edit_that_contradicts_the_tree_is_refused() {
     let mut tree = Tree::default();
@@ -78,7 +78,7 @@ fn an_edit_that_contradicts_the_tree_is_refused() {
         (adding([(6, table(3, 12, 13))]), "table 000003 overlaps another in L6"),
         (adding([(6, table(3, 1, 30))]), "table 000003 overlaps another in L6"),
         (adding([(5, table(3, 1, 3)), (5, table(4, 3, 4))]), "table 000004 overlaps another in L5"),
-        // Its bounds are the wrong way round.
+        // These SSTables have reversed bounds.
         (adding([(6, table(3, 15, 1))]), "table 000003 overlaps another in L6"),
         (adding([(6, table(3, 10, 1))]), "table 000003 overlaps another in L6"),
     ] {
@@ -88,7 +88,8 @@ fn an_edit_that_contradicts_the_tree_is_refused() {
 }
 
 prop_compose! {
-    /// An edit over few numbers and few keys, so that many contradict what is there.
+    /// An edit over a small range of file numbers and keys, so that many edits conflict with the
+    /// tree.
     fn edits()(
         removed in prop::collection::vec((0u8..4, 0u64..12), 0..3),
         added in prop::collection::vec((0u8..4, 0u64..12, 0u64..30, 0u64..5), 0..3),
@@ -104,8 +105,8 @@ prop_compose! {
 }
 
 proptest! {
-    /// What an edit touches says the same of it as the whole tree. The edits that are taken make the
-    /// tree in which the next ones are tried.
+    /// Applying an edit to `tree.around(edit)` gives the same result as applying it to the whole
+    /// tree. Accepted edits build up the tree for the later ones.
     #[test]
     fn the_surroundings_of_an_edit_speak_for_the_tree(
         edits in prop::collection::vec(edits(), 1..40)
@@ -123,15 +124,15 @@ proptest! {
     }
 }
 
-/// Sixteen times the tables take about sixteen times as long, in one edit and in one for each; were each
-/// compared with all, it would be 256 times. Time on a processor is counted, since others are at work on the
-/// machine, and of several runs the fastest.
+/// Applying 16 times as many SSTables takes about 16 times as long, both in a single edit and with
+/// one edit each. A quadratic algorithm would take 256 times as long. Because the machine may be
+/// busy, the test measures CPU time and takes the fastest of several runs.
 #[cfg(target_os = "linux")]
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_time_for_an_edit_does_not_grow_with_the_tree() {
     let processor_ns = || -> u64 {
-        // Brings the figure up to date, which otherwise happens at each tick only.
+        // Yielding updates the CPU time, which is otherwise updated only at each scheduler tick.
         std::thread::yield_now();
         let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("its times");
         stat.split(' ').next().and_then(|ns| ns.parse().ok()).expect("a number")
