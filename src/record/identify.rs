@@ -22,7 +22,7 @@ pub enum FileType {
     /// A manifest.
     #[strum(to_string = "a manifest")]
     Manifest,
-    /// A sorted table.
+    /// An SSTable.
     #[strum(to_string = "a table")]
     Table,
     /// `CURRENT`.
@@ -50,7 +50,7 @@ impl FileType {
 /// Detects a file's type by its first and last bytes.
 ///
 /// # Errors
-/// The file's own.
+/// Any error from reading the file.
 pub fn identify(file: &dyn File) -> Result<FileType> {
     let mut start = [0; 9];
     let read = file.read_at(&mut start, 0)?;
@@ -72,8 +72,8 @@ pub fn identify(file: &dyn File) -> Result<FileType> {
 /// The manifest number in CURRENT; `None` if there is no CURRENT.
 ///
 /// # Errors
-/// [`Error::NoStore`] if CURRENT is missing or foreign because the directory holds another program's
-/// database; [`Error::Corruption`] if CURRENT is damaged; [`Error::Io`].
+/// [`Error::NoStore`] if CURRENT is missing or foreign because the directory holds another
+/// program's database; [`Error::Corruption`] if CURRENT is corrupt; [`Error::Io`].
 pub fn read_current(vfs: &dyn Vfs, dir: &Path) -> Result<Option<FileNumber>> {
     let path = dir.join(names::CURRENT);
     let number = match vfs.open(&path, Access::Read) {
@@ -89,7 +89,8 @@ pub fn read_current(vfs: &dyn Vfs, dir: &Path) -> Result<Option<FileNumber>> {
     number.map_err(|reason| Error::corruption(path, 0, reason))
 }
 
-/// The error for a `dir` that could not be opened: it may be another program's database in a single file.
+/// Returns the error to report when `dir` could not be opened: [`Error::NoStore`] if `dir` is
+/// another program's single-file database, and otherwise `error`.
 pub fn no_dir(vfs: &dyn Vfs, dir: &Path, error: Error) -> Error {
     database(vfs, dir).map_or(error, |what| Error::NoStore {
         path: dir.to_owned(),
@@ -97,15 +98,17 @@ pub fn no_dir(vfs: &dyn Vfs, dir: &Path, error: Error) -> Error {
     })
 }
 
-/// The type of another program's database that a file belongs to, if its name makes that likely.
+/// Names the foreign database that a file belongs to. The file is opened only if its name suggests
+/// a database.
 fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
     path.file_name()?.to_str().filter(|name| foreign::may_tell(name))?;
     let file = vfs.open(path, Access::Read).ok()?;
     foreign::database(&vfs::read_all(&*file, foreign::HEAD_SIZE).ok()?)
 }
 
-/// Describes a directory that looks like another program's database. With any BeachDB file in it, it
-/// is a store, whatever state the rest is in.
+/// Describes a directory that looks like another program's database. Returns `None` if the
+/// directory has any numbered BeachDB file, because it is then a store, whatever the state of its
+/// other files.
 fn stranger(vfs: &dyn Vfs, dir: &Path) -> Option<String> {
     let names = vfs.list(dir).ok()?;
     let told = names.iter().filter_map(|name| Some((database(vfs, &dir.join(name))?, name)));

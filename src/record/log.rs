@@ -1,4 +1,4 @@
-//! Scans a log or manifest for recovery.
+//! Scans a WAL or manifest for recovery.
 
 #[cfg(test)]
 mod tests;
@@ -11,9 +11,11 @@ use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
 use crate::types::{FileId, FileNumber};
 use crate::vfs::File;
 
-/// The contents of a log or manifest, without a judgement.
+/// The result of scanning a WAL or manifest. The caller decides whether a bad region is a torn tail
+/// or corruption.
 ///
-/// The *gapless prefix* consists of the frames from the header up to the first place that is not a frame.
+/// The *gapless prefix* consists of the frames from the header up to the first bytes that are not a
+/// valid frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogScan {
     /// The file's header.
@@ -24,7 +26,8 @@ pub struct LogScan {
     pub valid_end: u64,
     /// Number of frames in the gapless prefix.
     pub records: u64,
-    /// The largest promise about this file in any of its intact frames, even after a bad place.
+    /// The largest promise (synced offset) about this file in any of its intact frames, including
+    /// those after a bad region.
     pub promised: u64,
     /// The largest promise about the newest manifest in any mark or close frame.
     pub manifest_promise: Option<(FileNumber, u64)>,
@@ -32,22 +35,23 @@ pub struct LogScan {
     pub closed: Option<ClosePayload>,
     /// Whether the gapless prefix ends with an end frame.
     pub ended: bool,
-    /// The first place that is neither a frame nor zeros up to the end.
+    /// The first region that is neither valid frames nor trailing zeros.
     pub first_bad: Option<Bad>,
 }
 
-/// The first bad place of a file.
+/// The first unreadable region of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bad {
-    /// Its offset, where a frame should begin.
+    /// The offset of the region, where a frame should begin.
     pub offset: u64,
     /// What was found and what was expected.
     pub detail: String,
-    /// The single flipped bit that explains it: (offset in the file, bit).
+    /// The single flipped bit that explains the error, if any: (offset in the file, bit).
     pub flipped: Option<(u64, u8)>,
-    /// Number of intact frames after it.
+    /// Number of intact frames after the region.
     pub frames_after: u64,
-    /// Number of bytes from `offset` up to the last nonzero one, including intact frames after it.
+    /// Number of bytes from `offset` up to the last nonzero byte, including any intact frames after
+    /// the region.
     pub bytes: u64,
 }
 
@@ -67,8 +71,8 @@ pub type OnFrame<'a> = dyn FnMut(u64, FrameKind, &[u8]) -> Result<()> + 'a;
 /// `limit` is the logical end of the file, if it is known to end earlier.
 ///
 /// # Errors
-/// The file's own, those of `on_frame`, and [`Error::Corruption`] for an intact frame with invalid
-/// content.
+/// Any error from reading the file or from `on_frame`, and [`Error::Corruption`] for an intact
+/// frame with invalid content.
 pub fn scan_log(
     file: &dyn File,
     header: &Header,
@@ -87,7 +91,7 @@ pub fn scan_log(
         ended: false,
         first_bad: None,
     };
-    // The frame before, if it is the first of a pair of close frames.
+    // The previous frame, if it is the first of a pair of close frames.
     let mut half_closed = None;
     let mut scanner = Scanner::new(file, header.id, start, limit)?;
     while let Some(item) = scanner.next()? {
@@ -111,7 +115,8 @@ pub fn scan_log(
                 scan.ended = kind == FrameKind::End;
                 (half_closed, scan.closed) = match record {
                     Some(LogRecord::Close(close)) if close.log_end == offset => (Some(close), None),
-                    // If they are equal, both name the same place, and the second is right after the first.
+                    // If the payloads are equal, both have the same `log_end`, so this frame
+                    // directly follows the first.
                     Some(LogRecord::Close(close)) => (None, half_closed.filter(|it| *it == close)),
                     _ => (None, None),
                 };
@@ -136,9 +141,9 @@ pub fn scan_log(
 /// Reads and checks the header of a file.
 ///
 /// # Errors
-/// [`Error::Corruption`] if it is damaged or incomplete, [`Error::NotOurs`] if the file is of another
-/// kind or not a BeachDB file, [`Error::Unsupported`] if it has a later format version, and the
-/// file's own.
+/// [`Error::Corruption`] if the header is corrupt or incomplete, [`Error::NotOurs`] if the file is
+/// of another kind or not a BeachDB file, [`Error::Unsupported`] if it has a later format version,
+/// and any error from reading the file.
 pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
     let mut bytes = [0; HEADER_SIZE];
     let read = file.read_at(&mut bytes, 0)?;
@@ -163,7 +168,8 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
     })
 }
 
-/// None for what is damaged, or of another kind; only an I/O error stays one.
+/// Turns every error except an I/O error into `None`, such as corruption or a file of the wrong
+/// kind.
 pub(crate) fn readable<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(error @ Error::Io { .. }) => Err(error),
@@ -182,7 +188,7 @@ pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
     Ok(false)
 }
 
-/// Whether a log has no frames: only a header, or not even that.
+/// Whether a WAL has no frames: it has only a header, or not even that.
 pub(crate) fn is_blank(log: &dyn File) -> Result<bool> {
     if let Some(header) = readable(read_header(log, FileKind::Wal))? {
         return Ok(!has_frame(log, header.id)?);

@@ -1,12 +1,13 @@
-//! Frames in a file: writing them, reading them back, and distinguishing what a crash can leave
-//! from damage.
+//! Writes frames to a file, reads them back, and gathers the facts that distinguish a torn tail
+//! from corruption.
 //!
-//! - [`Writer`] buffers frames and writes them with one call. After a failed write it refuses to
-//!   write more: what reached the file is unknown, so nothing may follow.
-//! - [`Scanner`] reads frames one by one in bounded memory. After a bad place it continues with the
-//!   next intact frame.
-//! - [`scan_log`] summarizes a log for recovery: the gapless prefix, the largest promise anywhere in
-//!   the file, and the first bad place. It makes no judgement, since other files may have promises too.
+//! - [`Writer`] buffers frames and writes them with one call. After a write with an unknown outcome
+//!   it rejects further writes, because no frame may follow a partly written one.
+//! - [`Scanner`] reads frames one by one in bounded memory. After a bad region it continues with
+//!   the next intact frame.
+//! - [`scan_log`] summarizes a WAL for recovery: the gapless prefix, the largest promise anywhere
+//!   in the file, and the first bad region. It does not decide whether that region is corruption,
+//!   because other files may also hold promises about this file.
 //! - [`identify`] detects the type of a file. [`read_current`] returns the current manifest, or
 //!   detects another program's database.
 //!

@@ -1,4 +1,4 @@
-//! Reads frames in bounded memory, skipping bad places.
+//! Reads frames in bounded memory, skipping bad regions.
 
 use super::window::FileWindow;
 use crate::error::Result;
@@ -11,8 +11,9 @@ use crate::vfs::File;
 /// The unit that a disk writes atomically.
 const SECTOR_SIZE: u64 = 512;
 
-/// The number of bytes passed to [`frame::decode`], if the file has them: everything that its
-/// search for a flipped bit may read, so that the result does not depend on the window's position.
+/// The number of bytes passed to [`frame::decode`], unless the file ends first. It covers every
+/// byte that the search for a flipped bit may read, so the result does not depend on the window's
+/// position.
 const DECODE_SIZE: usize = frame_size(MEND_SIZE_MAX);
 
 /// An item found by a [`Scanner`].
@@ -20,36 +21,37 @@ const DECODE_SIZE: usize = frame_size(MEND_SIZE_MAX);
 pub enum Item<'a> {
     /// A whole, intact frame.
     Frame {
-        /// Its offset.
+        /// The frame's offset.
         offset: u64,
         /// The kind of the payload.
         kind: FrameKind,
-        /// All bytes before this offset were on stable storage when it was written; 0 promises
-        /// nothing.
+        /// All bytes before this offset were on stable storage when the frame was written; 0
+        /// promises nothing.
         synced_upto: u64,
         /// The payload.
         payload: &'a [u8],
         /// Size of the whole frame, in bytes.
         size: u64,
     },
-    /// Bytes that are neither frames nor only zeros up to the end.
+    /// A bad region: bytes that are neither valid frames nor trailing zeros.
     Bad {
-        /// Their offset, where a frame should begin.
+        /// The offset of the region, where a frame should begin.
         offset: u64,
         /// The offset of the next intact frame, or the end of the file.
         end: u64,
-        /// The offset after the last one that is not zero.
+        /// The offset after the region's last nonzero byte.
         data_end: u64,
         /// What was found and what was expected.
         detail: String,
-        /// The single flipped bit that explains everything: (offset in the file, bit). Either flipping
-        /// it back gives an intact frame, or all bytes from here to the end of the file are zero except
-        /// for this bit. `None` if a lost or lone sector explains it too, since a crash can leave those.
+        /// The single flipped bit that explains the whole region: (offset in the file, bit). Either
+        /// undoing the flip gives an intact frame, or this is the only set bit from the region's
+        /// start to the end of the file. `None` if a crash could also explain the region, by losing
+        /// one sector or by persisting only one.
         flipped: Option<(u64, u8)>,
     },
     /// Zeros up to the end of the file: unused space.
     Zeros {
-        /// Where they begin.
+        /// The offset at which the zeros begin.
         offset: u64,
         /// The file's end.
         end: u64,
@@ -58,15 +60,17 @@ pub enum Item<'a> {
 
 /// Reads the frames of a file one after another.
 ///
-/// After a bad place, it continues at the next intact frame. A frame with an intact header but a
-/// damaged payload is skipped as a whole: anything in it that looks like a frame is part of a
-/// user's value. Memory is bounded by the largest frame with an intact header.
+/// After a bad region, the scanner continues at the next intact frame. A frame with an intact
+/// header but a corrupt payload is skipped as a whole, because anything inside it that looks like a
+/// frame is part of a user's value. Memory use is bounded by the largest frame with an intact
+/// header.
 #[derive(Debug)]
 pub struct Scanner<'f> {
     window: FileWindow<'f>,
     id: FileId,
     offset: u64,
-    /// The last frame was a close or an end: only zeros or another frame may follow.
+    /// Whether the last frame was a close or end frame. Only zeros or another frame may follow such
+    /// a frame.
     is_after_end: bool,
 }
 
@@ -74,7 +78,7 @@ impl<'f> Scanner<'f> {
     /// Reads from `start` to `limit` or the end of the file, whichever comes first.
     ///
     /// # Errors
-    /// The file's own.
+    /// Any error from reading the file's size.
     pub fn new(
         file: &'f dyn File,
         id: FileId,
@@ -91,10 +95,10 @@ impl<'f> Scanner<'f> {
         self.offset
     }
 
-    /// The next item; none at the end.
+    /// Returns the next item, or `None` at the end.
     ///
     /// # Errors
-    /// The file's own. The scanner has not moved, and the call can be repeated.
+    /// Any error from reading the file. The scanner does not advance, so the call can be retried.
     #[allow(clippy::should_implement_trait, reason = "an item borrows from the scanner")]
     pub fn next(&mut self) -> Result<Option<Item<'_>>> {
         let (offset, id) = (self.offset, self.id);
@@ -129,7 +133,8 @@ impl<'f> Scanner<'f> {
         offset + size as u64 <= self.window.end()
     }
 
-    /// Returns the intact frame of `size` bytes here, which is entirely in the window.
+    /// Returns the intact frame of `size` bytes at the current offset and advances past it. The
+    /// frame must be entirely in the window.
     fn frame(
         &mut self,
         kind: FrameKind,
@@ -156,7 +161,8 @@ impl<'f> Scanner<'f> {
         }
     }
 
-    /// Finds how far a bad place reaches and whether one flipped bit explains it.
+    /// Finds the end of the bad region at the current offset, and checks whether one flipped bit
+    /// explains it.
     fn bad(&mut self, mut detail: String, flipped: Option<(usize, u8)>) -> Result<Item<'_>> {
         let offset = self.offset;
         let end = self.next_frame(offset)?;
@@ -180,15 +186,16 @@ impl<'f> Scanner<'f> {
         Ok(Item::Bad { offset, end, data_end: content.data_end, detail, flipped })
     }
 
-    /// Whether the sector around an offset is all zero. Within a frame, that means that a crash lost
-    /// the sector, even if a single bit was all that it contained.
+    /// Whether the sector that contains `at` is all zeros. Within a frame, this is treated as a
+    /// sector lost in a crash, even if the sector should have had only one set bit.
     fn is_lost_sector(&mut self, at: u64) -> Result<bool> {
         let start = at / SECTOR_SIZE * SECTOR_SIZE;
         let end = start + SECTOR_SIZE;
         Ok(start >= self.offset && self.window.first_nonzero(start, end)?.is_none())
     }
 
-    /// The offset of the first intact frame after the bad place at `offset`, or the end.
+    /// The offset of the first intact frame after the bad region at `offset`, or the end of the
+    /// file.
     fn next_frame(&mut self, offset: u64) -> Result<u64> {
         let id = self.id;
         let mut at = offset;
@@ -211,7 +218,7 @@ impl<'f> Scanner<'f> {
         }
     }
 
-    /// The first offset from `from` on that has the magic, or the end.
+    /// The first offset at or after `from` where the frame magic occurs, or the end of the file.
     fn next_magic(&mut self, mut from: u64) -> Result<u64> {
         loop {
             let bytes = self.window.from(from, MAGIC.len())?;
@@ -242,7 +249,7 @@ impl<'f> Scanner<'f> {
     }
 }
 
-/// Summary of the bytes in a bad place.
+/// Summary of the bytes in a bad region.
 struct BadBytes {
     /// The offset after the last byte that is not zero.
     data_end: u64,

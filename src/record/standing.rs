@@ -1,47 +1,50 @@
-//! Which logs of a store count, and why. Pure; opening, `check`, `repair` and `find` all go by it.
+//! Decides which WALs of a store are replayed. This pure logic is shared by opening a store,
+//! `check`, `repair` and `find`.
 //!
-//! A log may break off only if no later log promises that something was synced, because a promise covers all earlier logs.
-//! What follows such a break never counted.
+//! A WAL may be incomplete only if no later WAL contains a promise, because a promise also covers
+//! all earlier WALs. The WALs after an incomplete one were then never synced, and are ignored.
 
-/// How a log ends.
+/// Describes how a WAL ends.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogEnding {
-    /// Its end, if a recovery has recorded it in the manifest.
+    /// The WAL's end offset, if recovery has recorded it in the manifest.
     pub(crate) recorded_end: Option<u64>,
-    /// Where its frames end, up to the first bad place.
+    /// The offset after the last frame before the first bad region.
     pub(crate) valid_end: u64,
-    /// The last of them marks the end of the log.
+    /// Whether that last frame marks the end of the WAL.
     pub(crate) is_ended: bool,
-    /// There is a bad place.
+    /// Whether the WAL has a bad region.
     pub(crate) is_broken: bool,
-    /// The largest promise that any of its frames carries.
+    /// The largest promise in any of the WAL's frames.
     pub(crate) promised: u64,
 }
 
-/// A log among the others.
+/// Whether the next WAL may continue a WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogStanding {
-    /// The next log continues it.
+    /// The WAL is complete, and the next WAL continues it.
     Whole,
-    /// It is the last that counts, as far as it is valid.
+    /// This is the last WAL to replay, up to its valid end.
     Last,
-    /// It breaks off, although the log at this index promises that it was synced to its end: damage.
+    /// The WAL is incomplete, although the WAL at this index promises that it was fully synced.
+    /// This is corruption.
     Contradicted(usize),
 }
 
 impl LogEnding {
-    /// Whether every record that it ever held is there, so that the next log may continue it.
+    /// Whether the WAL still has every record that was written to it, so that the next WAL may
+    /// continue it.
     pub(crate) fn is_whole(&self) -> bool {
         !self.is_broken && self.recorded_end.map_or(self.is_ended, |end| self.valid_end == end)
     }
 }
 
-/// The standing of one of these logs, which are in the order of their age.
+/// Classifies the WAL at `index`. `logs` must be ordered oldest first.
 pub(crate) fn standing(logs: &[LogEnding], index: usize) -> LogStanding {
     if logs[index].is_whole() {
         return LogStanding::Whole;
     }
-    // Rule 4: a log is strict once a later one promises that it was synced.
+    // Rule 4: a WAL must be complete once a later WAL promises that it was synced.
     let next = (index + 1..logs.len()).find(|next| logs[*next].promised > 0);
     next.map_or(LogStanding::Last, LogStanding::Contradicted)
 }

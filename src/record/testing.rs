@@ -35,12 +35,12 @@ impl MemoryFile {
         self.largest_read.load(Ordering::Relaxed)
     }
 
-    /// Makes every call fail from now on, or none.
+    /// Sets whether reads, writes and syncs fail from now on.
     pub(super) fn fail(&self, failing: bool) {
         self.failing.store(failing, Ordering::Relaxed);
     }
 
-    /// Lets no more writes in, or all.
+    /// Sets whether writes fail with a full disk from now on.
     pub(super) fn fill_up(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }

@@ -3,8 +3,8 @@
 use crate::error::Result;
 use crate::vfs::File;
 
-/// Bytes read at once. Small, so that opening a small store does not spend its time on page faults;
-/// a long log takes one system call per window.
+/// The number of bytes read at once. It is small, so that opening a small store does not spend its
+/// time on page faults. Scanning a long WAL takes one system call per window.
 pub(super) const WINDOW_SIZE: usize = 32 << 10;
 
 /// A window that moves over a file and grows only when more than its usual size is requested.
@@ -29,7 +29,7 @@ impl<'f> FileWindow<'f> {
         self.end
     }
 
-    /// The bytes from `offset` on: at least `size`, unless the end comes first.
+    /// Returns the bytes from `offset` on: at least `size` bytes, unless the end comes first.
     pub(super) fn from(&mut self, offset: u64, size: usize) -> Result<&[u8]> {
         let size = size.min(usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX));
         if !self.holds(offset, size) {
@@ -54,7 +54,7 @@ impl<'f> FileWindow<'f> {
         Ok(None)
     }
 
-    /// The bytes from `from` on that one read returns, up to `to`.
+    /// Returns the next chunk of the range `from..to`, using at most one read.
     pub(super) fn chunk(&mut self, from: u64, to: u64) -> Result<&[u8]> {
         let left = usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX);
         let bytes = self.from(from, 1)?;
@@ -83,7 +83,7 @@ impl<'f> FileWindow<'f> {
             let read = self.file.read_at(&mut self.buffer[kept..], offset + kept as u64);
             // Even after an error: bytes that were not read must not appear as zeros.
             self.buffer.truncate(kept + *read.as_ref().unwrap_or(&0));
-            // Rule 7: an I/O error while a log is read is not its end.
+            // Rule 7: an I/O error while reading a WAL is not the end of the WAL.
             let read = read?;
             if kept + read < wanted {
                 // The file was truncated after its size was read.

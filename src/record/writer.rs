@@ -10,7 +10,7 @@ use crate::vfs::{self, File};
 /// Maximum buffer capacity to keep after a large write.
 const BUFFER_KEPT_MAX: usize = 1 << 20;
 
-/// Appends frames to a file that nobody else writes.
+/// Appends frames to a file. It must be the file's only writer.
 ///
 /// [`Writer::push`] puts frames into a buffer and [`Writer::write`] writes the buffer with one
 /// call. The caller does the syncing.
@@ -21,7 +21,7 @@ pub struct Writer {
     /// The buffer's offset in the file.
     written: u64,
     buffer: Vec<u8>,
-    /// Where in the buffer bytes are left out, and how many.
+    /// The buffer offset and size of each payload part that was not copied into the buffer.
     gaps: Vec<(usize, usize)>,
     /// The last frame pushed.
     last: Option<WrittenFrame>,
@@ -31,11 +31,12 @@ pub struct Writer {
     failed: Option<String>,
 }
 
-/// A frame that was written, for checking later that it is still there: see [`WrittenFrame::is_there`].
+/// Identifies a written frame, so that [`WrittenFrame::is_there`] can check later that the file
+/// still contains it.
 #[derive(Clone, Copy, Debug)]
 pub struct WrittenFrame {
     offset: u64,
-    /// Contains checksums over the whole frame.
+    /// The frame's header, whose checksums cover the whole frame.
     header: [u8; FRAME_HEADER_SIZE],
 }
 
@@ -43,7 +44,7 @@ impl WrittenFrame {
     /// Whether the frame is still in the file, which only its writer should change.
     ///
     /// # Errors
-    /// The file's own.
+    /// Any error from reading the file.
     pub fn is_there(&self, file: &dyn File) -> Result<bool> {
         let mut found = [0; FRAME_HEADER_SIZE];
         Ok(file.read_at(&mut found, self.offset)? == found.len() && found == self.header)
@@ -58,8 +59,8 @@ impl Writer {
         Writer { file, id, written: offset, buffer, gaps, last, trace, failed }
     }
 
-    /// Adds a frame to those that the next [`Writer::write`] writes and returns its offset. The
-    /// payload is the concatenation of the parts.
+    /// Buffers a frame for the next [`Writer::write`] and returns its offset. The payload is the
+    /// concatenation of the parts.
     ///
     /// `synced_upto` promises that all bytes of the file before it are on stable storage now; 0
     /// promises nothing.
@@ -67,7 +68,8 @@ impl Writer {
         self.push_but(kind, synced_upto, payload, usize::MAX)
     }
 
-    /// The same without copying the parts that have at least `apart` bytes: [`Writer::write_with`] must be given them again.
+    /// Like [`Writer::push`], but does not copy payload parts of `uncopied_min` bytes or more. The
+    /// caller must pass those parts to [`Writer::write_with`].
     #[inline]
     pub(crate) fn push_but(
         &mut self,
@@ -128,13 +130,15 @@ impl Writer {
     /// Writes all pushed frames with one call; does nothing if there are none.
     ///
     /// # Errors
-    /// The file's own. If it is a refusal ([`vfs::is_refusal`]), the frames are dropped, and the next ones take their place.
-    /// After any other, any part of the frames may be in the file, and all later calls return [`Error::Poisoned`].
+    /// Any error from writing the file. If the write was cleanly refused ([`vfs::is_refusal`]), the
+    /// pending frames are dropped and the next frames reuse their offsets. After any other error,
+    /// any part of the frames may be in the file, and all later calls return [`Error::Poisoned`].
     pub fn write(&mut self) -> Result<()> {
         self.write_with(&[])
     }
 
-    /// The same with the parts that were not copied, in their order.
+    /// Like [`Writer::write`], but also takes the payload parts that were not copied, in the order
+    /// in which they were pushed.
     pub(crate) fn write_with(&mut self, apart: &[&[u8]]) -> Result<()> {
         if let Some(failed) = &self.failed {
             return Err(Error::Poisoned(failed.clone()));
@@ -171,8 +175,8 @@ impl Writer {
         parts
     }
 
-    /// Drops the frames that are not written yet; none of them are in the file, unless writing them
-    /// failed.
+    /// Drops the frames that are not written yet. None of them is in the file, unless an attempt to
+    /// write them failed.
     pub fn discard_pending(&mut self) {
         self.gaps.clear();
         self.buffer.clear();
@@ -208,7 +212,7 @@ mod tests {
         Ok(())
     }
 
-    /// Dropped frames leave no trace: the next one gets their offset.
+    /// A discarded frame is not written, and the next frame gets its offset.
     #[test]
     fn discarded_frames_are_never_written() -> Result<()> {
         let file = Arc::new(MemoryFile::new(Vec::new()));
@@ -221,7 +225,7 @@ mod tests {
         Ok(())
     }
 
-    /// A frame for which there is no space leaves no trace, and the next one gets its offset.
+    /// A frame that does not fit on the disk is dropped, and the next frame gets its offset.
     #[test]
     fn a_full_disk_does_not_kill_the_writer() -> Result<()> {
         let file = Arc::new(MemoryFile::new(Vec::new()));
@@ -239,7 +243,7 @@ mod tests {
         Ok(())
     }
 
-    /// After a failed write the file works again, but the writer must not.
+    /// After a failed write, the writer stays poisoned even though the file works again.
     #[test]
     fn a_failed_write_kills_the_writer() {
         let file = Arc::new(MemoryFile::new(Vec::new()));

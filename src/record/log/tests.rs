@@ -19,7 +19,7 @@ fn header() -> Header {
     }
 }
 
-/// A log under construction.
+/// A WAL under construction.
 struct Log {
     file: Arc<MemoryFile>,
     writer: Writer,
@@ -38,7 +38,7 @@ impl Log {
         offset
     }
 
-    /// The last of `copies` copies of a close frame is at the returned offset.
+    /// Appends `copies` copies of a close frame.
     fn close(&mut self, copies: usize) {
         let log_end = self.writer.end();
         let manifest = FileNumber(5);
@@ -56,7 +56,7 @@ impl Log {
         self.file.bytes()
     }
 
-    /// The file with zeros after it.
+    /// Returns the file's bytes, padded with zeros to `size`.
     fn allocated(&self, size: usize) -> Vec<u8> {
         let mut bytes = self.bytes();
         bytes.resize(size, 0);
@@ -64,7 +64,7 @@ impl Log {
     }
 }
 
-/// Batches, marks and a clean close, in a file that is not full.
+/// A WAL with batches, a mark, a gap and a clean close.
 fn mixed() -> Log {
     let mut log = Log::new();
     log.push(FrameKind::Batch, 0, b"first batch");
@@ -96,7 +96,7 @@ fn scan(bytes: &[u8]) -> LogScan {
     try_scan(bytes, None).unwrap().0
 }
 
-/// Everything that a scan reports about an intact log.
+/// Checks every field that a scan reports for an intact WAL.
 #[test]
 fn an_intact_log_is_summed_up() {
     let log = mixed();
@@ -123,8 +123,8 @@ fn an_intact_log_is_summed_up() {
     assert_eq!(try_scan(&log.bytes(), None).unwrap().0, LogScan { size: log.end(), ..expected });
 }
 
-/// Every bit of a log is flipped: header, frames and unused space. Each flip is detected and
-/// located, invalidates its own frame but none before it, and hides no promise made after it.
+/// Flips every bit of a WAL: header, frames and unused space. Each flip is detected and located. It
+/// invalidates its own frame but no earlier frame, and hides no later promise.
 #[test]
 fn every_flipped_bit_of_a_log_is_noticed() {
     let bytes = mixed().allocated(600);
@@ -155,8 +155,9 @@ fn every_flipped_bit_of_a_log_is_noticed() {
     }
 }
 
-/// A log cut anywhere keeps exactly the frames before the cut, and the cut is never taken for a
-/// flipped bit. Only a cut between two frames looks whole, and then the log is not closed.
+/// A WAL truncated at any length keeps exactly the complete frames, and the truncation is never
+/// mistaken for a flipped bit. Only a truncation between two frames shows no bad region, and even
+/// then the WAL is not reported as closed.
 #[test]
 fn every_cut_of_a_log_keeps_the_frames_before_it() {
     let log = mixed();
@@ -169,7 +170,7 @@ fn every_cut_of_a_log_keeps_the_frames_before_it() {
             assert!(matches!(try_scan(&bytes[..cut], None), Err(Error::Corruption(_))));
             continue;
         }
-        // A limit must have the same effect as a cut.
+        // A limit must have the same effect as a truncation.
         for (bytes, limit) in [(&bytes[..cut], None), (&bytes[..], Some(cut as u64))] {
             let (scan, _) = try_scan(bytes, limit).unwrap();
             let cut = cut as u64;
@@ -187,8 +188,8 @@ fn every_cut_of_a_log_keeps_the_frames_before_it() {
     }
 }
 
-/// A write that stopped anywhere in space that was zero. Compared with a cut, the frame's last
-/// zeros may be missing too; it is still never a flipped bit.
+/// Simulates a write that stopped at any byte in zero-filled space. Unlike with a truncation, zeros
+/// take the place of the frame's missing bytes. This is still never reported as a flipped bit.
 #[test]
 fn a_tail_of_zeros_is_never_a_flipped_bit() {
     let bytes = mixed().allocated(700);
@@ -201,8 +202,8 @@ fn a_tail_of_zeros_is_never_a_flipped_bit() {
     }
 }
 
-/// One byte of a long log is overwritten; all other records are found, and the gapless prefix ends
-/// before it. The log is larger than the scanner's window.
+/// Overwrites one byte of a WAL that is larger than the scanner's window. The gapless prefix ends
+/// before the corrupt frame, and all other frames are still found.
 #[test]
 fn one_bad_byte_costs_one_record_of_three_thousand() {
     let mut log = Log::new();
@@ -231,8 +232,8 @@ fn one_bad_byte_costs_one_record_of_three_thousand() {
     }
 }
 
-/// Only two whole copies in a row, at the end of what is valid and with nothing but zeros after
-/// them, are a clean close.
+/// A clean close requires two intact close frames in a row at the end of the valid frames, with
+/// only zeros after them.
 #[test]
 fn only_an_intact_pair_of_close_frames_closes() {
     let mut one = Log::new();
@@ -258,7 +259,7 @@ fn only_an_intact_pair_of_close_frames_closes() {
     assert_eq!((scan.closed, scan.first_bad.unwrap().bytes), (None, 491 - scan.valid_end));
 }
 
-/// Two single copies of different closes, one after the other, are not a pair.
+/// Two consecutive close frames with different payloads are not a pair.
 #[test]
 fn two_halves_of_different_closes_are_not_a_pair() {
     let mut log = Log::new();
@@ -270,7 +271,7 @@ fn two_halves_of_different_closes_are_not_a_pair() {
     assert_eq!(scan(&log.bytes()).closed, None);
 }
 
-/// The end frame ends a log; what comes after it makes it a log that does not end there.
+/// A WAL is reported as ended only if the end frame is its last frame.
 #[test]
 fn a_rotated_log_ends_with_an_end_frame() {
     let mut log = Log::new();
@@ -284,8 +285,8 @@ fn a_rotated_log_ends_with_an_end_frame() {
     assert!(!scan(&log.bytes()).ended);
 }
 
-/// Intact frames whose content contradicts their place or has the wrong size are damage, even after
-/// a bad place: no crash can produce them.
+/// An intact frame whose payload contradicts its offset or has the wrong size is corruption, even
+/// after a bad region, because no crash can produce it.
 #[test]
 fn intact_frames_that_lie_are_damage() {
     let cases: [(FrameKind, Vec<u8>); 5] = [
@@ -312,8 +313,8 @@ fn intact_frames_that_lie_are_damage() {
     }
 }
 
-/// A promise counts wherever its frame is: before, between and after bad places. The newest
-/// manifest's counts, however small.
+/// Promises are collected from frames before, between and after bad regions. The promise about the
+/// newest manifest wins, even if its offset is smaller.
 #[test]
 fn promises_behind_bad_places_count() {
     let mut log = Log::new();
@@ -335,7 +336,7 @@ fn promises_behind_bad_places_count() {
     assert!(bad.detail.contains("zeros, and then data"), "{}", bad.detail);
 }
 
-/// Bytes of another file or another place of this one are never replayed, however intact.
+/// An intact frame from another file, or from another offset of this file, is never replayed.
 #[test]
 fn foreign_and_misplaced_frames_are_not_replayed() {
     let mut log = Log::new();
@@ -355,8 +356,8 @@ fn foreign_and_misplaced_frames_are_not_replayed() {
     assert_eq!(scan(&foreign).first_bad.unwrap().offset, 168);
 }
 
-/// What looks exactly like a frame of this file at this place, inside a payload that is damaged, is
-/// a part of the payload.
+/// Bytes inside a corrupt payload are treated as payload, even if they are a valid frame for this
+/// file and offset.
 #[test]
 fn a_frame_inside_a_damaged_payload_is_not_a_frame() {
     let mut inner = Vec::new();
@@ -370,7 +371,7 @@ fn a_frame_inside_a_damaged_payload_is_not_a_frame() {
     assert_eq!((scan.first_bad.unwrap().frames_after, scan.promised), (1, 0));
 }
 
-/// Fills of unused space: zeros are unused space, ones are a bad place, neither is a frame.
+/// Trailing zeros are unused space, and trailing `0xff` bytes are a bad region. Neither is a frame.
 #[test]
 fn fills_are_not_frames() {
     let mut log = Log::new();
@@ -384,7 +385,8 @@ fn fills_are_not_frames() {
     assert_eq!(bad.bytes, 600_000 - log.end());
 }
 
-/// A stray bit far out in the unused space is found and named; two are not called one.
+/// A stray bit far into the unused space is located. Two stray bits are not reported as a single
+/// flip.
 #[test]
 fn a_stray_bit_in_unused_space_is_named() {
     let mut bytes = mixed().allocated(700_000);
@@ -398,8 +400,8 @@ fn a_stray_bit_in_unused_space_is_named() {
     assert_eq!(scan(&bytes).first_bad.unwrap().flipped, None);
 }
 
-/// A header that claims a gigabyte allocates nothing if the file is not that large, and an actual
-/// large frame is read with only the memory that it needs.
+/// A header that claims a large payload causes no large read if the file is too short for it. A
+/// large frame that is complete is read normally.
 #[test]
 fn memory_is_bounded_by_what_is_there() {
     let mut log = Log::new();
@@ -442,7 +444,7 @@ fn an_error_is_not_the_end_of_a_log() {
     assert!(matches!(scanner.next(), Ok(Some(Item::Frame { offset: 64, .. }))));
 }
 
-/// Each way for a file not to be a log gives a different error variant.
+/// Each kind of invalid WAL header produces its own error.
 #[test]
 fn headers_give_the_error_that_says_what_to_do() {
     let read = |bytes: &[u8], kind| read_header(&MemoryFile::new(bytes.to_vec()), kind);
@@ -459,9 +461,9 @@ fn headers_give_the_error_that_says_what_to_do() {
     assert!(error.contains("has format version 4, which this version"), "{error}");
 }
 
-/// A frame gives the same result wherever the window ends: after a bad place, it is moved byte by
-/// byte across the window's end, intact, with one flipped bit and with two (which no single bit
-/// explains).
+/// A frame decodes the same wherever the scanner's window ends. The test moves a frame across the
+/// window's end in aligned steps, and scans it in three states: intact after a bad region, with one
+/// flipped bit, and with two flipped bits.
 #[test]
 fn where_a_window_ends_does_not_show() {
     let window_end = HEADER_SIZE + crate::record::window::WINDOW_SIZE;
