@@ -6,10 +6,12 @@ const MAPPED_MIN: libc::c_int = 1 << 20;
 
 /// Makes the C library return large buffers to the system when they are freed.
 ///
-/// Otherwise glibc raises its threshold with the first one freed, and from then on keeps buffers of that size, up to 32
-/// MiB in each thread's heap: a server that once handled many large values would keep hundreds of megabytes forever.
+/// Otherwise glibc raises its mmap threshold when the first large buffer is freed. From then on it
+/// keeps freed buffers of that size, up to 32 MiB, in each thread's heap. A server that once
+/// handled many large values would keep hundreds of megabytes forever.
 pub(crate) fn give_back() {
-    // SAFETY: it takes two numbers; a C library that does not support them changes nothing.
+    // SAFETY: `mallopt` takes only two integers. A C library that does not support the option
+    // changes nothing.
     unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_MIN) };
 }
 
@@ -19,13 +21,14 @@ mod tests {
     use crate::runtime::usage::rss_bytes;
     use crate::support::child;
 
-    /// Large buffers with small ones between them, in a separate process.
+    /// Allocates large buffers with small ones between them, and frees the large ones. Runs in a
+    /// separate process.
     #[test]
     fn freed_memory_goes_back() {
         child::run_ok(|_| {
             let resident = || rss_bytes().expect("its memory");
             give_back();
-            drop(vec![1_u8; 8 << 20]); // which makes glibc keep the next ones
+            drop(vec![1_u8; 8 << 20]); // would make glibc keep later buffers
             let all: Vec<_> = (0..20).map(|_| (vec![1_u8; 8 << 20], vec![1_u8; 100])).collect();
             assert!(resident() > 160 << 20);
             let small: Vec<_> = all.into_iter().map(|(_, small)| small).collect();

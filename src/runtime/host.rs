@@ -1,4 +1,5 @@
-//! What a module in a browser has in place of `threads`, `streams` and `limits`: one thread, and what `page/site/worker.js` gives it.
+//! Replaces `threads`, `streams` and `limits` in the WebAssembly build. There is a single thread,
+//! and `page/site/worker.js` provides the host functions.
 #![expect(unsafe_code, reason = "calls of the script around the module")]
 
 use std::io::{self, ErrorKind, Write};
@@ -14,14 +15,14 @@ unsafe extern "C" {
     safe fn wall_ms() -> f64;
     safe fn passed_ms() -> f64;
     safe fn random() -> u64;
-    /// Returns whether the stream has taken the bytes.
+    /// Returns whether the stream accepted the bytes.
     fn write(stream: u32, bytes: *const u8, size: usize) -> bool;
 }
 
-/// The browser's clocks and randomness. Workers run when a caller waits for them, or steps them.
+/// The browser's clocks and randomness. A worker runs only when a caller waits for it or steps it.
 #[derive(Clone, Debug)]
 pub struct HostRuntime {
-    /// Those that were spawned.
+    /// The spawned workers.
     pub workers: InlineRuntime,
 }
 
@@ -48,7 +49,7 @@ impl Runtime for HostRuntime {
         self.workers.spawn(name, priority, step)
     }
 
-    /// Only tells the workers that the time has passed: nothing else runs that could be waited for.
+    /// Only advances the workers' clock. No other thread runs, so there is nothing to wait for.
     fn sleep_us(&self, us: u64) {
         self.workers.sleep_us(us);
     }
@@ -82,7 +83,7 @@ pub fn stderr() -> HostStream {
     HostStream(2)
 }
 
-/// Nobody waits for more output: the files never grow.
+/// Always true. Files never grow in the browser, so a command must not wait for more to print.
 #[must_use]
 pub fn is_deserted(_: &impl Write) -> bool {
     true
@@ -94,7 +95,7 @@ pub fn processors() -> usize {
     1
 }
 
-/// An open file costs nothing.
+/// Returns no limit, because an open file costs nothing in the browser.
 #[must_use]
 pub fn open_files_max() -> u64 {
     u64::MAX

@@ -1,9 +1,9 @@
 //! A deterministic runtime for tests: everything runs on one thread, in an order that the test chooses.
 //!
 //! Workers are kept in a list. A step runs only inside [`Worker::help`],
-//! [`InlineRuntime::step_one`] or [`InlineRuntime::run_until_idle`], always on the caller's thread
-//! and without any of this module's locks: it may wake, help or stop any worker. A worker never
-//! runs inside itself, but it may run inside a step of another worker, just as it could run
+//! [`InlineRuntime::step_one`] or [`InlineRuntime::run_until_idle`]. It always runs on the caller's
+//! thread with none of this module's locks held, so it may wake, help or stop any worker. A worker
+//! is never re-entered, but it may run inside a step of another worker, just as it could run
 //! concurrently on its own thread.
 
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::runtime::{Priority, Runtime, Step, StepFn, Worker};
 /// The wall clock before its first tick, in milliseconds since 1970: 2023-11-14T22:13:20Z.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// A deterministic runtime. Clones are the same runtime.
+/// A deterministic runtime. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct InlineRuntime {
     inner: Arc<InlineShared>,
@@ -29,7 +29,7 @@ struct InlineShared {
     /// Number of calls to either clock; each call advances the time by a millisecond.
     ticks: Arc<AtomicU64>,
     random: Mutex<SplitMix64>,
-    /// In the order in which they were spawned; workers whose handle was dropped are removed at the next spawn.
+    /// The workers in spawn order. Workers whose handle was dropped are removed at the next spawn.
     workers: Mutex<Vec<Weak<InlineWorkerCore>>>,
 }
 
@@ -49,8 +49,8 @@ impl InlineRuntime {
         self.woken().len()
     }
 
-    /// Runs one step of a woken worker: the `index_choice`th modulo their number, in the order in
-    /// which they were spawned. Returns `false` if none is woken.
+    /// Runs one step of a woken worker. `index_choice`, modulo the number of woken workers, selects
+    /// the worker in spawn order. Returns `false` if no worker is woken.
     pub fn step_one(&self, index_choice: usize) -> bool {
         let woken = self.woken();
         if woken.is_empty() {
@@ -115,7 +115,7 @@ impl Runtime for InlineRuntime {
     }
 }
 
-/// One worker.
+/// The state of one worker, shared by its handle and the runtime.
 struct InlineWorkerCore {
     name: String,
     /// The runtime's clock.
@@ -126,12 +126,12 @@ struct InlineWorkerCore {
 }
 
 struct InlineState {
-    /// The tick from which on there is work, if known.
+    /// The tick at which the worker should next run, or `None` if it is idle.
     due: Option<u64>,
     stopped: bool,
     /// The thread on which the step is running.
     running: Option<ThreadId>,
-    /// `None` while it runs, and after the worker was stopped.
+    /// The step function. `None` while it runs, and after the worker was stopped.
     step: Option<StepFn>,
 }
 
@@ -145,7 +145,7 @@ impl InlineWorkerCore {
         state.due.is_some_and(|tick| tick <= self.ticks.load(Ordering::Relaxed))
     }
 
-    /// Runs one step if woken; returns `None` if it was not, or is already inside a step.
+    /// Runs one step. Returns `None` if the worker is not woken or is already inside a step.
     fn step(&self) -> Option<Step> {
         let mut step = self.begin()?;
         let mut running = Running { core: self, result: None, step: None };
@@ -176,7 +176,8 @@ impl InlineWorkerCore {
         {
             self.rest.wait(&mut state);
         }
-        // Dropped without the lock, because dropping what the closure holds may call back here.
+        // Drop the closure after releasing the lock, because dropping its captures may call back
+        // into this worker.
         let step = state.step.take();
         drop(state);
         drop(step);
@@ -201,7 +202,7 @@ impl Drop for Running<'_> {
     fn drop(&mut self) {
         let stopped = self.core.state.lock().stopped;
         if stopped || self.result.is_none() {
-            // A stopped worker's closure must be dropped already, so this comes first.
+            // Drop the closure first: it must be gone by the time `stop` returns.
             self.step = None;
         }
         let mut state = self.core.state.lock();
@@ -213,7 +214,7 @@ impl Drop for Running<'_> {
             }
             Some(Step::Idle) | None => None,
         };
-        // A wake during the step counts as well.
+        // Keep any wake that arrived during the step.
         state.due = state.due.into_iter().chain(again).min();
         state.step = self.step.take();
         state.running = None;
@@ -222,7 +223,8 @@ impl Drop for Running<'_> {
     }
 }
 
-/// The handle. The runtime's list only holds the core, so dropping the handle stops the worker.
+/// A worker's handle. The runtime's list refers only to the core, so dropping the handle stops the
+/// worker.
 #[derive(Debug)]
 struct InlineWorker {
     core: Arc<InlineWorkerCore>,

@@ -1,8 +1,9 @@
 //! The engine's interface to clocks, randomness and background work.
 //!
-//! Background work is a *step function*: a closure that does one bounded piece of work and says
-//! whether there is more. [`threads`] runs each on its own thread; [`inline`] runs them only on
-//! request, so that a test can run a whole history on one thread, in an order that it chooses.
+//! Background work is a *step function*: a closure that does one bounded unit of work and returns
+//! whether there is more. [`threads`] runs each step function on its own thread. [`inline`] runs
+//! them only on request, so that a test can run a whole history on one thread, in an order that it
+//! chooses.
 
 #[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 pub(crate) mod heap;
@@ -35,7 +36,7 @@ use std::sync::Arc;
 #[cfg(target_family = "wasm")]
 pub use host::{self as limits, self as streams, self as threads};
 
-/// The id of this process, for lock files. A browser has none to tell.
+/// The id of this process, for lock files. A browser has no process id, so this returns 1 there.
 pub(crate) fn process_id() -> u32 {
     if cfg!(unix) { std::process::id() } else { 1 }
 }
@@ -59,9 +60,10 @@ pub trait Worker: Send + Sync + fmt::Debug {
     /// Notifies the worker that there may be work. Never blocks, and never runs a step on the caller's thread.
     fn wake(&self);
 
-    /// Lets the worker run while the caller waits for it: an inline worker runs one step right here
-    /// and returns `true` if it did any work; a worker with its own thread does nothing and returns
-    /// `false` (the caller then waits on a condition variable). Must be called without locks held.
+    /// Lets the worker run while the caller waits for it. An inline worker runs one step on the
+    /// caller's thread and returns `true` if it did any work. A worker with its own thread does
+    /// nothing and returns `false`, and the caller then waits on a condition variable. Must be
+    /// called without locks held.
     fn help(&self) -> bool;
 
     /// Lets a running step finish and runs no more; returns when the worker has stopped and its
@@ -72,19 +74,19 @@ pub trait Worker: Send + Sync + fmt::Debug {
 /// The scheduling priority of a worker's steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// Like the threads that call the engine.
+    /// The same priority as the threads that call the engine.
     Normal,
-    /// The same share of processor time, but preempted by every thread that wakes up: for long
-    /// computations.
+    /// The normal share of processor time, but preempted by every thread that wakes up. Use this
+    /// for long computations.
     Patient,
 }
 
-/// Clock, randomness, spawning.
+/// Provides clocks, randomness and background workers.
 pub trait Runtime: Send + Sync + fmt::Debug {
-    /// Wall-clock time in milliseconds since 1970. May go back.
+    /// Wall-clock time in milliseconds since 1970. It may move backward.
     fn now_ms(&self) -> u64;
 
-    /// The same, but it may be behind by some milliseconds if that is cheaper.
+    /// Like [`Runtime::now_ms`], but may lag by a few milliseconds if that is cheaper.
     fn rough_ms(&self) -> u64 {
         self.now_ms()
     }
@@ -97,7 +99,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         self.monotonic_us().saturating_mul(1000)
     }
 
-    /// When the machine started, by the wall clock as it is set now; `None` if that is not known.
+    /// The machine's boot time according to the current wall clock, or `None` if it is unknown.
     fn machine_started_ms(&self) -> Option<u64> {
         None
     }

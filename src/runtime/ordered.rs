@@ -1,7 +1,7 @@
-//! Runs pieces of work in parallel and returns their results in order.
+//! Runs tasks in parallel and returns their results in order.
 //!
-//! Each piece of work has its own short queue, and the caller empties the queues in order: so the
-//! order of results does not depend on timing, and only a few results per thread wait in memory.
+//! Each task has its own short queue, and the caller drains the queues in order. So the order of
+//! results does not depend on timing, and only a few results per thread wait in memory.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
@@ -11,18 +11,18 @@ use parking_lot::Mutex;
 /// Maximum number of results in a queue.
 const QUEUE_SIZE: usize = 64;
 
-/// Maximum number of pieces of work that may be started while the caller is still emptying an earlier queue.
+/// Maximum number of tasks that may be started while the caller is still draining an earlier queue.
 const QUEUES_MAX: usize = 16;
 
-/// The caller wants no more results, so the work should end.
+/// The caller wants no more results, so the task should end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
-/// The function that a piece of work passes its results to.
+/// The callback that a task passes its results to.
 pub type Give<'g, T> = dyn FnMut(T) -> Result<(), Stopped> + 'g;
 
-/// Calls `work` for each number below `count`, on up to `threads` threads, and `take` on the
-/// calling thread with all its results: first those of 0, then those of 1, and so on.
+/// Calls `work` for each index below `count`, on up to `threads` threads. Passes every result to
+/// `take` on the calling thread: first the results for index 0, then those for index 1, and so on.
 ///
 /// # Errors
 /// The first error of `take`. After that no new work is started, and running work gets [`Stopped`].
@@ -46,7 +46,8 @@ pub fn in_order<T: Send, E>(
             });
         }
         let taken = take_all(results, take);
-        // No sender is blocked on a full queue any more: after an error the queues have been dropped.
+        // After an error the receivers have been dropped, so no sender is still blocked on a full
+        // queue.
         claims.lock().queues = None;
         taken
     })
@@ -60,16 +61,16 @@ fn take_all<T, E>(
     results.into_iter().flatten().try_for_each(take)
 }
 
-/// The remaining work.
+/// The tasks that have not been claimed yet.
 struct Claims<T> {
     next: usize,
     count: usize,
-    /// Passes the queues to the caller, in the order of their work; `None` once no more work will start.
+    /// Passes the queues to the caller in task order. `None` once no more tasks will start.
     queues: Option<SyncSender<Receiver<T>>>,
 }
 
-/// Claims the next piece of work and passes its queue to the caller: both under one lock, so that
-/// the queues arrive in the order of their work.
+/// Claims the next task and passes its queue to the caller. Both happen under one lock, so that the
+/// queues arrive in task order.
 fn claim<T>(claims: &Mutex<Claims<T>>) -> Option<(usize, SyncSender<T>)> {
     let mut claims = claims.lock();
     let index = claims.next;
@@ -106,7 +107,7 @@ fn one_by_one<T, E>(
 mod tests {
     use super::*;
 
-    /// Far more results than a queue holds, with later pieces finished long before the first.
+    /// Produces far more results than a queue holds, and later tasks finish long before the first.
     #[test]
     fn results_come_in_the_order_of_the_work() {
         for threads in [1, 2, 5] {
@@ -128,7 +129,7 @@ mod tests {
         }
     }
 
-    /// When the caller returns an error, even pieces of work that would never end do end.
+    /// An error from the caller stops even tasks that would otherwise run forever.
     #[test]
     fn an_error_of_the_caller_ends_all_work() {
         for threads in [1, 2, 5] {

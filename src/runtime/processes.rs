@@ -18,15 +18,16 @@ use super::trace;
 /// A signal to a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessOrder {
-    /// Pause. For a child, the call returns only when it has stopped.
+    /// Pauses the process (SIGSTOP). For a child process, the call returns only when it has
+    /// stopped.
     Pause,
-    /// Resume.
+    /// Resumes the process (SIGCONT).
     Continue,
-    /// Terminate cleanly.
+    /// Asks the process to terminate cleanly (SIGTERM).
     End,
 }
 
-/// Signals a process. Does nothing if it has ended.
+/// Sends a signal to a process. Does nothing if the process has exited.
 pub fn tell_process(id: u32, order: ProcessOrder) {
     let signal = match order {
         ProcessOrder::Pause => Signal::STOP,
@@ -34,69 +35,71 @@ pub fn tell_process(id: u32, order: ProcessOrder) {
         ProcessOrder::End => Signal::TERM,
     };
     let Some(process) = i32::try_from(id).ok().and_then(Pid::from_raw) else { return };
-    // This fails if it has ended.
+    // This fails if the process has exited.
     if kill_process(process, signal).is_ok() && order == ProcessOrder::Pause {
         // Wait until all its threads have stopped. Not possible for processes that are not children.
         let _ = waitid(WaitId::Pid(process), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT);
     }
 }
 
-/// A child process whose standard input and output are pipes to this one. Dropping it kills it.
+/// A child process whose standard input and output are piped to this process. The child is killed
+/// on drop.
 #[derive(Debug)]
 pub struct ChildProcess {
     child: Child,
-    /// Its output, unless somebody has taken that to read it elsewhere.
+    /// The child's standard output, or `None` if a caller has taken it to read it elsewhere.
     pub output: Option<BufReader<ChildStdout>>,
 }
 
 impl ChildProcess {
-    /// Starts it.
+    /// Spawns the command with piped standard input and output.
     ///
     /// # Errors
-    /// The system's, here and below.
+    /// Any error from the operating system. This also applies to the other methods.
     pub fn start(command: &mut Command) -> io::Result<ChildProcess> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map(ChildProcess::from)
     }
 
-    /// Writes to its input.
+    /// Writes to the child's standard input.
     pub fn send(&mut self, text: &str) -> io::Result<()> {
         self.child.stdin.as_mut().ok_or(ErrorKind::BrokenPipe)?.write_all(text.as_bytes())
     }
 
-    /// Ends its input.
+    /// Closes the child's standard input.
     pub fn close_input(&mut self) {
         self.child.stdin = None;
     }
 
-    /// Waits for the next line of its output; it is an error if there is none.
+    /// Waits for the next line of the child's output. Returns an error if the output has ended.
     pub fn line(&mut self) -> io::Result<String> {
         let line = self.output.as_mut().and_then(|output| output.lines().next());
         line.unwrap_or_else(|| Err(io::Error::other("the process has ended; see its error above")))
     }
 
-    /// Whether it has not exited yet.
+    /// Whether the child has not exited yet.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Signals it.
+    /// Sends a signal to the child.
     pub fn tell(&self, order: ProcessOrder) {
         tell_process(self.child.id(), order);
     }
 
-    /// Ends its input, and waits until it has exited.
+    /// Closes the child's standard input, and waits until the child has exited.
     pub fn wait(&mut self) -> io::Result<ExitStatus> {
         self.child.wait()
     }
 
-    /// Kills it with SIGKILL, unless it has exited, and waits for it. Its input ends only afterwards.
+    /// Kills the child with SIGKILL, unless it has exited, and waits for it. Its standard input is
+    /// closed only after the kill.
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
         self.child.kill()?;
         self.wait()
     }
 }
 
-/// For a process whose input and output go elsewhere.
+/// Wraps a child whose standard streams the caller has already configured.
 impl From<Child> for ChildProcess {
     fn from(mut child: Child) -> ChildProcess {
         ChildProcess { output: child.stdout.take().map(BufReader::new), child }
@@ -105,22 +108,22 @@ impl From<Child> for ChildProcess {
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // Nothing more can be done.
+        // A failure cannot be handled during drop.
         let _ = self.kill();
     }
 }
 
-/// A system call that changes a file or a name, or tells somebody something.
+/// A system call with a visible effect: it changes a file or a directory, or sends output.
 #[derive(Clone, Debug)]
 pub struct SystemCall {
-    /// As the kernel calls it.
+    /// The kernel's name for the call.
     pub name: &'static str,
-    /// Its file, if that can be told; `pipe:[7]` and the like for what has no name.
+    /// The file that the call acts on, if known. An unnamed file appears as `pipe:[7]` or similar.
     pub file: Option<PathBuf>,
 }
 
 impl SystemCall {
-    /// The names that there are on this system.
+    /// The names of the system calls that can be traced on this system.
     #[must_use]
     pub fn names() -> Vec<&'static str> {
         cfg_select! {
@@ -130,18 +133,19 @@ impl SystemCall {
     }
 }
 
-/// Runs programs that may start others, and leaves none of them behind. For a process that starts no other children
-/// meanwhile.
+/// Runs a program and ensures that none of its descendants outlives the run. This process must not
+/// start any other children during a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Supervisor {
-    /// Whether it sees their system calls.
+    /// Whether the supervisor traces the system calls of the programs that it runs.
     pub is_tracing: bool,
-    /// Whether processes that lose their parent become children of this one.
+    /// Whether orphaned descendants become children of this process (it is a subreaper).
     adopts: bool,
 }
 
 impl Supervisor {
-    /// One that traces if it can trace `probe`, a command that writes something.
+    /// Creates a supervisor. Tracing is enabled only if it works on `probe`, a command that writes
+    /// something.
     #[must_use]
     pub fn new(probe: Option<Command>) -> Supervisor {
         let adopts = cfg_select! {
@@ -158,27 +162,29 @@ impl Supervisor {
                 ThreadRuntime::default().sleep_us(1000);
                 true
             };
-            // Whatever is in the way, the answer is no.
+            // Any failure means that tracing is unavailable.
             let _ = Supervisor { is_tracing: true, adopts }.run(probe, at_call, pause);
         }
         Supervisor { is_tracing: has_seen, adopts }
     }
 
-    /// The same without tracing, unless only that can find all descendants.
+    /// Returns a supervisor without tracing, unless tracing is the only way to find all
+    /// descendants.
     #[must_use]
     pub fn untraced(self) -> Supervisor {
         Supervisor { is_tracing: self.is_tracing && !self.adopts, ..self }
     }
 
-    /// Runs a command until its process ends or one of the two functions returns false. Then everything that it has
-    /// started gets SIGKILL, and is gone when this returns. Without tracing or Linux, that is only its process group.
+    /// Runs a command until its process exits or either callback returns false. All processes that
+    /// it started then get SIGKILL, and have exited when this returns. Without tracing or Linux,
+    /// only the command's process group is killed.
     ///
-    /// `at_call` is called before each [`SystemCall`], which is not made if it returns false, and with `None` after
-    /// every call of any kind; the calling thread stands still meanwhile. `meanwhile` is called again and again,
-    /// and should wait a little.
+    /// `at_call` is called before each [`SystemCall`], and returning false prevents the call. It is
+    /// also called with `None` after every system call of any kind. The traced thread is stopped
+    /// while `at_call` runs. `meanwhile` is called repeatedly, and should sleep briefly.
     ///
     /// # Errors
-    /// The system's, if the command cannot be started.
+    /// The operating system's error, if the command cannot be started.
     pub fn run(
         self,
         mut command: Command,
@@ -213,7 +219,8 @@ impl Supervisor {
         if self.adopts {
             trace::end_orphans();
         }
-        // Dead processes stay in their group until somebody waits for them, which may be never.
+        // Zombies stay in their process group until they are reaped, which may never happen, so
+        // limit the wait.
         for _ in (0..1000).take_while(|_| group.is_some_and(kill_group)) {
             ThreadRuntime::default().sleep_us(1000);
         }
@@ -221,7 +228,7 @@ impl Supervisor {
     }
 }
 
-/// Returns whether there was anybody in the group.
+/// Kills a process group. Returns whether the group had any member.
 fn kill_group(leader: Pid) -> bool {
     kill_process_group(leader, Signal::KILL).is_ok()
 }

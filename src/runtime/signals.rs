@@ -4,7 +4,8 @@
 use std::mem::MaybeUninit;
 use std::ptr;
 
-/// Whether a signal is ignored: a script or `nohup` has started this process in the background.
+/// Whether a signal is ignored, as happens when a script or `nohup` starts this process in the
+/// background.
 #[must_use]
 pub fn is_ignored(signal: i32) -> bool {
     let mut found = MaybeUninit::<libc::sigaction>::zeroed();

@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use rustix::net::{listen, sockopt};
 
-/// How many new connections wait until they are accepted; the system may allow fewer. Beyond that, clients try again a second
-/// later.
+/// The listen backlog: how many new connections may wait to be accepted. The system may allow
+/// fewer. When the backlog is full, clients retry a second later.
 const BACKLOG: i32 = 1024;
 
-/// Lets more clients connect at the same moment than the standard library does.
+/// Raises the listen backlog above the standard library's default, so that more clients can connect
+/// at once.
 ///
 /// # Errors
-/// The system's.
+/// Any error from the operating system.
 pub fn widen(listener: &impl AsFd) -> std::io::Result<()> {
     Ok(listen(listener, BACKLOG)?)
 }
 
-/// Sends something from time to time on an idle connection: it then ends when the other machine is gone, and firewalls do not
-/// forget it. Where the system cannot do that, it stays as it is. Zero means never.
+/// Enables TCP keepalive after the connection has been idle for `idle`; zero disables it. Keepalive
+/// detects a dead peer and stops firewalls from dropping the connection. Options that the system
+/// does not support are ignored.
 pub fn keep_alive(socket: &impl AsFd, idle: Duration) {
     let _ = sockopt::set_socket_keepalive(socket, !idle.is_zero());
     if !idle.is_zero() {

@@ -1,4 +1,4 @@
-//! Whether the process's standard streams can be read or written, without doing it.
+//! Polls the process's standard streams and pipes without reading or writing them.
 
 use std::io::{self, PipeReader, PipeWriter};
 pub use std::io::{stderr, stdout};
@@ -7,40 +7,42 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// Whether reading returns at once: there is something, or the stream has ended. If the system cannot tell, it counts as yes.
+/// Whether a read would return at once, because data is available or the stream has ended. Returns
+/// true if polling fails.
 #[must_use]
 pub fn is_ready(input: &impl AsFd) -> bool {
     is_ready_within(input, Duration::ZERO)
 }
 
-/// Like [`is_ready`], but waits up to this long. A signal ends the wait and counts as yes.
+/// Like [`is_ready`], but waits up to `timeout`. If a signal interrupts the wait, returns true.
 pub(crate) fn is_ready_within(input: &impl AsFd, longest: Duration) -> bool {
     let mut polled = [PollFd::new(input, PollFlags::IN)];
     poll(&mut polled, Some(&longest.try_into().unwrap_or_default())) != Ok(0)
 }
 
-/// Whether nobody reads this pipe or terminal any more.
+/// Whether the reading end of this pipe or terminal has been closed.
 #[must_use]
 pub fn is_deserted(output: &impl AsFd) -> bool {
-    // On macOS, a descriptor for which no event is asked for is not looked at. This one never comes.
+    // macOS ignores a descriptor for which no event is requested, so request an event that never
+    // occurs.
     let mut polled = [PollFd::new(output, PollFlags::RDBAND)];
     poll(&mut polled, Some(&Timespec::default())).is_ok()
         && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
-/// A pipe whose reader never waits.
+/// Creates a pipe whose reading end is non-blocking.
 ///
 /// # Errors
-/// The system's.
+/// Any error from the operating system.
 pub fn impatient_pipe() -> io::Result<(PipeReader, PipeWriter)> {
     let (reader, writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&reader, true)?;
     Ok((reader, writer))
 }
 
-/// Waits until one of the streams can be read, a signal arrives, or the time is over.
+/// Waits until one of the streams is readable, a signal arrives, or `timeout` has passed.
 pub fn await_any(inputs: &[impl AsFd], longest: Duration) {
     let mut polled: Vec<_> = inputs.iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
-    // The caller looks for itself.
+    // The result is not needed, because the caller checks the streams afterwards.
     let _ = poll(&mut polled, Some(&longest.try_into().unwrap_or_default()));
 }

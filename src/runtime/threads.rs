@@ -1,8 +1,9 @@
 //! The real runtime: the system's clocks and randomness, and a thread for each worker.
 //!
-//! A worker's thread is started by its first wake, so that processes that need none do not pay for
-//! it. It steps until its step function is idle, then sleeps until woken. Invariants: a wake during
-//! a step is never lost, and [`Worker::stop`] returns even if a step panicked.
+//! A worker's thread is started by its first wake, so a process that needs no background work
+//! starts no threads. The thread runs steps until the step function is idle, then sleeps until
+//! woken. Invariants: a wake during a step is never lost, and [`Worker::stop`] returns even if a
+//! step panicked.
 //!
 //! No worker has a lower priority than the threads that call the engine, since it may hold locks
 //! that they wait for. A [`Priority::Patient`] worker gets its normal share of the processor, but is
@@ -64,7 +65,7 @@ impl Runtime for ThreadRuntime {
     }
 
     fn machine_started_ms(&self) -> Option<u64> {
-        // Both go on while the machine sleeps.
+        // Both clocks keep running while the machine is suspended.
         #[cfg(target_os = "linux")]
         let up = clock_gettime(ClockId::Boottime);
         #[cfg(not(target_os = "linux"))]
@@ -84,7 +85,7 @@ impl Runtime for ThreadRuntime {
                 return u64::from_le_bytes(bytes);
             }
         }
-        // Where there is no such call: the standard library has its own random seeds.
+        // Without `getrandom`, use the standard library's random hash seeds.
         RandomState::new().build_hasher().finish()
     }
 
@@ -108,7 +109,7 @@ pub fn thread_name() -> String {
 /// Kills this process immediately, like an external SIGKILL.
 pub fn kill_this_process() -> ! {
     let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
-    // If that fails, the process must not continue either.
+    // If the signal fails, the process still must not continue.
     std::process::abort();
 }
 
@@ -164,7 +165,8 @@ impl Worker for LazyWorker {
         if let Some(worker) = self.running() {
             return worker.stop();
         }
-        // Dropped after the lock: dropping a step function may do anything.
+        // Drop the step function after releasing the lock, because its destructor may run arbitrary
+        // code.
         let waiting = std::mem::replace(&mut *self.stage.lock(), Stage::Stopped);
         drop(waiting);
     }
@@ -172,15 +174,17 @@ impl Worker for LazyWorker {
 
 /// Starts a worker's thread.
 ///
-/// If the system refuses to create one, the worker runs inline, on the threads that wait for it
-/// ([`Worker::help`]): slower, but work continues.
+/// If the system refuses to create a thread, the worker runs inline, on the threads that wait for
+/// it ([`Worker::help`]). That is slower, but work continues.
 fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
     let shared = Arc::new(WorkerShared::default());
-    // If a thread cannot be created, its closure is lost, so the thread fetches the step from here.
+    // A failed spawn drops its closure, so keep the step function in a shared slot from which the
+    // fallback can take it.
     let parcel = Arc::new(Mutex::new(Some(step)));
     let (worker, step) = (Arc::clone(&shared), Arc::clone(&parcel));
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        // Declared first, so dropped last: the step must be dropped before the worker counts as stopped.
+        // Declared first, so dropped last: the step function must be dropped before the thread
+        // reports its exit.
         let _rest = AtRest(&worker);
         #[cfg(target_os = "linux")]
         if priority == Priority::Patient {
@@ -226,7 +230,8 @@ impl WorkerShared {
         self.changed.notify_all();
     }
 
-    /// Waits for a wake, or for at most `again` microseconds; returns `false` when the worker has to stop.
+    /// Waits for a wake, for at most `timeout_us` microseconds if given. Returns `false` if the
+    /// worker must stop.
     fn wait_for_work(&self, again: Option<u64>) -> bool {
         let mut state = self.state.lock();
         while !state.woken && !state.stopping {
@@ -248,7 +253,7 @@ impl WorkerShared {
     }
 }
 
-/// The worker's thread.
+/// The main loop of a worker's thread.
 fn run(shared: &WorkerShared, mut step: StepFn) {
     let mut again = None;
     while shared.wait_for_work(again) {
@@ -272,10 +277,12 @@ impl Drop for AtRest<'_> {
     }
 }
 
-/// The handle. The thread holds only [`WorkerShared`], so dropping the last handle stops it.
+/// A worker's handle. The thread holds only [`WorkerShared`], so dropping the last handle stops the
+/// thread.
 #[derive(Debug)]
 struct ThreadWorker {
-    /// A forked child has the handle, but not the thread.
+    /// The id of the process that owns the thread. A forked child inherits the handle, but not the
+    /// thread.
     process: u32,
     thread: Thread,
     shared: Arc<WorkerShared>,
@@ -327,8 +334,8 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    /// Wakes a worker whose steps report three pieces of work: all three and the idle step come,
-    /// then nothing until the next wake.
+    /// After each wake, the worker runs three working steps and one idle step, then nothing until
+    /// the next wake.
     #[test]
     fn a_woken_worker_steps_until_idle() {
         let (send, receive) = mpsc::channel();
@@ -355,8 +362,8 @@ mod tests {
         assert!(!worker.help());
     }
 
-    /// The step wakes its own worker and says that it is idle: it must be called again, or work
-    /// that came in during a step would be left lying.
+    /// The step wakes its own worker and returns `Step::Idle`. It must be called again, or work
+    /// that arrived during a step would never be done.
     #[test]
     fn a_wake_during_a_step_is_not_lost() {
         let (send, receive) = mpsc::channel();
@@ -381,8 +388,8 @@ mod tests {
         worker.stop();
     }
 
-    /// `stop` comes while a step is under way; afterwards the step has finished and the closure
-    /// is gone, which the count of its captured `Arc` shows.
+    /// `stop` is called during a step. When it returns, the step has finished and the closure is
+    /// dropped, as the count of its captured `Arc` shows.
     #[test]
     fn stop_lets_the_step_finish_and_drops_the_closure() {
         let count = Arc::new(AtomicU64::new(0));
@@ -426,7 +433,7 @@ mod tests {
         assert!(receive.recv_timeout(Duration::from_millis(50)).is_err(), "idle is idle");
     }
 
-    /// A panicking step ends its worker; `stop` and drop return all the same.
+    /// A panicking step ends its worker. `stop` and drop still return.
     #[test]
     fn a_panic_in_a_step_does_not_hang_stop() {
         let worker = ThreadRuntime::default().spawn(
@@ -446,7 +453,7 @@ mod tests {
         assert!(stopping.is_ok());
     }
 
-    /// The step stops its own worker, which would wait for itself for ever if it waited.
+    /// The step stops its own worker. This would deadlock if `stop` waited for the step.
     #[test]
     fn stopping_from_within_a_step_only_asks() {
         let (send, receive) = mpsc::channel();
@@ -482,7 +489,7 @@ mod tests {
         assert_eq!(Arc::strong_count(&held), 1);
     }
 
-    /// A plausible date, a clock that does not run backwards, numbers that differ.
+    /// The date is plausible, the monotonic clock does not run backward, and random numbers differ.
     #[test]
     fn clocks_and_randomness_work() {
         let runtime = ThreadRuntime::default();

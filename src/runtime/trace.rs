@@ -1,8 +1,8 @@
-//! Follows a process and all that it starts from system call to system call, with Linux's `ptrace`.
+//! Traces the system calls of a process and all its descendants with Linux's `ptrace`.
 //!
-//! Invariants: the thread that starts the process is the one that follows it, and has no other children. Only processes
-//! that have not been waited for are signalled, so no id can have passed to another process. If the thread ends,
-//! in whatever way, the kernel kills them all.
+//! Invariants: the thread that starts the process also traces it, and has no other children. Only
+//! processes that have not been reaped are signalled, so their ids cannot have been reused. If the
+//! tracing thread exits for any reason, the kernel kills all traced processes.
 #![expect(unsafe_code, reason = "ptrace has no safe wrapper in the crates that we use")]
 #![allow(clippy::disallowed_methods, reason = "these files are the system's answers, on no disk")]
 
@@ -22,7 +22,7 @@ use super::processes::SystemCall;
 /// `PTRACE_GET_SYSCALL_INFO`, since Linux 5.3.
 const GET_CALL: c_long = 0x420e;
 
-/// How a call names its file.
+/// How a system call identifies its file.
 #[derive(Clone, Copy)]
 enum Naming {
     /// The argument with this index is a descriptor.
@@ -30,14 +30,15 @@ enum Naming {
     /// The first argument is a path.
     #[cfg(target_arch = "x86_64")]
     Path,
-    /// The first two are a directory's descriptor and a path.
+    /// The first two arguments are a directory's descriptor and a path.
     PathAt,
-    /// Not at all.
+    /// The arguments identify no file.
     Nothing,
 }
 
-/// The calls that change a file or a name, or tell somebody something. A kill at any other leaves what one at the next of
-/// these does, unless the process writes to a mapped file.
+/// The system calls that change a file or a directory, or send output. Killing a process at any
+/// other call leaves the same state as killing it at the next of these calls, unless the process
+/// writes to a mapped file.
 const CALLS: &[(c_long, &str, Naming)] = &[
     (libc::SYS_write, "write", Naming::Descriptor(0)),
     (libc::SYS_writev, "writev", Naming::Descriptor(0)),
@@ -77,14 +78,18 @@ pub(super) fn call_names() -> impl Iterator<Item = &'static str> {
     CALLS.iter().map(|(_, name, _)| *name)
 }
 
-/// Makes the command's process stop for the thread that starts it, before its first instruction.
+/// Makes the command's process stop before its first instruction, traced by the thread that spawns
+/// it.
 pub(super) fn prepare(command: &mut Command) {
     // SAFETY: between fork and exec the closure makes one system call, which takes no pointer, and allocates nothing.
     unsafe { command.pre_exec(|| request(libc::PTRACE_TRACEME as c_long, 0, 0, 0)) };
 }
 
-/// Lets the prepared process and its descendants run until it ends or `goes_on` says no, and then kills them all.
-/// `goes_on` is asked before each of [`CALLS`], which is not made if it says no, and without a call after any call.
+/// Traces the prepared process and its descendants until that process exits or `should_continue`
+/// returns false, and then kills them all.
+///
+/// `should_continue` is called before each call in [`CALLS`], and returning false prevents the
+/// call. It is also called with `None` after every system call.
 pub(super) fn follow(
     root: Pid,
     mut goes_on: impl FnMut(Option<SystemCall>) -> bool,
@@ -111,7 +116,8 @@ pub(super) fn follow(
                 ended = ended.or((thread == root).then(|| ExitStatus::from_raw(status.as_raw())));
                 is_over |= ended.is_some();
             }
-            // The first stop of a thread is the tracing's own. Its descendants inherit the options.
+            // A thread's first stop is caused by the tracing itself. The thread's descendants
+            // inherit the options.
             Some(_) if threads.insert(id) => {
                 drop(order(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS))
             }
@@ -121,7 +127,8 @@ pub(super) fn follow(
                 CallStop::After => is_over = is_over || !goes_on(None),
             },
             Some(_) if status.as_raw() >> 16 == libc::PTRACE_EVENT_EXEC => {
-                // A thread that starts another program takes its process's id, and its own is gone without a word.
+                // A thread that calls `exec` takes over its process's id, and its own id disappears
+                // without an exit event.
                 threads.retain(|other| {
                     *other == id || fs::exists(format!("/proc/{other}")).unwrap_or(true)
                 });
@@ -139,32 +146,33 @@ pub(super) fn follow(
     }
 }
 
-/// Makes this process the parent of descendants that lose theirs, unless it was started with children: those are not
-/// its to end. Returns whether it is.
+/// Makes this process the parent of its orphaned descendants (a subreaper), and returns whether
+/// that succeeded. Does nothing if the process already has children, because `end_orphans` must not
+/// kill those.
 pub(super) fn adopt_orphans() -> bool {
     children().is_some_and(|children| children.is_empty())
         && process::set_child_subreaper(Some(process::getpid())).is_ok()
 }
 
-/// Kills the children of this process, and those that it inherits from them, and waits for them.
+/// Kills and reaps the children of this process, including the orphans that it adopts from them.
 pub(super) fn end_orphans() {
     while let Some(children) = children().filter(|children| !children.is_empty()) {
         for child in children {
             kill(child);
-            // After an interruption it is still in the list.
+            // If the wait is interrupted, the child is still listed in the next round.
             let _ = process::waitpid(Pid::from_raw(child), WaitOptions::empty());
         }
     }
 }
 
-/// The children of the main thread, which gets the orphans.
+/// The children of the main thread, which is the thread that adopts orphans.
 fn children() -> Option<Vec<i32>> {
     let text = fs::read_to_string(format!("/proc/self/task/{}/children", std::process::id()));
     Some(text.ok()?.split_whitespace().filter_map(|id| id.parse().ok()).collect())
 }
 
 fn kill(id: i32) {
-    // This fails if it has ended.
+    // This fails if the process has exited.
     let _ = Pid::from_raw(id).map(|process| process::kill_process(process, Signal::KILL));
 }
 
@@ -177,7 +185,7 @@ enum CallStop {
 }
 
 fn call_of(thread: i32) -> CallStop {
-    /// The kernel's `ptrace_syscall_info`, as it is before a call.
+    /// The kernel's `ptrace_syscall_info`, in its layout for the entry to a system call.
     #[repr(C)]
     #[derive(Default)]
     struct Info {
@@ -187,7 +195,8 @@ fn call_of(thread: i32) -> CallStop {
         arguments: [u64; 6],
     }
     let mut info = Info::default();
-    // SAFETY: the kernel writes at most the given number of bytes to `info`, which is valid whatever they are.
+    // SAFETY: the kernel writes at most the given number of bytes to `info`, and any bytes are a
+    // valid `Info`.
     let asked = unsafe {
         request(GET_CALL, thread, size_of::<Info>(), (&raw mut info).expose_provenance())
     };
@@ -213,7 +222,7 @@ fn call_of(thread: i32) -> CallStop {
         }
         Naming::Nothing => None,
     };
-    // Threads wake each other through files without a name.
+    // Ignore writes to `/dev/null` and to event descriptors, which threads use to wake each other.
     let is_idle = |file: &str| file == "/dev/null" || file.starts_with("anon_inode:[event");
     match file.as_ref().and_then(|file| file.to_str()).is_some_and(is_idle) {
         true => CallStop::Other,
@@ -221,25 +230,26 @@ fn call_of(thread: i32) -> CallStop {
     }
 }
 
-/// The path at this address of a stopped thread.
+/// Reads the path at this address in a stopped thread's memory.
 fn path_at(thread: i32, address: u64) -> Option<PathBuf> {
     let mut bytes = [0; libc::PATH_MAX as usize];
     fs::File::open(format!("/proc/{thread}/mem")).ok()?.read_at(&mut bytes, address).ok()?;
     bytes.split(|byte| *byte == 0).next().map(|path| OsStr::from_bytes(path).into())
 }
 
-/// A request whose data is a number.
+/// Makes a `ptrace` request whose data argument is an integer.
 fn order(what: c_long, thread: i32, data: c_int) -> io::Result<()> {
-    // SAFETY: it is only called with requests that take no pointer.
+    // SAFETY: this function is only called with requests that take no pointer.
     unsafe { request(what, thread, 0, data as usize) }
 }
 
 /// Calls `ptrace`.
 ///
 /// # Safety
-/// If the request takes `data` for a pointer, it must be valid for what the request writes.
+/// If the request treats `data` as a pointer, that pointer must be valid for all bytes that the
+/// request writes.
 unsafe fn request(what: c_long, thread: i32, address: usize, data: usize) -> io::Result<()> {
-    // SAFETY: the caller's.
+    // SAFETY: guaranteed by the caller.
     match unsafe { libc::syscall(libc::SYS_ptrace, what, c_long::from(thread), address, data) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),

@@ -8,24 +8,28 @@ use libc::{SYS_sched_getattr, SYS_sched_setattr, c_uint, sched_attr, syscall};
 /// The longest time slice that the kernel allows.
 const TURN_NS: u64 = 100_000_000;
 
-/// Lets threads that wake up preempt this one, which still gets its share of the processor.
+/// Lets threads that wake up preempt the calling thread, which still gets its share of the
+/// processor.
 ///
-/// Since Linux 6.12, a thread that wakes up preempts a running one with longer time slices. Otherwise,
-/// a thread that returns from `fdatasync` to a busy processor waits for the next tick: 4 ms instead of
-/// 0.1. This needs no privileges. `SCHED_IDLE` would have the same effect, but a thread in it starves
-/// next to busy threads, even while holding locks, and only privileged threads can leave it. On an
-/// older kernel, or if the call is refused, nothing changes.
+/// Since Linux 6.12, a thread that wakes up preempts a running thread that has a longer time slice.
+/// Without that, a thread that returns from `fdatasync` to a busy processor waits for the next
+/// tick: 4 ms instead of 0.1 ms. Setting the time slice needs no privileges. `SCHED_IDLE` would
+/// have the same effect, but such a thread starves next to busy threads, even while it holds locks,
+/// and only privileged threads can leave that policy. On an older kernel, or if the call is
+/// refused, nothing changes.
 pub(super) fn give_way() {
     let size = mem::size_of::<sched_attr>() as c_uint;
     // SAFETY: a `sched_attr` is plain numbers, for which zeros are valid.
     let mut attributes: sched_attr = unsafe { mem::zeroed() };
-    // SAFETY: the kernel writes at most `size` bytes, and `attributes` has as many. 0 is this thread.
+    // SAFETY: the kernel writes at most `size` bytes, which is the size of `attributes`. The id 0
+    // means this thread.
     let got = unsafe { syscall(SYS_sched_getattr, 0, &raw mut attributes, size, 0) };
     if got != 0 {
         return;
     }
     attributes.sched_runtime = TURN_NS;
-    // SAFETY: the kernel reads the `size` bytes that `attributes` says it has.
+    // SAFETY: the kernel reads as many bytes as the `size` field of `attributes` states, which is
+    // at most its real size.
     unsafe { syscall(SYS_sched_setattr, 0, &raw const attributes, 0) };
 }
 
@@ -35,14 +39,15 @@ mod tests {
 
     use super::*;
 
-    /// Asks the kernel for the values it stored; before 6.12 it stores nothing.
+    /// Reads the settings back from the kernel. Before Linux 6.12, the kernel does not store the
+    /// time slice.
     #[test]
     fn turns_are_long_and_the_policy_stays() {
         let now = || {
             let size = mem::size_of::<sched_attr>() as c_uint;
-            // SAFETY: as in `give_way`.
+            // SAFETY: as in `lengthen_time_slice`.
             let mut attributes: sched_attr = unsafe { mem::zeroed() };
-            // SAFETY: as in `give_way`.
+            // SAFETY: as in `lengthen_time_slice`.
             let got = unsafe { syscall(SYS_sched_getattr, 0, &raw mut attributes, size, 0) };
             assert_eq!(got, 0);
             (attributes.sched_policy, attributes.sched_nice, attributes.sched_runtime)

@@ -3,7 +3,8 @@
 
 use std::fs;
 
-/// Ticks per second in which processor time is reported; always 100 on Linux, whatever the kernel uses itself.
+/// The unit of CPU times in `/proc`, in ticks per second. It is always 100 on Linux, whatever the
+/// kernel's own tick rate.
 const TICKS: f64 = 100.0;
 
 /// Resource usage of the process, or the difference between two readings.
@@ -11,8 +12,8 @@ const TICKS: f64 = 100.0;
 pub struct Usage {
     /// Processor time of all threads, in seconds.
     pub cpu_seconds: Option<f64>,
-    /// Peak memory, including mapped files, since `begin_peak` if the system supports that, else
-    /// since the process started.
+    /// Peak resident memory, including mapped files. It is measured since `begin_peak` if the
+    /// system supports that, and otherwise since the process started.
     pub rss_peak_bytes: Option<u64>,
     /// Bytes read from disks.
     pub disk_read_bytes: Option<u64>,
@@ -33,7 +34,7 @@ impl Usage {
         }
     }
 
-    /// The difference since `before`; the peak stays as it is.
+    /// The usage since `before`. The peak is not a difference, and is copied from `self`.
     #[must_use]
     pub fn since(&self, before: &Usage) -> Usage {
         let both = |now: Option<u64>, then: Option<u64>| Some(now?.saturating_sub(then?));
@@ -53,13 +54,13 @@ pub fn rss_bytes() -> Option<u64> {
     status("VmRSS:")
 }
 
-/// The most memory so far, including mapped files.
+/// Peak resident memory so far, including mapped files.
 #[must_use]
 pub fn rss_peak_bytes() -> Option<u64> {
     status("VmHWM:")
 }
 
-/// Processor time of all threads in seconds: the program's own, and the system's on its behalf.
+/// User and system CPU time of all threads, in seconds.
 #[must_use]
 pub fn cpu_times() -> Option<(f64, f64)> {
     times_in(&read("/proc/self/stat")?)
@@ -91,8 +92,8 @@ fn field(text: &str, name: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// User and system time: the 14th and 15th field, counted after the name in brackets, which may
-/// have anything in it.
+/// Parses the user and system time, which are fields 14 and 15 of `stat`. The process name in
+/// parentheses may contain any character, so fields are counted from the last `)`.
 fn times_in(stat: &str) -> Option<(f64, f64)> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
     use crate::support::skips::{Need, skip};
 
-    /// A line as the kernel writes it, with a name made to mislead.
+    /// Parses a line in the kernel's format whose process name contains spaces and parentheses.
     #[test]
     fn processor_time_is_found_behind_any_name() {
         let stat = "42 (a) b (c) R 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0 1 0 99";
@@ -115,7 +116,7 @@ mod tests {
         assert_eq!(field("", "VmHWM:"), None);
     }
 
-    /// On a system with `/proc`: all figures are there, and differences are.
+    /// On a system with `/proc`, every measurement is available and differences can be computed.
     #[test]
     fn the_system_tells_all_of_it() {
         if read("/proc/self/status").is_none() {

@@ -1,11 +1,11 @@
-//! One thread, a chosen order: each test drives the workers by hand and reads what they logged.
+//! Each test steps the workers explicitly, in a chosen order, and checks what they logged.
 
 use std::sync::{OnceLock, mpsc};
 
 use super::*;
 use crate::runtime::Priority;
 
-/// A worker that logs its name at each step and works as often as `work` says before it is idle.
+/// Spawns a worker that logs its name at each step and becomes idle at step number `work`.
 fn logger(
     runtime: &InlineRuntime,
     name: &'static str,
@@ -20,8 +20,8 @@ fn logger(
     (runtime.spawn(name, Priority::Normal, Box::new(step)), receive)
 }
 
-/// The same seed gives the same numbers and the same times; the known first output of the
-/// generator for seed 0 shows that it is SplitMix64 and not something like it.
+/// The same seed gives the same numbers and the same times. The known first output for seed 0
+/// confirms that the generator is exactly SplitMix64.
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let (one, two) = (InlineRuntime::new(7), InlineRuntime::new(7));
@@ -34,7 +34,7 @@ fn the_same_seed_gives_the_same_run() {
     assert!(one.now_ms() < one.now_ms());
 }
 
-/// A wake alone runs nothing; `help` runs exactly one step and says whether it worked.
+/// `wake` alone runs nothing. `help` runs exactly one step and returns whether it did any work.
 #[test]
 fn help_runs_one_step_of_a_woken_worker() {
     let runtime = InlineRuntime::new(0);
@@ -49,7 +49,7 @@ fn help_runs_one_step_of_a_woken_worker() {
     assert_eq!(log.try_iter().count(), 0);
 }
 
-/// Two woken workers: the choice picks which, and beyond their number it wraps around.
+/// With two woken workers, the index selects which one steps, and a larger index wraps around.
 #[test]
 fn a_test_chooses_who_steps() {
     let runtime = InlineRuntime::new(0);
@@ -68,7 +68,8 @@ fn a_test_chooses_who_steps() {
     assert_eq!(runtime.woken_count(), 0);
 }
 
-/// The clock decides when a worker is ready that asked for time, and a wake comes before that.
+/// A worker that returned `Step::After` becomes ready when the delay has passed, or earlier if it
+/// is woken.
 #[test]
 fn a_worker_is_ready_again_when_its_time_has_come() {
     let runtime = InlineRuntime::new(0);
@@ -90,7 +91,7 @@ fn a_worker_is_ready_again_when_its_time_has_come() {
     assert_eq!(runtime.woken_count(), 1);
 }
 
-/// The step helps and wakes its own worker: the help does nothing, the wake is not lost.
+/// A step wakes and helps its own worker. The `help` does nothing, and the wake is not lost.
 #[test]
 fn a_worker_does_not_run_inside_itself() {
     let runtime = InlineRuntime::new(0);
@@ -115,8 +116,8 @@ fn a_worker_does_not_run_inside_itself() {
     assert_eq!(receive.try_iter().collect::<Vec<_>>(), [(1, false), (2, false), (3, false)]);
 }
 
-/// Stopped and woken again, it does not step; its closure is dropped by `stop`, and likewise by
-/// the drop of the handle.
+/// A stopped worker does not step when woken again. Both `stop` and dropping the handle drop its
+/// closure.
 #[test]
 fn a_stopped_worker_drops_its_closure() {
     let runtime = InlineRuntime::new(0);
@@ -134,7 +135,8 @@ fn a_stopped_worker_drops_its_closure() {
     assert_eq!(log.try_recv(), Err(mpsc::TryRecvError::Disconnected));
 }
 
-/// The step stops its own worker: that returns, and the closure goes when the step ends.
+/// A step stops its own worker. The call returns at once, and the closure is dropped when the step
+/// ends.
 #[test]
 fn stopping_from_within_a_step_only_asks() {
     let runtime = InlineRuntime::new(0);
@@ -155,7 +157,7 @@ fn stopping_from_within_a_step_only_asks() {
     assert_eq!(receive.try_recv(), Err(mpsc::TryRecvError::Disconnected));
 }
 
-/// A step that panics takes its worker with it, and `stop` still returns.
+/// A panic in a step ends the worker, and `stop` still returns.
 #[test]
 fn a_panic_in_a_step_ends_the_worker() {
     let runtime = InlineRuntime::new(0);
@@ -168,7 +170,8 @@ fn a_panic_in_a_step_ends_the_worker() {
     worker.stop();
 }
 
-/// `stop` in one thread waits for a step in another: by then the step has set its flag.
+/// `stop` waits for a step that runs on another thread, so the step's flag is set when `stop`
+/// returns.
 #[test]
 fn stop_waits_for_a_step_in_another_thread() {
     let runtime = InlineRuntime::new(0);
