@@ -1,4 +1,5 @@
-//! The feed of changes as the operations that `apply` reads, for the command line and for HTTP.
+//! Formats the change feed as the JSON operations that `apply` reads, for the command line and for
+//! HTTP.
 
 use std::collections::BTreeMap;
 
@@ -10,31 +11,35 @@ use crate::{
 /// The keyspace for a server's own keys.
 pub(crate) const SERVER_KEYSPACE: &str = "beach server";
 
-/// Turns changes into lines: their operations, and then a `commit` with the position.
+/// Turns each change into JSON lines: one for each operation, and then a `commit` with the
+/// position.
 #[derive(Debug)]
 pub(crate) struct ChangeLines {
     pub(crate) changes: Changes,
-    /// The `"t"` of each line, if it has one.
+    /// The value of the `"t"` field on each line, if any.
     pub(crate) kind: Option<&'static str>,
-    /// The last position that a line had.
+    /// The position in the last `commit` that was emitted.
     pub(crate) told: Option<ChangePosition>,
     /// Whether the last `commit` was marked as partial.
     is_within_pieces: bool,
     names: BTreeMap<Keyspace, String>,
-    /// How far the store's clock is ahead of the system clock, and the last write before that was determined.
+    /// How far the store's clock is ahead of the system clock. `ahead_as_of` is the last sequence
+    /// number at the time of the initial measurement.
     ahead_ms: u64,
     ahead_as_of: SeqNo,
 }
 
 impl ChangeLines {
-    /// Begins after a position, `now`, or with an empty store.
+    /// Starts the feed after `since`, which is a position or `now`. With `None`, the feed starts
+    /// with a full copy, for a consumer that has no data yet.
     pub(crate) fn since(db: &Db, since: Option<&str>) -> Result<ChangeLines> {
         let changes = match since {
             None => db.changes()?,
             Some("now") => db.changes_since(db.position()?)?,
             Some(position) => db.changes_since(position.parse()?)?,
         };
-        // After the position is chosen: later names come with the changes.
+        // Read the keyspace names after choosing the position, because later names arrive with the
+        // changes.
         if since == Some("now") {
             db.refresh()?;
         }
@@ -51,7 +56,8 @@ impl ChangeLines {
         })
     }
 
-    /// Appends the lines of a change; none if it has only what the store or a server notes for itself.
+    /// Appends the lines for a change. Operations on the internal keyspaces of the store and the
+    /// server are omitted.
     pub(crate) fn add(&mut self, change: &Change, lines: &mut Vec<u8>) {
         let (t, size) = (self.kind, lines.len());
         // The system clock may be set back while the feed runs.
@@ -81,14 +87,14 @@ impl ChangeLines {
                 }
             });
         }
-        // The last piece of a whole ends it even if that piece is empty.
+        // The last chunk of a multi-chunk change needs a `commit` even if the chunk is empty.
         let ends_pieces = self.is_within_pieces && change.position.is_some();
         if lines.len() > size || !counters.is_empty() || ends_pieces {
             self.commit(change.position, &counters, lines);
         }
     }
 
-    /// Appends a `commit` without operations if the position has moved on since the last one.
+    /// Appends a `commit` without operations if the position has advanced since the last `commit`.
     pub(crate) fn add_position(&mut self, lines: &mut Vec<u8>) {
         if let Some(position) = self.changes.reached().filter(|it| self.told != Some(*it)) {
             self.commit(Some(position), &[], lines);
@@ -101,7 +107,8 @@ impl ChangeLines {
         (keyspace != Keyspace::DEFAULT).then(name)
     }
 
-    /// Appends a `commit`. The counters are the stored prefixes of append logs, and their last numbers.
+    /// Appends a `commit`. `counters` holds the stored prefix and the last number of each append
+    /// log that the batch appended to.
     fn commit(
         &mut self,
         position: Option<ChangePosition>,
@@ -109,7 +116,8 @@ impl ChangeLines {
         lines: &mut Vec<u8>,
     ) {
         (self.told, self.is_within_pieces) = (position, position.is_none());
-        // A batch may append to one log several times, and the copy needs only the last number.
+        // A batch may append to one append log several times, and the consumer needs only the last
+        // number.
         let counters: BTreeMap<_, _> = counters.iter().copied().collect();
         let counters = counters.into_iter().map(|(prefix, last)| {
             let (keyspace, prefix) = Keyspace::split(prefix);

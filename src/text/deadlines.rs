@@ -1,15 +1,19 @@
-//! Deadlines outside a store: by the system clock, as people and programs mean them.
+//! Converts expiry times between the store's clock and the system clock, which users and other
+//! programs refer to.
 //!
-//! The store's own clock never goes back, so after the system clock was corrected it may be ahead of it for a while.
+//! The store's clock never moves backward, so it may be ahead of the system clock for a while after
+//! the system clock is set back.
 
 use crate::Attributes;
 
-/// Attributes as a store whose clock is ahead by `ahead_ms` has them.
+/// Converts the expiry time from the system clock to the clock of a store that is ahead by
+/// `ahead_ms`.
 pub(crate) fn stored(told: Attributes, ahead_ms: u64) -> Attributes {
     Attributes { expires_ms: told.expires_ms.map(|at| at.saturating_add(ahead_ms)), ..told }
 }
 
-/// What to tell of the attributes that such a store has.
+/// Converts the expiry time from the clock of a store that is ahead by `ahead_ms` to the system
+/// clock.
 pub(crate) fn told(stored: Attributes, ahead_ms: u64) -> Attributes {
     Attributes { expires_ms: stored.expires_ms.map(|at| at.saturating_sub(ahead_ms)), ..stored }
 }

@@ -1,4 +1,5 @@
-//! Shows keys and values that programs have encoded: numbers, times, JSON, MessagePack, UUIDs, local storage.
+//! Decodes keys and values for display: numbers, times, JSON, MessagePack, UUIDs and Chromium's
+//! local storage.
 
 use rmpv::Value as Packed;
 use serde_json::value::{RawValue, to_raw_value};
@@ -37,11 +38,11 @@ pub enum ValueDecoder {
 }
 
 impl ValueDecoder {
-    /// What the bytes stand for, as JSON; `None` if they are nothing of the kind.
+    /// Decodes the bytes to JSON. Returns `None` if they are not valid for this decoder.
     #[must_use]
     pub fn decode(self, bytes: &[u8]) -> Option<Box<RawValue>> {
         match self {
-            // Stored numbers are shown as they are: they may be longer than any type.
+            // Keep numbers as they were written, because they may not fit any numeric type.
             ValueDecoder::Json => {
                 let value: &RawValue = serde_json::from_slice(bytes).ok()?;
                 let text = String::from_utf8(compact(value.get().as_bytes())).ok()?;
@@ -79,12 +80,12 @@ impl ValueDecoder {
         }
     }
 
-    /// The same as text for a line.
+    /// Like [`ValueDecoder::decode`], but returns a single line of text for display.
     #[must_use]
     pub fn show(self, bytes: &[u8]) -> Option<String> {
         match self.value(bytes) {
             Some(Value::String(text)) => Some(Encoding::Escape.encode(text.as_bytes())),
-            // JSON keeps its quotes: a string is not what it spells.
+            // A stored JSON string keeps its quotes, so that it is not confused with plain text.
             _ => {
                 let json = self.decode(bytes)?;
                 let escaped = super::json::with_controls_escaped(json.get().as_bytes());
@@ -94,7 +95,7 @@ impl ValueDecoder {
     }
 }
 
-/// The number whose bytes these are, highest first.
+/// Decodes an unsigned integer from up to eight bytes, most significant first.
 fn unsigned<'a>(bytes: impl ExactSizeIterator<Item = &'a u8>) -> Option<u64> {
     let is_number = (1..=8).contains(&bytes.len());
     is_number.then(|| bytes.fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
@@ -105,7 +106,8 @@ fn signed<'a>(bytes: impl ExactSizeIterator<Item = &'a u8>) -> Option<i64> {
     Some((unsigned(bytes)? << unused) as i64 >> unused)
 }
 
-/// A time since 1970. Seconds reach the year 5138; a number beyond them counts something shorter.
+/// Formats a Unix timestamp. A number that would be past the year 5138 in seconds is read as
+/// milliseconds, microseconds or nanoseconds.
 fn time(number: i64) -> Option<Value> {
     let number = u64::try_from(number).ok()?;
     let ms = match number {
@@ -117,7 +119,8 @@ fn time(number: i64) -> Option<Value> {
     Some(utc(ms).into())
 }
 
-/// A text is 1 and Latin-1, or 0 and UTF-16. A key is `_`, the origin, a zero byte and a text.
+/// Decodes Chromium's local storage. A string is the byte 1 followed by Latin-1, or the byte 0
+/// followed by UTF-16. A key is `_`, the origin, a zero byte and a string.
 fn local_storage(bytes: &[u8]) -> Option<String> {
     let text = |bytes: &[u8]| match bytes.split_first()? {
         (1, latin) => Some(latin.iter().map(|byte| char::from(*byte)).collect::<String>()),
@@ -132,9 +135,9 @@ fn local_storage(bytes: &[u8]) -> Option<String> {
     Some(format!("{} {}", str::from_utf8(origin).ok()?, text(name.strip_prefix(b"\0")?)?))
 }
 
-/// Runs of three characters or more, joined by spaces.
+/// Extracts the runs of three or more printable characters, and joins them with spaces.
 fn pieces_of_text(bytes: &[u8]) -> Option<String> {
-    // Zeros that alternate with letters are the upper halves of UTF-16.
+    // Zeros that alternate with letters are the high bytes of UTF-16 code units.
     let is_half = |at: usize| {
         let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();
         let is_between = [-1, 1].into_iter().all(|by| near(by) >= Some(b' '));
@@ -175,7 +178,7 @@ fn unpacked(value: &Packed) -> Value {
 mod tests {
     use super::*;
 
-    /// Bytes written by hand, and some that are nothing of the kind.
+    /// Tries each decoder on valid bytes and on invalid bytes.
     #[test]
     fn encoded_values_show_what_they_stand_for() {
         let packed = b"\x83\xa1a\x01\xa1b\x92\xc3\xff\x02\xc4\x01\xfe";

@@ -46,7 +46,7 @@ impl Encoding {
     /// Decodes text to bytes.
     ///
     /// # Errors
-    /// What is wrong, and at which byte of the text (starting at 0).
+    /// The message describes the problem and gives its byte offset in the text, starting at 0.
     pub fn decode(self, text: &[u8]) -> Result<Vec<u8>, String> {
         match self {
             Encoding::Escape => unescape(text),
@@ -89,7 +89,7 @@ pub(crate) fn excerpt(input: impl AsRef<[u8]>) -> String {
 /// Decodes standard base64.
 ///
 /// # Errors
-/// What is wrong and where.
+/// The message describes the problem and gives its position.
 pub fn decode_base64(text: &[u8]) -> Result<Vec<u8>, String> {
     STANDARD.decode(text).map_err(|error| match error {
         base64::DecodeError::InvalidByte(at, byte) => {
@@ -120,7 +120,7 @@ fn escape(bytes: &[u8]) -> String {
 fn escape_into(out: &mut Vec<u8>, mut bytes: &[u8]) {
     let is_plain = |byte: &u8| matches!(byte, b' '..=b'[' | b']'..=b'~');
     while !bytes.is_empty() {
-        // Sixteen at a time, without a branch for each.
+        // Check sixteen bytes at a time, without a branch for each byte.
         let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
         let size = 16 * bytes.as_chunks().0.iter().take_while(are_plain).count();
         let size = size + bytes[size..].iter().take_while(|it| is_plain(it)).count();
@@ -212,7 +212,7 @@ mod tests {
 
     const ALL: [Encoding; 3] = [Encoding::Escape, Encoding::Hex, Encoding::Base64];
 
-    /// Known pairs, including each special case of the contract.
+    /// Known pairs of bytes and text, covering each special case of the escape format.
     #[test]
     fn printable_text_is_kept_and_the_rest_is_escaped() {
         for (bytes, text) in [
@@ -266,7 +266,7 @@ mod tests {
         assert!(refused(Encoding::Base64, b"AAA").starts_with("bad base64"));
     }
 
-    /// Text may hold line ends; an escape sequence or a broken character makes it binary.
+    /// Text may contain line ends. An escape sequence or invalid UTF-8 makes the bytes binary.
     #[test]
     fn text_is_told_from_binary() {
         assert!(is_text("zwei\n\tZeilen ü".as_bytes()));

@@ -7,7 +7,7 @@ use super::decoded::ValueDecoder;
 /// Backtracking only to the last star is enough, so the time is at most proportional to the product of the lengths.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
-    // The position of the last star, and how much of the text it matches.
+    // The position of the last star in the pattern, and the text offset at which its match ends.
     let mut star = None;
     loop {
         match pattern.get(pattern_at) {
@@ -36,7 +36,7 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Whether a key matches, as it is or as a decoder shows it.
+/// Whether a key matches, either as raw bytes or in its decoded form.
 pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<ValueDecoder>) -> bool {
     let shown = || decoder.and_then(|decoder| decoder.show(key));
     matches(pattern, key) || shown().is_some_and(|shown| matches(pattern, shown.as_bytes()))
@@ -56,7 +56,7 @@ pub(crate) fn literal_head(mut pattern: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The size of the first element of the pattern, if it matches a byte.
+/// If the first element of the pattern matches `byte`, returns the element's size.
 fn matches_one(pattern: &[u8], byte: u8) -> Option<usize> {
     match pattern {
         [b'?', ..] => Some(1),
@@ -70,7 +70,8 @@ fn matches_one(pattern: &[u8], byte: u8) -> Option<usize> {
     }
 }
 
-/// Whether a byte is in a class, and where the class ends, which may be the end of the pattern.
+/// Returns whether `byte` is in the character class, and the size of the class. An unclosed class
+/// extends to the end of the pattern.
 fn in_class(class: &[u8], byte: u8) -> (bool, usize) {
     let is_negated = class.first() == Some(&b'^');
     let (mut at, mut found) = (usize::from(is_negated), false);

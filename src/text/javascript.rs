@@ -1,15 +1,18 @@
-//! The values in Chromium's IndexedDB: JavaScript's, as V8 writes them, a tag and then its content.
+//! Decodes the values in Chromium's IndexedDB. They are JavaScript values in V8's serialization
+//! format, in which each value is a tag followed by its content.
 
 use serde_json::{Map, Value, json};
 
 use crate::inspect::utc;
 
-/// How deep values may be nested.
+/// Maximum nesting depth of a value.
 const DEPTH_MAX: usize = 100;
 
-/// The value that these bytes end with, as JSON. Records of transactions have one too, after other things.
+/// Decodes the serialized value at the end of `bytes` to JSON. Other data may precede the value, as
+/// in IndexedDB's transaction records.
 pub(super) fn value_in(bytes: &[u8]) -> Option<Value> {
-    // Blink's version, from 21 on with the place of a trailer, and then V8's.
+    // The header is Blink's version, then a trailer location (from version 21 on), and then V8's
+    // version.
     let mut rest = (0..bytes.len()).find_map(|at| match &bytes[at..] {
         [0xff, 17..=20, 0xff, 13..=31, rest @ ..] => Some(rest),
         [0xff, 21..=31, 0xfe, rest @ ..] => rest.get(12..)?.strip_prefix(&[0xff])?.get(1..),
@@ -21,7 +24,7 @@ pub(super) fn value_in(bytes: &[u8]) -> Option<Value> {
 fn value(rest: &mut &[u8], depth: usize) -> Option<Value> {
     let depth = (depth < DEPTH_MAX).then_some(depth + 1)?;
     let double = |rest: &mut &[u8]| Some(f64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?));
-    // Zeros align the text that follows.
+    // Zero bytes are padding that aligns the following string.
     let tag = std::iter::from_fn(|| rest.split_off_first()).find(|tag| **tag != 0)?;
     Some(match tag {
         b'_' | b'0' | b'-' => Value::Null,
@@ -50,7 +53,7 @@ fn value(rest: &mut &[u8], depth: usize) -> Option<Value> {
         b'\'' => list(rest, (b',', 1), depth)?.into(),
         b'B' => {
             let mut bytes = sized(rest)?;
-            // A typed array: its kind, its part of the bytes, and flags.
+            // A typed array view: its kind, its offset and length in the buffer, and flags.
             if let [b'V', _, after @ ..] = *rest {
                 *rest = after;
                 let [from, size, _] = [(); 3].map(|()| number(rest).map(|it| it as usize));
@@ -63,7 +66,7 @@ fn value(rest: &mut &[u8], depth: usize) -> Option<Value> {
     })
 }
 
-/// The values before a tag, which so many numbers follow.
+/// Reads values up to the tag `end`, and then skips the `numbers` varints that follow that tag.
 fn list(rest: &mut &[u8], (end, numbers): (u8, usize), depth: usize) -> Option<Vec<Value>> {
     let mut all = Vec::new();
     while *rest.first()? != end {
@@ -73,7 +76,7 @@ fn list(rest: &mut &[u8], (end, numbers): (u8, usize), depth: usize) -> Option<V
     (0..numbers).try_for_each(|_| number(rest).map(drop)).map(|()| all)
 }
 
-/// Names and values, in turns.
+/// Builds an object from alternating names and values.
 fn fields(all: Vec<Value>) -> Map<String, Value> {
     let mut all = all.into_iter();
     let name = |name: Value| name.as_str().map_or_else(|| name.to_string(), str::to_owned);
@@ -94,7 +97,7 @@ fn sized<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 mod tests {
     use super::*;
 
-    /// What Node's `v8.serialize` makes of a value with every tag.
+    /// The output of Node's `v8.serialize` for a value that uses every tag.
     const WRITTEN: &str = "ff0f6f490e5f220466726f6d22044af67267220474657874630a0104360420003cd84ddf22046c697374410549054e000000\
         000000f83f4e000080aa6db7794254302400052202617444000080aa6db7794222036d61703b22016b2749022c013a022205\
         686f6c65736103490446400103220562797465734204010203045642010200220473656c665e007b09";

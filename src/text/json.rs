@@ -1,9 +1,9 @@
-//! JSON: what the tools print, one object per line, serialized from the reports; and what other programs have written, with
-//! every number as it stands there.
+//! JSON output and input. The tools print their reports as one object per line. JSON from other
+//! programs is parsed with every number kept exactly as written.
 //!
-//! Only this module knows the differences from serde's own JSON: the kind of a line comes first as
-//! `"t"`, a field without a value is left out, and a byte string that is not UTF-8 is written in base64
-//! under `name_b64`.
+//! The output differs from serde's own JSON in three ways, all implemented in this module. The kind
+//! of a line comes first, as `"t"`. A field without a value is omitted. A byte string that is not
+//! UTF-8 is written in base64 under `name_b64`.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -21,7 +21,7 @@ use crate::types;
 /// fields of another value: `fields!("block", number, size: bytes.len(), ..damage)`.
 macro_rules! fields {
     ($kind:literal $(, $($rest:tt)*)?) => { fields!(t: $kind, $($($rest)*)?) };
-    // `vis` matches nothing here; it only marks where there were dots.
+    // `vis` always matches nothing here; it only records which fields had `..` before them.
     ($($(..$part:vis)? $name:ident $(: $value:expr)?),* $(,)?) => {{
         #[derive(serde::Serialize)]
         struct Fields<$($name),*> {
@@ -37,7 +37,7 @@ pub(crate) use fields;
 pub(crate) struct ByteString<'a>(#[serde(serialize_with = "types::bytes")] pub(crate) &'a [u8]);
 
 impl<'a> ByteString<'a> {
-    /// A path.
+    /// Wraps the bytes of a path.
     pub(crate) fn of(path: &'a Path) -> ByteString<'a> {
         ByteString(path.as_os_str().as_encoded_bytes())
     }
@@ -93,7 +93,7 @@ pub(crate) fn with_controls_escaped(json: &[u8]) -> Option<Vec<u8>> {
     Some(escaped.into_bytes())
 }
 
-/// An object with these fields.
+/// Serializes these fields as a JSON object.
 pub(crate) fn object(fields: &impl Serialize) -> Vec<u8> {
     let mut object = Vec::new();
     // Writing to memory does not fail.
@@ -101,7 +101,7 @@ pub(crate) fn object(fields: &impl Serialize) -> Vec<u8> {
     object
 }
 
-/// An object with these fields, with a line end.
+/// Serializes these fields as a JSON object, followed by a line feed.
 pub(crate) fn line(fields: &impl Serialize) -> Vec<u8> {
     let mut line = object(fields);
     line.push(b'\n');
@@ -140,11 +140,12 @@ pub(crate) fn compact_into(out: &mut Vec<u8>, text: &[u8]) {
     out.extend(text.iter().copied().filter(|byte| is_part(byte)));
 }
 
-/// The fields of an object, each as it was written. Parsing numbers would change them: they may be longer than any type.
+/// The fields of an object, each as raw JSON. Numbers are not parsed, because they may not fit any
+/// numeric type.
 #[derive(Debug)]
 pub(crate) struct RawFields<'a>(pub(crate) Vec<(String, &'a RawValue)>);
 
-/// The most fields in an object, and the most columns in a row.
+/// Maximum number of fields in an object, and of columns in a row.
 pub(crate) const FIELDS_MAX: usize = 1 << 20;
 
 impl<'a> RawFields<'a> {
@@ -157,7 +158,7 @@ impl<'a> RawFields<'a> {
         }
     }
 
-    /// The value of a field. If the name occurs twice, the last one counts.
+    /// The value of a field. If the name occurs twice, the last value wins.
     pub(crate) fn get(&self, name: &str) -> Option<&'a RawValue> {
         self.0.iter().rfind(|(other, _)| other == name).map(|(_, value)| *value)
     }
@@ -215,11 +216,12 @@ impl Serialize for RawFields<'_> {
     }
 }
 
-/// Marks places where the field name before it has to be changed after the fact. It cannot occur
-/// otherwise, since JSON escapes control characters.
+/// A marker byte that shows where the preceding field must be removed or renamed after
+/// serialization. It cannot occur otherwise, because JSON escapes control characters.
 const MARK: u8 = 0;
 
-/// Writes a mark for each field without a value, and one before the base64 of bytes.
+/// A formatter that writes `MARK` in place of each null, and before each base64-encoded byte
+/// string.
 struct Marks;
 
 impl serde_json::ser::Formatter for Marks {
@@ -268,7 +270,7 @@ mod tests {
         String::from_utf8(line).expect("JSON is text")
     }
 
-    /// Such a field comes first, in the middle, last, alone, and in a nested object.
+    /// Tries a field without a value first, in the middle, last, alone, and in a nested object.
     #[test]
     fn a_field_without_a_value_is_left_out() {
         let none: Option<u64> = None;

@@ -1,18 +1,19 @@
-//! Moments as people name them.
+//! Parses the dates and times that users type.
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
 
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
-/// The forms, for errors and help.
+/// The accepted formats, for error messages and help.
 pub(crate) const FORMS: &str = "5m or 2h (ago), 14:30 (the latest, local time), '2026-03-01 14:30:05' (local time), \
     2026-03-01T13:30:05Z, or @1772371805";
 
-/// Those that need no local time zone, which a module in a browser does not know.
+/// The formats that need no local time zone. The WebAssembly build has no time zone and accepts
+/// only these.
 const ZONED_FORMS: &str = "5m or 2h (ago), 2026-03-01T14:30:05+01:00, or @1772371805";
 
-/// Parses a moment; the result is in milliseconds since 1970.
+/// Parses a point in time, and returns it in milliseconds since 1970.
 pub(crate) fn parse(text: &str) -> Result<u64, String> {
     let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
     let time_ms = parse_at(text.trim(), now.unwrap_or_default().with_timezone(&Local));
@@ -26,7 +27,7 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
     if let Some(seconds) = text.strip_prefix('@') {
         return ms(seconds);
     }
-    // A number alone could be many things.
+    // Require a unit, because a bare number is ambiguous.
     if let Some(ago) = ms(text).filter(|_| text.ends_with(char::is_alphabetic)) {
         return Some(now.timestamp_millis() - ago);
     }
@@ -41,7 +42,7 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
         Ok(time) => now.date_naive().and_time(time) - TimeDelta::days((time > now.time()).into()),
         Err(_) => NaiveDateTime::new(day.parse::<NaiveDate>().ok()?, time.parse().ok()?),
     };
-    // The hour that is there twice in autumn: its first time.
+    // If a local time occurs twice because daylight saving time ends, use the first occurrence.
     Some(local.and_local_timezone(Local).earliest()?.timestamp_millis())
 }
 

@@ -23,7 +23,7 @@ pub(crate) use execute::{BatchTransaction, Executed, execute};
 /// A key and its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// The name of its keyspace, unless that is the default one.
+    /// The name of the record's keyspace, or `None` for the default keyspace.
     pub keyspace: Option<String>,
     /// The user key.
     pub key: Vec<u8>,
@@ -38,7 +38,8 @@ pub(crate) struct Record {
 pub(crate) enum Operation {
     /// `{"op":"put","key":..,"value":..}`, with its `ttl`
     Put(Record, Option<Duration>),
-    /// `{"op":"append","prefix":..,"value":..}`: the same under the next key of a log, whose prefix is the record's key
+    /// `{"op":"append","prefix":..,"value":..}`: a put under the next key of an append log. The
+    /// record's key is the log's prefix.
     Append(Record, Option<Duration>),
     /// `{"op":"incr","key":..,"by":..}`, with the name of the keyspace
     Increment(Option<String>, Vec<u8>, i64),
@@ -57,13 +58,13 @@ pub(crate) enum Operation {
 pub(crate) struct Commit {
     /// Whether the line comes from the change feed.
     pub is_from_feed: bool,
-    /// Whether more pieces of the same first copy or ingest follow.
+    /// Whether more chunks of the same initial copy or ingest follow.
     pub is_partial: bool,
     /// The append logs whose last number the batch has raised.
     pub append_counters: Vec<AppendCounter>,
 }
 
-/// The last number that an append log has given out.
+/// The last number that an append log has assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AppendCounter {
     pub keyspace: Option<String>,
@@ -154,7 +155,7 @@ fn commit(fields: &RawFields<'_>) -> Result<Commit, String> {
     Ok(Commit { is_from_feed: has_position || is_partial, is_partial, append_counters })
 }
 
-/// Up to here, a double has each whole number.
+/// A double represents every integer up to this value exactly.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
 /// A field with a whole number, which some programs write as `1.0`.

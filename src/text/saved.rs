@@ -1,28 +1,31 @@
-//! Text as people save it, read as UTF-8 whose lines end with a line feed.
+//! Converts text files from other programs to UTF-8 with lines that end in a line feed.
 //!
-//! Notepad and `PowerShell` begin a file with a byte order mark or write UTF-16, spreadsheets use the character set of their
-//! country, and some end lines with a carriage return alone. All other bytes are passed on as they are.
+//! Notepad and `PowerShell` begin a file with a byte order mark or write UTF-16. Spreadsheets use
+//! the character set of their locale, and some end lines with a carriage return alone. All other
+//! bytes pass through unchanged.
 
 use std::io::{self, BufRead, BufReader, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16LE};
 
-/// Text is decoded in pieces of this many bytes.
+/// Text is decoded in chunks of this many bytes.
 const TEXT_SIZE: usize = 64 << 10;
 
-/// A character set, by one of the names that browsers know: `windows-1252`, `latin1`, `utf-16le`.
+/// A character set, selected by a name that browsers accept, such as `windows-1252`, `latin1` or
+/// `utf-16le`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Charset(&'static Encoding);
 
 impl Charset {
-    /// Looks up a name.
+    /// Looks up a character set by name.
     pub(crate) fn named(name: &str) -> Result<Charset, String> {
         let known = Encoding::for_label(name.as_bytes()).map(Charset);
         known.ok_or_else(|| "no known character set; try windows-1252 or utf-16le".to_owned())
     }
 }
 
-/// Reads text in this character set, unless a byte order mark says another.
+/// Returns a reader that converts `input` from `charset` (UTF-8 by default) to UTF-8. A byte order
+/// mark overrides `charset`.
 pub(crate) fn utf8(
     mut input: Box<dyn BufRead>,
     charset: Option<Charset>,
@@ -47,19 +50,19 @@ pub(crate) fn utf8(
     })
 }
 
-/// Reads a whole text.
+/// Reads all of `input` and converts it to UTF-8.
 #[cfg(feature = "server")]
 pub(crate) fn read(input: impl Read + 'static) -> io::Result<String> {
     io::read_to_string(utf8(Box::new(BufReader::new(input)), None)?)
 }
 
-/// Decodes to UTF-8, and fails where the input is nothing of its character set.
+/// A reader that converts to UTF-8, and fails on input that is invalid in its character set.
 struct Transcoded {
     input: Box<dyn BufRead>,
     encoding: &'static Encoding,
     decoder: Decoder,
     text: Vec<u8>,
-    /// How much of the text has been read.
+    /// The number of bytes of `text` that have been consumed.
     at: usize,
     is_over: bool,
     /// The last bytes of the input so far.
@@ -85,7 +88,9 @@ impl BufRead for Transcoded {
                 let what = format!("it is not {}", self.encoding.name());
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
-            // A line of UTF-8 would decode to Chinese characters. The only real ones that end in 0x0a are Gurmukhi.
+            // Detect a UTF-8 line appended to a UTF-16 file, which would decode to Chinese
+            // characters. Such a line ends in 0x0a, and the only real UTF-16LE characters that end
+            // in this byte are Gurmukhi.
             if is_last
                 && self.encoding == UTF_16LE
                 && matches!(self.last, [_, 1..=9 | 11.., _, b'\n'])
@@ -149,7 +154,8 @@ mod tests {
         utf8(input, charset).and_then(io::read_to_string).map_err(|error| error.to_string())
     }
 
-    /// `Grüße` and a clef beyond the first 65,536 characters, in the bytes that other programs write for them.
+    /// Decodes `Grüße` and a clef, which is outside the Basic Multilingual Plane, from the
+    /// encodings that other programs write.
     #[test]
     fn the_same_text_is_the_same_whatever_saved_it() {
         let text = "Grüße 𝄞\r\nx\r\n";
@@ -173,7 +179,7 @@ mod tests {
         assert_eq!(decoded(b"", Some("utf-16")).as_deref(), Ok(""));
     }
 
-    /// A replacement character would be another text than the one that was saved.
+    /// Invalid input is an error, because a replacement character would silently change the text.
     #[test]
     fn what_is_not_of_its_character_set_is_refused() {
         assert_eq!(decoded(b"\xff\xfea\0b", None), Err("it is not UTF-16LE".to_owned()));
@@ -185,7 +191,7 @@ mod tests {
         assert!(Charset::named("klingon").is_err());
     }
 
-    /// Longer than every buffer on the way.
+    /// The text is longer than every internal buffer.
     #[test]
     fn a_long_text_is_decoded_piece_by_piece() {
         let text = "ä€𝄞x".repeat(20_000);

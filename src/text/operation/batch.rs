@@ -15,11 +15,13 @@ use crate::text::{ByteString, excerpt, fields};
 
 /// Operations that do not depend on an open store yet, so the store can stay unlocked while they are read.
 ///
-/// Each one is kept as the words that [`execute`](super::execute) takes, in a compact form, because there may be millions.
+/// Each operation is stored as the words that [`execute`](super::execute) takes. The encoding is
+/// compact, because a batch may have millions of operations.
 #[derive(Debug)]
 pub(crate) struct PendingBatch {
     encoded: Vec<u8>,
-    /// The names of the keyspaces. The first is used for operations that name none.
+    /// The names of the keyspaces. The first is the default for operations that do not name a
+    /// keyspace.
     keyspaces: Vec<String>,
     indexes: HashMap<String, usize>,
     count: u64,
@@ -31,11 +33,11 @@ pub(crate) struct PendingBatch {
 /// One operation of a [`PendingBatch`].
 #[derive(Debug)]
 pub(crate) struct PendingOperation<'a> {
-    /// Its line in the input.
+    /// The operation's line number in the input.
     pub line: u64,
     /// An index into [`PendingBatch::keyspaces`].
     pub keyspace: usize,
-    /// Its name, its key, and its other arguments.
+    /// The operation's name, key and other arguments.
     pub words: Vec<&'a [u8]>,
 }
 
@@ -43,7 +45,8 @@ impl PendingBatch {
     /// Starts a batch whose operations use this keyspace unless they name another.
     pub(crate) fn new(keyspace: &str) -> PendingBatch {
         let (encoded, keyspaces) = (Vec::new(), vec![keyspace.to_owned()]);
-        // A number like `#7` selects a keyspace here, but not in an operation.
+        // A number like `#7` selects a keyspace as the batch's default, but not inside an operation
+        // (see `stored_name`).
         let named = keyspaces.iter().filter(|name| !name.starts_with('#'));
         let indexes = named.map(|name| (name.clone(), 0)).collect();
         PendingBatch { encoded, keyspaces, indexes, count: 0, size: 0, last_line: 0 }
@@ -99,17 +102,17 @@ impl PendingBatch {
         self.encoded.is_empty()
     }
 
-    /// The size of its keys and values, roughly, in bytes.
+    /// The approximate size of the batch's keys and values, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         self.size
     }
 
-    /// The line of its last operation.
+    /// The line number of the last operation.
     pub(crate) fn last_line(&self) -> u64 {
         self.last_line
     }
 
-    /// The names of the keyspaces that its operations may use.
+    /// The names of the keyspaces that the operations may use.
     pub(crate) fn keyspaces(&self) -> &[String] {
         &self.keyspaces
     }
@@ -147,9 +150,10 @@ impl PendingBatch {
         keyspace: Option<String>,
         words: &[&[u8]],
     ) -> Result<(), String> {
-        /// The engine spends at least this many bytes on an operation besides its key and value.
+        /// The minimum overhead of an operation in the engine's batch, in bytes, besides its key
+        /// and value.
         const OVERHEAD_MIN: usize = 2;
-        /// The encoding here spends at most this many.
+        /// The maximum overhead of an operation in `encoded`, in bytes.
         const OVERHEAD_MAX: usize = 256;
 
         let size = words[1..].iter().take(2).map(|word| word.len()).sum::<usize>() + OVERHEAD_MIN;
@@ -182,7 +186,8 @@ impl PendingBatch {
     }
 }
 
-/// Returns the keyspace for records that name this one, or why the name is invalid.
+/// Returns the name of the keyspace in which to store records that specify `name`, or why the name
+/// is invalid.
 ///
 /// A keyspace that has lost its name is printed as a number, like `#7`. A number is valid only in its own store, so it
 /// becomes the name `lost 7`.
@@ -194,16 +199,17 @@ pub(crate) fn stored_name(name: &str) -> Result<String, String> {
     Keyspace::check_name(&name).map(|()| name)
 }
 
-/// The conditions of a batch: their lines and keys.
+/// The `expect` conditions of a batch, with their line numbers and keys.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     keys: Vec<(u64, Vec<u8>)>,
-    /// Whether a write has come. A condition after it might be meant to see it, or come too late to stop it.
+    /// Whether the batch has a write yet. A condition after a write is ambiguous: it might be meant
+    /// to see the write, or to prevent it.
     has_writes: bool,
 }
 
 impl Conditions {
-    /// Notes the next operation, or returns why it cannot stand there.
+    /// Records the next operation. Fails if it is a condition that follows a write.
     pub(crate) fn note(&mut self, line: u64, operation: &Operation) -> Result<(), String> {
         match operation {
             Operation::Expect(..) if self.has_writes => {
@@ -236,7 +242,7 @@ pub(crate) enum BatchEnd {
     Refused(u64, String),
 }
 
-/// The key that the `append` in a line has got, or the sum of an `incr`.
+/// The result of an input line: the key that an `append` was assigned, or the sum of an `incr`.
 #[derive(Debug)]
 pub(crate) struct OperationResult {
     pub line: u64,

@@ -1,5 +1,6 @@
-//! The meaning of each operation. `beach apply` and `beach load` call this directly. With a server, they and
-//! `POST /v1/batch` send each operation as an `APPLY` command, which calls it there.
+//! Executes the operations of a batch. `beach apply` and `beach load` call [`execute`] directly on
+//! a local store. With a server, these commands and `POST /v1/batch` send each operation as an
+//! `APPLY` command, and the server calls [`execute`].
 
 use std::str::FromStr;
 
@@ -27,7 +28,7 @@ pub(crate) trait BatchTransaction {
     fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Self::Error>;
     fn put(&mut self, key: &[u8], value: &[u8], attributes: Attributes) -> Result<(), Self::Error>;
     fn delete(&mut self, key: &[u8]) -> Result<(), Self::Error>;
-    /// Deletes a range that is not empty. Without `to`, it ends with the keyspace.
+    /// Deletes a non-empty range. Without `to`, the range extends to the end of the keyspace.
     fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<(), Self::Error>;
     fn append(
         &mut self,

@@ -1,4 +1,4 @@
-//! Refuses the fields of an operation that its author expected to have an effect, but that would have none.
+//! Rejects fields that look as if they should affect an operation but would be ignored.
 //!
 //! Ignoring such a field can destroy data: a `del_range` with `"end"` in place of `"to"` would delete the rest of the
 //! keyspace. All other unknown fields are accepted, because scripts add their own and later versions may add some.
@@ -21,7 +21,7 @@ const FIELDS: &[(&str, &[&str])] = &[
 /// The fields that also have a form with `_b64`.
 const BYTE_STRINGS: &[&str] = &["key", "value", "prefix", "from", "to"];
 
-/// Other words for a field, in lower case and without underscores or hyphens.
+/// Synonyms of each field, in lower case and without underscores or hyphens.
 #[rustfmt::skip]
 const SYNONYMS: &[(&str, &[&str])] = &[
     ("keyspace", &["in", "db", "database", "namespace"]),
@@ -33,7 +33,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("to", &["end", "stop", "until", "upto"]),
 ];
 
-/// More such words, which are too common to refuse in any operation but the named one.
+/// More synonyms. These words are so common that they are rejected only in the named operation.
 #[rustfmt::skip]
 const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
     ("incr", "by", &["amount", "delta", "increment", "step"]),
@@ -42,10 +42,11 @@ const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
     ("del_range", "prefix", &["match", "pattern"]),
 ];
 
-/// No field name of ours is nearly this long, in bytes.
+/// Longer names, in bytes, are ignored, because no known field name is nearly this long.
 const NAME_SIZE_MAX: usize = 32;
 
-/// Checks the names of all fields. A line that BeachDB printed has a kind in `t`, and may have any field.
+/// Checks the names of all fields. A line with a string in `t` was printed by BeachDB and may have
+/// any field.
 pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), String> {
     let Some((_, taken)) = FIELDS.iter().find(|(name, _)| *name == operation) else {
         return Ok(());
@@ -77,7 +78,7 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
     Ok(())
 }
 
-/// Returns the field of any operation that this name stands for.
+/// Returns the known field, of any operation, that `name` was probably meant to be.
 fn meaning(
     name: &str,
     operation: &str,
@@ -91,7 +92,7 @@ fn meaning(
     let specific = SYNONYMS_IN_OPERATION.iter().filter(|(name, ..)| *name == operation);
     let mut synonyms = specific.map(|it| (it.1, it.2)).chain(SYNONYMS.iter().copied());
     let synonym = || synonyms.find(|(_, words)| words.contains(&word)).map(|(meant, _)| meant);
-    // A line that has the field itself has not misspelt it.
+    // A name is not a misspelling of a field that the line already has.
     let candidates = taken.iter().chain(&["keyspace", "absent", "prefix"]).copied();
     let mut missing = candidates.filter(|it| fields.get(it).is_none());
     own.or_else(synonym).or_else(|| missing.find(|it| is_misspelling(word, &normalized(it))))
@@ -101,7 +102,8 @@ fn normalized(name: &str) -> String {
     name.replace(['_', '-', ' '], "").to_lowercase()
 }
 
-/// A short field is one edit away from many real words, such as `tag` from `tax`, so only its own letters count.
+/// Whether `word` is one edit away from `field`. A short field is one edit away from many real
+/// words (`tag` and `tax`), so for a short field `word` must use only the field's letters.
 fn is_misspelling(word: &str, field: &str) -> bool {
     let has_only_its_letters = word.len() > 1 && word.chars().all(|letter| field.contains(letter));
     strsim::osa_distance(word, field) == 1 && (field.len() > 4 || has_only_its_letters)
