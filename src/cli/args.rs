@@ -1,8 +1,8 @@
 //! The command line of `beach`, and the options that all binaries share.
 //!
-//! Global options work before and after the verb. Arguments are bytes: keys and values need not be
-//! UTF-8, and are taken literally unless `--enc` is given. Each help begins with examples, and a
-//! test runs every one of them.
+//! Global options work before and after the subcommand. Arguments are bytes: keys and values need
+//! not be UTF-8, and are taken literally unless `--enc` is given. Each help text begins with
+//! examples, and a test runs every example.
 
 #[cfg(feature = "server")]
 pub(crate) mod config;
@@ -24,10 +24,11 @@ use crate::{FORMAT_VERSION, Keyspace};
 
 pub(crate) use verbs::*;
 
-/// The examples at the top of each command's help, for all binaries, by the command's name.
+/// The examples shown at the top of each command's help, for all binaries, with one block per
+/// command name.
 ///
-/// Each block works from top to bottom in an empty directory. A line's comment says `exit N` if its status is not 0,
-/// and `Ctrl-C` or `Ctrl-D` if it does not return soon.
+/// Each block runs from top to bottom in an empty directory. A line's comment contains `exit N` if
+/// its exit status is not 0, and `Ctrl-C` or `Ctrl-D` if the command keeps running.
 const EXAMPLES: &str = include_str!("examples.txt");
 
 type ClapResult<A> = Result<A, clap::Error>;
@@ -83,8 +84,8 @@ pub(crate) struct Common {
 }
 
 impl Common {
-    /// The bytes that an argument stands for; `name` is what the help calls it. Fails with wrong usage
-    /// if the argument is not encoded as `--enc` says.
+    /// Decodes an argument into bytes according to `--enc`. Fails with a usage error if the
+    /// encoding is invalid. `name` is the argument's name in the help text.
     pub(crate) fn decode(&self, name: &str, argument: &OsStr) -> Outcome<Vec<u8>> {
         match self.enc {
             None => Ok(argument.as_encoded_bytes().to_vec()),
@@ -95,7 +96,8 @@ impl Common {
     }
 }
 
-/// Rejects an invalid name before a store is opened or created.
+/// Validates a keyspace name, so that an invalid name is rejected before a store is opened or
+/// created.
 fn parse_keyspace(name: &str) -> Result<String, String> {
     Keyspace::check_name(name).map(|()| name.to_owned())
 }
@@ -137,14 +139,14 @@ pub(crate) struct StoreArgs {
 }
 
 impl StoreArgs {
-    /// The store's directory; wrong usage, with a hint, if none was given.
+    /// Returns the store's directory, or a usage error with a hint if none was given.
     pub(crate) fn dir(&self) -> Outcome<&Path> {
         self.named().ok_or_else(|| {
             CommandError::Usage("no store named; give --db DIR or set BEACH_DB=DIR".to_owned())
         })
     }
 
-    /// The options of a writer.
+    /// Returns the engine options for opening the store for writing.
     pub(crate) fn options(&self) -> crate::Options {
         self.old_logs.into_iter().fold(crate::Options::new(), crate::Options::old_logs_size)
     }
@@ -155,7 +157,8 @@ impl StoreArgs {
     }
 }
 
-/// A binary's complete definition, the source of help, completions and manual pages.
+/// Builds a binary's complete clap definition, from which help, completions and man pages are
+/// generated.
 pub(crate) fn definition<A: CommandFactory>() -> clap::Command {
     let mut command = A::command().version(version()).disable_help_subcommand(true);
     if let Some(width) = preferred_width().filter(|width| *width > 0) {
@@ -165,7 +168,7 @@ pub(crate) fn definition<A: CommandFactory>() -> clap::Command {
     with_examples(command, &name)
 }
 
-/// Puts its examples before the help of a command and of each subcommand.
+/// Prepends the matching examples to the help of a command and of each subcommand.
 fn with_examples(command: clap::Command, path: &str) -> clap::Command {
     let command = command.mut_subcommands(|inner| {
         let path = format!("{path} {}", inner.get_name());
@@ -179,18 +182,19 @@ fn with_examples(command: clap::Command, path: &str) -> clap::Command {
     };
     let Some(examples) = examples else { return command };
     let examples = format!("Examples:\n{}", examples.trim_end());
-    // Clap wraps `{before-help}`, which would cut commands in two, but not the template itself.
+    // Clap wraps `{before-help}`, which would split example commands across lines. It does not wrap
+    // the template, so the examples go there.
     let rest = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}";
     command.help_template(format!("{examples}\n\n{rest}")).before_help(examples)
 }
 
-/// Parses the words of a binary's command line, the program's name first.
-/// The error prints itself and knows its exit status: 2 for a mistake, 0 for help and version.
+/// Parses a binary's command line, which starts with the program name. The error can print itself
+/// and carries the exit status: 2 for a usage error, 0 for help and version.
 pub(crate) fn parse<A: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> ClapResult<A> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
-    // Help and errors are printed before the options are known.
+    // Clap prints help and errors before parsing has finished, so apply `--color` first.
     let after = |word: &OsString| words.iter().skip_while(|it| *it != word).nth(1);
     let color = words.iter().find_map(|word| match word.to_str()? {
         "--color" => Color::from_str(after(word)?.to_str()?, true).ok(),
@@ -200,7 +204,7 @@ pub(crate) fn parse<A: Parser>(
     A::from_arg_matches(&definition::<A>().try_get_matches_from(words)?)
 }
 
-/// The same for `beach`, whose values may look like options.
+/// Parses the command line of `beach`, where keys and values may look like options.
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(feature = "server")]
@@ -216,9 +220,11 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     Ok(Args { words, ..args })
 }
 
-/// Parses the commands that scripts run in loops. Defining all the others and their help takes longer than a `put`.
+/// Fast path that parses only the commands that scripts run in loops. Building the definitions and
+/// help of all other commands takes longer than a `put`.
 ///
-/// Everything else, including mistakes, is left to the complete definition, which reports better errors.
+/// Returns `None` for any other command line, including an invalid one, because the complete
+/// definition reports better errors.
 fn parse_quickly(words: &[OsString]) -> Option<Args> {
     type Augment = fn(clap::Command) -> clap::Command;
     const QUICK: [(&str, Augment); 4] = [
@@ -261,7 +267,7 @@ mod tests {
         parse_beach(words(line)).unwrap_err().exit_code()
     }
 
-    /// Clap's own check of each binary's definition: no clashes, no impossible defaults.
+    /// Runs clap's own checks on each binary's definition: no conflicts and no invalid defaults.
     #[test]
     fn the_definitions_are_sound() {
         definition::<Args>().debug_assert();
@@ -271,7 +277,7 @@ mod tests {
         definition::<crate::lab::cli::CrashArgs>().debug_assert();
     }
 
-    /// Each global option on either side of the verb, and on both sides of its arguments.
+    /// Tries each global option before the subcommand, and before and after its arguments.
     #[test]
     fn global_options_stand_before_and_after_the_verb() {
         for line in [
@@ -305,7 +311,8 @@ mod tests {
         assert_eq!(args.common.decode("KEY", &put.key).unwrap(), [0xff, b'\\', 0x80]);
     }
 
-    /// The same where a global option of that name exists, wherever the value stands.
+    /// A value that equals the name of a global option is still a value, wherever the other options
+    /// are placed.
     #[test]
     fn values_that_look_like_known_options_are_values() {
         for value in ["-q", "-h", "--help", "--json", "--db"] {
@@ -330,7 +337,7 @@ mod tests {
         assert!(parsed(&["put", "k", "v", "-q"]).warning.is_none());
     }
 
-    /// Both parsers give the same result.
+    /// The fast path and the complete parser give the same result.
     #[test]
     fn the_quick_way_to_read_a_line_changes_nothing() {
         let options =
@@ -359,7 +366,7 @@ mod tests {
         assert!(parse_quickly(&words(&["put", "k", "--help"])).is_none());
     }
 
-    /// Statuses as a script sees them.
+    /// Checks the exit statuses that a script gets.
     #[test]
     fn wrong_usage_is_2_and_help_is_0() {
         for line in [
@@ -386,7 +393,7 @@ mod tests {
         assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 3"));
     }
 
-    /// A wrong argument names itself and the place in it.
+    /// The error names the argument and the position of the invalid byte.
     #[test]
     fn a_badly_encoded_argument_is_wrong_usage() {
         let common = Common { enc: Some(Encoding::Hex), ..Common::default() };
@@ -397,7 +404,8 @@ mod tests {
         assert_eq!(literal, br"C:\temp");
     }
 
-    /// Without a store named the hint says how to name one; an empty variable names none.
+    /// If no store is given, the error explains how to give one. An empty `BEACH_DB` is treated as
+    /// unset.
     #[test]
     fn a_store_must_be_named() {
         for db in [None, Some(PathBuf::new())] {

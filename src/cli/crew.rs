@@ -1,4 +1,5 @@
-//! Runs the servers of a cluster on this machine, each in its own process. They end with the process that runs them.
+//! Runs a cluster on this machine, with each server in a child process. The servers exit when the
+//! parent process does.
 
 use std::fs;
 use std::io;
@@ -30,7 +31,7 @@ pub(crate) enum ServerCondition {
 
 #[derive(Debug)]
 struct Member {
-    /// Its node number in the cluster.
+    /// The server's node number in the cluster.
     node: AtomicU64,
     dir: PathBuf,
     listen: SocketAddr,
@@ -39,8 +40,8 @@ struct Member {
     condition: Mutex<ServerCondition>,
 }
 
-/// The command by which this program, given by its path, serves the store in a directory until its standard input ends. The
-/// cluster options of `beach serve` are appended.
+/// Builds the command that runs `program` as a server for the store in `dir`, until its standard
+/// input ends. The caller appends the cluster options of `beach serve`.
 pub(crate) type ServerCommand = fn(number: u64, program: &Path, dir: &Path) -> Command;
 
 /// A server's address for clients, and its address for the other servers.
@@ -49,10 +50,11 @@ pub(crate) type ServerAddresses = [SocketAddr; 2];
 /// How long a server may take to answer a status request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Below the ports that systems hand out to connections: one of those may be taken at any time while its server is down.
+/// The ports for the servers. They are below the ephemeral range, because an outgoing connection
+/// could take an ephemeral port while its server is down.
 const PORTS: Range<u16> = 20_000..32_000;
 
-/// The servers. Dropping this kills them.
+/// A cluster of child processes. Dropping it kills them.
 #[derive(Debug)]
 pub(crate) struct ServerCrew {
     members: Vec<Member>,
@@ -103,7 +105,8 @@ impl ServerCrew {
         command.arg("--node").arg(member.node.load(Ordering::Acquire).to_string());
         command.arg("--listen").arg(member.listen.to_string());
         command.arg("--peer-listen").arg(member.peer_listen.to_string()).args(words);
-        // In its own process group: Ctrl-C does not reach it, and if this process dies while it is paused, it is resumed and ends.
+        // Use a separate process group, so that Ctrl-C does not reach the server. Also, if this
+        // process dies while the server is paused, the kernel resumes the server, which then exits.
         process.insert(ChildProcess::start(command.process_group(0))?).line()?;
         *member.condition.lock() = ServerCondition::Up;
         Ok(())
@@ -118,8 +121,9 @@ impl ServerCrew {
         self.members[number as usize].node.load(Ordering::Acquire)
     }
 
-    /// Waits until every server reports that all have a vote; before that, the cluster tolerates fewer failures than its size
-    /// suggests. With `alike`, also waits until all have applied the whole log.
+    /// Waits until every server reports that all servers are voters. Until then, the cluster
+    /// tolerates fewer failures than its size suggests. With `fully_applied`, also waits until all
+    /// servers have applied the whole Raft log.
     pub(crate) fn settle(&self, within: Duration, alike: bool) -> io::Result<()> {
         let began = waiting::now();
         let ask = |member: &Member| {
@@ -156,7 +160,8 @@ impl ServerCrew {
 
     pub(crate) fn condition(&self, number: u64) -> ServerCondition {
         let member = &self.members[number as usize];
-        // A thread that is starting or killing it holds the lock, and updates the condition itself.
+        // A thread that is starting or killing the server holds the lock, and updates the condition
+        // itself.
         if let Some(mut process) = member.process.try_lock()
             && !process.as_mut().is_some_and(ChildProcess::is_running)
         {
@@ -185,7 +190,7 @@ impl ServerCrew {
         }
     }
 
-    /// Shuts a server down in order, and waits for it.
+    /// Shuts a server down gracefully, and waits for it to exit.
     pub(crate) fn end(&self, number: u64) -> io::Result<()> {
         self.tell(number, ProcessOrder::End);
         let process = self.members[number as usize].process.lock().take();
@@ -197,7 +202,8 @@ impl ServerCrew {
         }
     }
 
-    /// Replaces a server by one with an empty store, which joins under its own number.
+    /// Replaces a server with a new server that has an empty store and joins with the number
+    /// `node`.
     pub(crate) fn replace(&self, number: u64, node: u64) -> io::Result<()> {
         self.kill(number);
         let member = &self.members[number as usize];
@@ -228,9 +234,9 @@ pub(crate) fn ask_status(caller: &mut Caller) -> Option<ClusterStatus> {
 #[derive(Debug)]
 pub(crate) enum RequestOutcome {
     Told(Answer),
-    /// It was not executed.
+    /// The request was not executed.
     Refused,
-    /// It may or may not have been executed.
+    /// The request may or may not have been executed.
     Unknown,
 }
 

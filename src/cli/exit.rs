@@ -1,8 +1,12 @@
 //! Exit statuses of all binaries, and the errors that lead to them.
 //!
-//! Invariants: only this module maps errors to statuses. A closed pipe is not a failure: the reader
-//! has seen enough, and the command ends quietly with 0. Every failure is reported in one line that
-//! says what, where, why and what to run next.
+//! Invariants:
+//!
+//! - Only this module maps errors to exit statuses.
+//! - A closed pipe is not a failure. The reader has seen enough, and the command exits quietly with
+//!   0.
+//! - Every failure is reported in one line that states what failed, where, why, and what to run
+//!   next.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -17,7 +21,8 @@ use crate::{Corruption, Error};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(crate) enum Status {
-    /// Done; found; healthy; equal.
+    /// Success: the command finished, the key was found, the store is healthy, or the inputs are
+    /// equal.
     #[default]
     Done = 0,
     /// A negative answer, not an error: absent, nothing found, different.
@@ -26,13 +31,13 @@ pub(crate) enum Status {
     Usage = 2,
     /// Corruption or a broken invariant in a file that was read.
     Damage = 3,
-    /// Undecided: the store stayed locked past `--wait`, or changed under a reader.
+    /// No result: the store stayed locked past `--wait`, or changed while it was being read.
     Undecided = 4,
     /// I/O error, no such store, not a BeachDB file, an unsupported format version.
     Trouble = 5,
     /// Finished with losses that the command allows: salvage, repair, lenient load.
     Losses = 6,
-    /// A promise was broken (the crash tester only).
+    /// A durability or consistency guarantee was violated. Only the crash tester uses this status.
     Violated = 7,
 }
 
@@ -49,7 +54,7 @@ impl Status {
         Status::Done,
     ];
 
-    /// All of them with their meaning, for the help and the manual.
+    /// Lists all statuses with their meanings, for the help and the man page.
     pub(crate) fn table() -> String {
         let lines = [
             (Status::Done, "success: done, found, sound or equal"),
@@ -69,7 +74,7 @@ impl Status {
         self as u8
     }
 
-    /// The more important of the two.
+    /// Returns the status with the higher precedence.
     pub(crate) fn combine(self, other: Status) -> Status {
         let stands = Status::PRECEDENCE.into_iter().find(|one| *one == self || *one == other);
         stands.unwrap_or_default()
@@ -105,49 +110,53 @@ pub(crate) enum CommandError {
         allow(dead_code, reason = "this build cannot reach a server")
     )]
     Served(Error),
-    /// The same, where there is no socket in the store's directory; the server's address.
+    /// A server has the store open, but has no socket in the store's directory. Holds the server's
+    /// address.
     #[cfg_attr(
         not(feature = "server"),
         allow(dead_code, reason = "this build cannot reach a server")
     )]
     ServedAt(Error, String),
-    /// Wrong command line or input: what is wrong, and possibly what to do.
+    /// An invalid command line or input. The message describes the mistake and may suggest a fix.
     Usage(String),
-    /// An I/O error on a file or stream outside the store: what failed, and the system's error.
+    /// An I/O error on a file or stream outside the store. Holds the failed action and the system's
+    /// error.
     Stream(String, io::Error),
-    /// Damaged input, such as a dump whose count or checksum does not match.
+    /// Corrupt input, such as a dump whose count or checksum does not match.
     Damaged(String),
     /// A run that tested nothing, so that its result means nothing.
     Vacuous(String),
     /// The reader closed standard output.
     ClosedPipe,
-    /// A signal stopped a command that cleans up first; its number.
+    /// A signal stopped a command that had to clean up first. Holds the signal number.
     Signal(i32),
-    /// An error with context; only its text differs from that of the error itself.
+    /// Another `CommandError` with added context, which changes only the message.
     During(anyhow::Error),
 }
 
-/// What commands return.
+/// The result type of commands.
 pub(crate) type Outcome<T = Status> = Result<T, CommandError>;
 
 impl CommandError {
-    /// What a browser answers to a command that writes or waits.
+    /// Returns the error for a command that writes or waits, which the browser build does not
+    /// support.
     pub(crate) fn needs_the_program() -> CommandError {
         let what = "a browser only reads the files as they are; this needs the installed program";
         CommandError::Usage(what.to_owned())
     }
 
-    /// Maps an I/O error on a file outside the store; `verb` is what was tried.
+    /// Returns a function that converts an I/O error on a file outside the store. `verb` is the
+    /// failed action, such as "read".
     pub(crate) fn file(verb: &str, path: &Path) -> impl Fn(io::Error) -> CommandError {
         CommandError::trying(format!("{verb} {}", path.display()))
     }
 
-    /// Maps an I/O error, given what was tried.
+    /// Returns a function that converts an I/O error into the message "could not `what`".
     pub(crate) fn trying(what: impl fmt::Display) -> impl Fn(io::Error) -> CommandError {
         move |error| CommandError::Stream(format!("could not {what}"), error)
     }
 
-    /// Adds context: what was being done.
+    /// Returns a function that adds the current activity to an error as context.
     pub(crate) fn during<E: Into<CommandError>>(
         what: impl fmt::Display,
     ) -> impl Fn(E) -> CommandError {
@@ -156,7 +165,8 @@ impl CommandError {
         }
     }
 
-    /// Maps a failed write to standard output: a closed pipe, or a real error.
+    /// Converts an error from writing to standard output, and distinguishes a closed pipe from a
+    /// real failure.
     pub(crate) fn output(error: io::Error) -> CommandError {
         match error.kind() {
             io::ErrorKind::BrokenPipe => CommandError::ClosedPipe,
@@ -175,7 +185,7 @@ impl CommandError {
         }
     }
 
-    /// The status; a signal has none of its own and counts as done.
+    /// Returns the status. A signal has no status of its own and maps to `Done`.
     pub(crate) fn status(&self) -> Status {
         match self {
             CommandError::Engine(error)
@@ -201,7 +211,7 @@ impl CommandError {
         }
     }
 
-    /// A command to run next that helps, if there is one.
+    /// Returns a command to suggest to the user, if a useful one exists.
     pub(crate) fn next_step(&self) -> Option<String> {
         let CommandError::Engine(error) = self else { return None };
         match error {
@@ -219,7 +229,7 @@ impl CommandError {
     }
 }
 
-/// What, where, why, and what to run next, in one line.
+/// Formats one line that states what failed, where, why, and what to run next.
 impl fmt::Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -254,7 +264,7 @@ impl fmt::Display for CommandError {
     }
 }
 
-/// Lets it be the source of an [`anyhow::Error`].
+/// Allows a `CommandError` to be the source of an [`anyhow::Error`].
 impl std::error::Error for CommandError {}
 
 /// The original error under its context.
@@ -268,8 +278,8 @@ impl From<Error> for CommandError {
     }
 }
 
-/// The command that inspects a damaged file, chosen by the file's name; for a missing one, the command that checks the
-/// store.
+/// Returns the command that inspects a corrupt file, based on the file's name. For a missing file,
+/// returns the command that checks the store.
 fn next_step_for(damage: &Corruption) -> String {
     let name = damage.path.file_name().unwrap_or_default().to_string_lossy();
     let dir = damage.path.parent().filter(|dir| !dir.as_os_str().is_empty());
@@ -285,14 +295,16 @@ fn next_step_for(damage: &Corruption) -> String {
     }
 }
 
-/// The finding for damage that keeps a store from opening. Damage within a table does not.
+/// Returns the finding code for corruption that keeps a store from opening. Returns `None` for
+/// corruption inside an SSTable, because the store still opens.
 fn refusal_code(damage: &Corruption) -> Option<Code> {
     let is_in_table =
         damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
     if is_in_table { None } else { check::code_of(&OsVfs, damage) }
 }
 
-/// A store one or two directories further down, as in a browser's profile; of several, such as backups, the last.
+/// Finds a store one or two directories below `dir`, as in a browser's profile. If there are
+/// several, such as backups, returns the last by name.
 fn store_within(dir: &Path) -> Option<PathBuf> {
     let below = |dir: &Path| {
         let mut names = OsVfs.list(dir).unwrap_or_default();
@@ -304,7 +316,7 @@ fn store_within(dir: &Path) -> Option<PathBuf> {
     near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).find(is_store)
 }
 
-/// A word as a shell reads it.
+/// Quotes a word for a shell, if necessary.
 pub(crate) fn quoted(word: &str) -> String {
     match shlex::try_quote(word).is_ok_and(|it| it == word) {
         true => word.to_owned(),

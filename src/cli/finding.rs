@@ -1,4 +1,4 @@
-//! Findings as the tools print them.
+//! Formats and prints findings for all tools.
 
 use std::path::Path;
 
@@ -14,12 +14,14 @@ pub(crate) fn report(out: &mut Output, found: &Finding) -> Outcome<()> {
     out.report(fields!("finding", ..found, next: found.next_step()))
 }
 
-/// The damage of a part of a file, as fields of that part's own object.
+/// Returns the JSON fields that describe corruption in a part of a file, to be included in that
+/// part's object.
 pub(crate) fn damage(found: Option<&Finding>) -> Option<impl Serialize + use<>> {
     found.map(|found| fields!(damage: found.detail(), code: found.code.id()))
 }
 
-/// A line for people and `grep`: `BT005 damage L1 db/000013.sst@0x1271+4096: … ["a" .. "c"]; run: …`.
+/// Formats a finding as one line, for people and `grep`: `BT005 damage L1
+/// db/000013.sst@0x1271+4096: … ["a" .. "c"]; run: …`.
 pub(crate) fn line(out: &Output, found: &Finding) -> String {
     let mut line = format!("{} {} ", found.code, found.severity());
     if let Some(level) = found.level {
@@ -35,14 +37,15 @@ pub(crate) fn line(out: &Output, found: &Finding) -> String {
     line
 }
 
-/// `db/000013.sst@0x1271+4096`.
+/// Formats a location in a file, as in `db/000013.sst@0x1271+4096`.
 pub(crate) fn place(path: &Path, offset: Option<u64>, size: Option<u64>) -> String {
     let offset = offset.map_or(String::new(), |offset| format!("@{offset:#x}"));
     let size = size.filter(|size| *size > 0).map_or(String::new(), |size| format!("+{size}"));
     format!("{}{offset}{size}", path.display())
 }
 
-/// Where operations are missing, by the ones on both sides: `; between seqno 3 and 7, 3 operations`.
+/// Describes missing operations by the sequence numbers around them:
+/// `; between seqno 3 and 7, 3 operations`.
 pub(crate) fn missing(sides: (Option<SeqNo>, Option<SeqNo>), ops: Option<u64>) -> String {
     let ops = ops.map_or(String::new(), |count| format!(", {}", plural(count, "operation")));
     match sides {

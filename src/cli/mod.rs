@@ -1,7 +1,7 @@
 //! Code shared by the binaries: arguments, exit statuses, encodings, output.
 //!
-//! [`run`] is all of `beach`. The other binaries use `args::Common`, `Output` and `run_parsed`, so
-//! that options, output and exit statuses are the same everywhere.
+//! [`run`] is the entry point of `beach`. The other binaries use `args::Common`, `Output` and
+//! `run_parsed`, so that options, output and exit statuses are the same everywhere.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod args;
@@ -47,7 +47,7 @@ pub(crate) use progress::ProgressBar;
 pub(crate) use signals::Orderly;
 pub(crate) use text_table::TextTable;
 
-/// Runs `beach` with these words, the program's name first.
+/// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_parsed(args::parse_beach(words), |args| &args.common, commands::run)
 }
@@ -78,7 +78,8 @@ pub(crate) fn run_parsed<A>(
     signals::end(conclude(outcome, &mut out))
 }
 
-/// Ends every binary: flushes what was printed before a failure, then reports the failure.
+/// Flushes the output, reports the error if there is one, and returns the exit status. Every binary
+/// ends here.
 fn conclude(outcome: Outcome, out: &mut Output) -> u8 {
     let flushed = out.finish();
     let failure = match (outcome, flushed) {

@@ -1,8 +1,8 @@
-//! In place of `progress`, in a browser: there the page counts the bytes that it reads.
+//! Replaces `progress` in the browser build, where the web page itself counts the bytes read.
 
 use crate::cli::Output;
 
-/// Shows nothing.
+/// A progress bar that shows nothing.
 #[derive(Debug)]
 pub(crate) struct NoBar;
 
@@ -28,7 +28,8 @@ impl NoBar {
     pub(crate) fn note(&mut self, _: impl Into<String>) {}
 }
 
-/// Commands drop their bar before they print.
+/// Implements `Drop` like the real progress bar, because commands drop their bar explicitly before
+/// they print.
 impl Drop for NoBar {
     fn drop(&mut self) {}
 }

@@ -1,12 +1,17 @@
 //! Writes to standard output and standard error.
 //!
-//! Invariants: standard output carries data and nothing else, the same bytes for the same input;
-//! hints, warnings and errors go to standard error. Commands produce both text
-//! ([`Output::line`], [`Output::table`]) and JSON ([`Output::report`], [`Output::summary`]), and only one of
-//! the two is printed. JSON output is one object per line, each with its kind in `"t"`; the last is a
-//! summary with `"complete":true`, and output without one was truncated.
-//! Text never has raw control characters, whichever file name or input it quotes; only [`Output::bytes`] is exact.
-//! Standard output is buffered, so `finish` must be called; errors such as a full disk may only show there.
+//! Invariants:
+//!
+//! - Standard output carries only data, and the same input gives the same bytes. Hints, warnings
+//!   and errors go to standard error.
+//! - Commands produce both text ([`Output::line`], [`Output::table`]) and JSON ([`Output::report`],
+//!   [`Output::summary`]). Only one of the two is printed.
+//! - JSON output is one object per line, each with its kind in `"t"`. The last object is a summary
+//!   with `"complete":true`. Output without a summary is truncated.
+//! - Text never contains raw control characters, even if it quotes a file name or input. Only
+//!   [`Output::bytes`] writes exact bytes.
+//! - Standard output is buffered, so `flush_stdout` must be called. Errors such as a full disk may
+//!   only appear then.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,7 +42,7 @@ const CYAN: &str = "36";
 /// Text is wrapped at this width, even on wider terminals.
 const PAGE_WIDTH: usize = 100;
 
-/// A longer message loses its middle part, in bytes.
+/// The maximum size of a message, in bytes. The middle of a longer message is removed.
 const MESSAGE_SIZE_MAX: usize = 4000;
 
 /// When to color.
@@ -53,7 +58,7 @@ pub(crate) enum Color {
 }
 
 impl Color {
-    /// Applies to everything that this process prints, the help and its errors included.
+    /// Applies this setting to everything that the process prints, including help and usage errors.
     pub(crate) fn apply(self) {
         let choice = match self {
             Color::Auto => ColorChoice::Auto,
@@ -72,11 +77,11 @@ pub(crate) struct Output {
     data_color: bool,
     notes_color: bool,
     is_terminal: bool,
-    /// A reused buffer for a line, since there may be millions.
+    /// A buffer that is reused for each line, because there may be millions of lines.
     pub(crate) spare: Vec<u8>,
     /// The names of keyspaces, if the command has looked them up.
     pub(crate) keyspaces: BTreeMap<Keyspace, String>,
-    /// The engine whose store the command reads, unless that is BeachDB.
+    /// The engine that wrote the store being read, or `None` for BeachDB.
     pub(crate) engine: Option<&'static str>,
 }
 
@@ -98,7 +103,7 @@ impl Output {
         }
     }
 
-    /// Streams chosen by a test, not terminals.
+    /// Creates an output for tests, which writes to the given streams and is not a terminal.
     #[cfg(test)]
     pub(crate) fn into(
         data: Box<dyn Write>,
@@ -137,13 +142,15 @@ impl Output {
         self.is_terminal
     }
 
-    /// The terminal's width in columns, if standard output is one; `COLUMNS` says what its user prefers.
+    /// Returns the terminal's width in columns, if standard output is a terminal. `COLUMNS`
+    /// overrides the detected width.
     pub(crate) fn width(&self) -> Option<usize> {
         let width = || preferred_width().or_else(|| comfy_table::Table::new().width());
         self.is_terminal.then(width)?.filter(|width| *width > 0).map(usize::from)
     }
 
-    /// What this program draws, in ASCII on a terminal whose locale has no other characters. Keys and values stay as they are.
+    /// Replaces this program's symbols and bars with ASCII on a terminal whose locale is not UTF-8.
+    /// Not meant for keys and values.
     pub(crate) fn drawn(&self, text: &str) -> String {
         if !self.is_terminal || has_unicode() {
             return text.to_owned();
@@ -159,7 +166,7 @@ impl Output {
         text.chars().map(ascii).collect()
     }
 
-    /// Waits, and fails as soon as nobody reads standard output any more.
+    /// Sleeps for `length`. Fails instead if the reader has closed standard output.
     pub(crate) fn pause(&self, length: Duration) -> Outcome<()> {
         if is_deserted(&io::stdout()) {
             return Err(CommandError::ClosedPipe);
@@ -181,7 +188,7 @@ impl Output {
     /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
     pub(crate) fn page(&mut self, markdown: &str) -> Outcome<()> {
         let Some(width) = self.width() else { return self.lines(markdown) };
-        // Parts with an odd index are between two marks.
+        // Parts with an odd index lie between an opening and a closing delimiter.
         let styled = |text: String, mark: &str, color: &str| -> String {
             let paint = |(at, part): (usize, &str)| match at % 2 {
                 1 => self.painted(color, part),
@@ -231,12 +238,13 @@ impl Output {
         self.options.decode?.decode(value)
     }
 
-    /// The same for a user key.
+    /// Returns the decoded user key for JSON output, if a key decoder is set and applies.
     pub(crate) fn decoded_key(&self, key: &[u8]) -> Option<Box<RawValue>> {
         self.key_decoder()?.decode(key)
     }
 
-    /// Has `--decode` show text instead of local storage; returns whether that was asked for.
+    /// Switches `--decode` from Chromium's local storage format to text. Returns false, and changes
+    /// nothing, if that format was not selected.
     pub(crate) fn decode_text_instead(&mut self) -> bool {
         let was_asked = self.options.decode == Some(ValueDecoder::Chromium);
         if was_asked {
@@ -250,7 +258,8 @@ impl Output {
         self.options.decode_keys.or(self.options.decode.filter(|it| *it == ValueDecoder::Chromium))
     }
 
-    /// The user key of a stored key, and its keyspace as `--in` takes it, unless it is the default one.
+    /// Splits a stored key into its user key and its keyspace name, in the form that `--in`
+    /// accepts. The default keyspace is omitted.
     pub(crate) fn key_fields<'a>(&self, stored: &'a [u8]) -> KeyFields<'a> {
         let (keyspace, key) = Keyspace::split(stored);
         let name = || self.keyspaces.get(&keyspace).cloned();
@@ -271,8 +280,8 @@ impl Output {
         fields!(kind, ..key, value, ..attributes, to)
     }
 
-    /// A stored key in text output: `[users] ada`, or `ada` in the default keyspace. Brackets of a key or a name that could
-    /// be taken for these are escaped.
+    /// Formats a stored key for text output: `[users] ada`, or `ada` in the default keyspace.
+    /// Brackets in the key or keyspace name are escaped where they would be ambiguous.
     pub(crate) fn key(&self, stored: &[u8]) -> String {
         let KeyFields { keyspace, key } = self.key_fields(stored);
         let key = self.user_key(key.0);
@@ -318,7 +327,8 @@ impl Output {
         if self.is_terminal { self.line(name) } else { self.styled_line(&name.to_string()) }
     }
 
-    /// Writes text whose control characters are all our own, and a line feed, unless output is JSON.
+    /// Writes text and a line feed without escaping, unless output is JSON. The text must contain
+    /// no control characters from untrusted input.
     fn styled_line(&mut self, text: &str) -> Outcome<()> {
         if self.options.json {
             return Ok(());
@@ -341,7 +351,7 @@ impl Output {
         Ok(())
     }
 
-    /// Writes a row for each level that has tables; `bytes` is the heading of the size column.
+    /// Writes a row for each level that has SSTables. `bytes` is the heading of the size column.
     pub(crate) fn levels(
         &mut self,
         bytes: &str,
@@ -426,7 +436,8 @@ impl Write for Output {
     }
 }
 
-/// Leaves out the middle of a message that quotes a huge input. The place is at its start, and the advice at its end.
+/// Removes the middle of a message that quotes a huge input. This keeps the location at the start
+/// and the advice at the end.
 fn shortened(mut message: String) -> String {
     if message.len() > MESSAGE_SIZE_MAX {
         let start = message.floor_char_boundary(MESSAGE_SIZE_MAX / 8);
@@ -444,7 +455,8 @@ pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
             false => write!(streams::stdout(), "{help}"),
         };
     }
-    // This uses clap's plain text, because its colors look like escape sequences in a quoted argument.
+    // Use clap's plain text, because its color codes cannot be distinguished from escape sequences
+    // in a quoted argument.
     let plain = help.to_string();
     let lines = plain.split('\n').map(|line| printable(&shortened(line.to_owned())).into_owned());
     let mut text = lines.collect::<Vec<_>>().join("\n");
@@ -459,12 +471,12 @@ pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
     streams::stderr().write_all(text.as_bytes())
 }
 
-/// The width that `COLUMNS` asks for.
+/// Returns the width set in `COLUMNS`.
 pub(crate) fn preferred_width() -> Option<u16> {
     std::env::var("COLUMNS").ok()?.parse().ok()
 }
 
-/// Whether the locale has more characters than ASCII.
+/// Whether the locale uses UTF-8.
 pub(crate) fn has_unicode() -> bool {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set).unwrap_or_default();

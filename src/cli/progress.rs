@@ -11,7 +11,7 @@ use crate::cli::{Output, waiting};
 /// How long work runs before its bar appears.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How a count is shown: with a total, and without.
+/// Two templates for a bar: the first for a known total, the second for an unknown total.
 type Templates = [&'static str; 2];
 
 const BYTES: Templates =

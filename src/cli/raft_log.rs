@@ -1,25 +1,26 @@
-//! Prints entries of a Raft log as the operations they write, wherever a tool shows one.
+//! Prints Raft log entries as the operations that they contain, for all tools.
 
 use crate::Attributes;
 use crate::cli::{Outcome, Output, fields};
 use crate::cluster::ShownEntry;
 use crate::inspect::Op;
 
-/// Prints a pair of a Raft log as an entry. Returns false if the pair itself still has to be printed.
+/// Prints a key-value pair from a Raft log as a decoded entry. Returns false if the caller must
+/// still print the raw pair.
 pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> Outcome<bool> {
     let Some(entry) = ShownEntry::read(key, value) else { return Ok(false) };
     match out.is_json() {
         true => report(&entry, out)?,
         false => out.line(format_args!("{}\t{}", out.encode(key), line(&entry, out)))?,
     }
-    // NDJSON has the pair itself as well.
+    // NDJSON output includes the raw pair as well.
     Ok(!out.is_json())
 }
 
 /// The most operations of an entry that a line shows.
 const SHOWN_MAX: usize = 16;
 
-/// An entry as a line: its term and leader, and what it writes.
+/// Formats an entry as one line with its term, its leader and its operations.
 pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
     let ShownEntry { leader, term, batch, .. } = entry;
     let head = format!("term {term}, by {leader}");
@@ -39,7 +40,7 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
     format!("{head}: {}", ops.join("; "))
 }
 
-/// The same as NDJSON, one object per operation.
+/// Prints an entry as NDJSON, one object per operation.
 pub(crate) fn report(entry: &ShownEntry, out: &mut Output) -> Outcome<()> {
     let ShownEntry { index, leader, term, batch } = entry;
     for op in batch.iter().flat_map(|batch| batch.ops()) {

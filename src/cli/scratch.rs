@@ -1,4 +1,4 @@
-//! Directories for the stores that a command makes itself.
+//! Temporary directories for the stores that a command creates for its own use.
 #![allow(clippy::disallowed_methods, reason = "looks for an empty place, not into a store")]
 
 use std::fs;
@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::{CommandError, Outcome};
 
-/// A temporary directory; it goes when the command ends, unless that is killed.
+/// A temporary directory that is removed on drop. It remains if the process is killed.
 #[derive(Debug)]
 pub(crate) struct ScratchDir(pub(crate) PathBuf);
 
 impl ScratchDir {
-    /// Makes one. Nobody else's: a directory that is there already is refused, not shared.
+    /// Creates the directory. Fails if it already exists, so that it is never shared with another
+    /// process.
     pub(crate) fn create(verb: &str) -> Outcome<ScratchDir> {
         let dir = std::env::temp_dir().join(format!("beach-{verb}-{}", std::process::id()));
         fs::create_dir(&dir).map_err(CommandError::file("make", &dir))?;
@@ -21,12 +22,12 @@ impl ScratchDir {
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
-        // What cannot be removed is left to whoever cleans the temporary directory.
+        // Files that cannot be removed are left to the system's cleanup of temporary files.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Whether there is something in a directory.
+/// Whether the directory exists and is not empty.
 pub(crate) fn is_taken(dir: &Path) -> bool {
     fs::read_dir(dir).is_ok() && !super::exit::is_vacant(dir)
 }

@@ -1,12 +1,12 @@
-//! SIGINT, SIGTERM and SIGHUP end a command.
+//! Handles SIGINT, SIGTERM and SIGHUP, which end a command.
 //!
-//! By default they end it immediately: a store survives a kill at any moment, and the missing
-//! summary shows that output was truncated. A command that has to clean up (a temporary store, child
-//! processes) holds an [`Orderly`] and checks it between steps; a second signal ends even such a
-//! command immediately.
+//! By default they end the process immediately: a store survives a kill at any moment, and the
+//! missing summary shows that output was truncated. A command that has to clean up (a temporary
+//! store, child processes) holds a [`ShutdownGuard`] and checks it between steps. A second signal
+//! ends even such a command immediately.
 //!
-//! The command is ended by the signal itself, which a shell reports as status 128 + signal: only then
-//! does Ctrl-C end the script or the loop that the command is in, too.
+//! After cleanup the process raises the signal again, and a shell reports status 128 + signal. Only
+//! then does Ctrl-C also stop the script or loop that runs the command.
 
 use std::io;
 use std::process::ExitCode;
@@ -27,18 +27,19 @@ pub(crate) fn install() -> io::Result<()> {
 
     use crate::runtime::signals::is_ignored;
 
-    // What was ignored when this process started stays ignored.
+    // A signal that was ignored when this process started stays ignored.
     for signal in [SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)) {
-        // In this order: the first signal under an `Orderly` finds `AT_ONCE` false, is remembered,
-        // and sets it for the second.
+        // The order matters. Under a `ShutdownGuard`, the first signal finds `EXIT_IMMEDIATELY`
+        // false, is recorded, and then sets the flag for the second signal.
         flag::register_conditional_default(signal, &AT_ONCE)?;
         flag::register_usize(signal, &CAUGHT, signal as usize)?;
-        // A server reloads its files on SIGHUP, however often.
+        // A server reloads its files on SIGHUP, so repeated SIGHUPs must not end it.
         if signal != SIGHUP {
             flag::register(signal, &AT_ONCE)?;
         }
     }
-    // Under a handler, a write that makes a file larger than allowed fails as if the disk were full, and does not end the process.
+    // With a handler for SIGXFSZ, a write beyond the file size limit fails as on a full disk,
+    // instead of killing the process.
     flag::register(SIGXFSZ, &TOO_LARGE).map(drop)
 }
 
@@ -47,22 +48,23 @@ pub(crate) fn install() -> io::Result<()> {
     Ok(())
 }
 
-/// Ends the process with this status; one above 128 stands for a signal, after which the command has cleaned up.
+/// Converts a status into the process's exit code. A status above 128 means that the command has
+/// cleaned up after a signal, which is now raised again.
 pub(crate) fn end(code: u8) -> ExitCode {
     #[cfg(unix)]
     if let Some(signal) = code.checked_sub(128) {
-        // Without such a signal, the status has to do.
+        // If the signal cannot be raised, exit with the status instead.
         let _ = signal_hook::low_level::emulate_default_handler(signal.into());
     }
     code.into()
 }
 
-/// While it exists, the first signal does not end the process.
+/// Defers the first signal for as long as this guard exists, so that the command can clean up.
 #[derive(Debug)]
 pub(crate) struct Orderly(());
 
 impl Orderly {
-    /// Defers the first signal; call [`Orderly::check`] often from here on.
+    /// Defers the first signal. Call [`ShutdownGuard::check`] often from here on.
     pub(crate) fn begin() -> Orderly {
         AT_ONCE.store(false, SeqCst);
         Orderly(())
@@ -74,7 +76,7 @@ impl Orderly {
     }
 }
 
-/// Fails with [`CommandError::Signal`] if an [`Orderly`] has deferred a signal.
+/// Fails with [`CommandError::Signal`] if a [`ShutdownGuard`] has deferred a signal.
 pub(crate) fn check() -> Outcome<()> {
     match CAUGHT.load(SeqCst) {
         0 => Ok(()),

@@ -1,4 +1,4 @@
-//! Tables for people, which fit the terminal.
+//! Human-readable tables that fit the terminal's width.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Wid
 
 use crate::text::encode::printable;
 
-/// Text is not wrapped into less than so many columns.
+/// The minimum width of a wrapped column, in characters.
 const WRAPPED_MIN: usize = 16;
 
-/// A table for people. A column whose every cell is a number stands to the right.
+/// A human-readable table. A column that contains only numbers is right-aligned.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TextTable {
     header: Vec<String>,
@@ -17,18 +17,19 @@ pub(crate) struct TextTable {
 }
 
 impl TextTable {
-    /// A table with these columns; tabs stand between the names. One that ends in `?` is left out if the terminal is too
-    /// narrow for all.
+    /// Creates a table from tab-separated column names. A column whose name ends in `?` is
+    /// optional, and is hidden if the terminal is too narrow.
     pub(crate) fn new(header: &str) -> TextTable {
         TextTable { header: cells(header), rows: Vec::new() }
     }
 
-    /// Adds a row, a cell a column, with tabs between them. Encoded keys and values have none.
+    /// Adds a row of tab-separated cells. Encoded keys and values never contain tabs.
     pub(crate) fn row(&mut self, row: impl fmt::Display) {
         self.rows.push(cells(&row.to_string()));
     }
 
-    /// The text, and the names of the columns that a terminal of this width has no room for. Only the last column wraps.
+    /// Returns the rendered table, and the names of the columns that were hidden to fit the
+    /// terminal's width. Only the last column wraps.
     pub(super) fn render(&self, color: bool, terminal: Option<usize>) -> (String, Vec<&str>) {
         let widths: Vec<usize> =
             (0..self.header.len()).map(|index| self.column_width(index)).collect();
@@ -102,7 +103,7 @@ fn cells(row: &str) -> Vec<String> {
     row.split('\t').map(|cell| printable(cell).into_owned()).collect()
 }
 
-/// A number, one with a unit, or the dash that stands for none.
+/// Whether the cell is a number, a size with a unit, or a dash for a missing value.
 fn is_number(cell: &str) -> bool {
     let (number, unit) = cell.split_once(' ').unwrap_or((cell, ""));
     let digits =
@@ -116,7 +117,7 @@ fn is_number(cell: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The whole table, to see the alignment; nothing wraps where no terminal is.
+    /// Compares the whole table to check the alignment. Without a terminal, nothing wraps.
     #[test]
     fn tables_line_up() {
         let mut table = TextTable::new("level\tfiles\trange");
@@ -133,7 +134,8 @@ mod tests {
         assert!(table.render(true, None).0.contains("\x1b["));
     }
 
-    /// First the columns go that may, then the last one wraps, and numbers never do.
+    /// As the terminal narrows, optional columns are hidden first, and then the last column wraps.
+    /// Numbers never wrap.
     #[test]
     fn tables_fit_the_terminal() {
         let mut table = TextTable::new("level\tof raw?\tentries\tkeys");

@@ -1,4 +1,4 @@
-//! Waits for a store's lock, for files that move, and for time to pass.
+//! Helpers that sleep, wait for a store's lock, and retry reads when a writer removes files.
 //!
 //! Only the commands use this, not the engine, so it may read the real clock.
 #![allow(clippy::disallowed_methods)]
@@ -31,7 +31,8 @@ pub(crate) fn while_locked<T>(wait: Duration, mut open: impl FnMut() -> Result<T
     }
 }
 
-/// Calls `read`, which opens the store, until no file moves under it, at most [`READS_MAX`] times.
+/// Calls `read`, which opens the store, and retries while it fails with [`Error::Moved`]. Makes at
+/// most [`READS_MAX`] attempts.
 pub(crate) fn while_moved<T>(mut read: impl FnMut() -> Result<T>) -> Result<T> {
     for _ in 1..READS_MAX {
         match read() {
@@ -42,7 +43,8 @@ pub(crate) fn while_moved<T>(mut read: impl FnMut() -> Result<T>) -> Result<T> {
     read()
 }
 
-/// 10 to 50 milliseconds. The hasher's random keys are random enough for this.
+/// Returns a random pause of 10 to 50 milliseconds. The hasher's random keys are random enough for
+/// this.
 fn jitter() -> Duration {
     let random = RandomState::new().hash_one(0u8);
     Duration::from_micros(10_000 + random % 40_000)
@@ -106,7 +108,7 @@ mod tests {
         assert_eq!(attempts, 2);
     }
 
-    /// Files that never stop moving, and files that move twice.
+    /// Covers a read that always fails with `Moved`, and a read that fails twice and then succeeds.
     #[test]
     fn a_moved_file_is_read_again_a_few_times() {
         let moved = || Error::Moved { path: PathBuf::from("db/000007.sst") };

@@ -1,7 +1,8 @@
-//! The file for `serve --config`: a line `OPTION VALUE` for each option, named as on the command line.
+//! The configuration file for `serve --config`: one `OPTION VALUE` line per option, with the same
+//! names as on the command line.
 //!
-//! Its lines are turned into command-line arguments, so each option is defined only once. Every option that can be set
-//! by an environment variable can also be set in the file.
+//! The lines are converted into command-line arguments, so each option is defined only once. Every
+//! option that can be set by an environment variable can also be set in the file.
 #![allow(clippy::disallowed_methods, reason = "a file of options is no file of the store")]
 
 use std::ffi::OsString;
@@ -46,7 +47,7 @@ pub(super) fn with_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
     Ok(words)
 }
 
-/// The options that `serve` uses, as lines of a configuration file.
+/// Returns the effective options of `serve`, as lines of a configuration file.
 pub(crate) fn effective(words: &[OsString]) -> Vec<String> {
     let given = given_to_serve(words).unwrap_or_default();
     let line = |option: &Arg| {
@@ -56,7 +57,8 @@ pub(crate) fn effective(words: &[OsString]) -> Vec<String> {
     options().iter().filter_map(line).collect()
 }
 
-/// The arguments of `serve`, if that is the command. Ignores mistakes; the actual parsing reports them later.
+/// Returns the parsed arguments if the command is `serve`. Ignores errors, which the real parse
+/// reports later.
 fn given_to_serve(words: &[OsString]) -> Option<ArgMatches> {
     words.iter().find(|word| *word == "serve")?;
     let lenient = definition::<Args>().ignore_errors(true);
@@ -64,7 +66,7 @@ fn given_to_serve(words: &[OsString]) -> Option<ArgMatches> {
     (verb == "serve").then_some(given)
 }
 
-/// The options that a file can set.
+/// Returns the options that a configuration file can set.
 fn options() -> Vec<Arg> {
     let mut whole = definition::<Args>();
     whole.build();
@@ -72,7 +74,7 @@ fn options() -> Vec<Arg> {
     serve.filter(|option| option.get_env().is_some()).cloned().collect()
 }
 
-/// The option that a line sets, and the equivalent command-line argument.
+/// Parses a line into the option that it sets and the equivalent command-line argument.
 fn read_line<'o>(line: &str, options: &'o [Arg]) -> Result<(&'o Arg, String), String> {
     let (name, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let names = || options.iter().filter_map(Arg::get_long).collect::<Vec<_>>().join(", ");
@@ -82,7 +84,8 @@ fn read_line<'o>(line: &str, options: &'o [Arg]) -> Result<(&'o Arg, String), St
         "" => format!("--{name}"),
         value => format!("--{name}={value}"),
     };
-    // Parsed on its own, so that a mistake is reported with its line; options that depend on others are checked later.
+    // Parse the option on its own, so that an error is reported with its line number. Dependencies
+    // between options are checked later.
     let alone = option.clone().env(Resettable::Reset).requires(Resettable::Reset).global(false);
     let alone = Command::new("serve").no_binary_name(true).disable_help_flag(true).arg(alone);
     match alone.try_get_matches_from([&word]) {

@@ -1,8 +1,8 @@
 //! Decides whether a word that starts with a hyphen is a value or an option.
 //!
-//! Keys and values may start with a hyphen. But a shell drops an empty variable that is not quoted, and the next option then
-//! moves into its place: `put lock $owner --if-absent` would overwrite the lock. So a command's own options are values only
-//! after `--` or `=`.
+//! Keys and values may start with a hyphen. But a shell drops an empty, unquoted variable, and the
+//! next option then moves into its place: `put lock $owner --if-absent` would overwrite the lock.
+//! So a command's own options are accepted as values only after `--` or `=`.
 
 use std::ffi::{OsStr, OsString};
 
@@ -11,7 +11,8 @@ use clap::{Arg, Command, FromArgMatches as _};
 
 use super::{Args, ClapResult, Verb, definition};
 
-/// The options whose values may start with a hyphen. With this list, ordinary command lines are not parsed a second time.
+/// The options whose values may start with a hyphen. Command lines without these options need no
+/// second parse.
 const TAKE_ANY_VALUE: [&str; 5] = ["--from", "--to", "--prefix", "--match", "--if-equals"];
 
 /// Parses `put KEY --json`, where the value looks like an existing option. Returns `None` for any other command line.
@@ -23,7 +24,8 @@ pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
     (1..words.len()).filter(|index| has_hyphen(&words[*index])).find_map(|index| {
         let (word, mut tried) = (&words[index], words.to_vec());
         tried[index] = OsString::from("\0");
-        // Not with `parse`: without this word, it might choose other colors for the error.
+        // Do not call `parse`: with this word replaced, it might apply a different `--color`
+        // setting to the error.
         let given = definition::<Args>().try_get_matches_from(&tried).ok()?;
         let mut args = Args::from_arg_matches(&given).ok()?;
         let Some(Verb::Put(put)) = &mut args.verb else { return None };
@@ -40,7 +42,8 @@ pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
     })
 }
 
-/// Refuses `del --from --to z`, where an option has taken the next option for its value.
+/// Rejects command lines such as `del --from --to z`, where an option has consumed the next option
+/// as its value.
 pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let is_suspect = |[option, value]: &&[OsString; 2]| {
@@ -53,7 +56,8 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
             continue;
         };
         let takes_value = option_named(verb, option).is_some_and(Arg::is_allow_hyphen_values_set);
-        // `del --from -q` would delete nearly every key, so global options count there too.
+        // `del --from -q` would delete nearly every key, so for `del` global options are rejected
+        // as values too.
         let is_global = verb.get_name() == "del" && option_named(&whole, value).is_some();
         if takes_value && (is_global || option_named(verb, value).is_some()) {
             let (option, value) = (option.display(), value.display());

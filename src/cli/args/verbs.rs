@@ -1,4 +1,4 @@
-//! The verbs of `beach` and their arguments.
+//! The subcommands of `beach` and their arguments.
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;

@@ -17,17 +17,19 @@ use crate::cli::encode::{decode_base64, excerpt, is_text, printable};
 /// The header line. The column `t` distinguishes a dump from other CSV files.
 pub(super) const HEADER: &str = "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag";
 
-/// The last column of a dump for spreadsheets. Its cells are empty. It shows that a leading apostrophe in any other cell is
-/// an escape, and programs that do not know this refuse the dump.
+/// An extra last column in dumps for spreadsheets. Its cells are empty. Its presence means that a
+/// leading apostrophe in any other cell is an escape character. Programs that do not support this
+/// escaping reject the dump because of the unknown column.
 pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
 
-/// The next item; the first line names the columns.
+/// Reads the next item. The first line is the header, which sets `columns`.
 pub(super) fn next(
     lines: &mut Lines,
     columns: &mut Option<Vec<&'static str>>,
 ) -> Option<Result<DumpItem, Problem>> {
     loop {
-        // In one of our dumps, a quote is never a mistake: the lines after it are part of a value.
+        // In a BeachDB dump an opening quote is always intended, so the lines after it belong to a
+        // value and are never reparsed as rows.
         let may_reread = columns.as_ref().is_some_and(|it| !it.contains(&"t"));
         let cells = match rows::next(lines, b',', Quotes::Strict, may_reread).transpose()? {
             Ok(cells) => cells,
@@ -130,7 +132,7 @@ fn wrong(name: &str) -> String {
     format!("{name} is not readable")
 }
 
-/// The bytes of the plain or the base64 cell, whichever is filled.
+/// Returns the bytes from the plain cell or the Base64 cell, whichever is not empty.
 fn either(name: &str, plain: Option<Vec<u8>>, base64: Option<Vec<u8>>) -> Result<Vec<u8>, String> {
     let base64 = base64.unwrap_or_default();
     match plain.filter(|text| !text.is_empty()) {
@@ -149,7 +151,7 @@ pub(super) fn write_record(
     let [(key, key_b64), (value, value_b64)] =
         [&record.key, &record.value].map(|bytes| plain_or_base64(bytes, style));
     let keyspace = record.keyspace.as_deref().unwrap_or_default();
-    // A name has no column for Base64.
+    // The keyspace name has no Base64 column, so it is escaped for a terminal.
     let keyspace = if style.is_for_terminal { printable(keyspace) } else { keyspace.into() };
     let mut count = 0;
     out.write_all(b"entry")?;
@@ -174,7 +176,7 @@ pub(super) fn last_cell(style: DumpStyle) -> &'static str {
     if style.is_for_spreadsheet { "," } else { "" }
 }
 
-/// The plain and the Base64 cell for these bytes; one of them is empty.
+/// Returns the plain cell and the Base64 cell for these bytes. One of the two is empty.
 fn plain_or_base64(bytes: &[u8], style: DumpStyle) -> (&str, String) {
     match str::from_utf8(bytes) {
         Ok(text) if !style.is_for_terminal || is_text(bytes) => (text, String::new()),

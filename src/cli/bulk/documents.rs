@@ -1,13 +1,14 @@
-//! JSON that is not one object a line: an array of objects, or objects that span lines.
+//! Reads JSON that does not have one object per line: an array of objects, or objects that span
+//! lines.
 
 use super::{Lines, Problem};
 
-/// Finds one object after the other.
+/// Splits the input into JSON objects.
 #[derive(Debug, Default)]
 pub(super) struct Documents {
-    /// How many arrays around the next object are open.
+    /// The number of open arrays that enclose the next object.
     arrays: usize,
-    /// The line in which the last object starts.
+    /// The line on which the most recent object starts.
     first: u64,
 }
 
@@ -17,7 +18,7 @@ impl Documents {
         self.read(lines).transpose()
     }
 
-    /// A problem with the last object.
+    /// Returns an error located at the most recent object.
     pub(super) fn problem(&self, why: String) -> Problem {
         Problem::Line { number: self.first, lines: None, why }
     }
@@ -39,7 +40,7 @@ impl Documents {
                 (true, Some(b']')) if self.arrays > 0 => self.arrays -= 1,
                 (true, Some(b'{')) => break,
                 (true, _) => {
-                    // What follows belongs to it, and would only be the same mistake again.
+                    // Skip the rest of the line, which would only repeat this error.
                     lines.read_through(&mut text, |byte| byte == b'\n')?;
                     let what = "this is no object; the input can be one object a line, as jq -c '.[]' prints them, or an array of objects";
                     return Err(Problem::in_line(self.first, what));

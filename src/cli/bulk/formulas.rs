@@ -3,7 +3,7 @@
 /// The characters that start a formula. Some spreadsheets accept their full-width forms too.
 const STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
-/// Whether a spreadsheet would run this cell. A signed number is only a number.
+/// Whether a spreadsheet would run this cell as a formula. A signed number is not a formula.
 pub(super) fn is_formula(cell: &str) -> bool {
     let trimmed = cell.trim_start();
     let is_number = || {

@@ -6,10 +6,11 @@ use super::Problem;
 use crate::inspect::recognise;
 use crate::text::saved::{self, Charset};
 
-/// The longest line or row, in bytes. The largest value fits, also in Base64.
+/// The maximum size of a line or row, in bytes. The largest value fits even in Base64.
 pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
 
-/// Escape sequences count as one byte towards that limit, but a line never has more bytes than this. The largest value
+/// The hard limit on the raw size of a line, in bytes. An escape sequence counts as one byte
+/// towards [`LINE_SIZE_MAX`], so a line may exceed that limit but never this one. The largest value
 /// fits even if each of its bytes is written as `\u0000`.
 const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
 
@@ -21,7 +22,7 @@ const UNMARKED: &str =
 /// Reads lines and counts them; skips blank ones.
 pub(crate) struct Lines {
     input: Box<dyn BufRead>,
-    /// Text that was read and given back. It comes before the rest of the input.
+    /// Text that was read and then pushed back. It is read again before the rest of the input.
     given_back: Cursor<Vec<u8>>,
     line: Vec<u8>,
     ending: &'static [u8],
@@ -39,7 +40,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Starts at the beginning of the input, whatever saved it. Waits for its first bytes.
+    /// Starts reading the input and converts it to UTF-8 if necessary. Blocks until the first bytes
+    /// arrive.
     pub(crate) fn open(
         mut input: Box<dyn BufRead>,
         charset: Option<Charset>,
@@ -74,7 +76,7 @@ impl Lines {
         self.position
     }
 
-    /// Whether the last line read ended with a carriage return, as none of ours does.
+    /// Whether the last line read ended with a carriage return, which BeachDB never writes.
     pub(super) fn had_return(&self) -> bool {
         self.ending.starts_with(b"\r")
     }
@@ -89,12 +91,12 @@ impl Lines {
         self.first < self.reread_below
     }
 
-    /// A problem with the last line read, or with the row that ends there.
+    /// Returns an error located at the last line read, or at the row that ends on that line.
     pub(crate) fn problem(&self, why: impl Into<String>) -> Problem {
         self.problem_since(self.first, why)
     }
 
-    /// A problem with all lines from this one to the last one read.
+    /// Returns an error that covers the lines from `number` to the last line read.
     pub(super) fn problem_since(&self, number: u64, why: impl Into<String>) -> Problem {
         let lines = Some(self.number.saturating_sub(number) + 1);
         Problem::Line { number, lines, why: why.into() }
@@ -104,7 +106,7 @@ impl Lines {
     pub(crate) fn expect(&mut self, expected: &'static str) -> Result<(), Problem> {
         // An I/O error shows up again when the first line is read.
         let head = self.input.fill_buf().unwrap_or_default();
-        // Every second byte of such text is zero, as long as it is English.
+        // In English UTF-16 text, every second byte is zero.
         let zeros: Vec<bool> = head.iter().take(6).map(|byte| *byte == 0).collect();
         let is_utf16 = zeros.len() == 6 && zeros.windows(2).all(|pair| pair[0] != pair[1]);
         recognise(head).or(is_utf16.then_some(UNMARKED)).map_or(Ok(()), |what| {
@@ -112,7 +114,7 @@ impl Lines {
         })
     }
 
-    /// The bytes that have arrived and are not read yet.
+    /// Returns the buffered bytes that have not been consumed yet.
     pub(super) fn buffered(&mut self) -> Result<&[u8], Problem> {
         self.input.fill_buf().map_err(Problem::Io)
     }
@@ -123,7 +125,7 @@ impl Lines {
         Ok(lines.find(|line| line.iter().any(|byte| !b" \r".contains(byte))).unwrap_or_default())
     }
 
-    /// Skips the first lines, blank ones too.
+    /// Skips the first `count` lines, including blank lines.
     pub(super) fn skip(&mut self, count: u64) -> Result<(), Problem> {
         self.peeked &= self.number > count;
         while self.number < count {
@@ -135,23 +137,25 @@ impl Lines {
         Ok(())
     }
 
-    /// Goes back to before the line that was just read.
+    /// Pushes back the line that was just read.
     pub(super) fn step_back(&mut self) {
         let line = std::mem::take(&mut self.line);
         self.give_back(line, self.number - 1);
     }
 
-    /// Goes back to the second line of a row whose quote turned out to be a mistake. `continuations` are the results of
-    /// all calls of [`Lines::continue_line`] for that row.
+    /// Rewinds to the second line of a row whose opening quote turned out to be stray.
+    /// `continuations` is the concatenated output of all [`Lines::continue_line`] calls for that
+    /// row.
     pub(super) fn reread_row(&mut self, mut continuations: Vec<u8>) {
         let Some(first_end) = continuations.iter().position(|byte| *byte == b'\n') else { return };
         continuations.drain(..=first_end);
-        // The quote in the last line may really open a cell, unless the input ended first.
+        // The quote on the last line may be a real opening quote, so that line is not marked as
+        // reread, unless the input ended first.
         self.reread_below = self.number + u64::from(self.is_unterminated);
         self.give_back(continuations, self.first);
     }
 
-    /// Gives back the lines after line `number`. The text lacks only the last line's ending.
+    /// Pushes back `text`, which holds the lines after line `number` without the final line ending.
     fn give_back(&mut self, mut text: Vec<u8>, number: u64) {
         text.extend_from_slice(self.ending);
         self.position -= text.len() as u64;
@@ -161,20 +165,21 @@ impl Lines {
         (self.number, self.peeked, self.is_unterminated) = (number, false, false);
     }
 
-    /// Appends to `text` all up to and including the first byte that `is_last`; false if the input ends before it.
+    /// Appends input to `text`, up to and including the first byte for which `is_last` is true.
+    /// Returns false if the input ends first.
     pub(super) fn read_through(
         &mut self,
         text: &mut Vec<u8>,
         mut is_last: impl FnMut(u8) -> bool,
     ) -> Result<bool, Problem> {
-        // Here the number is that of the line that is being read.
+        // In this mode, `number` is the line currently being read.
         self.number = self.number.max(1);
         let (start, first) = (text.len(), self.number);
         let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
         self.number += text[start..].iter().filter(|byte| **byte == b'\n').count() as u64;
         match found.map_err(Problem::Io)? {
             Ok(is_found) => Ok(is_found),
-            // Nothing shows where the next object would start, so the input cannot be read on.
+            // The start of the next object cannot be found, so reading cannot continue.
             Err(why) => {
                 let why = format!("the object in line {first} {why}");
                 Err(Problem::Io(io::Error::new(io::ErrorKind::InvalidData, why)))
@@ -220,8 +225,8 @@ impl Lines {
         Some(parsed.map_err(|why| self.problem(why)))
     }
 
-    /// The next line, blank or not, after the ending of the one before, for a quoted cell that spans lines; `None` at the end
-    /// of the input.
+    /// Reads the next line of a quoted cell that spans lines, even if it is blank. The result
+    /// starts with the previous line's ending. Returns `None` at the end of the input.
     pub(super) fn continue_line(&mut self) -> Result<Option<&[u8]>, Problem> {
         self.line.clear();
         self.line.extend_from_slice(self.ending);
@@ -249,8 +254,9 @@ impl Lines {
         found.map(|_| has_line).map_err(|why| self.problem(format!("the line {why}")))
     }
 
-    /// Appends to `text` all up to and including the byte that `find` returns the index of; false if the input ends before
-    /// it. The inner error completes a sentence about text that is too long.
+    /// Appends input to `text`, up to and including the byte at the index that `find` returns.
+    /// Returns false if the input ends first. If the text is too long, the inner error is the end
+    /// of a message, such as "does not fit into memory".
     fn read_until(
         &mut self,
         text: &mut Vec<u8>,
@@ -292,7 +298,7 @@ impl Lines {
     }
 }
 
-/// The most bytes by which this text can be longer than the data that it encodes, in any of our formats.
+/// Returns an upper bound on the bytes that escaping has added to this text, in any dump format.
 fn escape_overhead(text: &[u8]) -> usize {
     let count = |wanted: u8| text.iter().filter(|byte| **byte == wanted).count();
     // JSON writes a control character as `\u0000`, and CSV doubles a quote.

@@ -1,9 +1,10 @@
-//! Dumps: reads and writes stores as streams of NDJSON, TSV or CSV; and reads other programs' tables and JSON.
+//! Reads and writes dumps of a store as NDJSON, TSV or CSV. Also reads CSV, TSV and JSON from other
+//! programs.
 //!
-//! Every format is lossless for every byte. [`DumpWriter`] starts a dump with a header, which
-//! promises an end line, and finishes it with that line: the number of records and their checksum.
-//! This detects truncated and modified dumps. Files from other programs have neither and are read
-//! without these checks.
+//! Every format is lossless for every byte. [`DumpWriter`] starts a dump with a header and finishes
+//! it with an end line, which holds the number of records and their checksum. A dump with a header
+//! must have an end line, so truncated and modified dumps are detected. Files from other programs
+//! have neither line and are read without these checks.
 //!
 //! | format | begins with | a record | ends with |
 //! |---|---|---|---|
@@ -11,12 +12,13 @@
 //! | TSV | `#beach-dump version=1` | `a<TAB>1`, both in `escape` | `#end records=1 crc32=a35ef63d` |
 //! | CSV | `t,key,value,key_b64,value_b64,keyspace,expires_ms,tag` | `entry,a,1,,,,,`; RFC 4180 quoting; bytes that are not UTF-8 in the `_b64` columns | `summary,1,a35ef63d,,,,,` |
 //!
-//! A record outside the default keyspace includes the keyspace's name, and one with attributes includes those: as
-//! `keyspace`, `expires_ms` and `tag` in NDJSON and CSV, and in a third cell of TSV: `expires_ms=0 tag=7 keyspace=users`.
+//! A record outside the default keyspace includes the keyspace's name, and a record with attributes
+//! includes the attributes. NDJSON and CSV use the fields `keyspace`, `expires_ms` and `tag`. TSV
+//! uses a third cell: `expires_ms=0 tag=7 keyspace=users`.
 //!
-//! The checksum is CRC-32 over, for each record in order, the key, the value, and, if present, the attributes as
-//! stored and the keyspace's name, each preceded by its length (4 bytes, little-endian). It does not depend on the
-//! format.
+//! The checksum is a CRC-32 over all records in order, and does not depend on the format. Each
+//! record contributes its key, its value and, if present, its attributes as stored and its keyspace
+//! name. Each of these parts is preceded by its length (4 bytes, little-endian).
 
 mod csv;
 mod documents;
@@ -70,7 +72,7 @@ pub(crate) struct RecordSum {
 }
 
 impl RecordSum {
-    /// Counts one record.
+    /// Adds a record to the count and the checksum.
     pub(crate) fn add(&mut self, record: &Record) {
         let Record { keyspace, key, value, attributes } = record;
         self.records += 1;
@@ -94,7 +96,7 @@ impl RecordSum {
 pub(crate) struct Total {
     /// The number of records.
     pub records: u64,
-    /// Their checksum.
+    /// The checksum of the records.
     pub crc32: u32,
 }
 
@@ -112,7 +114,7 @@ impl fmt::Display for Total {
     }
 }
 
-/// A problem with an input.
+/// An error in reading or parsing an input.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
     /// An I/O error.
@@ -121,11 +123,12 @@ pub(crate) enum Problem {
     /// A line that does not follow the format; reading can continue after it.
     #[error("{}: {why}", place(*number, *lines))]
     Line {
-        /// Its number, starting at 1.
+        /// The line number, starting at 1.
         number: u64,
-        /// How many lines from there on are affected; `None` for an object that does not have lines of its own.
+        /// The number of affected lines, starting at `number`. `None` for a JSON object that may
+        /// share its lines with other objects.
         lines: Option<u64>,
-        /// What is wrong with it.
+        /// The description of the error.
         why: String,
     },
     /// The records do not match the end line.
@@ -134,15 +137,15 @@ pub(crate) enum Problem {
     /// The input is an entirely different kind of file.
     #[error("not a {expected}: {detail}")]
     Foreign {
-        /// What was expected.
+        /// The expected kind of file.
         expected: &'static str,
-        /// What it looks like instead.
+        /// A description of the input that was found instead.
         detail: String,
     },
 }
 
 impl Problem {
-    /// A problem with a single line.
+    /// Returns an error located at a single line.
     pub(crate) fn in_line(number: u64, why: impl Into<String>) -> Problem {
         Problem::Line { number, lines: Some(1), why: why.into() }
     }
@@ -183,27 +186,28 @@ pub(crate) struct DumpReader {
     promised: bool,
     ended: bool,
     skipped: u64,
-    /// The first key, and the last one in a file without a header.
+    /// The first key and the most recent key of a TSV file without a header.
     ends: Option<[Vec<u8>; 2]>,
-    /// Whether something shows that `scan` did not print a TSV file without a header.
+    /// Whether a TSV file without a header shows signs that it is not output of `scan`.
     is_strange: bool,
     /// Whether a record of a TSV file without a header had the empty key.
     has_empty_key: bool,
-    /// Whether the format was given, and not detected.
+    /// Whether the format was given explicitly rather than detected.
     is_told: bool,
-    /// With `--key`: hashes of the first keys; how many rows had a key again, and the first such key.
+    /// With `--key`: the hashes of the first keys. `repeated` holds the number of rows with a
+    /// duplicate key, and the first duplicate key.
     seen: HashSet<u64>,
     repeated: Option<(u64, Vec<u8>)>,
 }
 
-/// So many keys are remembered, to notice rows that replace earlier ones.
+/// The maximum number of keys that are remembered to detect rows that overwrite earlier rows.
 const SEEN_MAX: usize = 1 << 20;
 
-/// How records are found in the input.
+/// The layout of the records in the input.
 enum InputForm {
     /// A JSON object on each line.
     Ndjson,
-    /// JSON objects that are not one a line.
+    /// JSON that does not have one object per line.
     Json(Documents),
     /// Key, tab and value on each line.
     Tsv,
@@ -213,8 +217,8 @@ enum InputForm {
 }
 
 impl DumpReader {
-    /// Starts reading; without a format, it is detected from the first line. An empty input is accepted
-    /// only with an explicit format, since it may be all that a failed command left.
+    /// Starts reading. If no format is given, it is detected from the first line. An empty input is
+    /// accepted only with an explicit format, because it may be the output of a failed command.
     pub(crate) fn open(
         input: Box<dyn BufRead>,
         format: Option<Format>,
@@ -251,7 +255,8 @@ impl DumpReader {
         })
     }
 
-    /// How the file was read, if another program wrote it and may have meant something else.
+    /// Returns a hint about how another program's file was interpreted, if the user may have
+    /// intended something else.
     pub(crate) fn doubt(&self) -> Option<String> {
         if let Some((count, first)) = &self.repeated {
             let (rows, first) = (plural(*count, "row"), excerpt(first));
@@ -267,7 +272,7 @@ impl DumpReader {
         ))
     }
 
-    /// A problem with the last record read.
+    /// Returns an error located at the last record read.
     pub(crate) fn problem(&self, why: String) -> Problem {
         match &self.form {
             InputForm::Json(documents) => documents.problem(why),
@@ -308,8 +313,9 @@ impl DumpReader {
         }
     }
 
-    /// What `scan` prints is in the order of the keys. So an empty key comes first, and elsewhere it is a row that a
-    /// spreadsheet has left under the data.
+    /// Checks whether a TSV record looks like output of `scan`, which is sorted by key. In such
+    /// output an empty key can only come first. Anywhere else, it is a blank row that a spreadsheet
+    /// left below the data.
     fn note_order(&mut self, Record { key, value, .. }: &Record) -> Result<(), Problem> {
         if key.is_empty() && value.is_empty() && self.ends.is_some() && !self.is_told {
             let what = "neither key nor value; --lenient skips such a line, --format tsv stores it";
@@ -319,7 +325,7 @@ impl DumpReader {
             let what = "a second line without a key; --lenient skips it, --format tsv stores it over the first";
             return Err(self.lines.problem(what));
         }
-        // A spreadsheet has saved it, or it has a header.
+        // Look for signs that a spreadsheet saved the file, or that it has a header row.
         let is_quoted = |cell: &[u8]| matches!(cell, [b'"', .., b'"']);
         let is_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
         self.is_strange |= self.lines.had_return() || is_quoted(key) || is_quoted(value);
@@ -334,7 +340,8 @@ impl DumpReader {
         Ok(())
     }
 
-    /// Compares the records with the end line, unless lines were skipped: then they differ anyway.
+    /// Checks the count and checksum against the end line. Does nothing if lines were skipped,
+    /// because a mismatch is then expected.
     fn verify(&self, promised: Total) -> Result<(), Problem> {
         let found = self.tally.total();
         if self.skipped == 0 && found != promised {
@@ -354,7 +361,7 @@ impl DumpReader {
     }
 }
 
-/// After a [`Problem::Line`], iteration continues with the next line.
+/// After an [`InputError::Line`], iteration continues with the next line.
 impl Iterator for DumpReader {
     type Item = Result<Record, Problem>;
 
@@ -371,7 +378,7 @@ impl Iterator for DumpReader {
                     text.and_then(|text| json(&text).map_err(|why| documents.problem(why)))
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
-                    // `scan` escapes such bytes.
+                    // `scan` escapes bytes that are not UTF-8, so its output never contains them.
                     if !self.promised && !self.is_told && str::from_utf8(line).is_err() {
                         return Err(format!(
                             "{NOT_UTF8}; --format tsv stores the bytes as they are"
@@ -388,7 +395,8 @@ impl Iterator for DumpReader {
                 InputForm::Sheet(table) => table.next(lines).map(|row| row.map(DumpItem::Record)),
             };
             let Some(item) = item else { return self.end() };
-            // We end every line of a dump, so a line without an ending is a part of one, however valid it looks.
+            // Every line of a dump has a line ending. A line without one is truncated, even if it
+            // parses.
             let is_cut = matches!(item, Ok(DumpItem::Record(_)) | Err(Problem::Line { .. }));
             if is_cut && self.promised && !self.ended && self.lines.is_unterminated() {
                 return self.end();
@@ -410,13 +418,14 @@ impl Iterator for DumpReader {
 }
 
 impl InputForm {
-    /// Finds out how to read the input: from its first bytes or its first line, unless it is said.
+    /// Determines the layout of the input from its first bytes or its first line, unless `format`
+    /// is given.
     fn of(
         lines: &mut Lines,
         format: Option<Format>,
         wanted: &SheetArgs,
     ) -> Result<InputForm, Problem> {
-        // A key may look like an array too, but has a tab after it.
+        // A TSV key may also start with `[`, but it is followed by a tab.
         let head = lines.head()?;
         let is_array = head.trim_ascii_start().starts_with(b"[") && !head.contains(&b'\t');
         if is_array && matches!(format, None | Some(Format::Ndjson)) {
@@ -469,14 +478,15 @@ fn detect(line: &[u8]) -> Option<Format> {
     }
 }
 
-/// Whether this is the beginning of a JSON object that goes on after the line.
+/// Whether the line starts a JSON object that continues on the next line.
 fn is_cut_off(line: &[u8]) -> bool {
-    // A string cannot span lines, so a line that ends within one is simply broken.
+    // A JSON string cannot span lines, so a line that ends inside a string is invalid.
     let is_unfinished = |why: String| why.contains("EOF while") && !why.ends_with("a string");
     RawFields::parse(line).is_err_and(is_unfinished)
 }
 
-/// If the input starts with a comment or a Markdown fence, and JSON follows, returns the line of that.
+/// If the input starts with a comment or a Markdown fence that is followed by JSON, returns the
+/// line number where the JSON starts.
 fn line_of_wrapped_json(start: &[u8]) -> Option<u64> {
     let mut lines = (1..).zip(start.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii));
     let (_, first) = lines.find(|(_, line)| !line.is_empty())?;

@@ -1,4 +1,4 @@
-//! Dumps in JSON, one object per line, and other programs' objects.
+//! NDJSON dumps (one object per line), and JSON objects from other programs.
 
 use std::io::{self, Write};
 
@@ -30,7 +30,7 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
     }
 }
 
-/// A record from an object of another program. Numbers stay as they are written there.
+/// Parses another program's JSON object into a record. Numbers keep their original spelling.
 pub(super) fn parse_keyed(text: &[u8], wanted: &SheetArgs) -> Result<Record, String> {
     let RawFields(mut fields) = RawFields::parse(text)?;
     let mut take = |wanted: &Option<String>| {
@@ -61,7 +61,7 @@ fn is_nested(value: &RawValue) -> bool {
     value.get().starts_with(['{', '['])
 }
 
-/// An object with these fields and without spaces. `size` is an estimate.
+/// Serializes the fields as a JSON object without whitespace. `size` is a capacity hint.
 fn compact_object(fields: &[(String, &RawValue)], size: usize) -> Vec<u8> {
     let mut object = Vec::with_capacity(size);
     object.push(b'{');
@@ -76,7 +76,7 @@ fn compact_object(fields: &[(String, &RawValue)], size: usize) -> Vec<u8> {
     object
 }
 
-/// The text of a string, and the JSON of everything else.
+/// Returns the unquoted text of a string, or the compact JSON of any other value.
 fn plain(value: &RawValue) -> Vec<u8> {
     let is_string = value.get().starts_with('"');
     let text = is_string.then(|| serde_json::from_str::<String>(value.get()).ok()).flatten();

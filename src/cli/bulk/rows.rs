@@ -1,7 +1,7 @@
-//! Rows of tables: cells between separators, quoted as spreadsheets do (RFC 4180).
+//! Parses CSV and TSV rows: cells between separators, quoted as in RFC 4180.
 //!
-//! Libraries accept a quote that is never closed, and then the rest of the file is one cell. Here it is an error, and so is
-//! everything else that can be read in two ways.
+//! CSV libraries accept an unclosed quote and treat the rest of the file as one cell. This parser
+//! rejects that, and any other ambiguous input.
 
 use super::lines::LINE_SIZE_MAX;
 use super::{Lines, Problem};
@@ -11,14 +11,14 @@ use crate::text::json::FIELDS_MAX;
 /// The cells of a row.
 pub(super) type Cells = Vec<Vec<u8>>;
 
-/// What quotes mean in a table.
+/// How quote characters are interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quotes {
-    /// A cell that contains one is quoted: our own dumps.
+    /// A cell that contains a quote must itself be quoted, as in BeachDB's dumps.
     Strict,
-    /// The same, but `5'9" tall` is an ordinary cell.
+    /// Like `Strict`, but allows a quote inside an unquoted cell, as in `5'9" tall`.
     Usual,
-    /// They are ordinary characters.
+    /// Quotes are ordinary characters.
     Plain,
 }
 
@@ -50,8 +50,9 @@ const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above i
 
 /// The next row; `None` at the end of the input.
 ///
-/// If a quoted cell spans lines and turns out to be malformed, `may_reread` takes its quote for a mistake and continues
-/// with the row's second line. Otherwise all of those lines are part of the problem.
+/// If a quoted cell spans lines and turns out to be malformed, the error covers all of its lines.
+/// With `may_reread`, the opening quote is treated as stray instead, and reading resumes at the
+/// row's second line.
 pub(super) fn next(
     lines: &mut Lines,
     separator: u8,
@@ -89,7 +90,8 @@ pub(super) fn next(
     }
 }
 
-/// Checks that a row of a table with this many columns can be trusted, although it was read a second time.
+/// Rejects a row that is being reread after an unclosed quote, unless it has exactly one cell per
+/// column.
 pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Result<(), String> {
     match lines.is_rereading() && cells != columns {
         true => Err(UNCLOSED_ABOVE.to_owned()),
@@ -97,7 +99,8 @@ pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Resul
     }
 }
 
-/// Text files have no NUL bytes, but UTF-16 that is read as UTF-8 has one beside each separator and line end.
+/// Rejects cells that look like UTF-16. Text files have no NUL bytes, but UTF-16 that is read as
+/// UTF-8 has a NUL next to each separator and line ending.
 pub(super) fn check_not_utf16<'c>(cells: impl IntoIterator<Item = &'c [u8]>) -> Result<(), String> {
     match cells.into_iter().any(|cell| cell.starts_with(b"\0") || cell.ends_with(b"\0")) {
         true => {
@@ -117,7 +120,7 @@ impl Row {
         self.open.is_some()
     }
 
-    /// Reads a line, or the next one of a row that is open.
+    /// Parses the row's first line, or its next line if a quoted cell is still open.
     pub(super) fn add(&mut self, line: &[u8]) -> Result<(), &'static str> {
         let mut rest = line;
         loop {
@@ -137,7 +140,8 @@ impl Row {
         }
     }
 
-    /// Reads a quoted cell up to its closing quote and returns what follows; `None` if it is not in this line.
+    /// Reads a quoted cell up to its closing quote and returns the rest of the line. Returns `None`
+    /// if the closing quote is not on this line.
     fn quoted<'l>(
         &mut self,
         mut cell: Vec<u8>,

@@ -1,4 +1,5 @@
-//! Tables from other programs: a line names the columns, and one column holds the keys.
+//! Reads CSV and TSV files from other programs. A header line names the columns, and one column
+//! holds the keys.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,13 +12,15 @@ use crate::VALUE_SIZE_MAX;
 use crate::text::encode::{Encoding, excerpt};
 use crate::text::saved::Charset;
 
-/// What separates cells, if nothing says so: whichever makes the wanted names whole cells.
+/// The separators to try if none is given. The chosen separator is the one that makes the requested
+/// column names whole cells.
 const SEPARATORS: &[u8] = b",;\t|";
 
-/// The header is looked for in this many lines, since titles may stand above it.
+/// The number of lines that are searched for the header, because title lines may precede it.
 const HEADER_LINES_MAX: usize = 50;
 
-/// The longest header, in bytes. It is read with each separator at once.
+/// The maximum size of the header, in bytes. The header is parsed with all candidate separators at
+/// once.
 const HEADER_SIZE_MAX: usize = 64 << 20;
 
 pub(super) const NOT_UTF8: &str = "it is not UTF-8; if it was saved on Windows, add --charset windows-1252 or that of its country";
@@ -77,15 +80,16 @@ fn parse_separator(text: &str) -> Result<u8, String> {
     }
 }
 
-/// Reads such a file row by row.
+/// Reads another program's CSV or TSV file row by row.
 pub(super) struct Sheet {
     separator: u8,
     quotes: Quotes,
     has_escapes: bool,
-    /// The header has a space after each separator, so spaces around cells are layout.
+    /// Whether the header has a space after each separator. If so, spaces around cells are padding
+    /// and are trimmed.
     is_padded: bool,
     columns: Vec<Column>,
-    /// The numbers of the columns with the keys and the values.
+    /// The index of the key column, followed by that of the value column.
     key: usize,
     value: Option<usize>,
 }
@@ -97,7 +101,8 @@ struct Column {
 }
 
 impl Sheet {
-    /// Reads the names of the columns. A file without one that is wanted is refused before a store is opened for it.
+    /// Reads the header. A file that lacks a requested column is rejected here, before a store is
+    /// opened.
     pub(super) fn open(
         lines: &mut Lines,
         wanted: &SheetArgs,
@@ -111,7 +116,7 @@ impl Sheet {
             Some(separator) => vec![separator],
             None => SEPARATORS.to_vec(),
         };
-        // Excel writes and reads such a line.
+        // Excel declares the separator in a line such as `sep=;`.
         if let Some([b's', b'e', b'p', b'=', separator]) = lines.peek()? {
             separators = vec![*separator];
             lines.next_line()?;
@@ -141,7 +146,7 @@ impl Sheet {
         })
     }
 
-    /// The next record; rows without any text are none.
+    /// Returns the next record. Skips blank rows.
     pub(super) fn next(&self, lines: &mut Lines) -> Option<Result<Record, Problem>> {
         loop {
             let row = match rows::next(lines, self.separator, self.quotes, true).transpose()? {
@@ -178,7 +183,8 @@ impl Sheet {
                 *cell = cell.trim_ascii().to_vec();
             }
             if self.has_escapes && cell.contains(&b'\\') {
-                // PostgreSQL's null, which its CSV has as an empty cell.
+                // `\N` is PostgreSQL's null. Store it as an empty cell, as PostgreSQL's CSV output
+                // does.
                 *cell = if cell == b"\\N" { Vec::new() } else { Encoding::Escape.decode(cell)? };
             } else if str::from_utf8(cell).is_err() {
                 return Err(NOT_UTF8.to_owned());
@@ -198,7 +204,8 @@ impl Sheet {
         Ok(Record { key, value, ..Record::default() })
     }
 
-    /// Whether this is the header of another file that was appended, perhaps with its byte order mark.
+    /// Whether this row repeats the header, possibly with a byte order mark, as happens when files
+    /// are concatenated.
     fn repeats_header(&self, row: &Cells) -> bool {
         self.columns.iter().enumerate().all(|(at, column)| {
             let text = str::from_utf8(row.get(at).map(Vec::as_slice).unwrap_or_default());
@@ -206,7 +213,8 @@ impl Sheet {
         })
     }
 
-    /// The row as a JSON object of strings, without the key and without empty cells of columns that have no name.
+    /// Converts the row to a JSON object of strings. Omits the key, and empty cells in unnamed
+    /// columns.
     fn object(&self, row: &Cells) -> Result<Vec<u8>, String> {
         let (mut object, mut is_nameless) = (vec![b'{'], false);
         for (at, column) in self.columns.iter().enumerate() {
@@ -232,7 +240,8 @@ impl Sheet {
     }
 }
 
-/// The size of a cell's text in a JSON string. Only a cell that might exceed the limit for values is examined.
+/// Returns the size of a cell as a JSON string. Escapes are counted only if the cell is large
+/// enough that it might exceed the value size limit.
 fn json_size(cell: &[u8]) -> usize {
     let size = |byte: &u8| match byte {
         b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c => 2,
@@ -253,10 +262,11 @@ fn is_blank(cell: &[u8]) -> bool {
     cell.trim_ascii().is_empty()
 }
 
-/// Whether it is a line drawn under a header or around a table, as in Markdown and in what SQL shells print.
+/// Whether the row is a horizontal rule under a header or around a table, as in Markdown and the
+/// output of SQL shells.
 fn is_rule(row: &Cells) -> bool {
     let marks = || row.iter().flat_map(|cell| cell.trim_ascii());
-    // Under a short name, it is short too.
+    // The rule under a short column name is short too.
     let is_long = || {
         row.iter().any(|cell| cell.trim_ascii().len() >= 3)
             || marks().filter(|byte| **byte == b'-').count() >= 2
@@ -264,13 +274,14 @@ fn is_rule(row: &Cells) -> bool {
     marks().all(|byte| b"-=`+: ".contains(byte)) && is_long()
 }
 
-/// Whether it is how SQL shells count their rows, or how DOS ends a file.
+/// Whether the cell is a row count printed by an SQL shell, or the DOS end-of-file character.
 fn is_footer(cell: &[u8]) -> bool {
     let is_count = |end: &[u8]| cell.starts_with(b"(") && cell.ends_with(end);
     is_count(b" row)") || is_count(b" rows)") || is_count(b" affected)") || cell == b"\x1a"
 }
 
-/// The number of the column with this name. Capital letters count only if there are several.
+/// Returns the index of the column with this name. Case is ignored unless several columns would
+/// then match.
 fn find(names: &[String], wanted: &str) -> Option<usize> {
     let mut alike = (0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(wanted));
     let only = alike.next().filter(|_| alike.next().is_none());
@@ -280,10 +291,11 @@ fn find(names: &[String], wanted: &str) -> Option<usize> {
 /// The separator, the names of the columns, and whether they are padded.
 type ColumnNames = (u8, Vec<String>, bool);
 
-/// Finds the line that names the columns, and what separates them.
+/// Finds the header line and its separator.
 ///
-/// A line with a single cell above it is a title. After one with more, which may be the header with the wanted name misspelt,
-/// no line is taken for the header, but the error names it.
+/// An earlier line with a single cell is skipped as a title. An earlier line with several cells may
+/// be the real header, with the requested name misspelt. In that case no later line is accepted as
+/// the header, but the error mentions the later line that matched.
 fn find_header(
     lines: &mut Lines,
     wanted: &SheetArgs,
@@ -328,7 +340,7 @@ fn find_header(
     Err(Problem::in_line(number, why))
 }
 
-/// The cells of the next line with each separator. A quoted name may span lines.
+/// Parses the next line as a header, once with each separator. A quoted name may span lines.
 fn read_header(
     lines: &mut Lines,
     separators: &[u8],
@@ -351,7 +363,8 @@ fn read_header(
         if str::from_utf8(line).is_err() {
             return Err(lines.problem(NOT_UTF8));
         }
-        // Only the input's first bytes tell how its lines end, and a pipe may deliver less than a line.
+        // Bare carriage returns can get this far: the line ending is detected from the input's
+        // first bytes only, and a pipe may deliver less than a line.
         if number == 0 && line.contains(&b'\r') {
             return Err(lines.problem(BARE_RETURN));
         }
@@ -384,7 +397,8 @@ fn read_header(
     }
 }
 
-/// The cells of a header. People leave a space after a comma.
+/// Returns the column names in a header row. They are trimmed, because people often put a space
+/// after a comma.
 fn names(row: &Row) -> Vec<String> {
     row.cells.iter().map(|cell| String::from_utf8_lossy(cell).trim().to_owned()).collect()
 }
@@ -420,7 +434,7 @@ mod tests {
 
     impl Eq for Counted<'_> {}
 
-    /// Comparing each name with each other one would take a hundred times the work.
+    /// Comparing all pairs of names would take a hundred times the work.
     #[test]
     fn ten_times_the_columns_take_about_ten_times_the_work() {
         let work = |columns: usize| {

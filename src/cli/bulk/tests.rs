@@ -1,4 +1,4 @@
-//! Round trips byte for byte, and what is refused.
+//! Tests that dumps round-trip byte for byte and that invalid input is rejected.
 
 use super::*;
 use crate::{Attributes, KEY_SIZE_MAX};
@@ -30,7 +30,7 @@ fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader, Problem> {
     DumpReader::open(Box::new(io::Cursor::new(input.to_vec())), format, SheetArgs::default())
 }
 
-/// Everything that can be read, and everything that cannot.
+/// Reads the whole input and returns its records and its error messages.
 fn read(input: &[u8]) -> (Vec<(String, String)>, Vec<String>) {
     let mut found = (Vec::new(), Vec::new());
     for item in open(input, None).unwrap() {
@@ -49,7 +49,8 @@ fn entries(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Text with the separators and quotes of all three formats is frequent, raw bytes are too.
+/// Generates records that often contain raw bytes, or the separators and quotes of all three
+/// formats.
 fn pairs() -> impl Strategy<Value = Vec<Record>> {
     let key = prop_oneof![
         prop::collection::vec(any::<u8>(), 0..20),
@@ -72,7 +73,7 @@ fn pairs() -> impl Strategy<Value = Vec<Record>> {
 }
 
 proptest! {
-    /// The reader is not told the format, and compares with the end line itself.
+    /// The reader must detect the format and verify the end line itself.
     #[test]
     fn every_dump_loads_byte_for_byte(pairs in pairs()) {
         for format in ALL {
@@ -101,7 +102,8 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(by_tier(6, 40)))]
 
-    /// Truncates a dump at every byte. Reading goes on after each problem, as it does with `--lenient`.
+    /// Truncates a dump at every byte. Reading continues after each error, as it does with
+    /// `--lenient`.
     #[test]
     fn a_truncated_dump_yields_only_whole_records(pairs in pairs()) {
         for format in ALL {
@@ -167,7 +169,8 @@ fn the_formats_are_as_documented() {
     );
 }
 
-/// A record more, a record less, a changed byte: the count or the checksum tells.
+/// The count or the checksum detects an extra record, a missing record, swapped records and a
+/// changed byte.
 #[test]
 fn a_dump_that_was_changed_is_noticed() {
     let pairs = [pair(b"a", b"1"), pair(b"b", b"zz")];
@@ -186,7 +189,8 @@ fn a_dump_that_was_changed_is_noticed() {
     }
 }
 
-/// What people have: no header, no end line, Windows line ends, a byte order mark, blank lines.
+/// Typical user files: no header, no end line, Windows line endings, a byte order mark, blank
+/// lines.
 #[test]
 fn files_from_elsewhere_are_read_and_told_apart() {
     let two = entries(&[("a", "1"), ("b", "2")]);
@@ -210,7 +214,7 @@ fn files_from_elsewhere_are_read_and_told_apart() {
     assert!(open(b"", Some(Format::Tsv)).unwrap().next().is_none());
 }
 
-/// Each bad line is told with its number, and the good line after it is still read.
+/// Each invalid line is reported with its number, and the valid line after it is still read.
 #[test]
 fn a_bad_line_has_a_number_and_reading_goes_on() {
     for (input, why) in [
@@ -268,7 +272,7 @@ fn a_quote_that_is_never_closed_is_told_where_it_opens() {
     assert_eq!(problems, ["line 2: a quote that opens here is never closed"]);
 }
 
-/// The operations of `apply`, and near misses.
+/// Parses valid `apply` operations and rejects slightly invalid ones.
 #[test]
 fn operations_are_parsed_strictly() {
     let parse = |line: &str| parse_operation(line.as_bytes());
@@ -279,7 +283,7 @@ fn operations_are_parsed_strictly() {
     );
     assert_eq!(parse(r#"{"op":"del","key":"a"}"#), Ok(Operation::Delete(None, b"a".to_vec())));
     assert_eq!(parse(r#"{"op":"commit"}"#), Ok(Operation::Commit(Default::default())));
-    // As Python writes a time, and many programs none.
+    // Python writes a time as a float, and many programs write a missing time as `null`.
     let ending =
         |at: &str| parse(&format!(r#"{{"op":"put","key":"a","value":"","expires_ms":{at}}}"#));
     for (at, expires_ms) in [("1797542400000.0", Some(1_797_542_400_000)), ("null", None)] {
@@ -301,7 +305,8 @@ fn operations_are_parsed_strictly() {
     }
 }
 
-/// A key that is one byte too long is the line's fault, not found out when the batch is written.
+/// A key that is one byte too long is reported with its line number, rather than later when the
+/// batch is written.
 #[test]
 fn sizes_are_checked_with_the_line() {
     let longest = "k".repeat(KEY_SIZE_MAX);

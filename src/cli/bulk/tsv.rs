@@ -9,8 +9,8 @@ use crate::cli::Encoding;
 use crate::text::encode::printable;
 use crate::text::excerpt;
 
-/// A record has a tab, header and end line have none, so no key can be mistaken for one of those. Without escapes, key and
-/// value are what stands there.
+/// Parses a line. A record contains a tab, but the header and the end line do not, so a key cannot
+/// be mistaken for either. Unless `has_escapes` is set, key and value are taken literally.
 pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> {
     if let (false, Some(tab)) = (has_escapes, line.iter().position(|byte| *byte == b'\t')) {
         let (key, value) = (line[..tab].to_vec(), line[tab + 1..].to_vec());
@@ -64,7 +64,8 @@ pub(super) fn write_record(
     let more = [
         expires_ms.map(|at| format!("expires_ms={at}")),
         (tag > 0).then(|| format!("tag={tag}")),
-        // A name has no tab, but it may reverse the writing direction.
+        // A keyspace name cannot contain a tab, but it may contain characters that reverse the
+        // writing direction.
         record.keyspace.as_ref().map(|name| match style.is_for_terminal {
             true => format!("keyspace={}", printable(name)),
             false => format!("keyspace={name}"),
@@ -77,7 +78,8 @@ pub(super) fn write_record(
     writeln!(out)
 }
 
-/// Encodes a key or value. A spreadsheet would remove the quotes around a cell, so a formula may be inside them.
+/// Encodes a key or value. For a spreadsheet, a leading quote is escaped too: the spreadsheet would
+/// remove the quotes and run a formula inside them.
 fn cell(bytes: &[u8], style: DumpStyle) -> String {
     let text = Encoding::Escape.encode(bytes);
     if !style.is_for_spreadsheet || !(formulas::is_formula(&text) || text.starts_with('"')) {

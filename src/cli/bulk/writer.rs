@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use super::{DUMP_VERSION, Format, Record, RecordSum, Total, csv, ndjson, tsv};
 use crate::cli::{ByteString, fields};
 
-/// The reader that a dump is meant for. Every style loads to the same records.
+/// Adapts a dump to a spreadsheet or a terminal. Every style loads to the same records.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DumpStyle {
     /// The dump starts with a byte order mark, and its formulas are escaped.
     pub is_for_spreadsheet: bool,
-    /// CSV has text with control characters in Base64, and the names of keyspaces are escaped.
+    /// Keyspace names are escaped, and CSV uses Base64 for text that contains control characters.
     pub is_for_terminal: bool,
 }
 

@@ -21,7 +21,7 @@ use crate::{Db, Level, LevelStats, Stats};
 pub(super) use compact::compact;
 pub(super) use lsm::{lsm, print_levels, print_lsm};
 
-/// Flushes the data that is only in the log to a table.
+/// Flushes the data that is only in the WAL to an SSTable.
 pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
     #[cfg(feature = "server")]
     if let Some(figures) = super::served::ServedStore::compact(args, &[b"LOG"])? {
@@ -34,7 +34,8 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(tables))
 }
 
-/// Writes a snapshot of the store to a new directory. It uses a read-only handle, so it works beside a writer.
+/// Writes a checkpoint of the store to a new directory. Uses a read-only handle, so it works while
+/// another process is writing.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcome {
     session::warn_of_missing_parent(target, out);
     let made = session::read(args, out, |db| db.checkpoint(target))?;
@@ -52,8 +53,8 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcom
 
 /// Shows statistics.
 ///
-/// Counters of a single process (syncs, stalls, cache hits) are left out: they are zero in a process that
-/// has just opened the store.
+/// Per-process counters (syncs, stalls, cache hits) are omitted, because they are zero in a process
+/// that has just opened the store.
 pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcome {
     match wanted.watch {
         Some(every) if cfg!(unix) => return watch::watch(args, every, wanted.count, out),
@@ -75,7 +76,7 @@ pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcom
     out.end(Status::Done, fields!(..figures, ..costs))
 }
 
-/// Shows what the files of another engine's store tell.
+/// Shows statistics computed from the files of another engine's store.
 fn foreign_stats(store: &ForeignStore, out: &mut Output) -> Outcome {
     let survey = foreign::survey(store, out)?;
     let status = foreign::tell(&survey.findings, out)?;
@@ -107,7 +108,7 @@ fn table_of(figures: &impl Serialize) -> TextTable {
 
 /// Read, write and space amplification for a summary; null if nothing has been flushed yet.
 fn amplification(stats: &Stats) -> impl Serialize + use<> {
-    // More than two decimals are noise.
+    // Digits beyond two decimals are noise.
     let rounded = |ratio: Option<f64>| Nullable(ratio.map(|it| (it * 100.0).round() / 100.0));
     fields!(
         read_amplification: stats.read_amplification,

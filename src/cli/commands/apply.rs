@@ -1,4 +1,4 @@
-//! `apply`.
+//! `apply`: runs operations from an NDJSON file in atomic batches.
 
 use std::io::BufRead;
 
@@ -38,7 +38,7 @@ struct Applier<'a> {
     conditions: Conditions,
     operations: u64,
     batches: u64,
-    /// The number of batches that a condition has stopped.
+    /// The number of batches that were not written because a condition failed.
     unmet: u64,
 }
 
@@ -61,7 +61,8 @@ impl Applier<'_> {
                 refused(lines.problem(format!("{why}: first, or after {{\"op\":\"commit\"}}")))
             })?;
             self.batch.push(line, operation).map_err(|why| wrong_line(line, &why))?;
-            // Conditions hold for everything up to the next commit.
+            // Conditions guard all operations up to the next commit, so such a batch must not be
+            // split.
             let may_split = self.conditions.is_empty() && !needs_commit;
             if is_commit || may_split && (1..=self.batch.count()).contains(&wanted.batch) {
                 self.commit(line, out)?;

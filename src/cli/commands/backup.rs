@@ -25,7 +25,7 @@ pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Out
             Ok((backups, made))
         })
     })?;
-    // Printed first: the backup exists even if removing the old ones fails.
+    // Print the path first, because the backup exists even if removing old backups fails.
     out.name_line(made.path.display())?;
     out.finish()?;
     let remove_old = |count| backups.remove_old(count as usize);
@@ -88,7 +88,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
     )
 }
 
-/// Adds advice to the error of a damaged backup: restore an older one, or repair this one.
+/// Adds advice to the error for a corrupt backup: restore an older backup, or repair this backup.
 fn refused(error: Error, backup: &Path, target: &Path) -> CommandError {
     let Error::Corruption(damage) = &error else { return error.into() };
     let target = target.display();

@@ -1,7 +1,8 @@
 //! Commits the batches of `apply` and `load`, in this process or through the server that has the store open.
 //!
-//! The store is opened when the first batch is complete. It stays open while input keeps coming, and is released whenever
-//! the input pauses (see `input`). So each batch may find a server that has started meanwhile.
+//! The store is opened when the first batch is complete. It stays open while input keeps coming,
+//! and is released whenever the input pauses (see `input`). A server may start during such a pause,
+//! so each batch checks for one.
 
 use std::ops::Bound;
 
@@ -16,7 +17,7 @@ use crate::{
     Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, Result, SeqNo, Transaction, Value,
 };
 
-/// The store on the command line, as the destination of batches.
+/// Writes batches to the store named on the command line.
 pub(super) struct BatchWriter<'a> {
     args: &'a Args,
     durability: Durability,
@@ -62,7 +63,8 @@ impl<'a> BatchWriter<'a> {
         Ok(end)
     }
 
-    /// A sequence number up to which all batches so far were written. Creates the store if no batch has done that.
+    /// Returns a sequence number that covers all batches written so far. Creates the store if it
+    /// does not exist yet.
     pub(super) fn seqno(&mut self, out: &mut Output) -> Outcome<SeqNo> {
         #[cfg(feature = "server")]
         if (self.server.is_some() || self.seqno.is_none())
@@ -85,7 +87,8 @@ impl<'a> BatchWriter<'a> {
         Ok(false)
     }
 
-    /// Closes the store. If the command has failed, a store that it created and never wrote to is removed again.
+    /// Closes the store. If the command failed after creating the store and never wrote to it,
+    /// removes the store.
     pub(super) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> Outcome<()> {
         match session::stop_keeping(self.args)? {
             Some(db) if has_failed && !self.has_written && db.recovery().created => {
@@ -96,7 +99,8 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    /// Returns the server that has the store open. If there is none, this process has opened the store.
+    /// Returns the server that has the store open. If there is no server, opens the store in this
+    /// process and returns `None`.
     #[cfg(feature = "server")]
     fn server(&mut self, out: &mut Output) -> Outcome<Option<&mut ServedStore>> {
         if self.server.is_none() && session::kept(self.args.store.dir()?).is_none() {
@@ -124,7 +128,7 @@ fn commit(db: &Db, batch: PendingBatch, durability: Durability) -> Result<(Batch
     let (last_line, clock) = (batch.last_line(), (db.now_ms(), db.ahead_ms()));
     let committed = db.transact_with(durability, move |tx| {
         let start = tx.mark();
-        // No other thread writes, so disk reads keep nobody waiting.
+        // No other thread writes, so blocking disk reads delay no other writer.
         let end = tx.without_giving_way(|tx| execute_all(tx, &batch, known.clone(), clock))?;
         if !matches!(end, BatchEnd::Written(_)) {
             tx.undo_to(start);
@@ -162,7 +166,7 @@ fn execute_all(
     Ok(BatchEnd::Written(results))
 }
 
-/// A keyspace in a transaction of this process.
+/// A transaction in this process, restricted to one keyspace.
 struct OwnTransaction<'a> {
     tx: &'a mut Transaction,
     name: &'a str,
@@ -173,7 +177,8 @@ struct OwnTransaction<'a> {
 }
 
 impl OwnTransaction<'_> {
-    /// The key for a write. Its keyspace is created if necessary, and counts towards the size limit.
+    /// Returns the key to write, creating its keyspace if necessary. The keyspace prefix counts
+    /// towards the key size limit.
     fn key_to_write<'k>(&mut self, key: &'k [u8]) -> Result<KeyRef<'k>> {
         if *self.keyspace == Keyspace::NOWHERE {
             *self.keyspace = self.tx.keyspace(self.name)?;

@@ -68,7 +68,7 @@ pub(super) fn bench(args: &Args, wanted: &BenchArgs, out: &mut Output) -> Outcom
     Ok(Status::Done)
 }
 
-/// The store's directory, and the temporary directory to remove after the run, if it uses one.
+/// Returns the store's directory and, if it is temporary, a guard that removes it after the run.
 ///
 /// Benchmarks overwrite data, so a directory that is not empty is used only with `--use-existing`.
 fn place(args: &Args, wanted: &Settings) -> Outcome<(PathBuf, Option<ScratchDir>)> {

@@ -18,7 +18,8 @@ pub(crate) struct CertArgs {
     pub names: Vec<String>,
 }
 
-/// Creates a key and a self-signed certificate, which clients have to be told to trust.
+/// Creates a private key and a self-signed certificate. Clients must be configured to trust the
+/// certificate.
 pub(super) fn cert(wanted: &CertArgs, out: &mut Output) -> Outcome {
     let [certificate, key] = ["pem", "key"].map(|end| {
         let mut path = wanted.path.clone().into_os_string();

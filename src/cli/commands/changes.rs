@@ -1,4 +1,4 @@
-//! `changes`: prints what was written since a position, and follows.
+//! `changes`: prints the change feed from a position, and optionally follows it.
 
 use std::time::Duration;
 
@@ -6,11 +6,12 @@ use super::session;
 use crate::cli::{Args, Outcome, Output, Status, fields};
 use crate::text::changes::ChangeLines;
 
-/// The pause between two looks at the log.
+/// The interval between polls of the WAL.
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut Output) -> Outcome {
-    // The handle is dropped at once: it would keep the space of all tables that it has open.
+    // Drop the store handle immediately. Otherwise its open SSTables would keep using disk space
+    // after they are deleted.
     let mut feed = session::read(args, out, |db| ChangeLines::since(&db, since))?;
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
@@ -41,11 +42,11 @@ pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut 
     out.end(Status::Done, fields!(position: feed.told.map(|it| it.to_string())))
 }
 
-/// Has the server sync what it has buffered, if there is one.
+/// Asks the server, if one is running, to sync its buffered writes.
 fn ask_for_sync(_dir: &std::path::Path) {
     #[cfg(feature = "server")]
     if let Some(mut server) = crate::server::Caller::beside(_dir) {
-        // If that fails, the writes are not durable, and rightly not shown.
+        // If the sync fails, the writes are not durable, so it is correct not to show them.
         let _ = server.ask(&["CHANGES"]);
     }
 }

@@ -1,4 +1,4 @@
-//! `check`.
+//! `check`: verifies the checksums and invariants of a store.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::inspect::coverage::{self, coverage};
 use crate::runtime::limits::processors;
 use crate::vfs::os::OsVfs;
 
-/// The most tables to read at the same time; fewer if there are fewer processors.
+/// The maximum number of SSTables read in parallel. The number of processors limits it further.
 const THREADS_MAX: usize = 2;
 
 pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outcome {
@@ -40,7 +40,7 @@ pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outco
     Ok(status)
 }
 
-/// Reports what the bytes of each file are for.
+/// Reports the purpose of the bytes in each file.
 fn cover(dir: &Path, report: &mut CheckReport, out: &mut Output) -> Outcome<coverage::Bytes> {
     let mut table =
         TextTable::new("file\tbytes\tfield\tpadding\tallocated\ttorn\tother\tunexplained");
@@ -127,7 +127,7 @@ fn counted(count: u64, word: &str) -> String {
 mod tests {
     use super::counted;
 
-    /// A separator every three digits from the right, none in front.
+    /// A comma separates every three digits from the right, and never comes first.
     #[test]
     fn large_numbers_are_grouped() {
         for (count, text) in [

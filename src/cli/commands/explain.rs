@@ -1,4 +1,4 @@
-//! `explain`: traces a get, and prints the pages about findings.
+//! `explain`: traces a get, or prints the documentation of a finding code.
 
 #[cfg(feature = "server")]
 mod served;
@@ -108,7 +108,7 @@ fn print_steps(trace: &Trace, out: &mut Output) -> Outcome<()> {
     if trace.steps.is_empty() { Ok(()) } else { out.table(&table) }
 }
 
-/// Whether there is no value only because it has expired.
+/// Whether the get found a value but returned nothing because the value has expired.
 fn is_expired(trace: &Trace, value: Option<usize>) -> bool {
     let found = trace.steps.last().map(|step| step.outcome);
     let has_value =

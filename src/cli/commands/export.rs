@@ -1,4 +1,4 @@
-//! `dump`.
+//! `dump`: exports a store as NDJSON, TSV or CSV.
 
 use super::foreign::PairReader;
 use super::session;
@@ -42,7 +42,8 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
     exporter.finish(out).map(|()| Status::Done)
 }
 
-/// Writes what is left of another engine's store. The dump is complete in itself, so that it can be loaded.
+/// Dumps the readable data of another engine's store. The dump gets a valid end line even if the
+/// store is corrupt, so that it can be loaded.
 fn dump_foreign(
     args: &Args,
     mut reader: PairReader,
@@ -67,7 +68,8 @@ fn dump_foreign(
     reader.end(out)
 }
 
-/// A misspelt `--in` gives a valid but empty dump, so even `-q` does not silence this.
+/// Warns if the keyspace of `--in` does not exist. A misspelt name gives a valid but empty dump, so
+/// the warning is printed even with `-q`.
 fn warn_if_unknown(args: &Args, keyspace: Keyspace, out: &mut Output) {
     if let Some(name) = args.store.keyspace.as_ref().filter(|_| keyspace == Keyspace::NOWHERE) {
         out.warn(format_args!("the dump is empty, because the store has no keyspace {name}"));

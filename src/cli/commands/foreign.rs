@@ -1,4 +1,5 @@
-//! Stores of other engines: which commands take them, and their pairs for `get`, `scan` and `dump`.
+//! Access to other engines' stores: decides which commands accept them, and reads their key-value
+//! pairs for `get`, `scan` and `dump`.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
@@ -14,11 +15,13 @@ use crate::inspect::versions::{Dead, KeyRange, VersionQuery, Versions};
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
-/// Bytes of pairs that are kept to list them backwards, and what each takes beyond its key and value.
+/// The memory limit for buffering pairs in a reverse scan, in bytes. The next constant is the
+/// overhead of each buffered pair.
 const REVERSED_MAX: usize = 64 << 20;
 const PAIR_SIZE: usize = 100;
 
-/// The engine whose store this command is about to read, unless that is BeachDB. Refuses all other commands on such a store.
+/// Returns the engine that wrote the command's store, or `None` for BeachDB. Fails if the store is
+/// foreign and the command does not support foreign stores.
 pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> {
     let reads = match verb {
         Verb::Diff(_) | Verb::Tour { .. } | Verb::Man { .. } => return Ok(None),
@@ -47,7 +50,8 @@ fn refusal(dir: &Path, engine: &str) -> Error {
     Error::NoStore { path: dir.to_owned(), detail }
 }
 
-/// Opens the command's store, if it is a foreign one. With it come the keyspace of `--in`, and the time.
+/// Opens the command's store if it is foreign. Also returns the keyspace selected by `--in` and the
+/// current time.
 pub(super) fn open(
     args: &Args,
     out: &mut Output,
@@ -75,7 +79,8 @@ pub(super) fn survey(store: &ForeignStore, out: &Output) -> Outcome<ForeignSurve
     Ok(store.survey(&mut |done, total| bar.reach(done, Some(total)))?)
 }
 
-/// Tells of damage on standard error, where it does not mix with data, and returns the status that it leads to.
+/// Reports corruption on standard error, apart from the data, and returns the resulting exit
+/// status.
 pub(super) fn tell(findings: &[Finding], out: &mut Output) -> Outcome {
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {
@@ -86,7 +91,8 @@ pub(super) fn tell(findings: &[Finding], out: &mut Output) -> Outcome {
     Ok(status)
 }
 
-/// Says what an answer lacks, and returns the status that it leads to.
+/// Warns about keys that the output omits or shows only in part, and returns the resulting exit
+/// status.
 pub(super) fn tell_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> Outcome {
     out.finish()?;
     for (count, what) in [
@@ -101,17 +107,18 @@ pub(super) fn tell_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Outpu
     Ok(if unmerged + wide > 0 { Status::Losses } else { Status::Done })
 }
 
-/// Takes a key and its value, and returns whether it wants more.
+/// Receives a key and its value, and returns whether to continue.
 type PairVisitor<'v> = dyn FnMut(&[u8], &[u8], &mut Output) -> Outcome<bool> + 'v;
 
-/// Reads the pairs of a foreign store, past damage.
+/// Reads the key-value pairs of a foreign store, and continues after corruption.
 #[derive(Debug)]
 pub(super) struct PairReader {
     pub(super) store: ForeignStore,
     pub(super) keyspace: Keyspace,
     now_ms: u64,
     told: HashSet<Finding>,
-    /// Keys with operands are not visited; those with wide columns are.
+    /// Counts the keys with merge operands, which are skipped, and the keys with wide columns,
+    /// which are still visited.
     pub(super) left_out: LeftOut,
 }
 
@@ -141,7 +148,7 @@ impl PairReader {
         Ok(())
     }
 
-    /// A key's value, and whether it has operands instead.
+    /// Returns a key's value, and whether the key has merge operands instead of a value.
     pub(super) fn get(&mut self, key: &[u8], out: &mut Output) -> Outcome<(Option<Vec<u8>>, bool)> {
         let mut pairs = Latest::new(self.versions(KeyRange::key(key))?);
         let is_there = pairs.seek()?;
@@ -149,7 +156,8 @@ impl PairReader {
         Ok(((is_there && !pairs.is_unmerged).then_some(pairs.value), is_there && pairs.is_unmerged))
     }
 
-    /// Prints what the program would merge, newest first; with `raw`, where it could pass for the value, nothing.
+    /// Prints a key's merge operands and base value, newest first. Prints nothing with `raw`,
+    /// because the output could be mistaken for the value.
     pub(super) fn print_operands(
         &mut self,
         key: &[u8],
@@ -198,7 +206,8 @@ impl PairReader {
         }
     }
 
-    /// The same from the last pair on: the range is read forwards for as many of its last pairs as fit, again and again.
+    /// Visits the pairs in a range of user keys in reverse order. Each pass reads the remaining
+    /// range forwards and buffers as many of its last pairs as fit in memory.
     pub(super) fn backwards(
         &mut self,
         mut range: KeyRange,
@@ -220,7 +229,7 @@ impl PairReader {
                 last.push_back(pair);
                 Ok(true)
             })?;
-            // The first pass has counted them all.
+            // The first pass has already counted all keys that are left out.
             self.left_out = *left_out.get_or_insert(self.left_out);
             for (key, value) in last.into_iter().rev() {
                 if !visit(&key, &value, out)? {
@@ -232,7 +241,8 @@ impl PairReader {
         Ok(())
     }
 
-    /// Says what the damage means for the answer and what it lacks, and returns the status that it leads to.
+    /// Warns if corruption or omitted keys make the output incomplete, and returns the resulting
+    /// exit status.
     pub(super) fn end(self, out: &mut Output) -> Outcome {
         if self.told.iter().any(|found| found.is_damage() && !found.is_mended()) {
             out.finish()?;

@@ -42,7 +42,7 @@ pub(super) fn read(path: &Path, size_max: usize) -> Outcome<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Maps a problem with an input to an error of the command.
+/// Converts an input error into a command error that names the file.
 pub(super) fn refuse(file: &Path, problem: Problem) -> CommandError {
     let name = match file == Path::new("-") {
         true => "standard input".to_owned(),
@@ -73,7 +73,8 @@ impl<R: Read + std::os::fd::AsFd> Read for Releasing<R> {
         use crate::cli::signals;
         use crate::runtime::streams::is_ready_within;
 
-        /// A program that answers each acknowledgement at once should not pay for reopening the store.
+        /// How long to wait for input before releasing the store. A program that responds to each
+        /// acknowledgement immediately should not pay for reopening the store.
         const PAUSE_MAX: Duration = Duration::from_millis(5);
 
         let mut is_ready = is_ready_within(&self.0, PAUSE_MAX);

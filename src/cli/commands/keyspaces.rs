@@ -18,14 +18,16 @@ pub(super) fn list(args: &Args, out: &mut Output) -> Outcome {
     out.end(status, fields!(keyspaces: found.len()))
 }
 
-/// Hints at keyspaces without a name: names are stored like other data and can be lost with it.
+/// Prints a hint for each keyspace without a name. Names are stored like other data, so they can be
+/// lost too.
 pub(super) fn tell_nameless(found: &[(String, Keyspace)], out: &mut Output) {
     for (number, _) in found.iter().filter(|(name, _)| name.starts_with('#')) {
         out.hint(format_args!("a keyspace has lost its name; use --in '{number}' for its keys"));
     }
 }
 
-/// Deletes everything in a keyspace. One without keys counts as not found: its name may be misspelt.
+/// Deletes everything in a keyspace. An empty keyspace is reported as not found, because the name
+/// may be misspelt.
 pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> Outcome {
     let db = session::open_writer(args, false, out)?;
     let keyspace = db.snapshot().keyspace(name)?;

@@ -58,7 +58,8 @@ fn attributes(wanted: &PutArgs, db: &Db) -> Attributes {
     wanted.ttl.map(|length| db.expiring_in(length)).unwrap_or_default()
 }
 
-/// Stores a value if the key has the old value, or is absent.
+/// Stores a value with compare-and-swap: only if the current value equals `old`, where `None` means
+/// that the key is absent.
 fn put_if(
     args: &Args,
     wanted: &PutArgs,
@@ -170,7 +171,7 @@ pub(super) fn del(args: &Args, wanted: &DelArgs, out: &mut Output) -> Outcome {
     })
 }
 
-/// Removes a key if it has the old value.
+/// Removes a key only if its current value equals `old`.
 fn del_if(args: &Args, keys: &[Vec<u8>], old: &[u8], out: &mut Output) -> Outcome {
     let [key] = keys else {
         return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
@@ -214,12 +215,13 @@ pub(super) fn get(args: &Args, wanted: &GetArgs, out: &mut Output) -> Outcome {
     look_up(args, &wanted.keys, Some(wanted), out)
 }
 
-/// Tells whether keys exist.
+/// Checks whether keys exist.
 pub(super) fn exists(args: &Args, keys: &[OsString], out: &mut Output) -> Outcome {
     look_up(args, keys, None, out)
 }
 
-/// Prints each value if it is for `get`; an absent key leads to [`Status::Negative`].
+/// Looks up keys for `get` and `exists`, and prints the values if `get` is given. An absent key
+/// leads to [`Status::Negative`].
 fn look_up(args: &Args, keys: &[OsString], get: Option<&GetArgs>, out: &mut Output) -> Outcome {
     let decode = |key: &OsString| args.common.decode("KEY", key);
     let keys = keys.iter().map(decode).collect::<Outcome<Vec<_>>>()?;
@@ -251,7 +253,7 @@ fn look_up(args: &Args, keys: &[OsString], get: Option<&GetArgs>, out: &mut Outp
     out.end(status.combine(answer), fields!(found, absent))
 }
 
-/// For no more keys than this, reading the tables' filters would take longer than it saves.
+/// With at most this many keys, loading the Bloom filters costs more time than it saves.
 const FEW_KEYS: usize = 20;
 
 /// A value and its attributes, or `None` if the key is absent.
@@ -346,7 +348,8 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
             }
             Ok(count < limit)
         })?;
-        // The engine's own scan shows no more of wide columns.
+        // The foreign engine's own scan also shows only the default column, so wide columns need no
+        // warning.
         reader.left_out.wide = 0;
         let left_out = reader.left_out;
         return end(count, reader.end(out)?, left_out, out);
@@ -357,7 +360,7 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
     let mut pairs = pairs.into_iter().flatten();
     let ahead_ms = db.ahead_ms();
     #[cfg(feature = "server")]
-    // These options ask for the plain bytes.
+    // These options request the raw bytes, so Raft entries are not decoded.
     let shows_entries = crate::cluster::is_raft_log(&db)
         && !(wanted.count || wanted.keys_only || wanted.null || args.common.enc.is_some());
     while count < limit

@@ -1,4 +1,4 @@
-//! `load`.
+//! `load`: imports a dump, or another program's CSV, TSV or JSON file.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,8 @@ use crate::{Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
 const BATCH_COUNT: u64 = 1000;
 const BATCH_SIZE: usize = 4 << 20;
 
-/// A store may refuse a key above this size, depending on its keyspace and on whether a server is running.
+/// A store may reject a key above this size, depending on its keyspace and on whether a server is
+/// running.
 const SAFE_KEY_SIZE: usize = KEY_SIZE_MAX - 16;
 
 /// The number of bad lines to report one by one; the others are only counted.
@@ -85,7 +86,7 @@ struct Skipped {
     lines: u64,
     /// Objects in JSON that does not have one object per line.
     objects: u64,
-    /// The number of problems that caused this.
+    /// The number of errors that caused input to be skipped.
     problems: u64,
 }
 
@@ -152,7 +153,8 @@ impl Loader<'_> {
                 Err(problem) => Some(problem),
             };
             if let Some(problem) = problem {
-                // The records before the end of a truncated or changed dump are whole.
+                // The records read before a dump turns out to be truncated or modified are
+                // complete, so commit them.
                 if matches!(problem, Problem::Damaged(_)) {
                     self.commit_all(&mut batch, writer, out)?;
                 }
@@ -168,7 +170,8 @@ impl Loader<'_> {
         Ok(status)
     }
 
-    /// Adds a record to the batch, and writes that if it is full. Returns the problem if this record alone is refused.
+    /// Adds a record to the batch, and commits the batch if it is full. Returns the input error if
+    /// only this record is rejected.
     fn add(
         &mut self,
         record: Record,
@@ -183,7 +186,8 @@ impl Loader<'_> {
             ));
             return Ok(None);
         }
-        // A record that may be refused for its size gets its own batch, so that `--lenient` skips no other.
+        // A record that may be rejected for its size gets its own batch, so that `--lenient` skips
+        // only that record.
         let is_large = record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE;
         if is_large {
             self.commit_all(batch, writer, out)?;
@@ -200,7 +204,7 @@ impl Loader<'_> {
         Ok(None)
     }
 
-    /// Writes the batch. If the store refuses it, returns the line and the reason.
+    /// Commits the batch. If the store rejects it, returns the line number and the reason.
     fn commit(
         &mut self,
         batch: &mut PendingBatch,
@@ -216,7 +220,7 @@ impl Loader<'_> {
         Ok(None)
     }
 
-    /// Writes the batch, and fails if the store refuses it.
+    /// Commits the batch, and fails if the store rejects it.
     fn commit_all(
         &mut self,
         batch: &mut PendingBatch,
@@ -256,7 +260,8 @@ impl Loader<'_> {
     }
 }
 
-/// The stored key of a record. Its keyspace is created if necessary, and counts towards the size limit.
+/// Returns the stored key of a record, creating its keyspace if necessary. The keyspace prefix
+/// counts towards the key size limit.
 fn stored_key(
     db: &Db,
     keyspaces: &mut HashMap<Option<String>, Keyspace>,

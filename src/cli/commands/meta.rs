@@ -37,8 +37,9 @@ pub(super) fn completions(shell: Shell, out: &mut Output) -> Outcome {
     print(script.as_bytes(), out)
 }
 
-/// The scripts of all programs in a form that zsh can also load from its `fpath`, as the file `_beach`: it reads a single line
-/// with the names of the programs, and runs the file in place of the function that it is named after.
+/// Combines the scripts of all programs into one script that zsh can also autoload from its `fpath`
+/// as the file `_beach`. In that mode zsh reads only one `#compdef` line, and runs the whole file
+/// as the function `_beach`.
 fn for_zsh(scripts: &[(String, String)]) -> String {
     let functions = scripts.iter().map(|(_, script)| {
         let (_, script) = script.split_once('\n').unwrap_or_default();
@@ -104,7 +105,7 @@ fn manual(page: Command) -> Outcome<(String, Vec<u8>)> {
     let mut text = Vec::new();
     page.render(&mut text).map_err(CommandError::output)?;
     let statuses = Status::table().replace("\n  ", "\n.br\n  ");
-    // `.nf`: a command stays on one line.
+    // The roff request `.nf` keeps each example command on one line.
     let headings = format!(".SH \"EXIT STATUS\"\n{statuses}\n.SH EXAMPLES\n.nf");
     let text = String::from_utf8_lossy(&text).replace(".SH EXTRA", &headings);
     Ok((page.get_filename(), text.into_bytes()))

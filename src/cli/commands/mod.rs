@@ -64,18 +64,19 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
     }
     out.engine = foreign::engine(args, verb)?;
     match dispatch(args, verb, out) {
-        // The server has just started, and its socket exists by now.
+        // A server has just started. Its socket exists by now, so retry through the server.
         Err(CommandError::Served(_)) if goes_through_server(verb) => dispatch(args, verb, out),
         ran => ran,
     }
 }
 
-/// Whether this command of a script uses the store that earlier ones have open.
+/// Whether this command, in a script, reuses the store handle that earlier commands opened.
 fn shares_store(verb: &Verb) -> bool {
     goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Apply(_) | Verb::Load(_))
 }
 
-/// Whether a server that has the store open runs this command as a whole. `apply` and `load` decide that for each batch.
+/// Whether the whole command is sent to the server if a server has the store open. `apply` and
+/// `load` decide this for each batch instead.
 fn goes_through_server(verb: &Verb) -> bool {
     matches!(
         verb,

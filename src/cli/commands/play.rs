@@ -1,5 +1,5 @@
-//! `play`: a practice store and its page. This process serves the page; the store runs in a second process, so that the
-//! page can kill it.
+//! `play`: a practice store with a web UI. This process serves the web UI. The store runs in a
+//! second process, so that the user can kill it from the web UI.
 
 mod door;
 mod store;
@@ -23,7 +23,7 @@ pub(crate) struct PlayArgs {
     pub store: Option<PathBuf>,
 }
 
-/// Shows a practice store until a signal comes.
+/// Serves the web UI for a practice store until a signal arrives.
 pub(super) fn play(wanted: &PlayArgs, out: &mut Output) -> Outcome {
     if let Some(dir) = &wanted.store {
         return store::serve(dir, out);

@@ -1,8 +1,9 @@
 //! `beach --db DIR` without a command: a prompt on a terminal, otherwise a script on standard input.
 //!
-//! A line is what would follow `beach --db DIR`, quoted as in a shell. At the prompt each command runs in its own process,
-//! so that Ctrl-C ends the command and not the session. A script runs in this process, with the store open as long as lines
-//! are waiting, and stops at the first error.
+//! Each line holds the arguments that would follow `beach --db DIR`, quoted as in a shell. At the
+//! prompt, each command runs in its own process, so that Ctrl-C ends the command and not the
+//! session. A script runs in this process and stops at the first error. It keeps the store open as
+//! long as more input is ready.
 
 use std::env;
 use std::ffi::OsString;
@@ -48,7 +49,7 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> Outcome {
     }
 }
 
-/// The error of a script that cannot be read, or whose store cannot be released.
+/// Converts an error from reading the script, which may wrap an error from releasing the store.
 fn unread(error: io::Error) -> CommandError {
     error.downcast().unwrap_or_else(CommandError::trying("read standard input"))
 }
@@ -71,14 +72,14 @@ fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
     Some(args.words.iter().cloned().chain(words).chain(help).collect())
 }
 
-/// Returns what the next line of a command continues, if the command does not end with this text: a quote, or the empty
-/// text after a backslash.
+/// Returns the quote that is still open at the end of `text`, or an empty string if `text` ends
+/// with a backslash. Returns `None` if the command is complete.
 fn left_open(text: &[u8]) -> Option<&'static str> {
     let closes = |end: &str| split(&[text, end.as_bytes()].concat()).is_some();
     if split(text).is_some() {
         return None;
     }
-    // The line feed uses up a final backslash.
+    // Appending a line feed completes the escape that a final backslash starts.
     Some(
         [("\n", ""), ("\n'", "'")].into_iter().find(|(end, _)| closes(end)).map_or("\"", |it| it.1),
     )
@@ -99,7 +100,7 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome
         if size == 0 {
             break;
         }
-        // Windows ends lines with a carriage return, too: also those within a command.
+        // Strip Windows line endings too, including those inside a multi-line command.
         for ending in [b'\n', b'\r'] {
             if text[start..].ends_with(&[ending]) {
                 text.pop();
@@ -110,7 +111,8 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome
         let words = if unclosed.is_none() { split(&text) } else { None };
         let Some(words) = words else {
             open = unclosed.or_else(|| left_open(&text)).unwrap_or_default();
-            // Outside of quotes, a backslash joins the next line; `split` would make an empty word of it.
+            // Outside quotes, a backslash joins the next line. Remove it here, because `split`
+            // would turn it into an empty word.
             match open {
                 "" => drop(text.pop()),
                 _ => text.push(b'\n'),
@@ -163,7 +165,7 @@ fn converse(args: &Args, out: &mut Output) -> Outcome {
     let mut editor = Editor::<_, FileHistory>::with_config(config).map_err(failed)?;
     editor.set_helper(Some(LineHelper::new(args)));
     let state = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()).map(PathBuf::from);
-    // Without it there is no history, and nothing else is wrong.
+    // If the directory cannot be created, only the history is lost.
     #[allow(clippy::disallowed_methods, reason = "it is no store")]
     let _ = state.as_ref().map(std::fs::create_dir_all);
     let home = || env::home_dir().map(|home| home.join(".beach_history"));

@@ -1,4 +1,4 @@
-//! Key ranges from the options that select them.
+//! Builds key ranges from command-line options.
 
 use std::ffi::OsString;
 use std::ops::Bound;
@@ -25,7 +25,8 @@ pub(super) fn both(a: KeyRange, b: KeyRange) -> KeyRange {
     KeyRange { from: a.from.max(b.from), to: [a.to, b.to].into_iter().flatten().min() }
 }
 
-/// The range within a keyspace, as stored keys. An unbounded range without `--in` is the whole store.
+/// Converts a range of user keys in a keyspace to stored keys. An unbounded range without `--in`
+/// covers the whole store.
 pub(super) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRange {
     if range == KeyRange::default() && args.store.keyspace.is_none() {
         return range;
@@ -33,7 +34,8 @@ pub(super) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRan
     in_keyspace(keyspace, range)
 }
 
-/// The range within a keyspace, as stored keys; an unbounded range is the whole keyspace.
+/// Converts a range of user keys in a keyspace to stored keys. An unbounded range covers the whole
+/// keyspace.
 pub(super) fn in_keyspace(keyspace: Keyspace, range: KeyRange) -> KeyRange {
     let stored = |key: Vec<u8>| keyspace.key(key).into_stored();
     let from = stored(range.from.unwrap_or_default());
@@ -55,7 +57,7 @@ pub(super) fn is_empty(range: &KeyRange) -> bool {
     range.from.as_ref().zip(range.to.as_ref()).is_some_and(|(from, to)| from >= to)
 }
 
-/// Whether a table may hold a key of the range.
+/// Whether an SSTable may hold a key in the range.
 pub(super) fn touches(range: &KeyRange, table: &TableMeta) -> bool {
     range.touches(&table.smallest.user, &table.largest.user) && !is_empty(range)
 }
@@ -105,14 +107,16 @@ mod tests {
         );
     }
 
-    /// Checks every pair of bounds against every table of two keys, by definition.
+    /// Compares the result with a brute-force check, for every pair of bounds and several SSTable
+    /// key ranges.
     #[test]
     fn a_range_touches_a_table_that_may_hold_one_of_its_keys() {
         let keys = [&b"a"[..], b"b", b"c", b"d"];
         let ends = || std::iter::once(None).chain(keys.map(|key| Some(key.to_vec())));
         for (from, to) in ends().flat_map(|from| ends().map(move |to| (from.clone(), to))) {
             let range = KeyRange { from: from.clone(), to: to.clone() };
-            // A table may hold any key between its own two, not only these four.
+            // An SSTable may hold any key between its smallest and largest, not only the four in
+            // `keys`.
             let within = |key: &[u8]| {
                 from.as_deref().is_none_or(|from| from <= key)
                     && to.as_deref().is_none_or(|to| key < to)

@@ -1,4 +1,4 @@
-//! `repair`.
+//! `repair`: plans the repair of a corrupt store, and optionally writes a repaired copy.
 
 use super::keyspaces;
 use crate::Db;
@@ -140,7 +140,7 @@ fn step_line(step: &RepairStep) -> String {
     format!("{action:<9} {level} {}{why}", step.path.display())
 }
 
-/// `lost db/000007.sst@0x1271+4096: a data block …; keys after "a" up to "b"`.
+/// Formats a loss: `lost db/000007.sst@0x1271+4096: a data block …; keys after "a" up to "b"`.
 fn loss_line(out: &Output, loss: &Loss) -> String {
     let encode = |bytes: &[u8]| out.key(bytes);
     let word = if loss.is_certain { "lost" } else { "unknown" };
@@ -160,7 +160,8 @@ fn loss_line(out: &Output, loss: &Loss) -> String {
     line
 }
 
-/// `older     ada#1: what was written to it later may be lost`.
+/// Reports a key for which only an older version survived: `older     ada#1: it may have been
+/// changed or deleted later`.
 fn report_older(version: &KeyVersion<'_>, is_left_out: bool, out: &mut Output) -> Outcome<()> {
     let (key, seqno) = (out.key_fields(version.key), version.seqno);
     out.report(fields!("older", ..key, seqno))?;

@@ -1,4 +1,5 @@
-//! `rewind`: prints the operations that bring keys back to what they held.
+//! `rewind`: point-in-time recovery. Prints the operations that restore keys to their earlier
+//! values.
 
 use std::path::PathBuf;
 
@@ -17,13 +18,14 @@ use crate::text::deadlines;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
-/// How many unknown keys, and how many unknown ranges, are named on standard error.
+/// The maximum number of unknown keys listed on standard error. Unknown ranges have the same limit.
 const TOLD_MAX: u64 = 10;
 
 pub(super) fn rewind(args: &Args, wanted: &RewindArgs, out: &mut Output) -> Outcome {
     let keys = keys(args, wanted)?;
     let dir = args.store.dir()?;
-    // First of all: an `apply` further down the pipe is opening the store, and may merge away what is needed.
+    // Open the files first: an `apply` later in the pipeline is opening the store, and its
+    // compactions may drop the versions that are needed here.
     let (view, past) = waiting::while_moved(|| {
         let view = View::take(&OsVfs, dir)?;
         Past::of(&OsVfs, &view).map(|past| (view, past))
@@ -57,7 +59,7 @@ pub(super) fn rewind(args: &Args, wanted: &RewindArgs, out: &mut Output) -> Outc
     Ok(status.combine(if is_known { Status::Done } else { Status::Losses }))
 }
 
-/// The keys within their keyspace.
+/// Returns the selected range of user keys.
 fn keys(args: &Args, wanted: &RewindArgs) -> Outcome<KeyRange> {
     match (&wanted.key, &wanted.prefix) {
         (Some(key), _) => Ok(KeyRange::key(&args.common.decode("KEY", key)?)),
@@ -70,7 +72,7 @@ fn keys(args: &Args, wanted: &RewindArgs) -> Outcome<KeyRange> {
     }
 }
 
-/// Opens checkpoints and backups, and all backups in a directory of them.
+/// Opens the given checkpoints and backups. A directory of backups expands to all backups in it.
 fn copies(paths: &[PathBuf]) -> Outcome<Vec<View>> {
     let dirs = paths.iter().map(|path| backup::all(path)).collect::<Result<Vec<_>, Error>>()?;
     dirs.iter().flatten().map(|dir| session::view(dir)).collect()
@@ -80,7 +82,7 @@ struct RewindPrinter<'a> {
     wanted: &'a RewindArgs,
     ahead_ms: u64,
     inspection: Inspection,
-    /// The unknown keys and ranges so far.
+    /// The number of unknown keys and of unknown ranges so far.
     told: [u64; 2],
 }
 
@@ -144,7 +146,7 @@ impl RewindPrinter<'_> {
     }
 }
 
-/// Says what was printed, what is not known, and what may help.
+/// Prints a summary of the operations, the keys that could not be restored, and advice.
 fn conclude(totals: &RewindTotals, wanted: &RewindArgs, out: &mut Output) {
     let RewindTotals { seq, seq_max, puts, deletes, unchanged, expired, guesses, .. } = *totals;
     let (puts, deletes) = (plural(puts, "put"), plural(deletes, "delete"));

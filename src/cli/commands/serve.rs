@@ -99,14 +99,14 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     found.ok_or_else(|| "it must be an address and a port, like 127.0.0.1:7379".to_owned())
 }
 
-/// The same, and the host name if it is one.
+/// Like [`parse_address`], but also returns the host name, unless the host is an IP address.
 fn parse_named(text: &str) -> Result<(SocketAddr, Option<String>), String> {
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
     let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
     Ok((parse_address(text)?, is_name.then(|| host.to_owned())))
 }
 
-/// Makes a directory's path absolute, as clients see it.
+/// Makes a directory's path absolute, because clients see this path.
 fn parse_dir(text: &str) -> Result<String, String> {
     let path = std::path::absolute(text).map_err(|error| error.to_string())?;
     path.into_os_string().into_string().map_err(|_| "its absolute path is not UTF-8".to_owned())
@@ -194,7 +194,7 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
         if let Some(http) = &http {
             out.line(format_args!("listening on {http}"))?;
         }
-        // Before the hint, for those who read both streams as one.
+        // Flush before the hint, to keep the order when both streams go to the same place.
         out.finish()?;
         let host = match address.ip() {
             ip if ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST => String::new(),
@@ -212,7 +212,8 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
     out.end(Status::Done, fields!(address: address.to_string()))
 }
 
-/// The error of a server that could not start; for an address in use, with the option that chooses another.
+/// Converts an error from starting the server. If an address is in use, the message names the
+/// option that sets it.
 fn not_bound(wanted: &ServeArgs, error: Error) -> CommandError {
     let peers = wanted.peer_listen.as_ref().map(|(address, _)| *address);
     if let Error::Io { path, source, .. } = &error
@@ -229,7 +230,8 @@ fn not_bound(wanted: &ServeArgs, error: Error) -> CommandError {
     error.into()
 }
 
-/// The error for an option whose address another program listens on.
+/// Returns the error for an address that another program is listening on. `option` is the option
+/// that sets the address.
 pub(super) fn in_use(option: &str, address: SocketAddr) -> CommandError {
     let other = SocketAddr::new(address.ip(), address.port().checked_add(100).unwrap_or(7400));
     let why = format!(
@@ -321,7 +323,8 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> Outcome {
     }
     if let Some(db) = &db {
         check_files(dir)?;
-        // No error: after a clean end, it starts on most file systems, and root has room in reserve.
+        // This is only a warning: after a clean shutdown the server still starts on most file
+        // systems, and root can use reserved space.
         if db.disk_space().is_some_and(|(free, _)| free < 1 << 20) {
             out.warn(
                 "the disk is full: a server cannot start there after a crash, nor take writes",
@@ -337,14 +340,15 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(options: options))
 }
 
-/// Checks that this user can open the files that a server writes to: somebody else may have made them. Opening changes nothing.
+/// Checks that this user can open the files that a server writes to, since another user may have
+/// created them. Opening them changes nothing.
 fn check_files(dir: &Path) -> Outcome<()> {
     let view = session::view(dir)?;
     let logs = view.logs.iter().filter(|log| log.is_live).map(|log| &log.file);
     let files = view.manifest.iter().chain(logs).map(|file| file.path().to_owned());
     for path in files.chain([dir.join("LOCK")]) {
         match OsVfs.open(&path, Access::ReadWrite) {
-            // A server that is running may just have removed it.
+            // A running server may have just removed the file, so a missing file is not an error.
             Err(error) if !error.is_not_found() => return Err(error.into()),
             _ => {}
         }
@@ -373,7 +377,8 @@ pub(crate) fn obey_signals(control: ServerControl) -> io::Result<()> {
     std::thread::Builder::new().name("beach signals".to_owned()).spawn(wait).map(drop)
 }
 
-/// Stops the server when standard input ends, which it does when the process at its other end exits.
+/// Stops the server when standard input ends, which happens when the process that writes to it
+/// exits.
 pub(crate) fn end_with_input(control: ServerControl) -> io::Result<()> {
     let wait = move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());

@@ -1,5 +1,6 @@
-//! Point operations and batches on a store that a server has open: they go through its socket. The results are the same, except that
-//! values' tags are not reported and `--no-sync` has no effect.
+//! Runs point operations and batches through the socket of the server that has the store open. The
+//! results are the same as with direct access, except that value tags are not reported and
+//! `--no-sync` has no effect.
 
 use std::io;
 use std::time::Duration;
@@ -18,14 +19,15 @@ impl ServedStore {
     pub(super) fn of(args: &Args) -> Outcome<Option<ServedStore>> {
         let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
         let mut server = ServedStore(caller);
-        // Needed even for the default keyspace: after `SWAPDB`, database 0 may be another one.
+        // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may be a
+        // different keyspace.
         let name = args.store.keyspace.as_deref().unwrap_or("default");
         server.ask(&[b"KEYSPACE", name.as_bytes()])?;
         Ok(Some(server))
     }
 
-    /// Has the server itself, even if another leads its cluster, run `COMPACT` with these arguments; `None` if no server has the
-    /// store open.
+    /// Runs `COMPACT` with these arguments on the local server, even if it is not its cluster's
+    /// leader. Returns `None` if no server has the store open.
     pub(super) fn compact(args: &Args, words: &[&[u8]]) -> Outcome<Option<Vec<u64>>> {
         let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
         let answers = match ServedStore(caller).ask(&[&[&b"COMPACT"[..]], words].concat())? {
@@ -36,9 +38,10 @@ impl ServedStore {
         Ok(Some(answers.into_iter().filter_map(number).collect()))
     }
 
-    /// As [`session::tell_if_unknown`].
+    /// Prints a hint if the keyspace of `--in` does not exist, like
+    /// [`session::hint_if_unknown_keyspace`].
     pub(super) fn tell_if_unknown(&mut self, args: &Args, out: &mut Output) {
-        // An older server does not know the command.
+        // Ignore errors, because an older server does not support this command.
         if args.store.keyspace.is_some()
             && let Ok(Answer::List(Some(names))) = self.0.ask(&["KEYSPACES"])
         {
@@ -50,7 +53,7 @@ impl ServedStore {
         }
     }
 
-    /// How a get goes in the server, as JSON; none if it fails there.
+    /// Returns the server's trace of a get, as JSON. Returns `None` if the get fails there.
     pub(super) fn explain(&mut self, key: &[u8]) -> Outcome<Option<Vec<u8>>> {
         match self.0.ask(&[b"EXPLAIN", key]).map_err(lost())? {
             Answer::Bytes(steps) => Ok(steps),
@@ -63,7 +66,8 @@ impl ServedStore {
         Ok(self.ask(&[b"DELIFEQ", key, old])? == Answer::Number(1))
     }
 
-    /// Stores a value, optionally only if the key has the `old` one or is absent; returns whether it did.
+    /// Stores a value, optionally only if the key is absent or has the value `old`. Returns whether
+    /// the value was stored.
     pub(super) fn put(
         &mut self,
         (key, value): (&[u8], &[u8]),
@@ -130,7 +134,8 @@ impl ServedStore {
         while let Some(piece) = pieces.next() {
             self.0.add_encoded(&piece.requests);
             if pieces.peek().is_none() {
-                // This saves a round trip. If a command was refused, the server executes none.
+                // Sending `EXEC` with the last chunk saves a round trip. If the server rejects any
+                // command, it executes none of them.
                 self.0.add(&["EXEC"]);
             }
             self.0.send().map_err(lost())?;

@@ -15,13 +15,14 @@ use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Durability, Error, Keyspace, Options, Recovery, Result, SeqNo};
 
-/// Opens the store read-only to iterate over it, and retries if files moved. Never creates anything.
+/// Opens the store read-only for iteration. Retries if a writer removes files meanwhile. Never
+/// creates anything.
 pub(super) fn open_reader(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
-    // Neither a block nor an index is read twice.
+    // An iteration reads each block and index only once, so little memory is enough.
     read_with(args, out, &Options::new().filters(false).memory_size(16 << 20), Ok)
 }
 
-/// Opens the store read-only and reads from it; retries both if files moved.
+/// Opens the store read-only and calls `read`. Retries both if a writer removes files meanwhile.
 pub(super) fn read<T>(
     args: &Args,
     out: &mut Output,
@@ -30,7 +31,7 @@ pub(super) fn read<T>(
     read_with(args, out, &Options::new(), read)
 }
 
-/// The same with other options.
+/// Like [`read`], with the given engine options.
 pub(super) fn read_with<T>(
     args: &Args,
     out: &mut Output,
@@ -48,7 +49,8 @@ pub(super) fn read_with<T>(
     });
     let (found, db) = found?;
     tell_if_unknown(args, &db, out);
-    // A torn tail may be a record that is just being written, so it only deserves a hint.
+    // A torn tail may be a record that is still being written, so print a hint rather than a
+    // warning.
     report_dropped(db.recovery(), |text| out.hint(text));
     Ok(found)
 }
@@ -63,7 +65,8 @@ pub(super) fn keyspace_there(args: &Args, db: &Db) -> Result<Keyspace> {
     args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
 }
 
-/// Says so if the store has no keyspace of the name in `--in`. That is no error: scripts read before their first write.
+/// Prints a hint if the keyspace of `--in` does not exist. This is not an error, because scripts
+/// may read before their first write.
 pub(super) fn tell_if_unknown(args: &Args, db: &Db, out: &mut Output) {
     if keyspace_there(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NOWHERE)
         && let Ok(names) = db.snapshot().keyspace_names()
@@ -72,7 +75,7 @@ pub(super) fn tell_if_unknown(args: &Args, db: &Db, out: &mut Output) {
     }
 }
 
-/// The same for a store whose keyspaces have these names.
+/// Prints a hint with the closest match if the keyspace of `--in` is not among `names`.
 pub(super) fn tell_if_not_among(
     args: &Args,
     store: impl Display,
@@ -86,17 +89,18 @@ pub(super) fn tell_if_not_among(
     }
 }
 
-/// The name that is most like the wanted one.
+/// Returns the name that is most similar to `requested`.
 pub(super) fn nearest(wanted: &str, names: impl IntoIterator<Item = String>) -> Option<String> {
     let lower = wanted.to_lowercase();
     names.into_iter().min_by_key(|name| {
-        // Edits in proportion to the length: `ord` is nearer to `orders` than to `log`.
+        // Divide the edit distance by the length, so that `ord` is closer to `orders` than to
+        // `log`.
         let edits = strsim::osa_distance(&lower, &name.to_lowercase());
         (edits * 1000 / name.len().max(wanted.len()).max(1), name != wanted)
     })
 }
 
-/// What a command that reads the files directly needs to know from the store.
+/// The keyspace names and the clock of a store, for commands that read its files directly.
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
     /// The keyspaces that have keys, by name; `None` if this is not a store or it cannot be read.
@@ -107,7 +111,7 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// Reads the catalog of a store, which may be damaged.
+    /// Reads the catalog of a store, which may be corrupt.
     pub(super) fn by(dir: &Path) -> Outcome<Catalog> {
         if dialect_of(&OsVfs, dir).is_some() {
             return Ok(Catalog::of_foreign(&waiting::while_moved(|| {
@@ -132,13 +136,13 @@ impl Catalog {
         }
     }
 
-    /// Its column families are its keyspaces.
+    /// Builds the catalog of a foreign store, with its column families as keyspaces.
     pub(super) fn of_foreign(store: &ForeignStore) -> Catalog {
         let keyspaces = Some(store.keyspaces().into_iter().collect());
         Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ahead_ms: 0 }
     }
 
-    /// As [`catalog`].
+    /// Returns the keyspace of `--in` and the store's time, and passes the keyspace names to `out`.
     pub(super) fn choose(self, args: &Args, out: &mut Output) -> Outcome<(Keyspace, u64)> {
         self.tell_if_unknown(args, "the store", out);
         let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
@@ -146,7 +150,7 @@ impl Catalog {
         Ok((keyspace.unwrap_or_default(), self.now_ms))
     }
 
-    /// As [`tell_if_unknown`], if the names could be read.
+    /// Like [`hint_if_unknown_keyspace`]. Does nothing if the keyspace names could not be read.
     pub(super) fn tell_if_unknown(&self, args: &Args, store: impl Display, out: &mut Output) {
         tell_if_not_among(args, store, self.keyspaces.iter().flatten().map(|it| it.0.clone()), out);
     }
@@ -164,8 +168,8 @@ impl Catalog {
     }
 }
 
-/// The keyspace of `--in` and the store's time, for a command that reads the files directly. Also gives the output the
-/// keyspaces' names.
+/// Returns the keyspace of `--in` and the store's time, for a command that reads the files
+/// directly. Also passes the keyspace names to `out`.
 pub(super) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> Outcome<(Keyspace, u64)> {
     Catalog::by(dir)?.choose(args, out)
 }
@@ -192,7 +196,7 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> Outcom
     Ok(db)
 }
 
-/// Opens the store for writing with other options, even if it belongs to a cluster.
+/// Opens the store for writing, even if it belongs to a cluster. `set` adjusts the engine options.
 pub(super) fn open_writer_with(
     args: &Args,
     create: bool,
@@ -243,7 +247,7 @@ pub(super) fn is_served(dir: &Path) -> bool {
     crate::server::Caller::beside(dir).is_some()
 }
 
-/// The error for a store that is locked, if a server has it open.
+/// Returns a more specific error for a locked store if a server holds the lock.
 #[cfg(feature = "server")]
 fn by_server(dir: &Path, locked: &Error) -> Option<CommandError> {
     if is_served(dir) {
@@ -263,7 +267,8 @@ fn missing_parent(dir: &Path) -> Option<&Path> {
     dir.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
 }
 
-/// Warns if a copy needs a new parent directory, because that may be a disk that is not mounted.
+/// Warns if the target's parent directory does not exist, because it may be on a disk that is not
+/// mounted.
 pub(super) fn warn_of_missing_parent(target: &Path, out: &mut Output) {
     if let Some(parent) = missing_parent(target) {
         let parent = parent.display();
@@ -288,13 +293,13 @@ pub(super) fn durability(no_sync: bool) -> Durability {
     if no_sync { Durability::Buffered } else { Durability::Sync }
 }
 
-/// With more than this in the log, in bytes, `--no-sync` does not keep the store from being closed with a sync and a
-/// flush: otherwise each process in a loop would replay more than the one before.
+/// The replayed WAL size, in bytes, from which the store is closed with a sync and a flush despite
+/// `--no-sync`. Otherwise each process in a loop would replay more than the previous process.
 const UNSYNCED_MAX: u64 = 1 << 20;
 
 /// Closes the store after writing. Closing would sync buffered writes, so `--no-sync` drops the handle instead.
 ///
-/// In a script it stays open, and the writes are synced.
+/// In a script the store stays open, and the writes are synced unless `no_sync` is set.
 pub(super) fn close(db: Rc<Db>, no_sync: bool) -> Outcome<()> {
     match Rc::try_unwrap(db) {
         Ok(db) if no_sync && db.recovery().replayed_bytes < UNSYNCED_MAX => drop(db),
@@ -305,8 +310,11 @@ pub(super) fn close(db: Rc<Db>, no_sync: bool) -> Outcome<()> {
     Ok(())
 }
 
-/// Removes a store that this command has made without storing anything, unless an earlier command of the script has. It is locked
-/// until it is gone, so that nobody else can have begun to use it. A directory that `was_there` stays, with its owner and rights.
+/// Removes a store that this command created but did not write to. Keeps it if an earlier command
+/// of the script wrote to it.
+///
+/// The store stays locked until it is gone, so no other process can have started to use it. If
+/// `dir_existed`, the directory is kept with its owner and permissions.
 #[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
 pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output) -> Outcome<()> {
     let dir = args.store.dir()?;
@@ -314,7 +322,8 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
         return close(db, false);
     }
     KEPT.take();
-    // Only what a new store consists of: somebody may have put a file there meanwhile.
+    // Remove only the files of a new store, because another process may have added a file
+    // meanwhile.
     let gone = std::fs::read_dir(dir).map(|files| {
         let is_ours = |name: &str| {
             name.trim_end_matches(".old").ends_with(".wal")
@@ -323,7 +332,8 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
         };
         let ours = files.flatten().filter(|file| file.file_name().to_str().is_some_and(is_ours));
         let mut ours: Vec<_> = ours.map(|file| file.path()).collect();
-        // Logs first: who finds one without CURRENT takes that for damage, and does not wait for the lock.
+        // Sorting puts the WAL files first. A process that finds a WAL without CURRENT reports
+        // corruption instead of waiting for the lock.
         ours.sort();
         ours.iter().for_each(|path| drop(std::fs::remove_file(path)));
     });
@@ -336,7 +346,8 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
 }
 
 thread_local! {
-    /// Whether commands are read from standard input; they cannot read their own input from there then.
+    /// Whether commands are read from standard input. If so, a command cannot read its own input
+    /// from there.
     pub(super) static STDIN_IS_SCRIPT: Cell<bool> = const { Cell::new(false) };
     /// The store that stays open between the commands of a script, or the batches of a command, and its directory.
     static KEPT: RefCell<Option<(PathBuf, Rc<Db>)>> = const { RefCell::new(None) };
@@ -353,7 +364,8 @@ pub(super) fn keep_open(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
     Ok(db)
 }
 
-/// Returns the store that is kept open, for [`close`]. A script goes on keeping it.
+/// Returns the store that is kept open, so that the caller can [`close`] it. In a script, the store
+/// remains kept for later commands.
 pub(super) fn stop_keeping(args: &Args) -> Outcome<Option<Rc<Db>>> {
     let db = kept(args.store.dir()?);
     if !STDIN_IS_SCRIPT.get() {
@@ -372,7 +384,7 @@ pub(super) fn release() -> Outcome<()> {
     KEPT.take().map_or(Ok(()), |(_, db)| close(db, false))
 }
 
-/// A view of a store's files; retries if files moved.
+/// Opens a view of a store's files. Retries if a writer removes files meanwhile.
 pub(super) fn view(dir: &Path) -> Outcome<View> {
     Ok(waiting::while_moved(|| View::take(&OsVfs, dir))?)
 }

@@ -1,5 +1,5 @@
-//! Shared by `play` and `cluster demo`: serves a page, opens it in the browser, and runs real stores or servers behind it
-//! that people can break.
+//! The web server shared by `play` and `cluster demo`. It serves the web UI and opens it in the
+//! browser. Behind it run real stores or servers that the user can break.
 
 use std::convert::Infallible;
 use std::io;
@@ -26,7 +26,8 @@ use crate::text::json;
 
 pub(super) type Body = BoxBody<Bytes, io::Error>;
 
-/// The default address. It is none of `serve`'s, since a page tends to stay open.
+/// The default address. It differs from the addresses of `serve`, because the web UI is often left
+/// running.
 const USUAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7390);
 
 /// How often to check for signals.
@@ -46,7 +47,8 @@ pub(crate) struct StageArgs {
     pub no_browser: bool,
 }
 
-/// Serves what `begin` returns until a signal arrives.
+/// Binds the listener, calls `begin` to start serving, and keeps its result alive until a signal
+/// arrives.
 pub(super) fn show<T>(
     wanted: &StageArgs,
     what: &str,
@@ -87,12 +89,13 @@ fn open_browser(page: &str) {
     let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|it| std::env::var_os(it).is_some());
     let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     if has_screen || cfg!(target_os = "macos") {
-        // If this fails, the address has been printed too.
+        // A failure can be ignored, because the address has been printed too.
         let _ = Command::new(program).arg(page).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     }
 }
 
-/// Serves the page, and passes its other requests to `answer`, until the returned runtime is dropped.
+/// Serves the files of the web UI and passes all other requests to `handler`, until the returned
+/// runtime is dropped.
 pub(super) fn open<F>(
     listener: TcpListener,
     mode: PageMode,
@@ -158,7 +161,7 @@ pub(super) async fn to_its_end<T: Send + 'static>(
 /// The browser has disconnected.
 pub(super) struct Gone;
 
-/// A response that streams the events that `tell` sends.
+/// Returns a response that streams the events that `produce` sends.
 pub(super) fn stream<F: Future<Output = ()> + Send + 'static>(
     tell: impl FnOnce(Sender<Bytes, io::Error>) -> F,
 ) -> Response<Body> {

@@ -1,4 +1,4 @@
-//! `diff`, `find`, `du`: commands that read all tables.
+//! `diff`, `find`, `du`: commands that read all SSTables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -40,7 +40,8 @@ pub(super) fn diff(args: &Args, wanted: &DiffArgs, out: &mut Output) -> Outcome 
     let catalogs = [Catalog::by(&wanted.a)?, Catalog::by(&wanted.b)?];
     catalogs[0].tell_if_unknown(args, wanted.a.display(), out);
     catalogs[1].tell_if_unknown(args, wanted.b.display(), out);
-    // A range is in one keyspace, however the stores number theirs.
+    // A key range applies to one keyspace, even if the two stores number their keyspaces
+    // differently.
     let default = (range != KeyRange::default()).then(|| "default".to_owned());
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
@@ -66,7 +67,7 @@ pub(super) fn diff(args: &Args, wanted: &DiffArgs, out: &mut Output) -> Outcome 
     Ok(inspection.end().combine(answer).combine(foreign::tell_left_out(totals.left_out, out)?))
 }
 
-/// The difference with the deadlines that `apply` takes.
+/// Converts the expiry times in a difference to the system clock, which `apply` expects.
 fn by_system_clock<'a>(item: DiffItem<'a>, [a, b]: &[Catalog; 2]) -> DiffItem<'a> {
     let DiffItem::Key { key, old, new } = item else { return item };
     let old = old.map(|(value, it)| (value, deadlines::told(it, a.ahead_ms)));
@@ -85,7 +86,8 @@ fn passes(wanted: Option<&String>, catalogs: &[Catalog; 2]) -> Outcome<Vec<Pass>
     let [a, b] = catalogs;
     let all = || catalogs.iter().flat_map(|it| it.keyspaces.iter().flatten());
     let one = |name: &String| -> Outcome<Pass> {
-        // A table, or an unreadable store, is assumed to use the numbers of the other side.
+        // A single SSTable, or an unreadable store, is assumed to use the keyspace numbers of the
+        // other side.
         let sides =
             [if a.keyspaces.is_some() { a } else { b }, if b.keyspaces.is_some() { b } else { a }];
         let keyspaces = [sides[0].keyspace(name)?, sides[1].keyspace(name)?];
@@ -147,7 +149,7 @@ fn show_difference(
     }
 }
 
-/// The progress and the exit status of a command that reads many tables.
+/// The progress and the exit status of a command that reads many SSTables.
 #[derive(Debug)]
 pub(super) struct Inspection {
     bar: ProgressBar,
@@ -155,7 +157,8 @@ pub(super) struct Inspection {
 }
 
 impl Inspection {
-    /// Starts the progress bar, unless the output `streams` to the same terminal.
+    /// Starts the progress bar. If the command `streams` its output to a terminal, the bar is
+    /// hidden.
     pub(super) fn begin(label: &'static str, streams: bool, out: &Output) -> Inspection {
         let bar = if streams { out.reading_bar(label, None) } else { out.bytes_bar(label, None) };
         Inspection { bar, status: Status::Done }
@@ -171,7 +174,8 @@ impl Inspection {
         self.status
     }
 
-    /// Reports a finding; as text on standard error, since it is not the command's output.
+    /// Reports a finding. In text mode it goes to standard error, because it is not part of the
+    /// command's output.
     pub(super) fn finding(&mut self, found: &Finding, out: &mut Output) -> Outcome<()> {
         self.status = self.status.combine(finding::status(found));
         if out.is_json() {
@@ -239,8 +243,8 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
     Ok(inspection.end().combine(answer))
 }
 
-/// `apple #14 PUT 3 bytes returned sand/000013.sst L1 block 7 at 0x1271 entry 3 compaction, job 5, … written …`; with `values`,
-/// the value in place of its size.
+/// Formats a version: `apple #14 PUT 3 bytes returned sand/000013.sst L1 block 7 at 0x1271 entry 3
+/// compaction, job 5, … written …`. With `values`, shows the value instead of its size.
 fn version_line(
     out: &Output,
     version: &KeyVersion<'_>,
@@ -289,7 +293,8 @@ fn version_line(
     line
 }
 
-/// When a version was written. The number of one that never counted may have been used again.
+/// Returns when a version was written. Returns `None` for a version that was never live, because
+/// its sequence number may have been reused.
 fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
     let has_counted = matches!(version.dead, None | Some(Dead::OldLog | Dead::Flushed));
     timeline.period_of(version.seqno).filter(|_| has_counted)
@@ -343,7 +348,7 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
     let mut largest = limit.map(LargestPrefixes::new);
     let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
-    // Opened before anything is printed.
+    // Open the store before anything is printed.
     let ((_, now_ms), store) = match foreign::open(args, out)? {
         Some((store, chosen)) => (chosen, Ok(store)),
         None => (session::catalog(args, dir, out)?, Err(session::view(dir)?)),
@@ -356,7 +361,7 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
     let mut show = |item: DuItem<'_>| match item {
         DuItem::Progress(progress) => inspection.progress(progress),
         DuItem::Finding(finding) => inspection.finding(finding, out),
-        // The store's own keys, such as the names of keyspaces.
+        // Skip the store's internal keys, such as the keyspace names.
         DuItem::Prefix(sum) if Keyspace::split(&sum.prefix).0 == Keyspace::SYSTEM => Ok(()),
         DuItem::Prefix(sum) if streams => print_prefix(sum, out),
         DuItem::Prefix(sum) => {
@@ -388,7 +393,7 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
     Ok(status)
 }
 
-/// Digits are a number of bytes, anything else is a separator.
+/// Parses `--by-prefix`. A number is a prefix length in bytes, and anything else is a separator.
 fn prefix_cut(args: &Args, wanted: &DuArgs) -> Outcome<Option<PrefixCut>> {
     let Some(said) = &wanted.by_prefix else { return Ok(None) };
     let wrong = |what: &str| Err(CommandError::Usage(what.to_owned()));

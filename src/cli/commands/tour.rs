@@ -1,4 +1,4 @@
-//! `tour`: everything the store does, shown on real data with explanations.
+//! `tour`: demonstrates and explains the store's features on real data.
 //!
 //! Nothing is staged: the store, the killed process, the flipped bits and the errors are real. Every
 //! tour prints the same text, except for ids, times and the directory.
@@ -48,15 +48,15 @@ struct Guide<'a> {
     out: &'a mut Output,
     orderly: Orderly,
     step: u64,
-    /// Standard input, without a buffer, as long as the tour pauses for it.
+    /// Unbuffered standard input. `None` without `--pause`, or after the input has ended.
     keyboard: Option<fs::File>,
 }
 
 impl Guide<'_> {
     fn all(&mut self, place: &TourDir) -> Outcome {
         let during = CommandError::during::<CommandError>;
-        // The data fits into a memtable, so tables are written only where a step flushes, and every tour
-        // has the same ones.
+        // The data fits into one memtable, so SSTables are written only when a step flushes, and
+        // every tour produces the same SSTables.
         let db = Db::open(&place.store).map_err(CommandError::during("the tour's new store"))?;
         self.load(&db).map_err(during("step load"))?;
         self.read(&db).map_err(during("step read"))?;
@@ -70,7 +70,8 @@ impl Guide<'_> {
         Ok(kept.combine(told))
     }
 
-    /// With `--pause`, waits for the end of a line; after the end of the input, the tour goes on by itself.
+    /// With `--pause`, waits for Enter. Once the input has ended, the tour continues without
+    /// pauses.
     fn pause(&mut self) -> Outcome<()> {
         if self.keyboard.is_some() {
             self.out.finish()?;
@@ -162,7 +163,7 @@ impl Guide<'_> {
         admin::print_lsm(db, self.out)
     }
 
-    /// Another process writes and is killed with SIGKILL; what it acknowledged must be there.
+    /// Kills a writing process with SIGKILL, and checks that its acknowledged writes survived.
     fn crash(&mut self, dir: &Path) -> Outcome {
         self.title("Crash: another process is killed with SIGKILL while it writes")?;
         let acked = writer::write_and_kill(dir, ACKED, &self.orderly)?;
@@ -187,7 +188,7 @@ fn pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
     DATA.lines().filter_map(|line| line.split_once(';'))
 }
 
-/// A character that is overwritten twice, and one that is deleted.
+/// A character that the tour overwrites twice. The next constant is a character that it deletes.
 const LETTER: &str = "0041";
 const SIGN: &str = "2800";
 
@@ -226,7 +227,8 @@ impl Guide<'_> {
         self.show_get(db, SIGN)
     }
 
-    /// Puts a value made from its name, or deletes, each character whose name has this prefix; returns how many.
+    /// For each character whose name has this prefix, puts `value(name)`, or deletes the key if
+    /// that is `None`. Returns the number of operations.
     fn write(
         &mut self,
         db: &Db,
@@ -253,13 +255,14 @@ impl Guide<'_> {
     }
 }
 
-/// Bytes of all tables.
+/// Returns the total size of all SSTables.
 fn bytes(db: &Db) -> u64 {
     db.stats().levels.iter().map(|level| level.bytes).sum()
 }
 
 impl Guide<'_> {
-    /// With a flipped bit in its log, a store does not open; with one in a table, reads of that block fail.
+    /// Shows that a flipped bit in the WAL keeps a store from opening, and that a flipped bit in an
+    /// SSTable fails the reads of that block.
     fn damage(&mut self, place: &TourDir) -> Outcome {
         self.title("Damage: flip one bit in a copy, first in the log, then in a table")?;
         let copy = place.copy("log-damaged")?;
@@ -278,7 +281,7 @@ impl Guide<'_> {
         Ok(log.combine(table))
     }
 
-    /// Prints the expected error; anything else fails the tour.
+    /// Prints the expected corruption error. Any other result fails the tour.
     fn refused(&mut self, copy: &Path, result: Result<(), Error>) -> Outcome {
         match result {
             Err(error @ Error::Corruption(_)) => {
@@ -296,7 +299,8 @@ impl Guide<'_> {
     }
 }
 
-/// Scans both stores until one ends or a pair differs, which must not happen.
+/// Scans both stores and counts the matching pairs. Stops when a scan ends or fails, or when a pair
+/// differs, which must not happen.
 fn compare(whole: &Db, copy: &Db, right: &mut u64) -> Result<(), Error> {
     for (expected, found) in whole.iter().zip(copy.iter()) {
         let (expected, found) = (expected?, found?);
@@ -318,7 +322,7 @@ fn files(dir: &Path, extension: &str) -> Outcome<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Flips a bit of the first occurrence of the key in a log.
+/// Flips a bit in the first occurrence of the key in a WAL file.
 fn flip_in_log(dir: &Path, key: &str) -> Outcome<()> {
     for path in files(dir, "wal")? {
         if flip(&path, |bytes| bytes.windows(key.len()).position(|it| it == key.as_bytes()))? {
@@ -328,7 +332,7 @@ fn flip_in_log(dir: &Path, key: &str) -> Outcome<()> {
     Err(CommandError::Damaged(format!("no log of {} holds {key}", dir.display())))
 }
 
-/// Flips a bit in a file, if `place` finds a byte for that.
+/// Flips a bit in the byte of a file that `place` selects. Returns false if it selects no byte.
 fn flip(path: &Path, place: impl FnOnce(&[u8]) -> Option<usize>) -> Outcome<bool> {
     let mut bytes = fs::read(path).map_err(CommandError::file("read", path))?;
     let Some(at) = place(&bytes) else { return Ok(false) };
@@ -437,7 +441,7 @@ mod tests {
         assert!(name("1F3D7").is_some());
     }
 
-    /// The two characters that the compaction step reads are among those it changes.
+    /// The compaction step changes the two characters that it reads.
     #[test]
     fn the_letter_and_the_sign_are_among_those_that_change() {
         let line = |wanted| pairs().find(|(key, _)| *key == wanted).map(|(_, value)| value);

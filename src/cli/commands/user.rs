@@ -94,7 +94,8 @@ pub(super) fn write_secret(file: &Path, text: &str) -> Outcome<()> {
         let mut written =
             OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         if let Ok(old) = fs::metadata(file) {
-            // Only root can change the owner; for everyone else, keeping the permissions has to be enough.
+            // Only root can change the owner. For other users this fails, and only the permissions
+            // are kept.
             let _ = fchown(&written, Some(old.uid()), Some(old.gid()));
             written.set_permissions(old.permissions())?;
         }

@@ -1,4 +1,4 @@
-//! What the dumps of foreign logs and manifests share.
+//! Code shared by the dumps of other engines' WALs and manifests.
 
 use std::path::Path;
 
@@ -12,7 +12,8 @@ use crate::inspect::wal::LogTotals;
 use crate::inspect::{FileKind, Finding};
 use crate::vfs::os::OsVfs;
 
-/// Refuses a foreign log, manifest or directory: `what` is only for BeachDB's own.
+/// Fails if the path is another engine's WAL, manifest or directory. `what` names the feature that
+/// supports only BeachDB's files.
 pub(super) fn refuse(path: &Path, what: &str) -> Outcome<()> {
     let Some(found) = ForeignJournals::of(&OsVfs, path)? else { return Ok(()) };
     let engines = found.files.first().map_or("another engine".to_owned(), engines);
@@ -21,15 +22,15 @@ pub(super) fn refuse(path: &Path, what: &str) -> Outcome<()> {
     Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
 }
 
-/// `LevelDB, RocksDB or Pebble`.
+/// Lists the engines that may have written the file, as in `LevelDB, RocksDB or Pebble`.
 fn engines(journal: &ForeignJournal) -> String {
     let names: Vec<_> = journal.engines.iter().map(|it| it.name()).collect();
     names.join(" or ").replacen(" or ", ", ", names.len().saturating_sub(2))
 }
 
 impl Dump<'_> {
-    /// Dumps the foreign files of this kind that a path stands for, old ones too if they are wanted. Returns whether the path is
-    /// dealt with; if not, it is BeachDB's or nobody's.
+    /// Dumps the foreign files of this kind at `path`, including obsolete files if `with_old` is
+    /// set. Returns false if the path is not foreign, so the caller must handle it.
     pub(super) fn journals(
         &mut self,
         path: &Path,
@@ -57,7 +58,7 @@ impl Dump<'_> {
             return self.failed(error).map(|()| true);
         }
         let wanted = || all.files.iter().filter(is_wanted).filter(|it| it.is_live || with_old);
-        // A file that is dumped shows its own damage.
+        // Skip findings in the files to be dumped, because their dumps report them.
         let is_elsewhere = |found: &&Finding| wanted().all(|it| it.file.path() != found.path);
         let lost = all.lost_logs.iter().filter(|_| kind == FileKind::Wal);
         for found in
@@ -95,7 +96,7 @@ impl Dump<'_> {
         Ok(size)
     }
 
-    /// Prints and counts a part that is no record.
+    /// Prints and counts a part of the file that is not a record.
     pub(super) fn between_records(
         &mut self,
         part: &ForeignPart<'_>,
@@ -123,7 +124,8 @@ impl Dump<'_> {
         self.finding(Some(&hole.finding))
     }
 
-    /// Prints the line of a record, with `content` as its text; or its object, of the kind `t`, with `more` fields.
+    /// Prints a record. In text mode, prints a line with `content`. In JSON mode, prints an object
+    /// of kind `t` with the additional fields `more`.
     pub(super) fn record(
         &mut self,
         (record, damage): (&ForeignRecord<'_>, Option<&Finding>),

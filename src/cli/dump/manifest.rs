@@ -1,4 +1,4 @@
-//! `beach-manifest`.
+//! `beach-manifest`: dumps and analyzes manifests.
 
 mod check;
 mod edits;
@@ -120,7 +120,7 @@ fn unnamed() -> CommandError {
     CommandError::Usage("no manifest named; give DIR|FILE or set BEACH_DB=DIR".to_owned())
 }
 
-/// `7`, `000007` or `000007.sst`.
+/// Parses a file number or name: `7`, `000007` or `000007.sst`.
 fn file_number(text: &str) -> Result<FileNumber, String> {
     let name = text.rsplit('/').next().unwrap_or(text);
     let name = name.strip_prefix("MANIFEST-").unwrap_or(name);
@@ -172,7 +172,7 @@ struct HistoryEnd {
     is_cut: bool,
 }
 
-/// Reads the history, reports what is missing or damaged, and passes every event to `hear`.
+/// Reads the history, reports missing edits and corruption, and passes every event to `on_event`.
 fn tell(
     dump: &mut Dump<'_>,
     target: &HistoryArgs,
@@ -216,7 +216,7 @@ fn gap(dump: &mut Dump<'_>, gap: MissingEdits) -> Outcome<()> {
     dump.out.report(fields!("gap", ..gap))
 }
 
-/// `edits 1 to 40 are gone: their manifests were dropped`.
+/// Describes missing edits, as in `edits 1 to 40 are gone: their manifests were dropped`.
 fn gap_text(gap: MissingEdits) -> String {
     match gap {
         MissingEdits { first: 1, last: Some(last) } => {
@@ -232,7 +232,7 @@ fn gap_text(gap: MissingEdits) -> String {
     }
 }
 
-/// What a dump counted.
+/// The totals of a manifest dump.
 #[derive(Default, Serialize)]
 struct EditCounts {
     edits: u64,

@@ -1,8 +1,8 @@
 //! The dump tools print the reports of [`inspect`](crate::inspect) as text or NDJSON.
 //!
-//! Each path is a file, or a store's directory, of which the live files are dumped. If a file cannot
-//! be read, the error goes to standard error and the dump continues with the next file; the exit
-//! status is the most important one. NDJSON then has no summary line.
+//! Each path is either a file, or a store's directory whose live files are dumped. If a file cannot
+//! be read, the error goes to standard error and the dump continues with the next file. NDJSON
+//! output then has no summary line. The exit status is the most severe status of any file.
 
 mod journal;
 mod manifest;
@@ -48,7 +48,7 @@ pub fn manifest(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_parsed(args::parse::<ManifestArgs>(words), |args| &args.common, manifest::run)
 }
 
-/// A file to dump, and what the store says about it.
+/// A file to dump, and the store's metadata about it.
 type OpenedFile<X> = (Result<Arc<dyn File>>, X);
 
 /// The dump of several files, and its outcome so far.
@@ -84,7 +84,7 @@ impl<'o> Dump<'o> {
         Ok(())
     }
 
-    /// Dumps the files that one path stands for.
+    /// Dumps the files that one path expands to.
     fn each<X>(
         &mut self,
         targets: Result<Vec<OpenedFile<X>>>,
@@ -107,7 +107,7 @@ impl<'o> Dump<'o> {
         Ok(())
     }
 
-    /// Dumps each table of the paths, with its level if a manifest says it.
+    /// Dumps each SSTable at the paths, with its level if a manifest records it.
     fn tables(
         &mut self,
         paths: &[PathBuf],
@@ -122,8 +122,8 @@ impl<'o> Dump<'o> {
         })
     }
 
-    /// Opens the files that a path stands for. All are opened before the first is read, so a writer that
-    /// removes one meanwhile does no harm.
+    /// Opens the files that a path expands to. All files are opened before the first is read, so a
+    /// writer can safely remove them meanwhile.
     fn targets<X: Default>(
         &mut self,
         path: &Path,
@@ -148,7 +148,7 @@ impl<'o> Dump<'o> {
         })?;
         for found in findings.into_iter().filter(Finding::is_damage) {
             self.status = self.status.combine(finding::status(&found));
-            // A file that is dumped shows its own damage.
+            // Skip findings in the files to be dumped, because their dumps report them.
             if !shown.contains(&found.path) {
                 self.out.error(format!("{found}; selecting files by name instead"));
                 self.elsewhere.push(found);
@@ -190,7 +190,7 @@ impl<'o> Dump<'o> {
         self.complain(path, damaged)
     }
 
-    /// Reports on standard error that a dumped file is damaged.
+    /// Reports on standard error that a dumped file is corrupt.
     fn complain(&mut self, path: &Path, damaged: u64) -> Outcome<()> {
         if damaged > 0 {
             self.out.finish()?;
@@ -211,12 +211,13 @@ impl<'o> Dump<'o> {
         format!("{}{}", keyspace.unwrap_or_default(), self.quoted(key.0))
     }
 
-    /// `"bar"#14,DEL`.
+    /// Formats an internal key, as in `"bar"#14,DEL`.
     fn key(&self, key: &InternalKey) -> String {
         format!("{}{}", self.quoted_key(&key.user), key.trailer)
     }
 
-    /// Appends an entry or an operation: `"bar"#14,PUT = "value"`. There may be millions, so the usual ones do not allocate.
+    /// Appends an entry or an operation: `"bar"#14,PUT = "value"`. There may be millions of
+    /// entries, so the common cases do not allocate.
     fn entry_into(&self, line: &mut Vec<u8>, entry: &EntryReport<'_>) {
         let KeyFields { keyspace, key } = self.out.key_fields(entry.key);
         line.extend_from_slice(keyspace.unwrap_or_default().as_bytes());
@@ -292,7 +293,8 @@ impl<'o> Dump<'o> {
         self.out.line(line)
     }
 
-    /// Prints a finding, in NDJSON only: a line of its own, after the part it is about.
+    /// In NDJSON mode, prints a finding as its own line, after the part that it concerns. Does
+    /// nothing in text mode.
     fn finding(&mut self, found: Option<&Finding>) -> Outcome<()> {
         found.map_or(Ok(()), |found| finding::report(self.out, found))
     }
@@ -303,8 +305,8 @@ impl<'o> Dump<'o> {
     }
 }
 
-/// Opens a file of a store. If it is gone, it is missing if the manifest still names
-/// it; otherwise a writer has removed it meanwhile.
+/// Opens a file of a store. A missing file is corruption if the manifest still lists it. Otherwise
+/// a writer has removed it, and the error is `Error::Moved`.
 fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
     if let Some(file) = open_if_there(vfs, path)? {
         return Ok(file);
@@ -316,7 +318,7 @@ fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
     })
 }
 
-/// `DAMAGED BW002: checksum mismatch; one flipped bit explains it`.
+/// Formats a finding, as in `DAMAGED BW002: checksum mismatch; one flipped bit explains it`.
 fn verdict(found: &Finding) -> String {
     let word = if found.is_damage() { "DAMAGED" } else { "notice" };
     format!("{word} {}: {}", found.code, found.detail())

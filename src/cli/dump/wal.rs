@@ -1,4 +1,4 @@
-//! `beach-walDump`.
+//! `beach-walDump`: dumps, follows and salvages WAL files.
 
 mod follow;
 mod foreign;
@@ -153,7 +153,7 @@ impl WalArgs {
     }
 }
 
-/// Dumps a log, adds it to the totals, and returns whether it is sound.
+/// Dumps a WAL file, adds it to the totals, and returns whether it is intact.
 fn dump_log(
     dump: &mut Dump<'_>,
     (file, expect): (&dyn File, &Expect),
@@ -202,7 +202,7 @@ fn at(path: &Path, offset: u64, out: &mut Output) -> Outcome {
     )
 }
 
-/// `batch frame at 0x40: first seqno = 1 (field, 8 bytes from 0x58)`.
+/// Formats a region, as in `batch frame at 0x40: first seqno = 1 (field, 8 bytes from 0x58)`.
 fn region_line(region: &Region) -> String {
     let Region { offset, size, purpose, part, name, value, .. } = region;
     let value = if value.is_empty() { String::new() } else { format!(" = {value}") };
@@ -227,7 +227,7 @@ fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> Outcome {
     Ok(if salvaged.has_losses() { Status::Losses } else { Status::Done })
 }
 
-/// Shows the header of a log that is salvaged, and its problems.
+/// Prints an item of the WAL that is being salvaged, but only if it is the header or has a finding.
 fn told(dump: &mut Dump<'_>, item: &LogItem<'_>) -> Outcome<()> {
     if !matches!(item, LogItem::Header(_)) && item.finding().is_none() {
         return Ok(());
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    /// Decimal, hexadecimal, and neither.
+    /// Tries decimal, hexadecimal and invalid offsets.
     #[test]
     fn offsets_are_read_in_both_ways() {
         let parsed = |text: &str| parse_offset(text).ok();

@@ -1,4 +1,4 @@
-//! `compact`: merges a range of keys and reports the result.
+//! `compact`: compacts a range of keys and reports the result.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::{Db, Error, LevelStats};
 /// How often the progress bar is updated and signals are checked.
 const TICK: Duration = Duration::from_millis(20);
 
-/// Merges everything in the range into one sorted run.
+/// Compacts everything in the range into one sorted run.
 pub(in crate::cli::commands) fn compact(
     args: &Args,
     wanted: &RangeArgs,
@@ -27,7 +27,7 @@ pub(in crate::cli::commands) fn compact(
     let db = session::open_writer(args, false, out)?;
     session::tell_if_unknown(args, &db, out);
     let range = range::within(args, session::keyspace_there(args, &db)?, range);
-    // From here on, a signal cancels the running merge and closes the store cleanly.
+    // From here on, a signal cancels the running compaction and closes the store cleanly.
     let orderly = Orderly::begin();
     let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
     if !range::is_empty(&range) {
@@ -40,7 +40,8 @@ pub(in crate::cli::commands) fn compact(
     Ok(Status::Done)
 }
 
-/// Has the server do it that has the store open. The figures include what it does for others meanwhile.
+/// Runs the compaction in the server that has the store open. The statistics include work that the
+/// server does for other clients meanwhile.
 #[cfg(feature = "server")]
 fn by_server(args: &Args, range: &KeyRange, out: &mut Output) -> Outcome {
     use crate::cli::commands::served::ServedStore;
@@ -92,14 +93,15 @@ fn run(db: &Db, range: &KeyRange, orderly: &Orderly, out: &Output) -> Outcome<()
     }
 }
 
-/// Estimates how many bytes will be read: the size of the tables that may hold such keys.
+/// Estimates how many bytes will be read: the memtable, plus the SSTables that overlap the range.
 fn work(db: &Db, range: &KeyRange) -> u64 {
     let tables = db.tables().into_iter().map(|(_, table)| table);
     let touched = tables.filter(|it| range::touches(range, it));
     touched.map(|table| table.size).sum::<u64>() + db.stats().memtable_bytes
 }
 
-/// Prints the tree before and after, and what was done; `flushed` entries were only in the log.
+/// Prints the tree's totals before and after, and the work done. `flushed` is the number of entries
+/// that were only in the WAL.
 fn print(
     before: &LevelStats,
     after: &LevelStats,

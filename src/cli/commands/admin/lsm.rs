@@ -1,4 +1,4 @@
-//! `lsm`: shows the LSM tree, level by level and table by table.
+//! `lsm`: shows the levels and SSTables of the LSM tree.
 
 use super::amplification;
 use crate::Keyspace;
@@ -16,14 +16,15 @@ use crate::{Db, Level, LevelStats, Result, Stats};
 const BAR_MAX: usize = 24;
 const BAR_MIN: usize = 4;
 
-/// The tables that may hold keys of a range, and an estimate of the bytes those keys take up.
+/// The SSTables that overlap a key range, and the estimated size of the keys in that range.
 struct Within {
     range: KeyRange,
     tables: Vec<(Level, TableMeta)>,
     bytes: u64,
 }
 
-/// Shows the tree: every level that has tables, and every table, or only those of a range.
+/// Shows every non-empty level, and the SSTables: either all, or only those that overlap a key
+/// range.
 pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut Output) -> Outcome {
     let range = range::of(args, wanted, None)?;
     if let Some((store, (keyspace, _))) = foreign::open(args, out)? {
@@ -31,7 +32,7 @@ pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut O
     }
     let (db, within, names) = session::read(args, out, |db| {
         let range = range::within(args, session::keyspace(args, &db)?, range.clone());
-        // The names may be unreadable in a damaged store; the tree can still be shown.
+        // The keyspace names may be unreadable in a corrupt store, but the tree can still be shown.
         let (within, names) =
             (within(&db, range)?, db.snapshot().keyspace_names().unwrap_or_default());
         Ok((db, within, names))
@@ -46,7 +47,8 @@ pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut O
     Ok(Status::Done)
 }
 
-/// Shows the tree of another engine's store. Its manifest has no counts, so all tables are read.
+/// Shows the tree of another engine's store. Its manifest has no entry counts, so all SSTables are
+/// read.
 fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outcome {
     let survey = foreign::survey(store, out)?;
     let status = foreign::tell(&survey.findings, out)?;
@@ -56,13 +58,14 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outc
     }
     let tables = survey.tables.into_iter().filter_map(|(level, table)| Some((level?, table)));
     let mut tables: Vec<_> = tables.collect();
-    // L0 stays as it is, the newest table first.
+    // L0 keeps its order, with the newest SSTable first.
     tables.sort_by_cached_key(|(level, it)| {
         (*level, (level.0 > 0).then(|| it.smallest.user.clone()))
     });
     let mut levels = levels_of(&tables);
     for row in &mut levels {
-        // Bytes do not tell which tables overlap in another order.
+        // With a custom comparator, comparing bytes does not show which SSTables overlap, so assume
+        // that they all do.
         let keyspaces = tables.iter().filter(|it| it.0 == Level(0));
         let keyspaces = keyspaces.map(|(_, table)| Keyspace::split(&table.smallest.user).0);
         let others: Vec<_> = keyspaces.filter(|it| store.other_order(*it).is_some()).collect();
@@ -104,7 +107,7 @@ pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> Outcome<
     tree.print_amplification(out)
 }
 
-/// Prints only the levels as text, or the tables as JSON.
+/// Prints only the levels in text mode, and only the SSTables in JSON mode.
 pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> Outcome<()> {
     let tree = TreeReport::of(db);
     if out.is_json() {
@@ -114,7 +117,7 @@ pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> Outco
     }
 }
 
-/// What is reported about a store's tree.
+/// The data for a report about a store's tree.
 struct TreeReport {
     tables: Vec<(Level, TableMeta)>,
     levels: Vec<LevelRow>,
@@ -155,7 +158,7 @@ impl TreeReport {
         out.line(format_args!("space amplification: about {space} (bytes stored per byte needed)"))
     }
 
-    /// Prints the flushes and compactions in the store's life, and the work that is due.
+    /// Prints the flushes and compactions over the store's lifetime, and the compaction debt.
     fn print_work(&self, out: &mut Output) -> Outcome<()> {
         let life = &self.stats.lifetime;
         out.line(format_args!(
@@ -271,7 +274,7 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> 
         let TableMeta { number, entries, tombstones, min_seqno, max_seqno, .. } = meta;
         let (bytes, density) = (size(meta.size), density(meta.size, meta.raw_bytes));
         let keys = keys(out, &meta.smallest.user, &meta.largest.user);
-        // LevelDB has two names for a table.
+        // LevelDB uses two file extensions for SSTables, so show none for a foreign store.
         let ending = if out.engine.is_some() { "" } else { ".sst" };
         table.row(format_args!(
             "{number}{ending}\t{level}\t{bytes}\t{density}\t{entries}\t{tombstones}\t\
@@ -281,18 +284,19 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> 
     out.table(&table)
 }
 
-/// The tables of one level.
+/// A summary of the SSTables in one level.
 #[derive(Clone, Debug)]
 pub(super) struct LevelRow {
     pub(super) level: Level,
     pub(super) sums: LevelStats,
-    /// Sorted runs: how many of its tables may hold the same key.
+    /// The number of sorted runs, which is the most SSTables in this level that may hold the same
+    /// key.
     pub(super) runs: u64,
     smallest: Vec<u8>,
     largest: Vec<u8>,
 }
 
-/// The levels that have tables, L0 first.
+/// Summarizes each non-empty level, L0 first.
 pub(super) fn levels_of(tables: &[(Level, TableMeta)]) -> Vec<LevelRow> {
     let row = |group: &[(Level, TableMeta)]| {
         let tables = || group.iter().map(|(_, table)| table);
@@ -307,12 +311,12 @@ pub(super) fn levels_of(tables: &[(Level, TableMeta)]) -> Vec<LevelRow> {
     tables.chunk_by(|(one, _), (other, _)| one == other).map(row).collect()
 }
 
-/// All levels as one.
+/// Sums the statistics of all levels.
 pub(super) fn total(tables: &[(Level, TableMeta)]) -> LevelStats {
     tables.iter().map(|(_, table)| table).sum()
 }
 
-/// The number of sorted runs: the fewest sets of non-overlapping tables.
+/// Returns the number of sorted runs: the fewest sets of non-overlapping SSTables.
 fn runs(mut tables: Vec<&TableMeta>) -> u64 {
     tables.sort_by(|a, b| a.smallest.user.cmp(&b.smallest.user));
     let mut ends: Vec<&[u8]> = Vec::new();
@@ -325,14 +329,15 @@ fn runs(mut tables: Vec<&TableMeta>) -> u64 {
     ends.len() as u64
 }
 
-/// File size divided by the size of keys and values, below 1 if they compress well; a dash if there are none.
+/// Formats the file size divided by the size of keys and values, which is below 1 if they compress
+/// well. Returns a dash if `raw_bytes` is 0.
 pub(super) fn density(bytes: u64, raw_bytes: u64) -> String {
     ratio((raw_bytes > 0).then(|| bytes as f64 / raw_bytes as f64))
 }
 
 /// A ratio with two decimals, or a dash.
 pub(super) fn ratio(ratio: Option<f64>) -> String {
-    // Estimates end there.
+    // Estimates are capped at 1000.
     let shown = |it: f64| if it < 1000.0 { format!("{it:.2}") } else { "1000+".to_owned() };
     ratio.map_or("-".to_owned(), shown)
 }
@@ -355,8 +360,8 @@ mod tests {
     use super::*;
     use crate::{Options, Result};
 
-    /// Three tables that overlap and two after them make five tables in three runs; merged, they are
-    /// one.
+    /// Three overlapping SSTables and two after them form three sorted runs. After a compaction
+    /// there is one run.
     #[test]
     fn runs_are_the_most_tables_that_may_hold_one_key() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();

@@ -1,7 +1,8 @@
-//! `stats --watch`: what a store does, step by step.
+//! `stats --watch`: shows a store's activity at regular intervals.
 //!
-//! Each step asks the server that has the store open; without one, or while it does not answer, it reads what is new in
-//! the files. What a source cannot know stays unknown: it is a dash or null, never 0.
+//! Each step queries the server that has the store open. If there is no server, or it does not
+//! respond, the step reads the new data in the store's files. A value that the source cannot
+//! provide is shown as a dash or null, never as 0.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -16,13 +17,15 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Db, Options};
 
-/// The trend of the debt looks back this far: from step to step, every flush and merge turns it round.
+/// The window for the trend of the compaction debt. Between single steps, every flush or compaction
+/// would reverse the trend.
 const TREND_SPAN: Duration = Duration::from_secs(60);
 
-/// Steps on a terminal; with the lines around them they fit 24 rows.
+/// The number of steps shown on a terminal. Together with the headings, they fit into 24 rows.
 const ROWS_MAX: usize = 16;
 
-/// Stands for every answer beyond the last bound of the server's histogram, 5 seconds.
+/// The latency reported for any reply slower than the last bucket of the server's histogram (5
+/// seconds).
 const SLOWEST_MAX_US: u64 = 10_000_000;
 
 const HEADER: &str = "time\twrites/s\treads/s\tslowest\tdebt\ttrend/s\tstalled\tflushes\tmerges";
@@ -33,7 +36,8 @@ const FILES_ONLY: &str = "no server answers: the files do not show reads and sta
 /// A store's counters at one moment.
 #[derive(Debug, Default)]
 struct StoreSample {
-    /// When the server started that gave them; none if the files did. Counters of two sources do not compare.
+    /// The start time of the server that provided the counters, or `None` if they were read from
+    /// the files. Counters from different sources cannot be compared.
     server: Option<u64>,
     last_seq: u64,
     debt_bytes: u64,
@@ -43,11 +47,12 @@ struct StoreSample {
     reads: Option<u64>,
     stalls: Option<u64>,
     stalled_us: Option<u64>,
-    /// For each kind of command and each bound, in microseconds: how many answers took at most that long.
+    /// The latency histograms of all command kinds. Each pair is an upper bound in microseconds and
+    /// the number of replies that took at most that long.
     answers: Vec<(u64, u64)>,
 }
 
-/// What happened between two samples.
+/// The activity between two samples.
 #[derive(Debug, Serialize)]
 struct WatchStep {
     time_ms: u64,
@@ -111,14 +116,16 @@ pub(super) fn watch(args: &Args, every: Duration, count: Option<u64>, out: &mut 
     out.end(Status::Done, fields!(steps))
 }
 
-/// Asks the server, or else the files; their handle stays open, so that the next look reads only what is new.
+/// Takes a sample from the server, or else from the files. The handle in `files` stays open, so
+/// that the next sample reads only new data.
 fn sample(dir: &Path, files: &mut Option<Db>) -> Outcome<StoreSample> {
     #[cfg(feature = "server")]
     if let Some(sample) = ask_server(dir) {
         *files = None;
         return Ok(sample);
     }
-    // After a restore it is another store, which has to be opened.
+    // After a restore the directory holds a different store, so the refresh fails and the store is
+    // reopened.
     let db = match files.take().filter(|db| db.refresh().is_ok()) {
         Some(db) => db,
         None => waiting::while_moved(|| Options::new().filters(false).open_read_only(dir))?,
@@ -134,7 +141,8 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> Outcome<StoreSample> {
     })
 }
 
-/// None if there is no server, or it does not answer in time.
+/// Takes a sample from the server. Returns `None` if there is no server or it does not reply in
+/// time.
 #[cfg(feature = "server")]
 fn ask_server(dir: &Path) -> Option<StoreSample> {
     use crate::server::{Answer, Caller};
@@ -156,7 +164,7 @@ fn ask_server(dir: &Path) -> Option<StoreSample> {
     let count = |name| sum(name).map(|sum| sum as u64);
     let us = |seconds: f64| (seconds * 1e6).round() as u64;
     let bucket = |(labels, count): (&str, f64)| {
-        // The questions asked here are not the store's work.
+        // Exclude the commands that this function sends, which are not part of the workload.
         let is_own = labels.contains("\"info\"") || labels.contains("\"metrics\"");
         let bound = labels.strip_suffix("\"}")?.rsplit_once('"')?.1.parse().ok()?;
         (!is_own).then_some((us(bound), count as u64))
@@ -176,12 +184,13 @@ fn ask_server(dir: &Path) -> Option<StoreSample> {
 }
 
 impl StoreSample {
-    /// How many answers took at most this long.
+    /// Returns the number of replies that took at most `us` microseconds.
     fn answered_within(&self, us: u64) -> u64 {
         self.answers.iter().filter(|(bound, _)| *bound == us).map(|(_, count)| count).sum()
     }
 
-    /// The least bound that all answers since `before` kept, or [`SLOWEST_MAX_US`]; none without answers.
+    /// Returns the smallest bucket bound that covers all replies since `before`, capped at
+    /// [`SLOWEST_MAX_US`]. Returns `None` if there were no replies.
     fn slowest_since(&self, before: &StoreSample) -> Option<u64> {
         let since = |us| self.answered_within(us).checked_sub(before.answered_within(us));
         let all = since(u64::MAX).filter(|all| *all > 0)?;
@@ -193,7 +202,7 @@ impl StoreSample {
 impl WatchStep {
     fn between(a: &StoreSample, b: &StoreSample, took: Duration, trend: Option<i64>) -> WatchStep {
         let is_same = a.server == b.server;
-        // A counter that went back was reset.
+        // A counter that decreased has been reset.
         let since =
             |of: fn(&StoreSample) -> Option<u64>| of(b)?.checked_sub(of(a)?).filter(|_| is_same);
         let rate = |count: u64| (count as f64 / took.as_secs_f64() * 100.0).round() / 100.0;
@@ -216,7 +225,8 @@ impl WatchStep {
     }
 
     fn row(&self) -> String {
-        // One write in a long step is not none.
+        // Show decimals for rates below 1, so that a single write in a long step does not appear as
+        // 0.
         let rate = |it: f64| format!("{it:.*}", if it > 0.0 && it < 1.0 { 2 } else { 0 });
         let slowest = |us: u64| match us {
             ..1_000_000 => format!("<{}ms", us as f64 / 1e3),
@@ -242,13 +252,13 @@ impl WatchStep {
     }
 }
 
-/// Cells in columns whose widths do not depend on later rows.
+/// Aligns cells in fixed-width columns, so that later rows line up with earlier rows.
 fn aligned(cells: &str) -> String {
     let cells = cells.split('\t').zip(WIDTHS).map(|(cell, width)| format!("{cell:>width$}"));
     cells.collect::<Vec<_>>().join(" ")
 }
 
-/// Replaces what the terminal shows; the newest step is first.
+/// Redraws the terminal, with the newest step first.
 fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> Outcome<()> {
     let (tables, operations) = (size(now.table_bytes), plural(now.last_seq, "operation"));
     out.bytes(b"\x1b[H\x1b[J")?;
@@ -277,13 +287,14 @@ mod tests {
         }
     }
 
-    /// Without the time, which is the clock's.
+    /// Formats a row without its time column, which depends on the clock.
     fn cells(a: &StoreSample, b: &StoreSample, trend: Option<i64>) -> String {
         let row = WatchStep::between(a, b, Duration::from_secs(2), trend).row();
         row.split_whitespace().skip(1).collect::<Vec<_>>().join(" ")
     }
 
-    /// Two samples of one server, of two, of one whose counters were reset, and an answer beyond all bounds.
+    /// Covers samples from one server, from two servers and after a counter reset, and a reply
+    /// slower than the last bucket.
     #[test]
     fn only_counters_of_one_source_are_compared() {
         let (first, later) = (served(1, 1000), served(1, 5000));

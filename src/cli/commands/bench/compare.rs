@@ -83,7 +83,8 @@ impl Earlier {
         out.table(&table)
     }
 
-    /// The same workload in the earlier run; repeated workloads are matched in order.
+    /// Finds the run of `rows[index]`'s workload in the earlier output. Repeated workloads are
+    /// matched in order.
     fn counterpart(&self, rows: &[WorkloadRun], index: usize) -> Option<&Value> {
         let name = rows[index].name;
         let earlier_ones = rows[..index].iter().filter(|one| one.name == name).count();
@@ -91,14 +92,14 @@ impl Earlier {
     }
 }
 
-/// A measurement of both runs.
+/// One measurement, taken from the earlier run and from this run.
 struct Pair {
     then: Option<f64>,
     now: Option<f64>,
 }
 
 impl Pair {
-    /// The table cells: then, now, and the ratio.
+    /// Formats three table cells: the earlier value, the current value and their ratio.
     fn cells(&self, digits: usize) -> String {
         let (then, now) = (cell(self.then, digits), cell(self.now, digits));
         format!("{then}\t{now}\t{}", cell(self.ratio(), 2))

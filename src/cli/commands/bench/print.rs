@@ -199,7 +199,7 @@ pub(super) fn cell(number: Option<f64>, digits: usize) -> String {
     number.map_or("-".to_owned(), |number| format!("{number:.digits$}"))
 }
 
-/// A rate rounded to three digits, because the others change from run to run.
+/// Formats a rate with three significant digits, because further digits vary from run to run.
 pub(super) fn rounded(rate: Option<f64>) -> String {
     let Some(rate) = rate.filter(|rate| *rate >= 1.0) else { return cell(rate, 2) };
     let unit = 10_f64.powf((rate.log10().floor() - 2.0).max(0.0));

@@ -1,4 +1,5 @@
-//! What happens while a workload runs: progress bar, trace file, and checks for signals.
+//! Monitors a running workload: updates the progress bar, writes the trace file and checks for
+//! signals.
 
 use std::fs::File;
 use std::io::Write;
@@ -25,7 +26,7 @@ impl SecondsFile {
         Ok(trace)
     }
 
-    /// Written at once: a run may be long, and may be killed.
+    /// Writes without buffering, because a run may be long and may be killed.
     fn write(&mut self, text: &str) -> Outcome<()> {
         self.file.write_all(text.as_bytes()).map_err(CommandError::file("write", &self.path))
     }
@@ -56,7 +57,7 @@ impl WorkloadWatch for WorkloadWatcher<'_> {
     }
 }
 
-/// A line of the trace; unknown figures are empty.
+/// Formats a line of the trace file. Unknown values are left empty.
 fn row(name: &str, second: &Second) -> String {
     let Second { at, ops, stats, stall_us, .. } = second;
     format!(

@@ -1,4 +1,5 @@
-//! `cluster demo`: three servers, clients that write, and a page that shows them and can kill, pause and disconnect them.
+//! `cluster demo`: runs three servers and some writing clients, with a web UI that shows the
+//! servers and can kill, pause and disconnect them.
 
 mod load;
 mod sight;
@@ -30,16 +31,16 @@ use sight::Sight;
 
 const SERVERS: u64 = 3;
 
-/// How often the page gets the servers' state.
+/// How often the servers' state is sent to the web UI.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// How long the servers may take until all have a vote.
+/// How long to wait at startup until all servers are voters.
 const START_MAX: Duration = Duration::from_secs(60);
 
 /// How long to wait for a server's reply, which should come immediately.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The servers and clients that the page shows.
+/// The servers and clients that the web UI shows.
 #[derive(Debug)]
 struct ClusterDemo {
     crew: ServerCrew,
@@ -132,7 +133,7 @@ impl ClusterDemo {
         Caller::connect_with_patience(self.crew.addresses()[number as usize], PATIENCE).ok()
     }
 
-    /// Answers the page's requests: `/v1/events`, and actions like `/servers/2/kill`.
+    /// Handles requests from the web UI: `/v1/events`, and actions such as `/servers/2/kill`.
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response<Body>> {
         let path = request.uri().path().to_owned();
         if (request.method(), &*path) == (&Method::GET, "/v1/events") {

@@ -1,4 +1,4 @@
-//! The trace of a get that ran in the server, from its answer to `EXPLAIN`.
+//! Traces a get in the running server by parsing its reply to `EXPLAIN`.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use crate::{
     FileNumber, Level, SeqNo, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, ValueKind,
 };
 
-/// The trace, and the size of the value. None without a server, or if the get fails there: one in this process shows where.
+/// Returns the trace and the size of the value. Returns `None` if there is no server or the get
+/// fails there. The caller then repeats the get in this process, which shows where it fails.
 pub(super) fn trace(
     args: &Args,
     key: &[u8],

@@ -1,5 +1,5 @@
-//! The browser's endpoint: forwards requests to the process that has the store, counts the writes that it has
-//! acknowledged, and restarts it when it is killed.
+//! The proxy between the browser and the store's process. It forwards requests, records the
+//! acknowledged writes, and restarts the process after it is killed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +24,7 @@ use crate::cli::scratch::ScratchDir;
 use crate::cli::{Outcome, fields};
 use crate::live::practice::{Beginning, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
 
-/// How long to wait before a process that does not answer is asked again.
+/// How long to wait before reconnecting to the store's process.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// The practice store.
@@ -33,7 +33,8 @@ pub(super) struct Practice {
     home: ScratchDir,
     running: RwLock<StoreState>,
     ledger: Mutex<Ledger>,
-    /// The port of the process that was killed last. It is not in `running`, which is locked until the next one is up.
+    /// The port of the most recently killed process. This is kept outside `running`, which stays
+    /// locked until the next process is up.
     killed: Mutex<Option<u16>>,
 }
 
@@ -42,7 +43,7 @@ struct StoreState {
     process: StoreProcess,
     /// The number of stores created so far.
     stores: u64,
-    /// What was there after the last kill; `None` for a new store.
+    /// The result of checking the acknowledged writes after the last kill. `None` for a new store.
     verdict: Option<Verdict>,
 }
 
@@ -54,7 +55,7 @@ impl Practice {
         Ok(Arc::new(Practice { home, running, ledger, killed: Mutex::new(None) }))
     }
 
-    /// Answers a request of the page.
+    /// Handles a request from the web UI.
     pub(super) async fn answer(
         self: Arc<Practice>,
         request: Request<Incoming>,
@@ -84,7 +85,7 @@ impl Practice {
         Ok(ask(port, request).await?.map(|body| body.map_err(io::Error::other).boxed()))
     }
 
-    /// Forwards a read. If the process is killed meanwhile, the next one is asked.
+    /// Forwards a read. If the process is killed meanwhile, retries with its replacement.
     async fn read(&self, request: &Request<Incoming>) -> io::Result<Response<Body>> {
         loop {
             let port = self.running.read().await.process.port;
@@ -114,7 +115,8 @@ impl Practice {
         answer
     }
 
-    /// Kills the process, starts another one on the same files, and checks whether every acknowledged write is there.
+    /// Kills the process, starts a new process on the same files, and checks that every
+    /// acknowledged write survived.
     async fn kill(&self) -> io::Result<()> {
         let mut running = self.running.write().await;
         *self.killed.lock() = Some(running.process.port);
@@ -159,8 +161,9 @@ impl Practice {
         })
     }
 
-    /// Forwards the events of the current process, and one more as soon as it is killed. If the previous one was killed, an
-    /// event about its writes follows the first forwarded event. Fails when the browser has disconnected.
+    /// Forwards the events of the current process, and sends a `killed` event as soon as it is
+    /// killed. If the previous process was killed, an `opened` event with the result of the check
+    /// follows the first forwarded event. Fails when the browser has disconnected.
     async fn follow(
         &self,
         last: &mut Option<u16>,
@@ -171,7 +174,7 @@ impl Practice {
             (running.process.port, running.verdict, running.process.opened_us)
         };
         let verdict = verdict.filter(|_| last.is_some_and(|last| last != port));
-        // The process may have been killed again; then the next one is up soon.
+        // The process may have been killed again. Its replacement will be up soon.
         let Ok(answer) = get(port, "/v1/events").await else { return Ok(()) };
         *last = Some(port);
         let mut after = verdict
@@ -180,7 +183,8 @@ impl Practice {
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };
             tail.extend_from_slice(&data);
-            // A kill may cut an event short, and its beginning would spoil the next one.
+            // Forward only complete events. A kill may truncate an event, and the fragment would
+            // garble the next event.
             if tail.ends_with(b"\n\n") {
                 send(out, std::mem::take(&mut tail).into()).await?;
                 if let Some(verdict) = after.take() {
@@ -215,7 +219,7 @@ async fn ask(port: u16, request: Request<Full<Bytes>>) -> io::Result<Response<In
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let (mut sender, connection) =
         client::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // It ends after the response; errors show up there.
+    // The connection task ends after the response. Its errors surface through the response.
     tokio::spawn(connection);
     sender.send_request(request).await.map_err(io::Error::other)
 }

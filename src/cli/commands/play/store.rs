@@ -1,4 +1,5 @@
-//! The process that has the store: an ordinary server, but with tables of only a few entries.
+//! The process that runs the practice store: an ordinary server, but with only a few entries per
+//! SSTable.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -34,11 +35,11 @@ pub(super) fn serve(dir: &Path, out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(port))
 }
 
-/// A handle on such a process.
+/// A handle on the process that runs the practice store.
 #[derive(Debug)]
 pub(super) struct StoreProcess {
     child: ChildProcess,
-    /// Its HTTP port.
+    /// The process's HTTP port.
     pub(super) port: u16,
     /// How long the store took to open.
     pub(super) opened_us: u64,
@@ -63,9 +64,9 @@ impl StoreProcess {
         Ok(StoreProcess { child, port, opened_us })
     }
 
-    /// Kills it with SIGKILL, so that it cannot clean up.
+    /// Kills the process with SIGKILL, so that it cannot clean up.
     pub(super) fn kill(&mut self) {
-        // If that fails, the next process finds the store locked.
+        // If the kill fails, the next process finds the store locked.
         let _ = self.child.kill();
     }
 }

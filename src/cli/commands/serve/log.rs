@@ -1,5 +1,5 @@
-//! The server's log: lines on standard error. A separate thread writes them, so that clients never wait for a reader of
-//! the log that has stopped.
+//! The server's log: lines on standard error. A separate thread writes them, so that clients are
+//! not blocked if the log's reader stalls.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
@@ -28,7 +28,8 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Queues lines without blocking. An empty line asks for a notice once all lines before it are written.
+/// Queues lines without blocking. An empty line is a flush request, which the writer thread
+/// acknowledges once all earlier lines are written.
 #[derive(Clone, Debug)]
 struct LogLines(SyncSender<Vec<u8>>);
 
@@ -43,7 +44,7 @@ impl Write for LogLines {
     }
 }
 
-/// A running log. Dropping it waits until queued lines are written, for at most [`FAREWELL`].
+/// A running log. Dropping it waits until queued lines are written, for at most [`FLUSH_TIMEOUT`].
 #[derive(Debug)]
 pub(super) struct RunningLog {
     lines: LogLines,
@@ -79,9 +80,9 @@ impl LogFormat {
         let writer = lines.clone();
         let log = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_target(false);
         let log = log.with_ansi(false).log_internal_errors(false);
-        // The cluster's own events cover what openraft does, except for its errors.
+        // The cluster logs its own events, so only errors are needed from openraft.
         let wanted = Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
-        // If this process already has a log, that one stays.
+        // If this process already has a subscriber, keep it.
         let _ = match self {
             LogFormat::Text => log.finish().with(wanted).try_init(),
             LogFormat::Json => log.json().flatten_event(true).finish().with(wanted).try_init(),

@@ -1,4 +1,4 @@
-//! The process that writes until it is killed, and the check of what it left.
+//! Runs a process that writes until it is killed, and checks which writes survived.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +21,7 @@ pub(super) fn write_and_kill(dir: &Path, count: u64, orderly: &Orderly) -> Outco
         child.send(&put(&crash_key(number), &number.to_string())).map_err(&failed)?;
         child.line().map_err(&failed)?;
     }
-    // One more, which is in flight when the process is killed.
+    // Send one more write, which is in flight when the process is killed.
     child.send(&put("crash:last", "maybe")).map_err(&failed)?;
     child.kill().map_err(&failed)?;
     Ok(count)

@@ -9,7 +9,7 @@ use crate::inspect::manifest::history::Moment;
 use crate::inspect::view::View;
 use crate::inspect::{Finding, store};
 
-/// `check`.
+/// Runs `beach-manifest check`.
 pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
     let path = target.path()?;
     let mut found = Vec::new();
@@ -43,7 +43,8 @@ pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
     dump.out.end(dump.status, fields!(files, edits, damaged, notices))
 }
 
-/// Prints each finding once, by file and place; returns how many are damage, and how many are not.
+/// Prints each finding once, sorted by file and offset. Returns the number of corruption findings
+/// and the number of notices.
 fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> Outcome<(u64, u64)> {
     found.sort_by(|a, b| (&a.path, a.offset, a.code).cmp(&(&b.path, b.offset, b.code)));
     let mut seen = BTreeSet::new();

@@ -40,7 +40,7 @@ pub(super) fn lines(dump: &mut Dump<'_>, report: &ManifestEdit) -> Outcome<()> {
     Ok(())
 }
 
-/// What an edit says about everything except tables.
+/// Describes the changes in an edit, except for added and removed SSTables.
 fn changes(edit: &Edit) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(store) = &edit.store {
@@ -91,7 +91,8 @@ fn changes(edit: &Edit) -> Vec<String> {
     lines
 }
 
-/// The operations whose times an edit records, and those times as one.
+/// Returns the first and last sequence number whose write times the edit records, and the period
+/// that covers those writes.
 fn written(edit: &Edit) -> Option<(SeqNo, SeqNo, Period)> {
     let stretches = edit.timeline.stretches();
     let (first, last) = (stretches.first()?.first, stretches.last()?.last);

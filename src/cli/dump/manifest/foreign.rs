@@ -14,7 +14,8 @@ use crate::inspect::frames::HoleClass;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};
 
-/// Dumps the edits up to `at`, unless only the version after them is wanted; returns whether the manifest is sound.
+/// Dumps the version after edit `at`, and with `with_edits` also the edits that lead to it. Returns
+/// whether the manifest is intact.
 pub(super) fn dump(
     dump: &mut Dump<'_>,
     journal: &ForeignJournal,
@@ -23,7 +24,7 @@ pub(super) fn dump(
 ) -> Outcome<bool> {
     let (file, mut state, mut totals) =
         (&*journal.file, ForeignState::default(), LogTotals::default());
-    // The last edit that was applied and where it ends; none is after one that is lost.
+    // The number and end offset of the last applied edit. No edit is applied after a lost edit.
     let (mut last, mut end, mut is_partial) = (0, 0, false);
     let size = dump.journal_header(journal)?;
     journal.source.walk::<CommandError>(file, size, &mut |part| {

@@ -1,4 +1,4 @@
-//! `beach-manifest html`: writes the history in the manifests as one self-contained page that plays it.
+//! `beach-manifest html`: writes a self-contained HTML page that animates the manifest history.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 use std::collections::BTreeSet;
@@ -17,13 +17,13 @@ use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Level, page};
 
-/// What every page begins with.
+/// The first bytes of every generated page.
 const BEGINNING: &str = "<!doctype html>";
 
 /// How many bytes of a key are kept, so that memory does not grow with the keys.
 const KEY_KEPT_MAX: usize = 256;
 
-/// `html`.
+/// Runs `beach-manifest html`.
 pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>) -> Outcome {
     if out.is_none() && (dump.out.is_json() || std::io::stdout().is_terminal()) {
         return Err(CommandError::Usage("name the file of the page with -o FILE".to_owned()));
@@ -46,8 +46,8 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>
     dump.out.end(dump.status, fields!(edits, tables, bytes: page.len()))
 }
 
-/// Writes the page. It may replace an earlier page, but no other file. A new page is as private as the store or manifest
-/// at `source`, since it shows keys.
+/// Writes the page. It may replace an earlier page, but no other file. Because the page shows keys,
+/// a new page gets the permissions of the store or manifest at `source`.
 #[allow(clippy::disallowed_methods, reason = "a page of the person's own, in no store")]
 fn write(path: &Path, page: &str, source: &Path) -> Outcome<()> {
     let could_not = CommandError::file("write", path);
@@ -72,11 +72,11 @@ fn write(path: &Path, page: &str, source: &Path) -> Outcome<()> {
     std::fs::write(path, page).map_err(could_not)
 }
 
-/// The history that the page plays.
+/// The history that the page animates.
 #[derive(Default)]
 struct Film {
     edits: Vec<FilmEdit>,
-    /// Edits missing before the next one.
+    /// The edits that are missing before the next recorded edit.
     gap: Option<MissingEdits>,
 }
 
@@ -123,11 +123,12 @@ impl Film {
         });
     }
 
-    /// The edits as events, each with the tables it added to each level.
+    /// Serializes the edits as events. Each event lists the SSTables that the edit added to each
+    /// level.
     fn events(&self, name: &str, end: &State) -> String {
         let left: Vec<_> = end.tables().collect();
         let all = self.edits.iter().flat_map(|edit| &edit.added).map(|(level, it)| (*level, it));
-        // If the tree is empty in the end, its largest table determines the axis.
+        // If the tree ends up empty, the largest SSTable in its history determines the key axis.
         let largest = all.max_by_key(|(_, table)| table.size).map(|(_, table)| (Level(0), table));
         let axis = KeyAxis::of(if left.is_empty() { largest.as_slice() } else { &left });
         let mut events = vec![line(&fields!("named", name))];
@@ -157,7 +158,7 @@ fn line(fields: &impl Serialize) -> String {
     String::from_utf8_lossy(&json::object(fields)).into_owned()
 }
 
-/// What an edit says about logs.
+/// Describes the WAL changes in an edit.
 fn note(told: &AppliedEdit<'_>) -> String {
     if told.is_restatement() {
         return String::new();

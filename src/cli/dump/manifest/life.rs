@@ -1,4 +1,4 @@
-//! `beach-manifest file`: the life of one file.
+//! `beach-manifest file`: shows the history of one file.
 
 use super::{HistoryArgs, tell};
 use crate::cli::{Dump, Outcome, Status, TextTable, fields, plural, size};
@@ -6,7 +6,7 @@ use crate::inspect::manifest::story::{Descendant, FileEvent, Happening, Story};
 use crate::inspect::{TableMeta, utc};
 use crate::{FileNumber, Level};
 
-/// `file`.
+/// Runs `beach-manifest file`.
 pub(super) fn file(dump: &mut Dump<'_>, target: &HistoryArgs, number: FileNumber) -> Outcome {
     let mut story = Story::of(number);
     tell(dump, target, &mut |moment| story.hear(moment))?;

@@ -1,4 +1,4 @@
-//! `beach-manifest summarize`: the traffic by reason and by time.
+//! `beach-manifest summarize`: sums the bytes read and written, by edit reason and by time.
 
 use serde::Serialize;
 
@@ -7,7 +7,7 @@ use crate::cli::{Dump, Nullable, Outcome, TextTable, fields, plural, size};
 use crate::inspect::manifest::summary::{Bucket, Summary, Traffic};
 use crate::inspect::utc;
 
-/// `summarize`.
+/// Runs `beach-manifest summarize`.
 pub(super) fn summarize(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
     let mut summary = Summary::default();
     tell(dump, target, &mut |moment| summary.hear(moment))?;

@@ -15,14 +15,14 @@ pub(super) struct StoreVersion {
     pub(super) is_partial: bool,
 }
 
-/// A version, and when and by what it was made.
+/// A version, with the time and the reason of the edit that created it.
 struct DatedVersion {
     version: StoreVersion,
     time_ms: u64,
     made: String,
 }
 
-/// `lsm`.
+/// Runs `beach-manifest lsm`.
 pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) -> Outcome {
     let [Some(DatedVersion { version, time_ms, made })] = read(dump, target, [at])? else {
         return Err(no_such_edit(at));
@@ -44,7 +44,7 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) ->
     dump.out.end(dump.status, fields!(edit, tables: all.tables))
 }
 
-/// `diff`.
+/// Runs `beach-manifest diff`.
 pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64) -> Outcome {
     let [before, after] = read(dump, target, [Some(from), Some(to)])?;
     let before = before.ok_or_else(|| no_such_edit(Some(from)))?.version.state;
@@ -82,7 +82,8 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64
     )
 }
 
-/// The versions after the wanted edits, if there are such; `None` stands for the last edit.
+/// Returns the version after each requested edit, if that edit exists. `None` requests the last
+/// edit.
 fn read<const N: usize>(
     dump: &mut Dump<'_>,
     target: &HistoryArgs,
@@ -142,7 +143,7 @@ fn table_change(
     dump.out.line(format!("{sign} {level}{to} table {number}, {bytes}, {keys}"))
 }
 
-/// Prints the logs that were removed and added; returns how many.
+/// Prints the WAL files that were removed and added, and returns their number.
 fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> Outcome<u64> {
     let mut count = 0;
     let gone = before.logs.keys().filter(|log| !after.logs.contains_key(log));
@@ -160,7 +161,7 @@ fn sums(state: &State) -> LevelStats {
     state.tables().map(|(_, table)| table).sum()
 }
 
-/// Prints the tables and logs of a version.
+/// Prints the SSTables and WAL files of a version.
 pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> Outcome<()> {
     let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
     for (level, table) in state.tables() {
@@ -198,7 +199,7 @@ pub(super) fn version(dump: &mut Dump<'_>, version: &StoreVersion) -> Outcome<()
     version_rows(dump, &version.state)
 }
 
-/// The same as NDJSON.
+/// Prints a version as NDJSON.
 fn report_version(dump: &mut Dump<'_>, version: &StoreVersion) -> Outcome<()> {
     let state = &version.state;
     dump.out.report(fields!(

@@ -1,4 +1,4 @@
-//! Explains the bytes of tables: `--layout`, `--block`, `at`.
+//! Explains the bytes of SSTables: `--layout`, `--block`, `at`.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::vfs::{Access, Vfs};
 /// Bytes per line of a hex dump.
 const LINE_SIZE: usize = 16;
 
-/// Lists every field of every table.
+/// Lists every field of every SSTable.
 pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> Outcome {
     let (mut regions, mut unexplained) = (0, 0);
     dump.tables(paths, |dump, file, _level| {
@@ -51,7 +51,7 @@ fn header(dump: &mut Dump<'_>, path: &Path, size: u64) -> Outcome<()> {
 
 fn region_line(region: &Region) -> String {
     let Region { offset, size, name, value, is_packed, .. } = region;
-    // An offset in unpacked content is not an offset in the file.
+    // Mark offsets in decompressed content with `+`, because they are not file offsets.
     let (indent, mark) = if *is_packed { ("      ", "+") } else { ("  ", "") };
     let mut line = format!("{indent}{mark}{offset:#010x} {size:>8} {name}");
     if !value.is_empty() {
@@ -60,7 +60,7 @@ fn region_line(region: &Region) -> String {
     line
 }
 
-/// Shows one part of each table.
+/// Shows one part of each SSTable.
 pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> Outcome {
     let mut missing = 0;
     dump.tables(paths, |dump, file, _level| {

@@ -1,4 +1,4 @@
-//! `beach-sstDump doctor`.
+//! `beach-sstDump doctor`: diagnoses and fixes corrupt SSTables.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::inspect::table::doctor::{self, Diagnosis};
 use crate::inspect::{foreign, store};
 use crate::vfs::{Access, File, Vfs};
 
-/// Diagnoses damaged tables, and writes a fixed copy of one.
+/// Diagnoses corrupt SSTables. With `copy`, writes a fixed copy of a single SSTable.
 pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>) -> Outcome {
     if copy.is_some() && paths.len() > 1 {
         return Err(CommandError::Usage("--write-fixed takes one table".to_owned()));
@@ -52,7 +52,8 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     dump.end(fields!(damaged, mendable: mended, left: written))
 }
 
-/// Opens all tables named. One that cannot be opened is reported when its turn comes.
+/// Opens all SSTables at the paths. Skips those that cannot be opened, which the dump reports
+/// later.
 fn all_of(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
     let mut files = Vec::new();
     for path in paths {
@@ -105,7 +106,8 @@ fn tell(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> Outcome<()> {
     })
 }
 
-/// Writes the fixed copy, if anything can be fixed; returns how many damaged places are left in it.
+/// Writes the fixed copy, if anything can be fixed. Returns the number of corrupt regions left in
+/// the copy.
 fn write(
     dump: &mut Dump<'_>,
     file: &dyn File,

@@ -1,4 +1,4 @@
-//! `beach-sstDump` on the tables of LevelDB, RocksDB and Pebble.
+//! `beach-sstDump` for the SSTables of LevelDB, RocksDB and Pebble.
 
 use std::io::Write;
 use std::path::Path;
@@ -22,7 +22,7 @@ impl Dump<'_> {
         store::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
     }
 
-    /// Opens the live tables of such a store, and tells of damage elsewhere in it.
+    /// Opens the live SSTables of a foreign store, and reports corruption in its other files.
     pub(in crate::cli::dump) fn foreign_tables(
         &mut self,
         dir: &Path,
@@ -37,12 +37,13 @@ impl Dump<'_> {
     }
 }
 
-/// The file once more, if it is a table of another engine.
+/// Reopens the file if it is another engine's SSTable.
 pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {
     dump.vfs.open(file.path(), Access::Read).ok().filter(is_foreign_table)
 }
 
-/// Refuses such a table for something that explains its bytes.
+/// Fails if the file is another engine's SSTable. `what` names the byte-level feature that supports
+/// only BeachDB's format.
 pub(super) fn refuse(dump: &Dump<'_>, file: &dyn File, what: &str) -> Outcome<()> {
     let Some(file) = open(dump, file) else { return Ok(()) };
     let detail = format!(
@@ -52,7 +53,7 @@ pub(super) fn refuse(dump: &Dump<'_>, file: &dyn File, what: &str) -> Outcome<()
     Err(Error::NotOurs { path: file.path().to_owned(), expected: "table", detail }.into())
 }
 
-/// Dumps its parts.
+/// Dumps the parts of a foreign SSTable.
 pub(super) fn parts(
     dump: &mut Dump<'_>,
     file: &Arc<dyn File>,
@@ -69,7 +70,7 @@ pub(super) fn parts(
     })
 }
 
-/// Looks up a user key. No filter is asked.
+/// Looks up a user key without consulting the Bloom filter.
 pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outcome<GetTotals> {
     let tell = |dump: &mut Dump<'_>, findings: &[Finding]| {
         findings.iter().try_for_each(|found| {
@@ -100,7 +101,7 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outc
     Ok(GetTotals { versions, blocks, damaged, false_positive: false })
 }
 
-/// Counts its entries.
+/// Adds the entries of a foreign SSTable to the histogram.
 pub(super) fn count(
     dump: &mut Dump<'_>,
     (file, level): (&Arc<dyn File>, Option<Level>),
@@ -228,7 +229,8 @@ fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> Out
     report(dump, findings, level)
 }
 
-/// Prints an entry, with `line` as its buffer; with its position, as a version that was looked up.
+/// Prints an entry, using `line` as a buffer. If `position` is given, prints it as the result of a
+/// lookup.
 fn entry(
     dump: &mut Dump<'_>,
     line: &mut Vec<u8>,

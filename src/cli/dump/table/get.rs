@@ -1,4 +1,4 @@
-//! `beach-sstDump get`.
+//! `beach-sstDump get`: looks up a key in SSTables.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals}
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
 
-/// Looks a key up in one table, or in those of a store.
+/// Looks up a key in one SSTable, or in the SSTables of a store.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
     if dump.is_foreign_store(path) {
         let detail = format!(

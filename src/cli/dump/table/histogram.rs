@@ -1,4 +1,4 @@
-//! `beach-sstDump histogram`.
+//! `beach-sstDump histogram`: shows the distribution of sizes and key prefixes.
 
 use std::path::PathBuf;
 
@@ -6,13 +6,13 @@ use super::foreign;
 use crate::cli::{Dump, KeyFields, Outcome, TextTable, fields, plural};
 use crate::inspect::table::{Histogram, Sizes};
 
-/// Columns of the longest bar.
+/// The width of the longest bar, in terminal columns.
 const BAR_WIDTH: u64 = 40;
 
 /// How many prefixes are listed: those with the most entries.
 const PREFIXES_SHOWN: usize = 64;
 
-/// Counts sizes and prefixes over all tables named.
+/// Counts sizes and prefixes over all given SSTables.
 pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usize) -> Outcome {
     let mut counts = Histogram::default();
     let (mut entries, mut damaged) = (0, 0);

@@ -1,4 +1,4 @@
-//! `beach-sstDump`.
+//! `beach-sstDump`: dumps and analyzes SSTables.
 
 mod bytes;
 mod doctor;
@@ -120,7 +120,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> Outcome {
     }
 }
 
-/// Dumps the parts of each table.
+/// Dumps the parts of each SSTable.
 fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> Outcome {
     let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
     dump.tables(paths, |dump, file, level| {

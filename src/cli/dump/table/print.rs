@@ -1,4 +1,4 @@
-//! Prints the parts of a table as text or NDJSON.
+//! Prints the parts of an SSTable as text or NDJSON.
 
 use serde::Serialize;
 
@@ -9,11 +9,12 @@ use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};
 use crate::{Attributes, FileNumber, Level, ValueKind};
 
-/// Prints one table's parts.
+/// Prints the parts of one SSTable.
 #[derive(Debug, Default)]
 pub(super) struct Printer {
     level: Option<Level>,
-    /// The offset of the last damage: a part that follows at the same offset was corrected in memory.
+    /// The offset of the last corruption. If a part follows at the same offset, it was corrected in
+    /// memory.
     mended: Option<u64>,
     /// A buffer for lines.
     line: Vec<u8>,
@@ -24,7 +25,7 @@ impl Printer {
         Printer { level, ..Printer::default() }
     }
 
-    /// Prints a part, and in NDJSON what is wrong with it.
+    /// Prints a part. In NDJSON mode, also prints its finding.
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> Outcome<()> {
         if let TableItem::Entry(report) = item {
             return entry(dump, &mut self.line, report);
@@ -36,7 +37,7 @@ impl Printer {
         }
     }
 
-    /// The beginning of a sound part's line.
+    /// Formats the start of the line for an intact or corrected part.
     fn place(&self, handle: Handle, name: &str) -> String {
         let is_mended = self.mended == Some(handle.offset);
         place(handle, name, if is_mended { "corrected in memory" } else { "ok" })
@@ -198,7 +199,8 @@ fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> Outcome<()> {
     ))
 }
 
-/// Prints an entry, with `line` as its buffer: there may be millions, so none of them allocates.
+/// Prints an entry. There may be millions of entries, so `line` is reused as a buffer to avoid
+/// allocations.
 fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> Outcome<()> {
     if dump.out.is_json() {
         return dump.out.report(fields!("entry", ..entry: entry_fields(dump, report)));
@@ -209,7 +211,8 @@ fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> O
     dump.out.buffered_line(line)
 }
 
-/// The NDJSON fields of an entry; only a put has a value, and only a range tombstone an end.
+/// Returns the NDJSON fields of an entry. Only a put has a value, and only a range tombstone has an
+/// end key.
 pub(super) fn entry_fields<'a>(
     dump: &Dump<'_>,
     report: &EntryReport<'a>,

@@ -1,7 +1,7 @@
-//! `beach-walDump --follow`: reads a log as it grows, and then its successors.
+//! `beach-walDump --follow`: reads a WAL file as it grows, and then its successors.
 //!
-//! Output is flushed before each new look at the log: a signal ends the process at once, but cuts
-//! nothing off.
+//! Output is flushed before each poll of the WAL, so no output is lost when a signal ends the
+//! process immediately.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::inspect::store;
 use crate::inspect::wal::{LogItem, LogTotals};
 use crate::vfs::open_if_there;
 
-/// The pause between two looks at the log.
+/// The interval between polls of the WAL.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output) -> Outcome {
@@ -40,12 +40,14 @@ struct Following<'a, 'o> {
     dump: Dump<'o>,
     filter: &'a mut RecordFilter,
     all: LogTotals,
-    /// Whether the next look is at what was there before, which is not shown.
+    /// Whether the next poll skips intact frames. This is set for the first poll of `--tail`, which
+    /// reads the existing content.
     skips: bool,
 }
 
 impl Following<'_, '_> {
-    /// Follows the logs of a store, from the first live one on; ends only with an error or a signal.
+    /// Follows the WAL files of a store, starting with the first live file. Ends only with an error
+    /// or a signal.
     fn store(&mut self, args: &WalArgs, dir: &Path) -> Outcome<()> {
         let live = store::live(&self.dump.vfs, dir)?;
         for found in live.findings.iter().filter(|found| found.is_damage()) {
@@ -69,14 +71,15 @@ impl Following<'_, '_> {
                 return Err(Error::Moved { path }.into());
             };
             path = next;
-            // After a crash, the next log begins with records of this one that nothing had promised.
+            // After a crash, the next WAL starts with the records of this WAL that no sync promise
+            // covered. So the next sequence number is known only if this WAL ended cleanly.
             let continued = last.last_seqno.filter(|_| last.prefix.is_ended);
             let first_seqno = continued.map(|last| last.plus(1));
             expect = Expect { first_seqno, ..Expect::default() };
         }
     }
 
-    /// Follows one log until it is over.
+    /// Follows one WAL file until it is complete.
     fn log(&mut self, path: &Path, expect: Expect, dir: Option<&Path>) -> Outcome<LogTotals> {
         let file = open_log(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
@@ -109,7 +112,8 @@ impl Following<'_, '_> {
         Ok(totals)
     }
 
-    /// Whether this log will not grow any more: its last frame says so, or its successor has frames.
+    /// Whether this WAL file has stopped growing: its last frame marks its end, or its successor
+    /// has frames.
     fn is_over(&self, log: &Follower<'_>, path: &Path, dir: Option<&Path>) -> Outcome<bool> {
         let Some(dir) = dir else { return Ok(log.is_ended()) };
         let Some(next) = next_log(&self.dump.vfs, dir, path)? else { return Ok(false) };

@@ -1,4 +1,4 @@
-//! Prints a log of LevelDB, RocksDB or Pebble.
+//! Prints a WAL of LevelDB, RocksDB or Pebble.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
@@ -14,24 +14,25 @@ use crate::inspect::foreign::written::{
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::wal::LogTotals;
 
-/// The transactions that are prepared and still open, by name: their operations, and whether any of them was selected.
+/// The prepared transactions that are still open, by name. Each has its number of operations, and
+/// whether any of them matched the key filter.
 pub(super) type OpenTransactions = HashMap<Vec<u8>, (u64, bool)>;
 
-/// The dump of one log.
+/// The dump of one foreign WAL file.
 pub(super) struct ForeignLogDump<'a> {
     journal: &'a ForeignJournal,
     state: Option<&'a ForeignState>,
     filter: &'a mut RecordFilter,
     open: &'a mut OpenTransactions,
     totals: LogTotals,
-    /// By family, the bytes of time that its keys end with.
+    /// The size of the timestamp suffix of keys, in bytes, by column family.
     time_sizes: BTreeMap<u32, usize>,
-    /// Damage that waits for the sequence number after it.
+    /// A corrupt region that is printed once the sequence number after it is known.
     hole: Option<Box<Hole>>,
     has_warned: bool,
 }
 
-/// Dumps a log, and returns its totals.
+/// Dumps a foreign WAL file, and returns its totals.
 pub(super) fn dump(
     dump: &mut Dump<'_>,
     (journal, state): (&ForeignJournal, Option<&ForeignState>),
@@ -151,10 +152,12 @@ impl ForeignLogDump<'_> {
         if self.filter.shown().is_none() {
             announce(dump, self.filter)?;
         }
-        // The transaction that is being prepared; and whether numbers are known, as they are not after a commit of an unknown size.
+        // `preparing` tracks the transaction that is being prepared. `is_numbered` is whether
+        // sequence numbers are known, which ends at the commit of a transaction of unknown size.
         let (mut preparing, mut is_numbered) = ((0, false), true);
         while let Some(item) = batch.next() {
-            // How many sequence numbers it takes, from which one on; and whether it is about the wanted key.
+            // The count of sequence numbers that the item uses, the first of them, and whether the
+            // item affects the requested key.
             let (count, seqno, has_key) = match item {
                 BatchItem::Op(op) if op.is_prepared => {
                     let has_key = self.has_key(&op);
@@ -205,7 +208,8 @@ impl ForeignLogDump<'_> {
         self.state?.families.get(&op.family)
     }
 
-    /// Whether an operation may change the wanted key. In an order other than that of bytes, any range may.
+    /// Whether an operation may change the requested key. With a comparator that is not bytewise,
+    /// any range delete may change it.
     fn has_key(&self, op: &ForeignOp<'_>) -> bool {
         let Some(key) = self.filter.key.as_deref() else { return false };
         let time = self.time_sizes.get(&op.family).copied().unwrap_or(0);
@@ -272,7 +276,8 @@ impl ForeignLogDump<'_> {
     }
 }
 
-/// Prints an item that is no operation; a commit with the numbers that its transaction gets.
+/// Prints a batch item that is not an operation. For a commit, includes the sequence numbers
+/// assigned to its transaction.
 fn marker(
     dump: &mut Dump<'_>,
     item: BatchItem<'_>,

@@ -1,4 +1,4 @@
-//! Prints the parts of a log as text or NDJSON.
+//! Prints the parts of a WAL file as text or NDJSON.
 
 use std::path::Path;
 
@@ -40,7 +40,7 @@ pub(super) fn item(
     dump.finding(item.finding())
 }
 
-/// The last line about a file.
+/// Prints the summary line for a WAL file.
 pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) -> Outcome<()> {
     let range = match (totals.first_seqno, totals.last_seqno) {
         (Some(first), Some(last)) => format!(" (seqno {first}..{last})"),
@@ -68,7 +68,7 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> Outcome<()> {
     dump.out.buffered_line(&line)
 }
 
-/// Prints what an entry of a Raft log writes, if this operation stores one.
+/// If this operation stores a Raft log entry, prints the writes in that entry.
 #[cfg(feature = "server")]
 fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> Outcome<()> {
     let Op::Put { key, value } = op else { return Ok(()) };
@@ -79,7 +79,8 @@ fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> Outcome<()> {
     }
 }
 
-/// Among selected records, which may be far from their mark of the time, a batch says its time.
+/// Formats a frame. If a filter is active (`is_selected`), a batch includes its write time, because
+/// the preceding time mark may be far away.
 fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
     let LogFrame { offset, size, kind, synced_upto, .. } = frame;
     let content = match &frame.content {
@@ -103,7 +104,7 @@ fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
         LogRecord::Time(time) => format!("{} from seqno {} on, ", utc(time.time_ms), time.first),
         LogRecord::Gap(_) | LogRecord::Nonsense => String::new(),
     };
-    // Padded as text: `Display` of a kind ignores the width.
+    // Convert to a string first, because the kind's `Display` ignores the padding width.
     let kind = kind.to_string();
     let mut line =
         format!("{offset:#010x} {size:>8} {kind:<5} ok  {content}synced_upto {synced_upto:#x}");
@@ -158,7 +159,7 @@ fn concerns(op: &Op<'_>, key: &[u8]) -> bool {
     }
 }
 
-/// Selects the records in a window, or with a key, or both; damage and gaps are always shown.
+/// Selects records by window, by key, or by both. Corruption and gaps are always shown.
 #[derive(Debug)]
 pub(super) struct RecordFilter {
     pub(super) window: LogWindow,
@@ -167,7 +168,7 @@ pub(super) struct RecordFilter {
     pub(super) with_ops: bool,
     /// Whether the last record was in the window.
     reached: bool,
-    /// Batches shown.
+    /// The number of batches shown.
     pub(super) shown: u64,
 }
 
@@ -177,7 +178,7 @@ impl RecordFilter {
         RecordFilter { window, key, with_ops, reached, shown: 0 }
     }
 
-    /// Batches shown; none without a filter.
+    /// Returns the number of batches shown, or `None` if no filter is active.
     pub(super) fn shown(&self) -> Option<u64> {
         (self.window != LogWindow::default() || self.key.is_some()).then_some(self.shown)
     }

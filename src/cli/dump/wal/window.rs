@@ -1,4 +1,4 @@
-//! Which part of a store's past is asked for: by sequence numbers, and by times.
+//! Selects a part of a store's history by sequence number and by time.
 
 use std::path::Path;
 
@@ -30,7 +30,8 @@ pub(crate) struct LogWindow {
 }
 
 impl LogWindow {
-    /// Whether it may have some of these operations. Without a time they are older than all that have one.
+    /// Whether the window may contain any of the operations from `first` to `last`. Operations
+    /// without a write time are treated as older than all operations with one.
     pub(super) fn has(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
         self.has_numbers(first, last)
             && self.since.is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
@@ -42,7 +43,9 @@ impl LogWindow {
             && self.to_seq.is_none_or(|to| first.0 <= to)
     }
 
-    /// The logs of a store, old and live, that may have something of it. Warns of what is in none of them, and returns the last such operation.
+    /// Returns the live and retained WAL files that may overlap the window. If some operations in
+    /// the window are in no WAL file, prints a warning and also returns the sequence number of the
+    /// last such operation.
     pub(super) fn logs(
         &self,
         dir: &Path,
@@ -73,7 +76,8 @@ impl LogWindow {
         Ok((logs, missing))
     }
 
-    /// Says from where on the logs have everything, if that is too late; and what helps to choose a time.
+    /// Warns if the WAL files do not go back far enough, and prints hints that help to choose a
+    /// time.
     fn tell(&self, past: &Past, missing: Option<SeqNo>, out: &mut Output) {
         let Past { timeline, logs } = past;
         if let Some(last) = missing {
@@ -107,7 +111,7 @@ impl LogWindow {
         }
     }
 
-    /// The last operation in tables that may be wanted and is in no log.
+    /// Returns the last flushed operation that may be in the window but is in no WAL file.
     fn last_missing(&self, past: &Past, in_tables: SeqNo) -> Option<SeqNo> {
         let since =
             self.since.map(|since| past.timeline.last_at(since.saturating_sub(1)).0.plus(1));

@@ -1,4 +1,5 @@
-//! Clients that increment a counter: each reply tells the total, so they notice when an acknowledged write is lost.
+//! Clients that increment a counter. Each reply contains the new total, so the clients can detect a
+//! lost acknowledged write.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -22,7 +23,8 @@ const PACE: Duration = Duration::from_millis(20);
 /// How long to wait before trying the next server when one cannot be reached.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// How often a single write is traced; how long tracing starts before it is sent; and how long it takes in total.
+/// The interval between traced writes. The next two constants are how early tracing starts before
+/// the write is sent, and how long it lasts in total.
 const LOOK_EVERY: Duration = Duration::from_secs(4);
 const LOOK_BEFORE: Duration = Duration::from_millis(2);
 const LOOK_LENGTH: Duration = Duration::from_millis(60);
@@ -48,7 +50,7 @@ struct LoadSeen {
     unanswered: u64,
     /// Acknowledged writes that are missing.
     lost: u64,
-    /// When the last one was answered.
+    /// When the most recent write was acknowledged.
     since: Instant,
     writes: VecDeque<SeenWrite>,
 }

@@ -13,7 +13,8 @@ use crate::cluster::ClusterStatus;
 const USUALLY: Duration = Duration::from_millis(100);
 const CLOSELY: Duration = Duration::from_micros(300);
 
-/// The progress of a server's log: its last entry, the last committed one, the last applied one.
+/// The progress of a server's Raft log: the indexes of its last entry, last committed entry and
+/// last applied entry.
 type LogReach = [u64; 3];
 
 /// The polled state of one server.
@@ -27,9 +28,9 @@ struct Seen {
     status: Option<ClusterStatus>,
     at: Option<Instant>,
     has_no_cable: bool,
-    /// The polling thread, and until when it polls closely.
+    /// The polling thread, and the time at which fast polling ends.
     looker: Option<(Thread, Instant)>,
-    /// The changes seen during close polling, and when.
+    /// The progress observed during fast polling, with the time of each change.
     trail: Vec<(Instant, LogReach)>,
 }
 
@@ -38,7 +39,7 @@ impl Sight {
         self.seen.lock().has_no_cable = is_pulled;
     }
 
-    /// Polls the server closely for a while.
+    /// Switches to fast polling for the given duration.
     pub(super) fn look_closely(&self, length: Duration) {
         let mut seen = self.seen.lock();
         seen.trail.clear();
