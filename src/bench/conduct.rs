@@ -1,7 +1,8 @@
 //! Runs the threads of a workload, and monitors them.
 //!
-//! Each thread counts its own operations. This one wakes up ten times a second, adds up the counts,
-//! reports progress, and stops the workload when its time is up. It runs no operations itself.
+//! Each worker thread counts its own operations. The monitoring thread wakes up ten times a second,
+//! adds up the counts, reports progress, and stops the workload when its time is up. It runs no
+//! operations itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,16 +19,16 @@ const TICK_US: u64 = 100_000;
 
 const SECOND_US: u64 = 1_000_000;
 
-/// What happened in about one second of a workload.
+/// The measurements for about one second of a workload.
 #[derive(Clone, Debug)]
 pub(crate) struct Second {
-    /// Seconds from the start of the workload to the end of this one.
+    /// Seconds from the start of the workload to the end of this interval.
     pub at: f64,
-    /// Its length in seconds.
+    /// The length of the interval in seconds.
     pub length: f64,
     /// Number of operations.
     pub ops: u64,
-    /// The store's statistics at its end.
+    /// The store's statistics at the end of the interval.
     pub stats: Stats,
     /// How long writers were stalled, in microseconds.
     pub stall_us: u64,
@@ -44,8 +45,8 @@ impl Second {
 
 /// An observer of a running workload.
 pub(crate) trait WorkloadWatch {
-    /// Called about ten times a second, in the thread that called [`super::Bench::run`], with the
-    /// number of operations done, and the total if that is known. `false` ends the workload.
+    /// Called about ten times a second, on the thread that called [`super::Bench::run`], with the
+    /// number of operations done and the total, if known. Returning `false` stops the workload.
     fn tick(&mut self, done: u64, total: Option<u64>) -> bool;
 
     /// Called once a second, and once more at the end.
@@ -56,7 +57,7 @@ pub(crate) trait WorkloadWatch {
 pub(super) struct Jobs {
     /// The jobs that are measured; at least one.
     pub(super) front: Vec<ThreadJob>,
-    /// A job that runs in the background until the others end.
+    /// A job that runs in the background until the measured jobs end.
     pub(super) back: Option<ThreadJob>,
     /// The total number of measured operations, if it is limited.
     pub(super) total: Option<u64>,
@@ -64,15 +65,15 @@ pub(super) struct Jobs {
     pub(super) duration_us: Option<u64>,
 }
 
-/// The results.
+/// The results of all jobs of a workload.
 pub(super) struct Ran {
-    /// By thread.
+    /// The counts of each measured thread.
     pub(super) tallies: Vec<ThreadCounts>,
     pub(super) background: Option<ThreadCounts>,
     pub(super) worst_second: Option<f64>,
 }
 
-/// Runs each job on its own thread, until the measured ones are done or a job fails.
+/// Runs each job on its own thread, until the measured jobs finish or any job fails.
 pub(super) fn conduct(
     jobs: Jobs,
     runtime: &Arc<dyn Runtime>,
@@ -116,12 +117,12 @@ pub(super) fn conduct(
     Ok(Ran {
         tallies: tallies.into_iter().map(|(_, tally)| tally).collect(),
         background,
-        // A single whole second has no worst one.
+        // The worst second is reported only if there were at least two whole seconds.
         worst_second: seconds.worst.filter(|_| seconds.whole >= 2),
     })
 }
 
-/// Running threads. Dropping it waits for them, so no thread outlives its workload.
+/// The running threads of a workload. Dropping this joins them, so no thread outlives its workload.
 struct Crew {
     workers: Vec<Arc<dyn Worker>>,
     controls: Vec<Arc<Controls>>,
@@ -139,7 +140,7 @@ impl Crew {
             // The whole job is one step.
             let step = Box::new(move || {
                 if let Some((job, results)) = left.take() {
-                    // Nobody listens any more if another job has failed.
+                    // The receiver may be gone if another job has failed.
                     let _ = results.send((index, job.run(&control)));
                 }
                 Step::Idle
@@ -152,7 +153,7 @@ impl Crew {
         Crew { workers, controls, results }
     }
 
-    /// Works in this thread if the runtime has no others.
+    /// Runs the jobs on the calling thread if the runtime has no threads of its own.
     fn help(&self) {
         for worker in &self.workers {
             worker.help();
@@ -187,7 +188,7 @@ impl Drop for Crew {
     }
 }
 
-/// Divides a workload into seconds.
+/// Divides a workload into one-second intervals for reporting.
 #[derive(Default)]
 struct Seconds {
     next_us: u64,
@@ -200,7 +201,7 @@ struct Seconds {
 }
 
 impl Seconds {
-    /// Reports a second that has ended, if there is one.
+    /// Reports the current interval if it has ended.
     fn look(
         &mut self,
         db: &Db,
@@ -211,7 +212,8 @@ impl Seconds {
     ) {
         let length_us = now_us - self.last_us;
         let is_whole = now_us >= self.next_us;
-        // A fraction of a second at the end says little, unless it is all there is.
+        // A very short final interval is not representative. Report it only if it is the only
+        // interval.
         let is_last = is_end && (length_us > TICK_US || self.told == 0);
         if !is_whole && !is_last {
             return;

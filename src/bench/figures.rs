@@ -4,7 +4,7 @@ use hdrhistogram::Histogram;
 
 use crate::Stats;
 
-/// Two readings of a store's statistics. A ratio whose denominator is zero is none, never zero.
+/// Two readings of a store's statistics. A ratio whose denominator is zero is `None`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StatsChange {
     /// The earlier reading.
@@ -30,7 +30,7 @@ impl StatsChange {
         ratio(hits, hits + self.rise(|it| it.reads.cache_misses))
     }
 
-    /// Bytes of tables written per byte of keys and values flushed, without the log.
+    /// SSTable bytes written per byte of keys and values flushed. Excludes the WAL.
     pub(crate) fn write_amplification(&self) -> Option<f64> {
         let flushed = self.rise(|it| it.lifetime.flushed_bytes);
         let written = flushed + self.rise(|it| it.lifetime.compacted_bytes_out);
@@ -38,7 +38,7 @@ impl StatsChange {
     }
 }
 
-/// How often writers were stalled, and for how many microseconds in all.
+/// Returns the number of write stalls and their total duration in microseconds.
 pub(crate) fn stalls(stats: &Stats) -> (u64, u64) {
     let all = [stats.stalls.debt, stats.stalls.memory, stats.stalls.stop];
     all.iter().fold((0, 0), |sum, (count, us)| (sum.0 + count, sum.1 + us))
@@ -48,11 +48,11 @@ fn ratio(part: u64, whole: u64) -> Option<f64> {
     (whole > 0).then(|| part as f64 / whole as f64)
 }
 
-/// Longer than any operation takes: an hour, in nanoseconds.
+/// The largest latency that can be recorded: one hour, in nanoseconds.
 const NS_MAX: u64 = 3_600_000_000_000;
 
-/// Significant decimal digits: latencies are accurate to within a percent, and the counters that
-/// matter stay in the CPU cache.
+/// The histogram's significant decimal digits. With two, latencies are accurate to within 1%, and
+/// the frequently used buckets stay in the CPU cache.
 const DIGITS: u8 = 2;
 
 /// Latencies of one thread, or the sum of several.
@@ -62,7 +62,7 @@ pub(super) struct Latency(Histogram<u64>);
 /// A summary of latencies, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Percentiles {
-    /// Operations timed.
+    /// The number of operations that were timed.
     pub samples: u64,
     /// The median.
     pub p50_us: f64,
@@ -72,7 +72,7 @@ pub(crate) struct Percentiles {
     pub p999_us: f64,
     /// The 99.99th percentile.
     pub p9999_us: f64,
-    /// The longest.
+    /// The maximum latency.
     pub max_us: f64,
 }
 
@@ -92,7 +92,7 @@ impl Latency {
         self.0.add(&other.0).expect("all have the same bounds");
     }
 
-    /// None if nothing was recorded.
+    /// Returns `None` if no latency was recorded.
     pub(super) fn percentiles(&self) -> Option<Percentiles> {
         let at = |quantile| self.0.value_at_quantile(quantile) as f64 / 1000.0;
         (!self.0.is_empty()).then(|| Percentiles {
@@ -110,7 +110,7 @@ impl Latency {
 mod tests {
     use super::*;
 
-    /// Ratios cover what was added, and are none if nothing happened.
+    /// Ratios cover only the increase between the two readings, and are `None` if there was none.
     #[test]
     fn differences_are_those_of_counters() {
         let mut before = Stats { syncs: 2, ..Stats::default() };
@@ -128,7 +128,8 @@ mod tests {
         assert_eq!(none.write_amplification(), None);
     }
 
-    /// One to a thousand microseconds, in two halves, so that the percentiles are known.
+    /// Records 1 to 1000 microseconds in two histograms and merges them, so the percentiles are
+    /// known.
     #[test]
     fn percentiles_are_right_within_a_percent() {
         let (mut all, mut rest) = (Latency::default(), Latency::default());

@@ -1,8 +1,10 @@
-//! Puts load on a server: many clients in one thread, which leaves CPU time for the server.
+//! A load generator for servers. All clients run on one thread, which leaves CPU time for the
+//! server.
 //!
-//! Without a rate, each client sends its next requests when it has its replies. With one, requests
-//! are due at fixed times, whatever the replies do, and each is timed from when it was due: if the
-//! server pauses for a second, all requests due in that second show the delay.
+//! Without a rate, each client sends its next requests as soon as it has received its replies
+//! (closed loop). With a rate, requests are scheduled at fixed times regardless of replies, and
+//! latency is measured from the scheduled time (open loop). If the server pauses for a second, all
+//! requests scheduled in that second show the delay.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -106,7 +108,7 @@ impl std::fmt::Display for CommandMix {
     }
 }
 
-/// Draws the numbers of keys.
+/// Generates key numbers with the chosen distribution.
 #[derive(Debug)]
 struct KeyDrawer {
     how: KeyDraw,
@@ -145,36 +147,36 @@ impl KeyDrawer {
                     scaled if scaled < 1.0 + second => 1.0,
                     _ => count * (eta * share - eta + 1.0).powf(1.0 / (1.0 - THETA)),
                 };
-                // Frequent keys are scattered.
+                // Hash the rank, so that hot keys are scattered over the key space.
                 SplitMix64::new(rank as u64).next_u64() % self.count
             }
         }
     }
 }
 
-/// The result of a load.
+/// The result of a load test.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoadReport {
     pub seconds: f64,
     pub answers: u64,
     pub refusals: u64,
-    /// Requests given up because all clients were waiting for replies.
+    /// The number of requests dropped because all clients were waiting for replies.
     pub unsent: u64,
     pub latency: Option<Percentiles>,
 }
 
-/// A connection.
+/// One client connection.
 #[derive(Debug)]
 struct LoadClient {
     stream: TcpStream,
     output: Vec<u8>,
     input: Vec<u8>,
-    /// When each pending request was due.
+    /// The scheduled send time of each pending request.
     due_ns: VecDeque<u64>,
     is_writable: bool,
 }
 
-/// Sends requests on all connections.
+/// Generates the requests for all connections.
 struct Sender<'a> {
     settings: &'a LoadSettings,
     drawer: KeyDrawer,
@@ -201,10 +203,10 @@ impl Sender<'_> {
     }
 }
 
-/// How long a request may take.
+/// The load test fails if no reply arrives for this long.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Puts load on a server until the time is up, or this many requests are answered.
+/// Puts load on a server until `duration` has passed or `requests` requests have been answered.
 ///
 /// # Errors
 /// When a connection is refused or ends.
@@ -269,7 +271,8 @@ pub(crate) fn load(
         if now_ns > answered_ns + PATIENCE.as_nanos() as u64 {
             return Err(ErrorKind::TimedOut.into());
         }
-        // Even the shortest wait is a millisecond, in which many requests may become due; but only a free client can send.
+        // The shortest nonzero poll timeout is a millisecond, in which many requests may become
+        // due. Wake up for them only if a client is free to send.
         let is_free = |client: &LoadClient| client.due_ns.len() < settings.pipeline;
         let wait = match step_ns.is_some() && !is_over && clients.iter().any(is_free) {
             true => Duration::from_millis(next_ns.saturating_sub(now_ns) / 1_000_000),
@@ -313,7 +316,7 @@ impl LoadClient {
         Ok(())
     }
 
-    /// Reads what has arrived.
+    /// Handles a readiness event, and reads all available input.
     fn notice(&mut self, event: &Event) -> io::Result<()> {
         self.is_writable |= event.is_writable();
         let mut piece = [0; 16 << 10];
@@ -355,7 +358,8 @@ impl LoadClient {
 mod tests {
     use super::*;
 
-    /// A few keys get most of the draws, and every key is drawn at some point.
+    /// Counts the draws per key: sequential and uniform draws are even, and Zipf draws favour a few
+    /// keys.
     #[test]
     fn keys_are_drawn_as_asked() {
         let counts = |how| {

@@ -1,14 +1,16 @@
-//! The benchmark suite: fixed workloads, and common ones under their usual names.
+//! The benchmark suite: the fixed workloads A, B and C, and common workloads under their `db_bench`
+//! names.
 //!
 //! A workload is a stream of operations that depends only on the seed ([`stream`]). One or more
-//! threads run it on an open store (`work`), another monitors it (`conduct`), and the result is a
-//! [`WorkloadReport`].
+//! threads run it on an open store (`work`), another thread monitors them (`runner`), and the
+//! result is a [`WorkloadReport`].
 //!
-//! Measuring must not change what is measured. Throughput comes from the time between the first and
-//! the last operation; the clock is read only around every n-th operation
-//! ([`Workload::sampled_every`]); keys and values cost a few nanoseconds each. And a fast wrong
-//! answer does not count: reads report how many keys they found, and [`Bench::verify`] compares the
-//! store with the keys that the streams have written.
+//! Measurement overhead is kept low. Throughput is computed from the time between the first and the
+//! last operation. The clock is read only around every n-th operation
+//! ([`Workload::sampled_every`]). Generating a key or value costs a few nanoseconds.
+//!
+//! Results are also checked for correctness: reads report how many keys they found, and
+//! [`Bench::verify`] compares the store with the keys that the streams wrote.
 
 mod conduct;
 mod figures;
@@ -46,11 +48,12 @@ use work::{ThreadCounts, ThreadJob};
 pub(crate) struct WorkloadReport {
     /// The workload.
     pub workload: Workload,
-    /// Number of operations: pairs for a scan, and seeks, each with its steps, for a seek workload.
+    /// The number of operations. A scan counts each pair. A seek workload counts a seek and the
+    /// reads after it as one operation.
     pub ops: u64,
     /// Seconds from the first operation to the last.
     pub seconds: f64,
-    /// How many of the requested keys were there.
+    /// The number of requested keys that were found.
     pub found: Option<u64>,
     /// How many operations requested a key.
     pub gets: u64,
@@ -66,13 +69,14 @@ pub(crate) struct WorkloadReport {
     pub worst_second: Option<f64>,
     /// Writes of the background thread, which is not measured.
     pub background_ops: Option<u64>,
-    /// What the store did in that time.
+    /// The change in the store's statistics during the workload.
     pub stats: StatsChange,
-    /// What the process used in that time.
+    /// The process's resource usage during the workload.
     pub usage: Usage,
 }
 
-/// Opens the store; `true` requests an empty one, which replaces what this run has created so far.
+/// Opens the store. The argument `true` requests an empty store, which replaces the store that this
+/// run has written so far.
 pub(crate) type Opener = Box<dyn FnMut(bool) -> Result<Db>>;
 
 /// A benchmark run: one store at a time, one workload after another.
@@ -83,11 +87,12 @@ pub(crate) struct Bench {
     db: Option<Arc<Db>>,
     /// How many workloads have run, so that each gets its own seed.
     run_count: u64,
-    /// What was written since the store was empty; none if it was not empty at the start.
+    /// The workloads that have written since the store was empty. `None` if the store was not empty
+    /// at the start.
     written: Option<Vec<Written>>,
 }
 
-/// A workload that has written, kept to repeat its streams for verification.
+/// A finished workload that wrote keys. Verification replays its streams.
 struct Written {
     workload: Workload,
     /// The streams, and how many operations each has run.
@@ -96,7 +101,7 @@ struct Written {
 }
 
 impl Bench {
-    /// A run that has not opened its store yet.
+    /// Creates a run without opening its store.
     pub(crate) fn new(
         settings: Settings,
         runtime: Arc<dyn Runtime>,
@@ -106,10 +111,10 @@ impl Bench {
         Ok(Bench { settings, runtime, opener, db: None, run_count: 0, written: None })
     }
 
-    /// The workload that must run first to provide the data that this one needs.
+    /// Returns the fill workload that must run before `workload`, if any.
     ///
-    /// A workload that reads an empty store needs a load of all keys first, and so does a fixed one
-    /// if the store has other keys or values than its own.
+    /// All keys must be loaded first if the workload would read an empty store. A fixed workload
+    /// also needs a load if the store has the wrong keys or the wrong value size.
     pub(crate) fn prepare(&mut self, workload: Workload) -> Result<Option<Workload>> {
         if self.settings.use_existing || !workload.needs_data() {
             return Ok(None);
@@ -125,8 +130,8 @@ impl Bench {
         Ok((is_empty || wrong).then_some(Workload::FillUniqueRandom))
     }
 
-    /// Runs a workload, including a load requested by `prepare`. `like` determines the value size
-    /// of a load.
+    /// Runs a workload, or a load requested by `prepare`. For a load, `like` is the workload whose
+    /// value size is used.
     pub(crate) fn run(
         &mut self,
         workload: Workload,
@@ -171,7 +176,7 @@ impl Bench {
         verify::verify(&db, self.settings.key_size, expected.as_deref())
     }
 
-    /// The store, which is opened if necessary.
+    /// Returns the store, opening it if necessary.
     pub(crate) fn open(&mut self) -> Result<Arc<Db>> {
         if let Some(db) = &self.db {
             return Ok(Arc::clone(db));
@@ -184,11 +189,12 @@ impl Bench {
 
     /// Closes the store.
     pub(crate) fn close(&mut self) -> Result<()> {
-        // If another reference still exists, that closes the store when it is dropped.
+        // If another reference still exists, the store is closed when that reference is dropped.
         self.db.take().and_then(Arc::into_inner).map_or(Ok(()), Db::close)
     }
 
-    /// An empty store: the current one, or a new one that replaces what this run has created.
+    /// Returns an empty store. If this run has written to the current store, replaces it with a new
+    /// one.
     fn begin_empty(&mut self) -> Result<Arc<Db>> {
         let db = self.open()?;
         if db.stats().last_seqno.0 == 0 {
@@ -230,7 +236,7 @@ impl Bench {
         self.settings.value_size.unwrap_or(workload.value_size())
     }
 
-    /// Runs a workload with operations of its own, and records what it wrote.
+    /// Runs a workload on benchmark threads, and records its writes for verification.
     fn work(
         &mut self,
         db: &Arc<Db>,

@@ -8,7 +8,8 @@ use super::workload::Workload;
 use crate::text::{parse_duration, parse_size};
 use crate::{Compression, Durability, Error, Options, Result, Strategy};
 
-/// The distance between the seeds of two workloads, which leaves room for the threads of each.
+/// The number of random streams (lanes) reserved for each workload, so that each thread has its
+/// own.
 pub(super) const LANES_PER_WORKLOAD: u64 = 1024;
 
 /// The settings of a run: the arguments of `beach bench`.
@@ -126,7 +127,8 @@ impl Settings {
 
     /// The number of keys that the workload draws from.
     pub(super) fn space(&self, workload: Workload) -> u64 {
-        // As in other benchmarks: only a thousandth of the keys, or it would take forever.
+        // As in other benchmarks, `fillsync` uses only a thousandth of the keys, because synced
+        // writes are slow.
         if workload == Workload::FillSync { (self.num / 1000).max(1) } else { self.num }
     }
 

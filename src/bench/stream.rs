@@ -1,15 +1,15 @@
 //! The operations of a workload: a pure function of the workload, the seed, the thread, and the number of keys.
 //!
-//! A key is a number: eight bytes, big-endian, padded with `0` to its size. So keys are in numeric
-//! order, and the same as in `db_bench`. The absent key for a number is its key with one more `0`,
-//! which sorts right after it and before the next.
+//! A key is a number in eight big-endian bytes, padded with ASCII `0` to the key size. Keys
+//! therefore sort in numeric order, and are the same as in `db_bench`. The absent key for a number
+//! is its key with one more `0`, which sorts between that key and the next.
 
 use std::sync::Arc;
 
 use super::workload::Workload;
 use crate::runtime::inline::SplitMix64;
 
-/// The minimum size of a key: its number.
+/// The minimum key size: the eight bytes of the key's number.
 pub(crate) const KEY_SIZE_MIN: usize = 8;
 
 /// The padding after the number in a key.
@@ -18,18 +18,18 @@ const PADDING: u8 = b'0';
 /// One in this many puts of the write-heavy workload overwrites an earlier key.
 const OVERWRITE_ONE_IN: u64 = 5;
 
-/// An operation on the key for a number.
+/// An operation on the key with the given number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum KeyOp {
-    /// Write it.
+    /// Writes the key.
     Put(u64),
-    /// Read it.
+    /// Reads the key.
     Get(u64),
-    /// Read the absent key after it.
+    /// Reads the absent key that sorts right after the key.
     GetAbsent(u64),
-    /// Delete it.
+    /// Deletes the key.
     Delete(u64),
-    /// Seek to it, and read the pairs from there on.
+    /// Seeks to the key, and reads the pairs that follow.
     Seek(u64),
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct KeySpelling {
 }
 
 impl KeySpelling {
-    /// For keys of `size` bytes, at least [`KEY_SIZE_MIN`].
+    /// Creates a builder for keys of `size` bytes, which must be at least [`KEY_SIZE_MIN`].
     pub(crate) fn new(size: usize) -> KeySpelling {
         KeySpelling { bytes: vec![PADDING; size + 1] }
     }
@@ -51,13 +51,13 @@ impl KeySpelling {
         &self.bytes[..self.bytes.len() - 1]
     }
 
-    /// The absent key after it.
+    /// Returns the absent key that sorts right after the key for `number`.
     pub(crate) fn absent(&mut self, number: u64) -> &[u8] {
         self.bytes[..KEY_SIZE_MIN].copy_from_slice(&number.to_be_bytes());
         &self.bytes
     }
 
-    /// The number of a key; none if it does not have this form.
+    /// Returns the number of a key, or `None` if it is not a benchmark key.
     pub(crate) fn number(&self, key: &[u8]) -> Option<u64> {
         let (number, padding) = key.split_first_chunk::<KEY_SIZE_MIN>()?;
         let is_ours =
@@ -66,13 +66,14 @@ impl KeySpelling {
     }
 }
 
-/// The random numbers of a lane; neighbouring lanes are unrelated.
+/// Returns the random number generator for a lane (an independent random stream). Adjacent lanes
+/// are uncorrelated.
 pub(super) fn numbers(seed: u64, lane: u64) -> SplitMix64 {
     let mixed = SplitMix64::new(seed.wrapping_mul(0xd134_2543_de82_ef95) ^ lane).next_u64();
     SplitMix64::new(mixed)
 }
 
-/// The share of one thread.
+/// One thread's share of a workload's operations and keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ThreadShare {
     /// Number of operations.
@@ -81,13 +82,13 @@ pub(crate) struct ThreadShare {
     pub space: u64,
     /// The first key that this thread writes, if keys are divided among threads.
     pub first: u64,
-    /// The first key after those.
+    /// The exclusive end of this thread's key range.
     pub end: u64,
 }
 
 impl ThreadShare {
-    /// The share of one of `threads`. Together they have `ops` operations; with `u64::MAX`, each
-    /// continues until it is stopped.
+    /// Returns the share of thread number `thread` out of `threads`. The shares add up to `ops`
+    /// operations. If `ops` is `u64::MAX`, each thread continues until it is stopped.
     pub(crate) fn of(thread: u64, threads: u64, ops: u64, space: u64) -> ThreadShare {
         let bound = |whole: u64, index: u64| {
             (u128::from(whole) * u128::from(index) / u128::from(threads)) as u64
@@ -114,7 +115,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// The stream of a workload that has one; each workload and thread of a run has its own lane.
+    /// Creates one thread's stream. Each workload and thread of a run has its own `lane`.
     pub(crate) fn new(workload: Workload, seed: u64, lane: u64, share: ThreadShare) -> Stream {
         Stream {
             workload,
@@ -131,7 +132,7 @@ impl Stream {
         self.dice.below(self.share.space)
     }
 
-    /// The next key of the share; after the last one, random keys of the share.
+    /// Returns the next key of the share, or a random key of the share once all have been written.
     fn sequential(&mut self) -> u64 {
         if self.next == self.share.end {
             return self.earlier();
@@ -140,7 +141,7 @@ impl Stream {
         self.next - 1
     }
 
-    /// A key of the share that was already written.
+    /// Returns a random key of the share that has already been written.
     fn earlier(&mut self) -> u64 {
         self.share.first + self.dice.below(self.next - self.share.first)
     }
@@ -233,13 +234,13 @@ impl Shuffle {
     }
 }
 
-/// The minimum size of the pool that values are cut from.
+/// The minimum size of the pool that values are sliced from.
 const POOL_SIZE: usize = 1 << 20;
 
-/// A piece of the pool: random printable bytes, repeated once.
+/// The size of a chunk of the pool. A chunk is random printable bytes, followed by a copy of them.
 const PIECE_SIZE: usize = 100;
 
-/// Values of one size, cut in turn from a pool that is much larger than a block.
+/// Generates values of one size as consecutive slices of a pool that is much larger than a block.
 ///
 /// The pool is built like that of `db_bench` with `--compression_ratio=0.5`, so that both engines
 /// compress similar data.
@@ -251,7 +252,7 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    /// Values of `size` bytes, the same ones every time.
+    /// Creates a deterministic generator of values of `size` bytes.
     pub(crate) fn new(size: usize) -> Values {
         let mut dice = numbers(301, 0);
         let mut pool = Vec::new();
@@ -297,7 +298,7 @@ mod tests {
         }
     }
 
-    /// Key spaces of all sizes around powers of two, with one thread and with three.
+    /// Tests key spaces of many sizes around powers of two, with one thread and with three.
     #[test]
     fn a_walk_takes_every_key_once_whatever_the_threads() {
         for space in (1..70).chain([1000, 1023, 1024, 1025]) {
@@ -360,7 +361,8 @@ mod tests {
         assert_ne!(one, two);
     }
 
-    /// Keys sort like their numbers and can be parsed; the absent key is between two of them.
+    /// Keys sort like their numbers and can be parsed. An absent key sorts between two adjacent
+    /// keys.
     #[test]
     fn keys_are_numbers_in_their_order() {
         let mut keys = KeySpelling::new(16);
@@ -376,8 +378,8 @@ mod tests {
         }
     }
 
-    /// The first piece repeats its half; pieces differ; the pool wraps around at its end; a value
-    /// larger than the usual pool gets a larger one.
+    /// The halves of a chunk are equal, and chunks differ. The pool wraps around at its end, and
+    /// grows for a value that is larger than the default pool.
     #[test]
     fn values_are_half_repetition() {
         let mut values = Values::new(100);

@@ -29,7 +29,7 @@ fn bench(settings: Settings) -> Bench {
     let opener = move |fresh: bool| {
         stores += u64::from(fresh);
         let vfs: Arc<dyn Vfs> = Arc::new(SimVfs::new());
-        // Small, so that there are tables to read.
+        // A small memtable, so that reads reach SSTables.
         let options = Options::new().memtable_size(64 << 10).vfs(vfs);
         options.runtime(Arc::clone(&of_store)).open(format!("/store-{stores}"))
     };
@@ -52,7 +52,7 @@ fn run(bench: &mut Bench, workload: Workload) -> WorkloadReport {
     report
 }
 
-/// What each workload leaves and finds, on a store with all keys.
+/// Checks what each workload writes and finds, starting from a store with all keys.
 #[test]
 fn workloads_do_what_they_say() {
     let mut bench = bench(small(2000));
@@ -78,7 +78,8 @@ fn workloads_do_what_they_say() {
     bench.close().expect("a good end");
 }
 
-/// Draws with replacement miss a key with a chance of 1 in e, and a second fill starts with an empty store.
+/// A random fill misses each key with a probability of 1/e. Those keys must be absent, although an
+/// earlier fill wrote them.
 #[test]
 fn a_fill_begins_with_an_empty_store() {
     let mut bench = bench(small(2000));
@@ -92,8 +93,8 @@ fn a_fill_begins_with_an_empty_store() {
     assert!(sync.stats.rise(|it| it.syncs) >= 2);
 }
 
-/// B and C find all keys with values of their own size, whatever was there before; A finds every
-/// key it requests.
+/// B and C find all keys with values of the right size, whatever the store held before. A finds
+/// every key it requests.
 #[test]
 fn the_fixed_workloads_have_the_store_they_need() {
     let mut bench = bench(small(2000));
@@ -126,7 +127,7 @@ fn threads_and_batches_change_nothing_about_what_is_written() {
     assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: 1000 });
 }
 
-/// A quarter of the operations, except for workloads that go over all keys.
+/// `--ops` limits random reads to a quarter of the keys, but does not limit fills and scans.
 #[test]
 fn a_limit_of_operations_holds_for_all_but_walks() {
     let mut bench = bench(Settings { ops: Some(500), ..small(2000) });
@@ -135,7 +136,7 @@ fn a_limit_of_operations_holds_for_all_but_walks() {
     assert_eq!(run(&mut bench, Workload::ReadSeq).ops, 2000);
 }
 
-/// One key too many, one too few, and a key that does not belong to a benchmark.
+/// Tests a missing key, an extra key, and a key that is not in the benchmark's format.
 #[test]
 fn verification_finds_a_wrong_store() {
     let verdict = |spoil: fn(&Db)| {
@@ -157,7 +158,8 @@ fn verification_finds_a_wrong_store() {
     assert!(text.contains("zebra"), "{text}");
 }
 
-/// One in this many operations is timed, starting with the first; none if that is disabled.
+/// Every n-th operation is timed, starting with the first. A sampling interval of 0 disables
+/// timing.
 #[test]
 fn sampling_is_as_asked_for() {
     for (every, samples) in [(Some(1), Some(160)), (Some(16), Some(10)), (Some(0), None)] {
@@ -188,7 +190,7 @@ fn impossible_settings_are_refused() {
     assert!(Settings { key_size: 8, threads: 511, ..small(1) }.check().is_ok());
 }
 
-/// Names can be parsed, and the error for a wrong one lists them all.
+/// Every workload name parses, and the error for an unknown name lists the valid names.
 #[test]
 fn workloads_are_known_by_name() {
     for workload in <Workload as clap::ValueEnum>::value_variants() {

@@ -1,4 +1,4 @@
-//! Whether the store holds what was written: a fast wrong answer does not count.
+//! Verifies that the store holds exactly the keys that the benchmark wrote.
 
 use super::Written;
 use super::stream::{KeyOp, KeySpelling};
@@ -10,22 +10,22 @@ const SAMPLE_EVERY: u64 = 101;
 /// The result of the comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verification {
-    /// The keys are exactly those that were written.
+    /// The store holds exactly the keys that were written.
     Sound {
         /// Number of keys.
         keys: u64,
     },
-    /// The store was not empty at the start of the run: its keys are readable and in order, but it
-    /// is unknown which ones there should be.
+    /// The keys are readable and in order. The expected keys are unknown, because the store was not
+    /// empty at the start of the run.
     Readable {
         /// Number of keys.
         keys: u64,
     },
-    /// Something is wrong; a description.
+    /// Verification failed, for the given reason.
     Wrong(String),
 }
 
-/// For each key, by number, whether it must be there. This repeats the streams.
+/// Replays the streams, and returns for each key number whether the key must exist.
 ///
 /// A workload's writes are either all puts or all deletes, so the order among its threads does not matter.
 pub(super) fn expected(space: u64, written: &[Written]) -> Vec<bool> {
@@ -42,7 +42,7 @@ pub(super) fn expected(space: u64, written: &[Written]) -> Vec<bool> {
     keys
 }
 
-/// Scans the store and compares it.
+/// Scans the store, and compares its keys with `expected`.
 pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Result<Verification> {
     let keys = KeySpelling::new(key_size);
     let wrong = |what| Ok(Verification::Wrong(what));

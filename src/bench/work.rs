@@ -79,7 +79,7 @@ impl ThreadCounts {
 }
 
 impl ThreadJob {
-    /// Runs until the work is done, it is told to stop, or the store fails.
+    /// Runs until the work is done, `controls.stop` is set, or the store returns an error.
     pub(super) fn run(self, controls: &Controls) -> ThreadCounts {
         let hand = ThreadAtWork {
             keys: KeySpelling::new(self.key_size),
@@ -95,7 +95,7 @@ impl ThreadJob {
     }
 }
 
-/// A running thread.
+/// The state of a running benchmark thread.
 struct ThreadAtWork<'a> {
     job: &'a ThreadJob,
     keys: KeySpelling,
@@ -103,7 +103,7 @@ struct ThreadAtWork<'a> {
     /// A buffer for the values read after a seek.
     copy: Vec<u8>,
     pending: WriteBatch,
-    /// Operations until the next one that is timed.
+    /// The number of operations until the next latency sample.
     until_sample: u64,
     controls: &'a Controls,
     tally: ThreadCounts,
@@ -155,7 +155,7 @@ impl ThreadAtWork<'_> {
         Ok(())
     }
 
-    /// Runs one operation, and times it if it is due.
+    /// Runs one operation, and times it if a latency sample is due.
     fn timed<T>(&mut self, operation: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.until_sample -= 1;
         if self.until_sample > 0 {
@@ -213,7 +213,8 @@ impl ThreadAtWork<'_> {
         Ok(())
     }
 
-    /// A new cursor each time, as in an application; values are copied.
+    /// Seeks and reads the following pairs. Like an application, uses a new cursor each time and
+    /// copies the values.
     fn seek(&mut self, number: u64) -> Result<()> {
         let wanted = self.keys.key(number);
         let mut cursor = self.job.db.cursor();

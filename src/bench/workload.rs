@@ -67,12 +67,12 @@ pub(crate) enum WorkloadKind {
 use Workload::*;
 
 impl Workload {
-    /// Its name on the command line and in reports.
+    /// The workload's name on the command line and in reports.
     pub(crate) fn name(self) -> &'static str {
         self.into()
     }
 
-    /// How it runs.
+    /// How the workload runs.
     pub(crate) fn kind(self) -> WorkloadKind {
         match self {
             ReadSeq | ReadReverse => WorkloadKind::Scan,
@@ -81,50 +81,51 @@ impl Workload {
         }
     }
 
-    /// One of the project's fixed workloads.
+    /// Whether this is one of the fixed workloads A, B and C.
     pub(crate) fn is_fixed(self) -> bool {
         matches!(self, A | B | C)
     }
 
-    /// Starts with an empty store.
+    /// Whether the workload starts with an empty store.
     pub(crate) fn is_fresh(self) -> bool {
         matches!(self, A | FillSeq | FillRandom | FillUniqueRandom | FillSync)
     }
 
-    /// Makes no sense on an empty store.
+    /// Whether the workload needs a store that already has data.
     pub(crate) fn needs_data(self) -> bool {
         !self.is_fresh() && self.kind() != WorkloadKind::Upkeep
     }
 
-    /// Changes the store.
+    /// Whether the workload writes to the store.
     pub(crate) fn writes(self) -> bool {
         self.is_fresh() || matches!(self, B | Overwrite | DeleteRandom)
     }
 
-    /// Leaves all keys behind.
+    /// Whether the workload writes every key.
     pub(super) fn fills_all(self) -> bool {
         matches!(self, FillSeq | FillUniqueRandom)
     }
 
-    /// Covers all keys once and then ends.
+    /// Whether the workload visits every key once and then ends.
     pub(super) fn walks(self) -> bool {
         self.fills_all() || self.kind() == WorkloadKind::Scan
     }
 
-    /// Requests keys that may be absent.
+    /// Whether the workload looks up keys, and so reports how many it found.
     pub(super) fn asks(self) -> bool {
         self.is_fixed() || matches!(self, ReadRandom | ReadMissing | SeekRandom | ReadWhileWriting)
     }
 
-    /// The size of its values in bytes.
+    /// The workload's default value size in bytes.
     pub(crate) fn value_size(self) -> usize {
         if self.is_fixed() { 256 } else { 100 }
     }
 
     /// One in this many operations is timed.
     ///
-    /// Reading the clock twice costs about as much as a get of an absent key. So seeks and synced
-    /// writes are always timed, every 16th get or put, and every 1024th step of a scan.
+    /// Reading the clock twice costs about as much as a get of an absent key. So only every 16th
+    /// get or put and every 1024th step of a scan is timed. Seeks and synced writes are always
+    /// timed.
     pub(crate) fn sampled_every(self) -> u64 {
         match self {
             SeekRandom => 1,

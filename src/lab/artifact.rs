@@ -1,7 +1,8 @@
 //! Artifacts: a failure in one JSON file, with everything needed to reproduce it.
 //!
-//! Campaigns on the simulated disk repeat bit for bit from the setup and what was done to the
-//! store; a `run` is checked again in the directory that the kill left.
+//! A campaign on the simulated disk is deterministic, so the test case and the fault scenario
+//! reproduce its failure exactly. A failure of `beach-crash run` is instead rechecked in the
+//! directory that the kill left.
 
 use std::fmt;
 
@@ -19,7 +20,7 @@ use crate::vfs::sim::CrashPlan;
 pub struct Artifact {
     /// The history.
     pub setup: Setup,
-    /// What was done to the store.
+    /// The crash, fault or corruption that was injected.
     #[serde(flatten)]
     pub cause: Trial,
     /// What was expected and found.
@@ -27,30 +28,31 @@ pub struct Artifact {
     pub broken: Broken,
 }
 
-/// What a campaign does to the store of a history.
+/// The crash, fault or corruption that a campaign injects into a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
 pub enum Trial {
     /// The power fails or the process is killed.
     Power {
-        /// During the history, then while the store is opened again, and so on. If empty, the
-        /// history itself went wrong, or the place is unknown.
+        /// The first crash happens during the history, and each later crash during the recovery
+        /// from the previous one. Empty if the history failed without a crash, or the crash point
+        /// is unknown.
         crashes: Vec<Crash>,
     },
     /// The file system fails.
     Faults {
-        /// How.
+        /// The fault to inject.
         fault: Fault,
     },
-    /// A file is damaged.
+    /// A file is corrupted.
     Damage {
-        /// The number of the damage case.
+        /// The number of the corruption case.
         case: u64,
     },
-    /// Files are damaged, and the store is repaired.
+    /// Files are corrupted, and the store is repaired.
     Repair {
-        /// The number of the damage case.
+        /// The number of the corruption case.
         case: u64,
     },
     /// The store runs with other options.
@@ -58,7 +60,7 @@ pub enum Trial {
         /// The number of the variant.
         variant: u64,
     },
-    /// Nothing: the history itself has everything.
+    /// Nothing is injected beyond the history's own steps.
     Mixed {},
 }
 
@@ -69,14 +71,14 @@ impl Trial {
         self.into()
     }
 
-    /// The artifact for a promise broken by this trial.
+    /// Builds the artifact for a violation found in this scenario.
     #[must_use]
     pub fn failed(self, setup: &Setup, broken: Broken) -> Box<Artifact> {
         Box::new(Artifact { setup: setup.clone(), cause: self, broken })
     }
 }
 
-/// `power lost at operation 17 (data Prefix, names KeepAll)`.
+/// Formats as `power lost at operation 17 (data Prefix, names KeepAll)`.
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -128,7 +130,7 @@ impl Artifact {
     /// Parses the output of [`Artifact::to_json`].
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of why the value is not a valid artifact.
     pub fn from_json(value: &Value) -> Result<Artifact, String> {
         match value["kind"].as_str() {
             Some("power" | "faults" | "damage" | "repair" | "metamorphic" | "mixed") => {
@@ -138,7 +140,7 @@ impl Artifact {
         }
     }
 
-    /// The source of a test that fails as long as the promise is broken.
+    /// Returns the source code of a test that fails until the violation is fixed.
     #[must_use]
     pub fn regression_test(&self) -> String {
         format!(
@@ -189,7 +191,7 @@ mod tests {
         assert!(Artifact::from_json(&json!({"kind": "run"})).is_err());
     }
 
-    /// A sound engine passes when a trial is repeated.
+    /// Replaying a scenario on a correct engine succeeds.
     #[test]
     fn a_replay_of_a_promise_that_holds_is_silent() {
         let plan = Some(CrashPlan::LOSE_ALL);

@@ -1,8 +1,9 @@
-//! A bank: accounts, and transfers by several tellers at once, while readers add up all balances.
+//! The bank workload: several writers transfer money between accounts, while readers add up all
+//! balances.
 //!
-//! A transfer moves money between two accounts, in one transaction with the teller's counter. So
-//! the sum is the same in every snapshot, and since transfers are additions, the counters alone
-//! determine every balance, whatever the order of the tellers.
+//! A transfer updates two accounts and the writer's counter in one transaction, so the total is the
+//! same in every snapshot. Transfers commute, so the counters alone determine every balance,
+//! however the writers interleave.
 
 use super::dice::SeededDice;
 use super::oracle::{Broken, Pairs, ensure, failing};
@@ -13,7 +14,7 @@ use crate::{Db, Durability, Result, SeqNo, Transaction, WriteBatch};
 /// Number of accounts.
 const ACCOUNTS: u64 = 60;
 
-/// The initial balance of each.
+/// The initial balance of each account.
 const DEPOSIT: i64 = 1000;
 
 /// The sum of all balances, at any time.
@@ -27,7 +28,7 @@ fn balance(value: &[u8]) -> Option<i64> {
     std::str::from_utf8(value).ok()?.trim_end().parse().ok()
 }
 
-/// A balance as it is stored: padded, so that flushes are frequent.
+/// Encodes a balance. The value is padded, so that flushes are frequent.
 fn written(balance: i64) -> Vec<u8> {
     format!("{balance:<150}").into_bytes()
 }
@@ -49,7 +50,7 @@ pub(super) fn found(db: &Db) -> Result<()> {
     db.write(batch, Durability::Sync).map(drop)
 }
 
-/// A transfer by a teller.
+/// Generates a random transfer.
 pub(super) fn transfer(dice: &mut SeededDice) -> (WriteVia, Task) {
     let from = dice.below(ACCOUNTS);
     let to = (from + 1 + dice.below(ACCOUNTS - 1)) % ACCOUNTS;
@@ -57,9 +58,10 @@ pub(super) fn transfer(dice: &mut SeededDice) -> (WriteVia, Task) {
     (via, Task::Transfer { from, to, amount: 1 + dice.below(50) })
 }
 
-/// Reads two accounts, writes their new balances and the teller's counter, and returns the last sequence number.
+/// Reads two accounts, writes their new balances and the writer's counter, and returns the last
+/// sequence number.
 pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -> Result<SeqNo> {
-    // A robbery that is undone.
+    // Delete an account and roll that back, to exercise `undo_to`.
     let (mark, robbed) = (tx.mark(), account((to + 1) % ACCOUNTS));
     tx.delete(&robbed).get(&robbed)?;
     tx.undo_to(mark);
@@ -72,8 +74,8 @@ pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -
     Ok(transacted(tx, &op.batch(&before)))
 }
 
-/// The balances of two accounts after a transfer. A missing account counts as empty, which the next
-/// sum reveals.
+/// Returns the balances of two accounts after a transfer. A missing account is treated as 0, and
+/// the next check of the total detects it.
 pub(super) fn moved(before: &Pairs, from: u64, to: u64, amount: u64) -> Vec<NewValue> {
     let change = |(number, more): (u64, i64)| {
         let account = account(number);
@@ -83,7 +85,7 @@ pub(super) fn moved(before: &Pairs, from: u64, to: u64, amount: u64) -> Vec<NewV
     [(from, -(amount as i64)), (to, amount as i64)].map(change).to_vec()
 }
 
-/// Adds up all balances in a new snapshot, by scanning and by gets.
+/// Checks the total of all balances in a new snapshot, both with a scan and with gets.
 pub(super) fn look(db: &Db) -> Result<(), Broken> {
     let snapshot = db.snapshot();
     let values = failing("gets of the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;

@@ -1,34 +1,35 @@
 //! What a store must hold if it was killed or lost power while several writers were active.
 //!
-//! Each writer's operations are ordered, with at most one in progress, so the store must hold the
-//! acknowledged ones of each writer and at most one more. Sequence numbers have no gaps: if the
-//! writers' counters add up to the last one, nothing is missing in between. And the content must be
-//! exactly the result of these operations.
+//! Each writer's operations are ordered, with at most one in flight. So the store must hold each
+//! writer's acknowledged operations, and at most one more. Sequence numbers have no gaps: if the
+//! operations that the writers' counters record add up to the last sequence number, no operation is
+//! missing. The content must be exactly the result of these operations.
 
 use super::oracle::{Broken, Pairs, content_of, ensure, failing, first_difference};
 use super::protocol::AckedOp;
 use super::workload::{StreamModel, Streams, WRITERS, counted, counter_key};
 use crate::Db;
 
-/// What is known about a store.
+/// The state that a store is expected to hold.
 #[derive(Clone, Debug)]
 pub(super) struct Books {
     streams: Streams,
-    /// As of the last check of the store.
+    /// The content at the last check of the store.
     pub(super) model: StreamModel,
     pub(super) seqno: u64,
-    /// Sequence numbers skipped by ingests, and the number of ingests.
+    /// The sequence numbers skipped by ingests, and (next field) the number of ingests.
     slack: u64,
     ingests: u64,
 }
 
 impl Books {
-    /// For an empty store.
+    /// Creates the expected state of an empty store.
     pub(super) fn new(streams: Streams) -> Books {
         Books { streams, model: StreamModel::new(streams), seqno: 0, slack: 0, ingests: 0 }
     }
 
-    /// As of the last check of the store.
+    /// Rebuilds the state of an earlier check from each writer's last operation and the last
+    /// sequence number.
     pub(super) fn as_of(streams: Streams, done: &[u64], seqno: u64) -> Books {
         let mut books = Books::new(streams);
         let mut upto = [0; WRITERS as usize];
@@ -44,7 +45,7 @@ impl Books {
         promises.map(|ack| ack.seqno).max().unwrap_or(0)
     }
 
-    /// Checks a store recovered after a crash, which must hold what was acknowledged up to the
+    /// Checks a store recovered after a crash. It must hold every acknowledged operation up to
     /// sequence number `kept`. Returns how many unacknowledged operations it holds.
     pub(super) fn judge(&mut self, db: &Db, acked: &[AckedOp], kept: u64) -> Result<u64, Broken> {
         let found = counters(db)?;
@@ -82,7 +83,7 @@ impl Books {
         self.slack = last.saturating_sub(self.model.seqnos);
     }
 
-    /// Checks the content of a store whose operations are known.
+    /// Checks the store's content and last sequence number against the model.
     pub(super) fn judge_content(&self, db: &Db) -> Result<(), Broken> {
         let last = db.stats().last_seqno.0;
         let found = content_of(&db.snapshot())?;
@@ -96,8 +97,8 @@ impl Books {
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
 
-    /// Checks a checkpoint made since the store was last checked: it holds everything up to its
-    /// creation, and nothing later.
+    /// Checks a checkpoint made since the store was last checked. It must hold every write before
+    /// its creation, and no later write.
     pub(super) fn judge_checkpoint(
         &self,
         db: &Db,

@@ -1,4 +1,5 @@
-//! The process that kills workers, and checks what is left.
+//! The controller of a kill test: starts and kills workers, and checks the store that each kill
+//! leaves.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
@@ -31,11 +32,11 @@ const FAILPOINT_US: u64 = 250_000;
 pub struct Config {
     /// The directory of the test.
     pub dir: PathBuf,
-    /// What the workers do.
+    /// The workload that the workers run.
     pub kind: StreamKind,
     /// Determines the workload and the timing of the kills.
     pub seed: u64,
-    /// The most cycles; none for no limit.
+    /// The maximum number of cycles, or `None` for no limit.
     pub cycles: Option<u64>,
     /// No new cycle begins after this many milliseconds.
     pub duration_ms: Option<u64>,
@@ -47,20 +48,20 @@ pub struct Config {
     pub worker: Vec<std::ffi::OsString>,
 }
 
-/// One cycle: a worker, how it ended, and what it left.
+/// The result of one cycle: how its worker ended, and what recovery found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Cycle {
-    /// Its number, from 1.
+    /// The number of the cycle, from 1.
     pub cycle: u64,
     /// Whether its worker was killed before it finished.
     pub killed: bool,
     /// Operations acknowledged during the cycle.
     pub acknowledged: u64,
-    /// Operations in the store without an acknowledgement.
+    /// Operations that the store holds but the worker did not acknowledge.
     pub in_flight: u64,
-    /// Bytes of log replayed when the store was opened afterwards.
+    /// Bytes of WAL replayed when the store was reopened.
     pub replayed_bytes: u64,
-    /// How long that took, in microseconds.
+    /// The time to reopen the store, in microseconds.
     pub reopen_us: u64,
     /// The failpoint at which the worker died.
     pub failpoint: Option<&'static str>,
@@ -78,7 +79,7 @@ pub struct Report {
     pub kills_while_opening: u64,
     /// Kills after the last operation, while the store was being closed or about to be.
     pub kills_while_closing: u64,
-    /// Kills after which the store held something unacknowledged.
+    /// Kills after which the store held an unacknowledged operation.
     pub kills_in_flight: u64,
     /// Workers that were allowed to finish.
     pub closed: u64,
@@ -90,17 +91,17 @@ pub struct Report {
     pub snapshots: u64,
     /// Checkpoints completed before a kill, with the right content.
     pub checkpoints: u64,
-    /// Checkpoints interrupted by a kill that could be made again.
+    /// Checkpoints that a kill interrupted, and that were then created again successfully.
     pub checkpoints_again: u64,
     /// Times that the store was opened without having been closed.
     pub recoveries: u64,
     /// The median time to open the store after a kill.
     pub reopen_p50_us: u64,
-    /// The longest such time.
+    /// The maximum time to open the store after a kill.
     pub reopen_max_us: u64,
     /// Edits in the stores' manifests, by reason.
     pub edits: BTreeMap<String, u64>,
-    /// Kills at each failpoint; 0 for those that were armed but never hit.
+    /// The number of kills at each failpoint. 0 for a failpoint that was armed but never hit.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fired: BTreeMap<&'static str, u64>,
 }
@@ -108,7 +109,7 @@ pub struct Report {
 /// Why a run ended before its last cycle.
 #[derive(Debug)]
 pub enum EarlyEnd {
-    /// A promise was broken: in which cycle, and how.
+    /// A guarantee was violated in the given cycle.
     Violation(u64, Broken),
     /// The directory is unsuitable, or an operation on it failed.
     Engine(Error),
@@ -122,11 +123,13 @@ impl From<Error> for EarlyEnd {
     }
 }
 
-/// Runs cycles until there were enough, time is up, or `stopping` returns true; `seen` gets each one.
+/// Runs cycles until the cycle limit or the time limit is reached, or `stopping` returns true.
+/// Calls `on_cycle` after each cycle.
 ///
 /// # Errors
-/// Why it ended early. After a violation, the directory's `store` is as the last kill left it, and
-/// `artifact.json` next to it records what was acknowledged.
+/// The second value is the reason why the run ended early. After a violation, the directory's
+/// `store` is as the last kill left it, and `artifact.json` next to it records the acknowledged
+/// operations.
 pub fn run(
     config: &Config,
     runtime: &dyn Runtime,
@@ -147,10 +150,10 @@ pub fn run(
     (run.report, ended)
 }
 
-/// Checks again what a violation left, as its artifact describes it.
+/// Rechecks the store that a failed run left, against the run's artifact.
 ///
 /// # Errors
-/// The violation, if it is still there; what is wrong with the artifact.
+/// The violation, if it still occurs, or an error if the artifact is invalid.
 pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Result<(), EarlyEnd> {
     let wrong = |what: &str| {
         let what = format!("not an artifact of beach-crash run or bank: {what}");
@@ -183,11 +186,11 @@ struct KillRun<'c> {
     times: Vec<u64>,
     /// Failpoints armed so far.
     armed: u64,
-    /// Operations of the keeper stream.
+    /// The number of the last completed operation of the maintenance stream.
     kept: u64,
 }
 
-/// How a worker is ended.
+/// How and when a cycle's worker is stopped.
 struct KillPlan {
     fresh: bool,
     failpoint: Option<(&'static str, u64)>,
@@ -239,7 +242,7 @@ impl KillRun<'_> {
         let begins = |start: &str| failpoint.is_some_and(|(name, _)| name.starts_with(start));
         let fresh = number > 1 && (dice.below(20) == 0 || begins("open_create"));
         let orderly = dice.below(8) == 0 || begins("close");
-        // Some are killed while they open the store, during recovery.
+        // Kill some workers during recovery, while they open the store.
         let early = !orderly && failpoint.is_none() && dice.below(5) == 0;
         let early_us = dice.below(6_000);
         let delay_us = if early { dice.below(1 + early_us) } else { dice.below(50_000) };
@@ -247,8 +250,8 @@ impl KillRun<'_> {
         KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
     }
 
-    /// The next failpoint, in turn: each is armed for its first visit until it has killed, later
-    /// for a random one.
+    /// Returns the next failpoint in round-robin order, and the visit at which it fires. This is
+    /// the first visit until the failpoint has fired once, and a random visit afterwards.
     fn arm(&mut self, dice: &mut SeededDice) -> (&'static str, u64) {
         let count = FAILPOINTS.len() as u64;
         let name = FAILPOINTS[(self.armed % count) as usize];
@@ -260,7 +263,7 @@ impl KillRun<'_> {
         (name, visit)
     }
 
-    /// Runs a worker, ends it, and checks what it left; none when told to stop.
+    /// Runs a worker, stops it, and checks the store. Returns `None` if `stopping` returns true.
     fn cycle(
         &mut self,
         number: u64,
@@ -316,7 +319,7 @@ impl KillRun<'_> {
         report.snapshots += heard.looked;
     }
 
-    /// Checks what the worker left.
+    /// Checks the store that the worker left.
     fn look(&mut self, number: u64, heard: &Heard) -> Result<Cycle, EarlyEnd> {
         let (site, runtime, books) = (&self.site, self.runtime, self.books.clone());
         let look = Look { site, runtime, cycle: number, books, report: &mut self.report };
@@ -361,7 +364,7 @@ impl KillRun<'_> {
     }
 }
 
-/// A check of what a kill left, on a copy, so that the original stays unchanged.
+/// A check of the store after a kill. It runs on a copy, so that the original stays unchanged.
 struct Look<'l> {
     site: &'l Site,
     runtime: &'l dyn Runtime,
@@ -371,7 +374,7 @@ struct Look<'l> {
 }
 
 impl Look<'_> {
-    /// Runs the whole check; returns the cycle, and what is known about the store from here on.
+    /// Runs the whole check. Returns the cycle's result, and the expected state for the next cycle.
     fn all(mut self, acked: &[AckedOp]) -> Result<(Cycle, Books), EarlyEnd> {
         self.site.copy_store()?;
         let number = self.cycle;
@@ -390,13 +393,13 @@ impl Look<'_> {
             return Err(violated(Broken::new("a store without findings", what)));
         }
         self.site.wipe_checkpoints()?;
-        // What is left does not show how and where the worker was killed.
+        // The store does not show how or where the worker was killed. The caller fills that in.
         let unknown = Cycle { cycle: number, ..Cycle::default() };
         Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.books))
     }
 
-    /// Closes the recovered store, or drops it, and opens it again: everything must still be there,
-    /// and it must accept a write.
+    /// Closes or drops the recovered store, and reopens it. The content must be unchanged, and the
+    /// store must accept a write.
     fn go_on(&self, db: Db) -> Result<(), Broken> {
         let open = || failing("another opening", tiny_options().open(self.site.copy()));
         let last = db.stats().last_seqno.0;

@@ -1,9 +1,9 @@
-//! Copies of a store while time goes backwards: checkpoints, restores, directories that are put back, and a system clock
-//! that is set back.
+//! Tests copies of a store when time goes backwards: checkpoints, restores, directories replaced by
+//! an older copy, and a system clock that is set back.
 //!
-//! Two consumers of the change feed each maintain a copy. After every poll the copy must equal the store, unless the
-//! consumer was told to resync, and it may be told that only for a reason that the guarantees name. A key that a read has
-//! found expired must stay expired in every checkpoint.
+//! Two consumers of the change feed each maintain a copy. After every poll the copy must equal the
+//! store, unless the feed required a resync. The feed may require a resync only for a reason that
+//! the guarantees list. A key that a read has found expired must stay expired in every checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::{ChangePosition, Changes, Db, Durability, Error, Options, Result, Wri
 const STORE: &str = "store";
 const KEYSPACES: [&str; 3] = ["default", "users", "orders"];
 
-/// The keys with a TTL start with this. They are left out of comparisons, since each copy has its own clock.
+/// The prefix of keys with a TTL. Comparisons skip these keys, because each copy has its own clock.
 const TOKEN: &str = "token";
 
 /// The names and contents of a directory's files.
@@ -63,7 +63,7 @@ struct Consumer {
     position: Option<ChangePosition>,
     /// The feed, if this consumer keeps it open between polls.
     feed: Option<Changes>,
-    /// What has happened since its last poll.
+    /// This flag and the next two record events that may justify a resync at the next poll.
     was_replaced: bool,
     has_lost_wals: bool,
     has_own_keyspace: bool,
@@ -74,7 +74,8 @@ struct World {
     clock: Arc<SettableClock>,
     random: SplitMix64,
     retains_wals: bool,
-    /// The first one keeps its feed open, and the second one resumes from its position each time.
+    /// The first consumer keeps its feed open. The second resumes from its saved position at each
+    /// poll.
     consumers: [Consumer; 2],
     saved: Option<Files>,
     expired: BTreeSet<String>,
@@ -84,7 +85,7 @@ struct World {
     made: u64,
 }
 
-/// Plays a history of this many steps, which depends only on the seed.
+/// Runs a history of `steps` steps, which depends only on the seed.
 pub(super) fn play(seed: u64, steps: usize) -> Result<(), Broken> {
     let mut random = SplitMix64::new(seed);
     let mut world = World {
@@ -187,7 +188,8 @@ impl World {
         Ok(db)
     }
 
-    /// All values have one size, and some writes recur, so that different histories often look alike.
+    /// Writes a random batch. Generated values have one size and some writes recur, so that
+    /// different histories often look alike.
     fn write(&mut self, db: &Db) -> Result<()> {
         let keyspace = db.keyspace(KEYSPACES[self.random.below(6).saturating_sub(3) as usize])?;
         let (key, mut batch) = (format!("k{}", self.random.below(8)), WriteBatch::new());
@@ -201,7 +203,8 @@ impl World {
         db.write(batch, if is_synced { Durability::Sync } else { Durability::Buffered }).map(drop)
     }
 
-    /// Lets keys expire, finds them expired, and perhaps sets the clock back.
+    /// Writes a key with a TTL, advances the time, records which keys have expired, and sometimes
+    /// sets the clock back.
     fn pass_time(&mut self, db: &Db) -> Result<()> {
         let token = self.new_name(TOKEN);
         db.put_with(&token, "", db.expiring_in(Duration::from_millis(self.random.below(400))))?;
@@ -243,7 +246,8 @@ impl World {
             .collect()
     }
 
-    /// Puts other files in the store's place, as new files or by overwriting those of the same names.
+    /// Replaces the store's files with `files`, either as new files or by overwriting files of the
+    /// same name in place.
     fn replace(&mut self, db: Db, files: &Files) -> Result<Db> {
         db.close()?;
         let (dir, overwrites) = (Path::new(STORE), self.random.below(2) == 0);
@@ -271,7 +275,7 @@ impl World {
         let must_resync = match &result {
             Err(Fault::Failed(Error::BeginAgain(_))) => was_replaced || has_lost_wals,
             Err(Fault::Failed(Error::InvalidArgument(_))) => has_own_keyspace,
-            // The one case that S75 excepts needs both.
+            // S75 allows a wrong copy only if the directory was replaced and WALs were also lost.
             Err(Fault::Wrong(..)) => was_replaced && has_lost_wals,
             _ => false,
         };
@@ -341,7 +345,7 @@ mod tests {
     #[test]
     fn a_copy_is_exact_or_its_consumer_is_told_to_resync() {
         let failed = |seed| super::play(seed, 120).err().map(|broken| (seed, broken));
-        // Each of these histories puts a directory back in a way that the other seeds miss.
+        // The four extra seeds each restore a directory in a way that the other seeds miss.
         let seeds = (0..by_tier(10, 300)).chain([376, 594, 736, 1388]);
         assert_eq!(seeds.filter_map(failed).take(5).collect::<Vec<_>>(), []);
     }

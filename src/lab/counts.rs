@@ -1,6 +1,6 @@
 //! Counters for campaigns.
 
-/// Defines the counters of a campaign, or of a part of it; parts are added with `+=`.
+/// Defines a struct of campaign counters that can be summed with `+=`.
 macro_rules! counts {
     ($(#[$about:meta])* $name:ident { $($(#[$what:meta])* $field:ident: $type:ty,)* }) => {
         $(#[$about])*

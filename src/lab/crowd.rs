@@ -1,13 +1,14 @@
-//! A crowd: many writers and a reader in parallel, on a disk that is slow and fails once.
+//! The `crowd` test: many concurrent writers and a reader, on a slow disk that fails once.
 //!
-//! This covers what a single thread cannot: writers that share a sync, where one commits for all.
-//! The checks are
-//! - a write that returned is read back by its writer, complete; a failed one leaves nothing,
-//! - a snapshot is the same when read twice, and holds only complete batches,
-//! - after a kill every acknowledged write is there, after a power failure every durable one, and in
-//!   both cases exactly those up to the last sequence number: at the end, and at moments in between.
+//! This covers group commit, which a single thread cannot exercise. The checks are:
+//! - A writer can read back each successful write completely. A failed write leaves no trace.
+//! - A snapshot is the same when read twice, and holds only complete batches.
+//! - A kill preserves every acknowledged write, and a power failure every durable write. In both
+//!   cases the store holds exactly the writes up to its last sequence number. Crashes are simulated
+//!   during the run and at its end.
 //!
-//! The system schedules the threads: a seed determines what is written and what fails, not who meets whom.
+//! The seed determines the writes and the fault. The operating system determines how the threads
+//! interleave.
 
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ const WRITES: u64 = 12;
 /// How long a disk operation takes, in microseconds: long enough for writers to queue up.
 const OPERATION_US: u64 = 40;
 
-/// After how long an unfinished run counts as hanging, in microseconds.
+/// An unfinished run is considered hung after this many microseconds.
 const HANG_US: u64 = 30_000_000;
 
 /// Simulate a crash at one in this many disk operations.
@@ -40,14 +41,14 @@ const MOMENTS: u64 = 20;
 counts! {
     /// The totals of all runs.
     CrowdCounts {
-        /// Runs.
+        /// The number of runs.
         #[serde(rename = "cycles")]
         runs: u64,
         /// Writes that were acknowledged.
         acknowledged: u64,
         /// Writes that failed.
         failed: u64,
-        /// Writes that shared a sync with another.
+        /// Writes that shared an fsync with another write.
         shared: u64,
         /// Snapshots that were read twice.
         snapshots: u64,
@@ -61,7 +62,7 @@ struct LeftByCrash {
     acked: Vec<AckedOp>,
 }
 
-/// What the threads report.
+/// The messages from the threads, and the simulated crashes.
 #[derive(Default)]
 struct CrowdReport {
     heard: Heard,
@@ -69,7 +70,7 @@ struct CrowdReport {
 }
 
 impl CrowdReport {
-    /// Simulates a kill and a power failure on a copy; the disk itself continues.
+    /// Simulates a kill and a power failure on copies of the disk. The original disk is unaffected.
     fn crash(&mut self, disk: &SimVfs, plan: &CrashPlan) {
         for (disk, is_kill) in [(disk.crash(plan), false), (disk.kill(), true)] {
             self.crashes.push(LeftByCrash { disk, is_kill, acked: self.heard.acked.clone() });
@@ -77,10 +78,10 @@ impl CrowdReport {
     }
 }
 
-/// Runs a crowd with the fault selected by `number`; every sixth run has none.
+/// Runs the test once, with the fault selected by `number`. Every sixth run has no fault.
 ///
 /// # Errors
-/// The promise that was broken.
+/// The guarantee that was violated.
 pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCounts, Broken> {
     let sim = SimVfs::new();
     let vfs = FaultVfs::over_sim(sim.clone());
@@ -110,7 +111,7 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         checkpoints: Vec::new(),
         say: Box::new(move |said| hearing.lock().heard.hear(said)),
     };
-    // With the keeper active, fewer writes share a sync.
+    // With the maintenance stream active, fewer writes share an fsync.
     let hands = 0..if number.is_multiple_of(3) { KEEPER + 1 } else { WRITERS };
     let threads =
         failing("a look at the start", WriterThreads::start(place, hands, &[], WRITES, 1))?;
@@ -155,7 +156,7 @@ mod tests {
     use super::*;
     use crate::runtime::threads::ThreadRuntime;
 
-    /// In a few crowds, writers do share syncs, some writes fail, and all promises hold.
+    /// Over a few runs, writers share fsyncs, some writes fail, and all guarantees hold.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_crowd_is_promised_what_one_is() {

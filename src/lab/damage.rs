@@ -1,12 +1,14 @@
-//! Damage: what no crash can leave, and what must therefore never be mistaken for a crash.
+//! Tests that corruption, which no crash can cause, is never mistaken for the result of a crash.
 //!
-//! A short history is played, and its store killed or closed. Then one file at a time gets a flipped
-//! bit, is overwritten, truncated, emptied, deleted, or replaced by an older copy of itself or by the
-//! same file of a *twin*: a store of the same shape with other keys and another identity. The store then
-//! - refuses to open because of corruption, and is left unchanged,
-//! - or reports the damage when it is read, and everything else it returns is right,
-//! - or holds everything promised: what was acknowledged; only what was durable, where a crash could
-//!   explain that; and the store of an earlier moment, where an older log is intact in itself.
+//! The test runs a short history, and kills or closes its store. It then corrupts one file at a
+//! time: the file gets a flipped bit, or is overwritten, truncated, emptied, deleted, or replaced.
+//! The replacement is an older copy of the file, or the same file of a *twin*: a store with the
+//! same layout but other keys and another identity. The store must then do one of the following:
+//! - Refuse to open because of corruption, and leave its files unchanged.
+//! - Report the corruption on a read, and return only correct data otherwise.
+//! - Hold all guaranteed data. Normally this is every acknowledged write. If a crash could explain
+//!   the corruption, it is every durable write. If a WAL was replaced by an intact older copy, an
+//!   earlier state of the store is allowed.
 
 pub(super) mod harm;
 mod tally;
@@ -30,18 +32,18 @@ use tally::CameToLight;
 
 pub use tally::{DamageAnswers, DamageCounts, FILES, HARMS};
 
-/// The longest that a log's last frame can be if it is a mark, a close frame or a small batch.
+/// The maximum size of a WAL's last frame if it is a sync mark, a close frame or a small batch.
 const LAST_FRAME_SIZE: usize = 64;
 
-/// Determines the ids of files that an examined store creates.
+/// The seed for the ids of files that a corrupted store creates when it is opened.
 const EXAMINE_SEED: u64 = 5000;
 
-/// A history with small files: few steps, small values, and sometimes a step that makes the log
-/// grow.
+/// Generates a history with small files: few steps, small values, and sometimes a write that makes
+/// the WAL grow.
 #[must_use]
 pub fn setup(seed: u64) -> Setup {
     let mut dice = SeededDice::new(seed, 0xda_4a9e);
-    // A small memtable leaves logs behind that wait for a flush.
+    // A small memtable leaves WALs that have not been flushed yet.
     let shape = Shape::drawn(&mut dice, &[700, LARGE, LARGE], &[600], &[500, LARGE, LARGE]);
     let mut steps = vec![write(&mut dice, true)];
     for _ in 0..4 + dice.below(7) {
@@ -58,7 +60,7 @@ pub fn setup(seed: u64) -> Setup {
             }
         });
     }
-    // Small, so that the last frame is too: see `LAST_FRAME_SIZE`.
+    // End with a small write, so that the last frame is small: see `LAST_FRAME_SIZE`.
     steps.push(HistoryStep::put("k1", 3, seed.is_multiple_of(2)));
     Setup { seed, shape, steps }
 }
@@ -69,11 +71,11 @@ fn write(dice: &mut SeededDice, sync: bool) -> HistoryStep {
     HistoryStep::Write { changes, sync }
 }
 
-/// Damages everything that a history leaves, both killed and closed, one case at a time; with
-/// `every_bit`, also flips each bit of each file.
+/// Runs every corruption case on the files that a history leaves, both after a kill and after a
+/// clean close. With `every_bit`, also flips each bit of each file.
 ///
 /// # Errors
-/// The first wrong answer.
+/// The first violation.
 pub fn sweep(setup: &Setup, every_bit: bool) -> Result<DamageCounts, Box<Artifact>> {
     let mut counts = DamageCounts::default();
     for closed in [false, true] {
@@ -90,27 +92,27 @@ pub fn sweep(setup: &Setup, every_bit: bool) -> Result<DamageCounts, Box<Artifac
     Ok(counts)
 }
 
-/// Repeats one case.
+/// Repeats the corruption case with this number.
 ///
 /// # Errors
-/// The wrong answer.
+/// The violation, if it still occurs.
 pub fn run(setup: &Setup, number: u64) -> Result<(), Broken> {
     let subject = Subject::new(setup, number % 2 == 1)?;
     let Some(case) = subject.case(number / 2) else { return Ok(()) };
     subject.run(setup, &case, &mut DamageCounts::default())
 }
 
-/// A store of which copies are damaged again and again.
+/// An intact store. Each corruption case runs on a copy of it.
 struct Subject {
     disk: SimVfs,
     oracle: Oracle,
-    /// Its files, their earlier versions, and the twin's.
+    /// The store's files. The next two fields hold their earlier versions and the twin's files.
     files: StoreFiles,
     older: Vec<StoreFiles>,
     twin: StoreFiles,
-    /// The offset up to which its manifest promises each log.
+    /// For each WAL, the offset up to which the manifest promises that it is synced.
     promises: BTreeMap<PathBuf, u64>,
-    /// The cases before the flips of every bit.
+    /// The sampled corruption cases. The exhaustive bit flips are numbered after them.
     some: Vec<DamagedFile>,
 }
 
@@ -135,7 +137,7 @@ impl Subject {
         self.files.values().map(|bytes| 8 * bytes.len() as u64).sum()
     }
 
-    /// The damage for a case, which depends only on the history and the number.
+    /// Returns the corruption case with this index. It depends only on the history and the index.
     fn case(&self, index: u64) -> Option<DamagedFile> {
         if let Some(case) = self.some.get(usize::try_from(index).ok()?) {
             return Some(case.clone());
@@ -152,7 +154,7 @@ impl Subject {
         None
     }
 
-    /// Damages a copy of the store, checks how it responds, and counts that.
+    /// Corrupts a copy of the store, checks the store's response, and counts it.
     fn run(
         &self,
         setup: &Setup,
@@ -190,9 +192,9 @@ impl Subject {
         FILES.iter().position(|&file| file == name).unwrap_or_default()
     }
 
-    /// Whether the store must refuse to open, even if no data depends on the damaged part: the
-    /// manifest records the size of each log, and each history ends with a write, whose frames
-    /// promise the manifest to its end.
+    /// Whether the store must refuse to open, even if no data depends on the corrupt part. The
+    /// store can detect these cases because the manifest records the size of each WAL, and because
+    /// each history ends with a write whose frames promise that the whole manifest is synced.
     fn must_refuse(&self, case: &DamagedFile) -> bool {
         let path = case.path.as_path();
         match &case.harm {
@@ -206,10 +208,12 @@ impl Subject {
     }
 }
 
-/// How many batches must be there if a store with this damage opens and is readable.
+/// Returns the minimum number of batches that the store must hold if it opens and is readable
+/// despite this corruption.
 ///
-/// What was never promised may be missing after a crash. The promise itself is gone if the log's
-/// last frame carried it and is damaged too; that frame may have `last_frame` bytes.
+/// Data that no sync promise covers may be missing after a crash. The promise itself is lost if the
+/// corruption reaches the WAL's last frame, which carries it. That frame has at most `last_frame`
+/// bytes.
 pub(super) fn floor(
     case: &DamagedFile,
     last_frame: usize,
@@ -218,7 +222,7 @@ pub(super) fn floor(
 ) -> usize {
     let is_log = is_log(&case.path);
     let end = match case.harm {
-        // Intact in itself, and the manifest promises nothing beyond it.
+        // The older WAL is intact, and the manifest promises nothing beyond its end.
         Harm::Older(_) if is_log => return 0,
         Harm::Fill { at, size, .. }
         | Harm::Twin { at, size }
@@ -237,7 +241,8 @@ fn live_manifest(files: &StoreFiles) -> Option<&Path> {
     files.keys().filter(is_manifest).max().map(PathBuf::as_path)
 }
 
-/// How much of each log the manifest promises, as the inspection tools read it.
+/// Returns the synced offset that the manifest promises for each WAL, as the inspection tools read
+/// it.
 fn promises(disk: &SimVfs, files: &StoreFiles) -> Result<BTreeMap<PathBuf, u64>, Broken> {
     let path = live_manifest(files).ok_or_else(|| Broken::new("a manifest", "none"))?;
     let file = failing("opening the manifest", disk.open(path, Access::Read))?;
@@ -262,7 +267,8 @@ pub(super) fn used(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
 }
 
-/// The same history with other keys, so that nothing of it can be mistaken for the original.
+/// Returns the same history with other keys, so that the twin's data cannot be mistaken for the
+/// original's.
 fn twin_of(setup: &Setup) -> Setup {
     let mut twin = setup.clone();
     twin.seed ^= 1 << 40;
@@ -277,7 +283,8 @@ fn twin_of(setup: &Setup) -> Setup {
     twin
 }
 
-/// Plays a history, and returns its disk and what must be on it.
+/// Runs a history, and returns its disk and the oracle. Appends the files after each step to
+/// `older`.
 fn played(
     setup: &Setup,
     closed: bool,
@@ -291,8 +298,8 @@ fn played(
     if closed { player.closed() } else { Ok(player.killed()) }
 }
 
-/// Opens a damaged store and reads everything. Returns where the damage was noticed, and how many
-/// batches the store holds; none if it does not open.
+/// Opens a corrupted store and reads everything. Returns where the corruption was detected, and the
+/// number of batches in the store (`None` if it does not open).
 fn examine(
     setup: &Setup,
     image: &SimVfs,
@@ -332,7 +339,8 @@ fn is_damage(error: &Error) -> Result<(), Broken> {
     }
 }
 
-/// Reads everything in every way: each answer must be right, or an error.
+/// Reads all data with gets and with scans in both directions. Each read must be correct or fail.
+/// Returns the errors.
 fn read(db: &Db, oracle: &Oracle, batches: usize) -> Result<Vec<Error>, Broken> {
     let (due, snapshot) = (oracle.content(batches), db.snapshot());
     let mut errors = get_past_errors(&snapshot, oracle.keys(), &due)?;
@@ -349,8 +357,9 @@ mod tests {
     use crate::lab::oracle::Pairs;
     use crate::support::by_tier;
 
-    /// Thousands of damaged stores: one is refused exactly if the check finds damage in what opening reads, and under a code that
-    /// the check reports. What fails when it is read, the check finds as well.
+    /// Compares `check` with opening, on thousands of corrupted stores. Opening must fail exactly
+    /// if `check` finds corruption in a file that opening reads, and with an error code that
+    /// `check` reports. `check` must also find any corruption that makes a read fail.
     #[test]
     fn the_check_and_opening_agree() -> Result<(), Broken> {
         let (mut stores, mut wrong) = (0, Vec::new());
@@ -392,7 +401,8 @@ mod tests {
         Ok(())
     }
 
-    /// For some histories, killed and closed, every answer is right, and every kind of answer occurs.
+    /// For several histories, both killed and closed, every response to corruption is correct, and
+    /// every kind of response occurs.
     #[test]
     fn damage_is_never_taken_for_a_crash() {
         let mut all = DamageCounts::default();
@@ -412,7 +422,8 @@ mod tests {
         );
     }
 
-    /// The twin has the same files with the same sizes, and shares no keys except the empty ones and the time.
+    /// The twin has the same file names and the same number of keys. It shares only the empty keys
+    /// and the time key.
     #[test]
     fn a_twin_has_the_same_shape_and_other_keys() {
         let setup = setup(3);

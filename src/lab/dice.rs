@@ -1,8 +1,8 @@
-//! Random choices that can be repeated.
+//! Reproducible random choices.
 
 use crate::runtime::inline::SplitMix64;
 
-/// Random numbers; the same seed gives the same ones.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub struct SeededDice(pub(super) SplitMix64);
 

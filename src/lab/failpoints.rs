@@ -1,8 +1,9 @@
-//! The exact places where a worker can be killed: before each kind of call that changes a file or a
-//! name, distinguished by caller. Two kills between the same two calls leave the same files.
+//! Failpoints: the exact places where a worker can be killed. There is one before each kind of call
+//! that changes a file or a directory, for each kind of caller. No others are needed, because any
+//! two kills between the same two calls leave the same files.
 //!
-//! `BEACH_FAILPOINT=NAME` kills the worker at the first such call, as SIGKILL would; `NAME:3` at
-//! the third.
+//! `BEACH_FAILPOINT=NAME` kills the worker, as SIGKILL would, at the first call that matches the
+//! failpoint. `NAME:3` kills it at the third.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -94,11 +95,11 @@ pub const FAILPOINTS: &[&str] = &[
     "write_write_table",
 ];
 
-/// A file system that kills the process where `text` says: at a failpoint, or at the n-th visit to
-/// it. Set `closing` before closing the store.
+/// Returns a file system that kills the process at the failpoint in `text`, which is `NAME` or
+/// `NAME:N` for the n-th visit. Set `closing` before closing the store.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] when there is no such failpoint: one that is never reached proves nothing.
+/// [`Error::InvalidArgument`] for an unknown failpoint, which would otherwise silently never fire.
 pub fn armed(text: &str, vfs: Arc<dyn Vfs>, closing: &Arc<AtomicBool>) -> Result<Arc<dyn Vfs>> {
     let (name, visit) = text.split_once(':').unwrap_or((text, "1"));
     let (true, Ok(visit)) = (FAILPOINTS.contains(&name), visit.parse::<u64>()) else {
@@ -150,7 +151,8 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         _ if closing.load(Ordering::Relaxed) => "close",
         _ => "open",
     };
-    // Calls that several threads make alike share a failpoint, or each would hardly ever be hit.
+    // Calls that any of several threads may make share one failpoint. Separate failpoints would
+    // rarely be hit.
     let who = match (who, does, what) {
         ("checkpoint", ..) => who,
         ("open", "remove", _) | ("open", "rename", "old_table" | "log") => {
@@ -177,8 +179,8 @@ mod tests {
     use super::*;
     use crate::vfs::os::OsVfs;
 
-    /// A worker on its own store reaches most failpoints, and every call that changes a file has
-    /// one.
+    /// A single worker reaches most failpoints, and every call that changes a file maps to a listed
+    /// failpoint.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn every_call_that_changes_a_file_has_a_failpoint() {

@@ -1,10 +1,10 @@
 //! Injects a fault into every file system call of a history.
 //!
-//! Each call fails once or permanently, with an I/O error, a full disk, or after half the work; a
-//! failed sync drops the pages. The answers are checked against the table of faults:
-//! - a failing call reports it, and nothing is acknowledged wrongly;
-//! - a failed append or sync poisons the handle, and only that batch has an unknown outcome;
-//! - what a kill or a power failure leaves afterwards opens and holds what it must.
+//! Each call fails once or permanently: with an I/O error, with a full disk, or after doing half
+//! its work. A failed fsync drops the dirty pages. The test checks that:
+//! - the failing operation returns an error, and no write is wrongly acknowledged;
+//! - a failed append or fsync poisons the handle, and only that batch has an unknown outcome;
+//! - after a subsequent kill or power failure, the store opens and holds all guaranteed data.
 
 use super::artifact::{Artifact, Trial};
 use super::counts::counts;
@@ -48,7 +48,7 @@ pub const PLACES: &[(OpKind, &str)] = &[
     (OpKind::Lock, ""),
 ];
 
-/// Every way to fail.
+/// Every combination of how often a call fails and with which error.
 pub const WAYS: [(Times, FaultError); 6] = [
     (Times::Once, FaultError::Eio),
     (Times::Once, FaultError::Enospc),
@@ -73,16 +73,16 @@ counts! {
         unknown: u64,
         /// Runs in which nothing was reported, because nothing was lost.
         silent: u64,
-        /// Those of them in which the store was also always found cleanly closed.
+        /// Silent runs in which every reopen also found the store cleanly closed.
         #[serde(skip)]
         unnoticed: u64,
     }
 }
 
-/// Fails every call at one place in one way, one call per run.
+/// Injects the fault into each matching call in turn, one call per run of the history.
 ///
 /// # Errors
-/// The first wrong answer.
+/// The first violation.
 pub fn sweep(
     setup: &Setup,
     (op, path): (OpKind, &str),
@@ -100,10 +100,10 @@ pub fn sweep(
     Ok(all)
 }
 
-/// Plays a history with one fault, and checks all answers and what is left.
+/// Runs a history with one fault. Checks every result, and the store after a final crash.
 ///
 /// # Errors
-/// The first wrong answer.
+/// The first violation.
 pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
     let mut run = FaultyRun { hears_everything: true, ..FaultyRun::new(setup) };
     run.vfs.add(fault.clone());
@@ -123,10 +123,10 @@ pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
     Ok(counts)
 }
 
-/// Plays a history with random faults, several at a time. Returns how many errors were reported.
+/// Runs a history with random faults, several at a time. Returns how many errors were reported.
 ///
 /// # Errors
-/// The first wrong answer.
+/// The first violation.
 pub fn run_at_random(setup: &Setup) -> Result<u64, Broken> {
     let (mut run, mut dice) = (FaultyRun::new(setup), SeededDice::new(setup.seed, 0xabcd));
     run.open()?;
@@ -150,8 +150,9 @@ pub fn run_at_random(setup: &Setup) -> Result<u64, Broken> {
     Ok(run.counts.told)
 }
 
-/// Whether a fault must be reported: always for failed writes and syncs of the log. But if there is no space for a mark,
-/// nothing is lost.
+/// Whether the store must report a fault. Failed writes and fsyncs of the WAL must be reported. The
+/// exception is a write to a full disk, because it may be only a sync mark, and then no data is
+/// lost.
 fn must_be_told(fault: &Fault) -> bool {
     let is_refusal = (fault.op, fault.error) == (OpKind::Write, FaultError::Enospc);
     let is_lost = matches!(fault.op, OpKind::Write | OpKind::Sync) && !is_refusal;
@@ -168,12 +169,14 @@ struct FaultyRun<'s> {
     snapshots: Vec<(Snapshot, usize)>,
     checkpoints: u64,
     counts: FaultCounts,
-    /// The logs as the handle found them.
+    /// The WALs when the current handle was opened.
     logs: StoreFiles,
-    /// The handle dropped last must not have marked its log as cleanly closed.
+    /// Whether the next open must report an unclean shutdown, because the previous handle had a
+    /// failure.
     unclean_due: bool,
     was_unclean: bool,
-    /// No old logs are kept, whose space would make up for a full disk without a word.
+    /// Disables WAL retention. Otherwise the store could silently recover from a full disk by
+    /// deleting retained WALs.
     hears_everything: bool,
 }
 
@@ -198,7 +201,7 @@ impl<'s> FaultyRun<'s> {
         }
     }
 
-    /// Plays the history, which ends early if the store cannot be opened.
+    /// Runs the history. Stops early if the store cannot be opened.
     fn play(&mut self) -> Result<(), Broken> {
         for step in self.setup.steps.iter().chain([&HistoryStep::Reopen]) {
             if self.db.is_none() && !self.open()? {
@@ -250,7 +253,7 @@ impl<'s> FaultyRun<'s> {
     fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
-            // Ingests have a sweep of their own.
+            // Ingests have a separate fault test, so write a plain batch here.
             HistoryStep::Ingest { changes, .. } => self.write(changes, true)?,
             HistoryStep::Sync => self.durable_if(self.db()?.sync())?,
             HistoryStep::Flush => self.durable_if(self.db()?.flush())?,
@@ -268,7 +271,7 @@ impl<'s> FaultyRun<'s> {
                 self.read_snapshot(&snapshot, batches)?;
             }
             HistoryStep::Release | HistoryStep::Iterate | HistoryStep::Refresh => self.read()?,
-            // Of mixed histories.
+            // These steps occur only in mixed histories.
             HistoryStep::Inspect | HistoryStep::Settle { .. } | HistoryStep::Together { .. } => {}
             HistoryStep::Reopen => self.close()?,
             HistoryStep::Drop | HistoryStep::Kill => {
@@ -293,14 +296,14 @@ impl<'s> FaultyRun<'s> {
         Ok(matches!(nothing, Err(Error::Poisoned(_))))
     }
 
-    /// A handle that left the logs unchanged cannot have marked them as closed: the previous mark
-    /// still holds.
+    /// Whether the handle changed any WAL. If it did not, the previous handle's close mark is still
+    /// valid.
     fn has_written(&self) -> bool {
         self.logs() != self.logs
     }
 
-    /// The logs without trailing zeros, since growing a log does not change its meaning, and
-    /// without those that only have a header.
+    /// Returns the WALs without their trailing zeros, because growing a WAL does not change its
+    /// meaning. Omits WALs that have only a header.
     fn logs(&self) -> StoreFiles {
         let mut files = store_files(&self.sim);
         files.retain(|path, _| path.starts_with(DIR) && is_log(path));
@@ -309,7 +312,7 @@ impl<'s> FaultyRun<'s> {
         files
     }
 
-    /// A failed job, too, makes the next opening examine everything.
+    /// Whether a background job has failed. That also makes the next open run a full recovery.
     fn has_failed_job(&self) -> Result<bool, Broken> {
         Ok(self.db()?.stats().background_errors > 0)
     }
@@ -319,7 +322,8 @@ impl<'s> FaultyRun<'s> {
             return Ok(());
         }
         let was_poisoned = self.is_poisoned()?;
-        // After a batch of unknown outcome, no further batch is recorded: it would only be refused.
+        // After a batch of unknown outcome, the handle must reject all writes, so do not add this
+        // batch to the oracle.
         let batch = match was_poisoned {
             true => {
                 let mut refused = WriteBatch::new();
@@ -346,7 +350,7 @@ impl<'s> FaultyRun<'s> {
         }
     }
 
-    /// Takes the result of a call that makes everything acknowledged durable if it succeeds.
+    /// Checks the result of a call that, on success, makes all acknowledged writes durable.
     fn durable_if(&mut self, result: Result<()>) -> Result<(), Broken> {
         if result.is_ok() {
             self.oracle.all_durable();
@@ -370,7 +374,7 @@ impl<'s> FaultyRun<'s> {
         self.read_snapshot(&self.db()?.snapshot(), self.oracle.acknowledged())
     }
 
-    /// Everything readable is right, and everything else is an error.
+    /// Reads a snapshot with gets and a scan. Each read must be correct or return an I/O error.
     fn read_snapshot(&mut self, snapshot: &Snapshot, batches: usize) -> Result<(), Broken> {
         let due = self.oracle.content(batches);
         let mut failures = get_past_errors(snapshot, due.keys(), &due)?;
@@ -378,13 +382,13 @@ impl<'s> FaultyRun<'s> {
         failures.iter().try_for_each(|error| self.io(error))
     }
 
-    /// Checks for the I/O error that the fault should cause.
+    /// Counts a reported error, and checks that it is an I/O error.
     fn io(&mut self, error: &Error) -> Result<(), Broken> {
         self.counts.told += 1;
         ensure(matches!(error, Error::Io { .. }), "the system's error", error)
     }
 
-    /// Checks for success, that error, or one because of an earlier failure.
+    /// Checks that the result is success, an I/O error, or `Poisoned` after an injected fault.
     fn may_fail(&mut self, result: Result<()>) -> Result<(), Broken> {
         match result {
             Ok(()) => {}
@@ -394,7 +398,8 @@ impl<'s> FaultyRun<'s> {
         Ok(())
     }
 
-    /// Checks that what a kill or these power failures leave can be opened, and holds what it must.
+    /// Simulates a kill and each power failure in `plans`. Checks that the store then opens and
+    /// holds all guaranteed data.
     fn check_what_is_left(
         &mut self,
         plans: impl IntoIterator<Item = CrashPlan>,
@@ -418,7 +423,8 @@ mod tests {
     use super::*;
     use crate::support::by_tier;
 
-    /// A few histories, every place, every way: refusals, poisoned handles and unknown outcomes all occur.
+    /// Injects every kind of fault at every location in a few histories. Errors, poisoned handles
+    /// and unknown outcomes must all occur.
     #[test]
     fn the_answers_to_faults_are_right() {
         let mut all = FaultCounts::default();
@@ -443,8 +449,9 @@ mod tests {
         assert!(all.told > all.runs / 2, "{all:?}");
     }
 
-    /// Random faults of every kind, several at a time, with quiet phases: a kill keeps everything
-    /// acknowledged, a power failure everything durable, and both leave a prefix.
+    /// Injects random faults of every kind, several at a time, with fault-free phases. A kill must
+    /// keep all acknowledged writes, and a power failure all durable writes. Both must leave a
+    /// prefix of the history.
     #[test]
     fn random_faults_in_random_histories_lose_nothing() {
         let seeds = std::env::var("BEACH_FAULT_SEEDS").ok().and_then(|n| n.parse().ok());

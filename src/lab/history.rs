@@ -1,7 +1,7 @@
 //! Histories: the steps performed on a store on the simulated disk, as data.
 //!
-//! A history is a pure function of its [`Setup`]: the same setup produces the same store, byte for
-//! byte, so a setup in a file is enough to reproduce a failure.
+//! A history is a pure function of its [`TestCase`]. The same test case produces the same store,
+//! byte for byte, so saving the test case is enough to reproduce a failure.
 
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +54,7 @@ impl Default for Shape {
 pub(super) const LARGE: u64 = 1 << 20;
 
 impl Shape {
-    /// Any strategy that keeps its data, one of each of these sizes, and compression or none.
+    /// Draws a random strategy other than FIFO, one size from each list, and whether to compress.
     pub(super) fn drawn(
         dice: &mut SeededDice,
         memtable: &[u64],
@@ -62,7 +62,7 @@ impl Shape {
         manifest: &[u64],
     ) -> Shape {
         let strategy = dice.below(3) as u8;
-        // Where there is no choice, no number is drawn.
+        // A list with only one size consumes no random number.
         let size = |all: &[u64]| if let [only] = all { *only } else { dice.one_of(all) };
         let [memtable_size, table_size, manifest_size] = [memtable, table, manifest].map(size);
         let compressed = dice.below(2) == 0;
@@ -88,7 +88,7 @@ impl Shape {
             .compression(if self.compressed { Compression::Lz4 } else { Compression::None })
     }
 
-    /// Whether old tables are dropped together with their data.
+    /// Whether the strategy is FIFO, which drops old SSTables together with their data.
     #[must_use]
     pub fn forgets(&self) -> bool {
         self.strategy > 2
@@ -99,25 +99,27 @@ impl Shape {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "ChangeJson", into = "ChangeJson")]
 pub struct KeyChange {
-    /// The key. Each character is one byte, so that any key is text: U+00FF is 0xff. If it begins
-    /// with U+0100 or a later character, the rest is a key in another keyspace.
+    /// The key. Each character stands for one byte (U+00FF is 0xff), so that any key can be written
+    /// as text. A first character of U+0100 or above selects another keyspace, and the rest is the
+    /// key.
     pub key: String,
-    /// Size of the value, whose bytes say what wrote them; none deletes the key.
+    /// The size of the value, whose bytes identify the operation that wrote it. `None` deletes the
+    /// key.
     pub size: Option<u64>,
     /// The value expires after this many milliseconds. Without a value, the store's time advances by this much.
     pub ms: Option<u64>,
-    /// Deletes all keys up to this one as well, exclusive.
+    /// The exclusive end key of a range delete.
     pub to: Option<String>,
 }
 
 impl KeyChange {
-    /// A change of this key.
+    /// Creates a put of `size` bytes, or a delete if `size` is `None`.
     #[must_use]
     pub fn new(key: impl Into<String>, size: Option<u64>) -> KeyChange {
         KeyChange { key: key.into(), size, to: None, ms: None }
     }
 
-    /// A value that expires.
+    /// Creates a put with a TTL of `ms` milliseconds.
     #[must_use]
     pub fn expiring(key: impl Into<String>, size: u64, ms: u64) -> KeyChange {
         KeyChange { ms: Some(ms), ..KeyChange::new(key, Some(size)) }
@@ -136,7 +138,7 @@ impl KeyChange {
     }
 }
 
-/// The stored key for a key written as text.
+/// Converts a key from its text form (see [`KeyChange::key`]) to its stored bytes.
 #[must_use]
 pub fn key_bytes(key: &str) -> Vec<u8> {
     let bytes = |key: &str| key.chars().map(|character| character as u8).collect::<Vec<u8>>();
@@ -194,26 +196,26 @@ impl From<KeyChange> for ChangeJson {
     }
 }
 
-/// One step.
+/// One step of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 pub enum HistoryStep {
     /// Writes a batch.
     Write {
-        /// Its operations.
+        /// The operations of the batch.
         changes: Vec<KeyChange>,
-        /// Whether it is durable when it returns.
+        /// Whether the write is synced before it returns.
         #[serde(default)]
         sync: bool,
     },
-    /// Ingests sorted keys as tables, atomically.
+    /// Ingests sorted keys as SSTables, atomically.
     Ingest {
-        /// Its operations, each key only once.
+        /// The operations to ingest, at most one per key.
         changes: Vec<KeyChange>,
-        /// What is written, durably, while the ingest is in progress.
+        /// A batch that is written and synced while the ingest is in progress.
         meanwhile: Vec<KeyChange>,
     },
-    /// Makes everything so far durable.
+    /// Makes all earlier writes durable.
     Sync,
     /// Flushes the memtable.
     Flush,
@@ -247,19 +249,21 @@ pub enum HistoryStep {
     Reopen,
     /// Drops the store without closing it, and opens it again.
     Drop,
-    /// Continues with what a kill leaves.
+    /// Simulates a kill, and reopens the store.
     Kill,
     /// Makes a checkpoint next to the store.
     Checkpoint,
-    /// Asks the tools what the files hold, and repairs a copy.
+    /// Compares the inspection tools' output with the expected content, and repairs a copy.
     Inspect,
-    /// Releases everything held, compacts everything, and counts what is left.
+    /// Releases all snapshots and iterators, runs a full compaction, and checks that only live
+    /// values remain.
     Settle {
-        /// Meanwhile a new snapshot is held, which needs nothing that is older.
+        /// Whether to hold a new snapshot meanwhile. It must not keep any older version alive.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         held: bool,
     },
-    /// Plays several lists of steps at the same time. Steps that need the store for themselves are left out.
+    /// Runs several lists of steps concurrently. Steps that need exclusive access to the store are
+    /// skipped.
     Together {
         /// The steps of each thread.
         threads: Vec<Vec<HistoryStep>>,
@@ -284,7 +288,8 @@ impl HistoryStep {
 }
 
 impl Setup {
-    /// A seeded history of 6 to 25 steps, in which everything that a store can do occurs.
+    /// Generates a general-purpose history of 6 to 25 steps: writes, syncs, background work,
+    /// snapshots, checkpoints and restarts.
     #[must_use]
     pub fn seeded(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0x1157);
@@ -294,8 +299,9 @@ impl Setup {
         Setup { seed, shape, steps: (0..length).map(|_| seeded_step(&mut dice)).collect() }
     }
 
-    /// A seeded history of 20 to 59 steps with few keys: many versions with snapshots in between,
-    /// many tables, and partial compactions, so that it matters what a compaction may drop.
+    /// Generates a history of 20 to 59 steps that tests which versions a compaction may drop. It
+    /// has few keys, many versions with snapshots between them, many SSTables, and partial
+    /// compactions.
     #[must_use]
     pub fn layered(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0x1a7e);
@@ -315,8 +321,9 @@ impl Setup {
         Setup { seed, shape, steps: (0..length).map(|_| churning_step(&mut dice)).collect() }
     }
 
-    /// A seeded history of 30 to 89 steps with everything that a store can do, and the tools besides. With an
-    /// odd seed, some of it happens in several threads; with an even one the history is always the same.
+    /// Generates a history of 30 to 89 steps that mixes all store operations with the inspection
+    /// tools. With an odd seed, some steps run on several threads. With an even seed, the run is
+    /// deterministic.
     #[must_use]
     pub fn mixed(seed: u64) -> Setup {
         let mut dice = SeededDice::new(seed, 0x313d);
@@ -346,8 +353,8 @@ impl Setup {
     }
 }
 
-/// The steps that all short histories consist of: put, delete, batch, sync, flush, compact,
-/// snapshot, reopen.
+/// The number of distinct steps in the exhaustive short histories: put, delete, batch, sync, flush,
+/// compact, snapshot and reopen.
 pub const ALPHABET: usize = 8;
 
 fn letter(index: usize, sync: bool) -> HistoryStep {
@@ -367,14 +374,15 @@ fn letter(index: usize, sync: bool) -> HistoryStep {
     }
 }
 
-/// Names for keys, one of them empty, and some in another keyspace.
+/// Picks a random keyspace, and returns a function that maps numbers to keys in it. Number 0 is the
+/// empty key.
 fn drawn_names(dice: &mut SeededDice) -> impl Fn(u64) -> String + use<> {
     let keyspace = dice.one_of(&["", "", "", "\u{100}"]);
     move |key| if key == 0 { keyspace.to_owned() } else { format!("{keyspace}k{key}") }
 }
 
-/// A change to one of these keys; with a chance of `values` in `all` it is a value of one of the
-/// sizes. Some values expire, and sometimes time passes.
+/// Generates a change to one of `keys` keys. With probability `values / all` it is a put of one of
+/// the `sizes`, sometimes with a TTL. Otherwise it is a delete, or advances the store's time.
 pub(super) fn drawn_change(
     dice: &mut SeededDice,
     keys: u64,
@@ -464,7 +472,7 @@ fn mixed_step(dice: &mut SeededDice, in_threads: bool) -> HistoryStep {
             let mut threads: Vec<Vec<_>> =
                 (0..3).map(|_| (0..length).map(|_| mixed_step(dice, false)).collect()).collect();
             if dice.below(2) == 0 {
-                // Somebody who cleans up the same range all the time.
+                // Add a thread that repeats the same range deletes throughout.
                 threads.push(vec![drawn_range_deletes(dice); 2 * length as usize]);
             }
             HistoryStep::Together { threads }

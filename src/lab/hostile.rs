@@ -1,14 +1,14 @@
-//! Hostile bytes: files and directories crafted to break their readers. These are the bodies of the
-//! fuzz targets, which the tests of hostile files call too.
+//! The fuzz targets: they feed arbitrary bytes, files and directories to the code that reads them.
+//! The tests for malformed files call them too.
 //!
 //! Invariants:
-//! - A target accepts any bytes and returns; its work is bounded by their number and by the small
-//!   stores in `fixtures/v1` that some start from. A panic, even from its own assertion, is a bug
-//!   in the code it calls.
-//! - Whatever a decoder accepts is encoded to something that decodes to the same value.
+//! - A target accepts any bytes and returns. Its work is bounded by the input size, and by the
+//!   small stores in `fixtures/v1` that some targets start from. Any panic, including a target's
+//!   own assertion, is a bug in the code under test.
+//! - Any value that a decoder accepts must survive encoding and decoding again.
 //! - A checksum keeps random bytes from reaching the code behind it. So each target for checksummed
-//!   data also runs with checksums corrected: always, or as its first byte says.
-//! - Inspection and read-only handles leave every file unchanged, and so does a store that refuses to open.
+//!   data also runs with corrected checksums, either always or depending on the first input byte.
+//! - Inspection tools, read-only handles and a failed open leave every file unchanged.
 
 mod decoders;
 mod files;
@@ -46,10 +46,11 @@ const DIR: &str = "/hostile";
 /// The directory for repairs.
 const OUT: &str = "/repaired";
 
-/// A name, which is also that of its example directory, and the function to call with the bytes.
+/// A target's name, which is also the name of its corpus directory, and its entry point.
 pub type FuzzTarget = (&'static str, fn(&[u8]));
 
-/// One for each decoder, for each kind of file, for whole stores, for client requests, and for the libraries of scripts.
+/// All fuzz targets: one for each decoder and each kind of file, and targets for whole stores,
+/// client requests and the Lua libraries.
 pub const TARGETS: &[FuzzTarget] = &[
     ("frame", decoders::frame),
     ("header", decoders::header),
@@ -93,7 +94,7 @@ pub fn run(name: &str, bytes: &[u8]) {
     target.unwrap_or_else(|| panic!("no target is called {name}")).1(bytes);
 }
 
-/// Whatever `--decode` makes of a value stays on its line and in its column.
+/// The output of `--decode` never contains a newline or a tab.
 #[cfg(feature = "cli")]
 fn value(bytes: &[u8]) {
     for decoder in <crate::cli::ValueDecoder as clap::ValueEnum>::value_variants() {
@@ -102,7 +103,7 @@ fn value(bytes: &[u8]) {
     }
 }
 
-/// Requests are parsed the same way in whatever pieces they arrive, and so are their errors.
+/// The request parser returns the same requests and errors however the input is split into chunks.
 #[cfg(feature = "server")]
 fn request(bytes: &[u8]) {
     use crate::server::protocol::{RequestLimits, read_all};
@@ -114,12 +115,12 @@ fn request(bytes: &[u8]) {
     }
 }
 
-/// A sound store, damaged as the bytes say.
+/// Fuzzes an intact store after applying the corruptions encoded in the bytes.
 fn store(bytes: &[u8]) {
     everything(&plan::damaged(bytes));
 }
 
-/// A store whose files come from the bytes.
+/// Fuzzes a store whose files are unpacked from the bytes.
 fn archive(bytes: &[u8]) {
     everything(&plan::unpacked(bytes));
 }
@@ -170,7 +171,7 @@ fn options(vfs: &SimVfs) -> Options {
     options.vfs(Arc::new(vfs.clone())).runtime(Arc::new(runtime))
 }
 
-/// Runs the reports on a whole store, each as far as it gets.
+/// Runs the store-wide inspection tools. Their errors are tolerated.
 fn inspect(vfs: &SimVfs) -> Result<()> {
     let dir = Path::new(DIR);
     let _ = store::live(vfs, dir);
@@ -197,7 +198,8 @@ fn inspect(vfs: &SimVfs) -> Result<()> {
     Ok(())
 }
 
-/// Runs the reports on one of its files; the targets for single files cover the others.
+/// Runs some single-file inspection tools on one file of the store. The single-file targets cover
+/// the other tools.
 fn inspect_file(vfs: &SimVfs, path: &Path) -> Result<()> {
     let file = vfs.open(path, Access::Read)?;
     match identify(&*file)? {

@@ -1,5 +1,5 @@
-//! Checks linearizability: whether the operations of several clients on a key can have happened one
-//! after the other, each at some moment between its request and its reply.
+//! Checks linearizability: whether the operations of several clients on a key can be put in a
+//! sequential order, with each taking effect between its request and its reply.
 //!
 //! The search tries each operation that can come next, and backtracks (Wing and Gong, with Lowe's
 //! cache of visited states).
@@ -15,9 +15,10 @@ pub enum KeyAction {
     Read(Option<i64>),
     /// Wrote this value, or deleted the key.
     Write(Option<i64>),
-    /// Wrote this value if there was none; whether it did, if the reply arrived.
+    /// Wrote this value if the key was absent. The flag is whether it wrote, or `None` without a
+    /// reply.
     WriteNew(i64, Option<bool>),
-    /// Added one; the sum, if the reply arrived.
+    /// Added one. Holds the returned sum, or `None` without a reply.
     Increment(Option<i64>),
 }
 
@@ -35,7 +36,8 @@ pub struct ClientAction {
 }
 
 impl KeyAction {
-    /// The key's value afterwards; none if this cannot have happened.
+    /// Returns the key's value after this operation, or `None` if the operation's result is
+    /// impossible for the value `before`.
     fn after(self, before: Option<i64>) -> Option<Option<i64>> {
         let (is_possible, after) = match self {
             KeyAction::Read(found) => (found == before, before),
@@ -60,7 +62,7 @@ pub fn is_linear(actions: &[ClientAction]) -> bool {
     let mut open = vec![(vec![false; actions.len()], None)];
     while let Some((done, value)) = open.pop() {
         let left = || actions.iter().enumerate().filter(|(index, _)| !done[*index]);
-        // The next operation must have begun before the first remaining one ended.
+        // The next operation must have begun before the earliest end of any remaining operation.
         let Some(first_end) = left().filter_map(|(_, it)| it.ended).min() else { return true };
         for (index, action) in left().filter(|(_, it)| it.began <= first_end) {
             let Some(after) = action.action.after(value) else { continue };

@@ -1,8 +1,9 @@
-//! One history under many options: answers must not depend on how the store keeps its data.
+//! Runs one history under many sets of options. Read results must not depend on how the store lays
+//! out its data.
 //!
-//! A variant changes thresholds, strategy and compression, and inserts reopening, flushes, compactions
-//! and background work between the steps. After each step of the history it has to give the same answers
-//! as every other variant: sequence number, and content forwards, backwards and key by key.
+//! A variant changes the thresholds, strategy and compression, and inserts reopens, flushes,
+//! compactions and background work between the steps. After each step, all variants must have the
+//! same sequence number and the same content, read by forward scan, reverse scan and gets.
 
 use super::artifact::{Artifact, Trial};
 use super::dice::SeededDice;
@@ -14,7 +15,7 @@ use crate::SeqNo;
 /// The number of variants per history.
 pub const VARIANTS: u64 = 32;
 
-/// The history in variant `number`; 0 is the original.
+/// Returns variant `number` of a test case. Variant 0 is the original.
 #[must_use]
 pub fn variant(setup: &Setup, number: u64) -> Setup {
     if number == 0 {
@@ -32,10 +33,10 @@ pub fn variant(setup: &Setup, number: u64) -> Setup {
     Setup { seed: setup.seed ^ number, shape, steps: setup.steps.clone() }
 }
 
-/// Plays one variant, and returns the store's answers after each step.
+/// Runs one variant, and returns the store's last sequence number and content after each step.
 ///
 /// # Errors
-/// An answer that is wrong in itself.
+/// A violation within this variant, before any comparison with other variants.
 pub fn run(setup: &Setup, number: u64) -> Result<Vec<(SeqNo, Pairs)>, Broken> {
     let varied = variant(setup, number);
     let mut dice = SeededDice::new(setup.seed ^ number, 0xa11);
@@ -55,7 +56,7 @@ pub fn run(setup: &Setup, number: u64) -> Result<Vec<(SeqNo, Pairs)>, Broken> {
     Ok(answers)
 }
 
-/// Steps that must make no difference.
+/// Returns random extra steps, which must not change any read result.
 fn inserted(dice: &mut SeededDice) -> Vec<HistoryStep> {
     let mut steps = vec![
         HistoryStep::Flush,
@@ -68,7 +69,7 @@ fn inserted(dice: &mut SeededDice) -> Vec<HistoryStep> {
     steps
 }
 
-/// Plays all variants and compares them with the first; returns how many answers were compared.
+/// Runs all variants and compares them with the first. Returns the number of results compared.
 ///
 /// # Errors
 /// The variant that differs, and how.
@@ -92,7 +93,8 @@ mod tests {
     use super::*;
     use crate::support::by_tier;
 
-    /// Seeded histories in all variants, which do differ in how the store keeps its data.
+    /// Runs seeded histories in all variants, and checks that the variants really have different
+    /// thresholds.
     #[test]
     fn the_answers_do_not_depend_on_the_options() {
         let (seeds, mut compared) = (by_tier(1, 6), 0);

@@ -1,7 +1,7 @@
 //! Minimizes a failure: delta debugging over the steps, then over their contents, then over the crashes.
 //!
-//! Removing a step shifts the disk operations, so a smaller history is not crashed at the old place
-//! but searched for any violation of the same kind.
+//! Removing a step shifts the later disk operations. So the minimizer does not reuse the original
+//! crash point, but searches each smaller history for any violation of the same kind.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use crate::vfs::sim::{CrashPlan, DataPlan, DirPlan};
 pub struct Minimized {
     /// The failure.
     pub artifact: Artifact,
-    /// Histories played.
+    /// The number of histories that were run.
     pub tried: u64,
 }
 
-/// Returns the failure of a setup, if it has one.
+/// Runs a test case, and returns its failure, if any.
 pub type Fails<'f> = dyn FnMut(&Setup) -> Option<Artifact> + 'f;
 
 /// Minimizes a failure.
 ///
-/// None if it does not fail, or no longer does.
+/// Returns `None` if the failure does not reproduce.
 pub fn minimize(artifact: &Artifact) -> Option<Minimized> {
     let mut small = minimize_with(artifact, &mut |setup| fails(&artifact.cause, setup))?;
     if let Trial::Power { crashes } = &small.artifact.cause {
@@ -51,11 +51,13 @@ const PLAIN: [CrashPlan; 4] = [
     CrashPlan { data: DataPlan::KeepAll, dir: DirPlan::LoseAll, seed: 0 },
 ];
 
-/// How much later in a history to look for a single crash.
+/// When searching for a single crash, how many disk operations to try past the original crash
+/// point.
 const LATER: u64 = 64;
 
-/// Simpler crashes that still break a promise: a single plain one if possible, otherwise fewer of
-/// these, replaced by plain ones where possible. None if these are already the simplest.
+/// Returns simpler crashes that still cause a violation, or `None` if `crashes` cannot be
+/// simplified. Tries a single crash with a simple plan first. Otherwise drops trailing crashes, and
+/// gives the rest simple plans where possible.
 fn fewer_crashes(
     crashes: &[Crash],
     mut fails: impl FnMut(&[Crash]) -> Option<Broken>,
@@ -89,7 +91,7 @@ fn fewer_crashes(
     best.map(|broken| (left, broken))
 }
 
-/// The failure of this setup, if it is of the same kind.
+/// Searches a test case for a failure of the same kind as `cause`.
 fn fails(cause: &Trial, setup: &Setup) -> Option<Artifact> {
     let failure = match cause {
         Trial::Power { .. } => power::crash_everywhere(setup, 0, &Arc::default()).err(),
@@ -108,7 +110,7 @@ fn fails(cause: &Trial, setup: &Setup) -> Option<Artifact> {
     failure.map(|failure| *failure)
 }
 
-/// The same with any test for failure.
+/// Minimizes the test case of a failure, using `fails` to test each candidate.
 pub fn minimize_with(artifact: &Artifact, fails: &mut Fails<'_>) -> Option<Minimized> {
     let mut shrinking = Shrinking { best: fails(&artifact.setup)?, tried: 1, fails };
     loop {
@@ -130,7 +132,7 @@ struct Shrinking<'s, 'f> {
 }
 
 impl Shrinking<'_, '_> {
-    /// Keeps a change of the best setup, if it changes anything and the result still fails.
+    /// Applies `change` to the best test case, and keeps the result if it differs and still fails.
     fn attempt(&mut self, change: impl FnOnce(&mut Setup)) -> bool {
         let mut setup = self.best.setup.clone();
         change(&mut setup);
@@ -141,7 +143,8 @@ impl Shrinking<'_, '_> {
         (self.fails)(&setup).map(|artifact| self.best = artifact).is_some()
     }
 
-    /// Removes steps, and those of threads that are needed.
+    /// Removes steps from the history. Then serializes each concurrent step if the failure allows
+    /// that, and otherwise shortens its threads.
     fn steps(&mut self) {
         self.shorten(None);
         for index in (0..self.best.setup.steps.len()).rev() {
@@ -156,7 +159,8 @@ impl Shrinking<'_, '_> {
         }
     }
 
-    /// Removes steps of the history, or of a thread in one of its steps: first halves, finally single ones.
+    /// Removes steps from the history, or from the given (step, thread). Tries halves first, then
+    /// smaller runs down to single steps.
     fn shorten(&mut self, thread: Option<(usize, usize)>) {
         let mut size = list(&mut self.best.setup, thread).len().div_ceil(2).max(1);
         loop {
@@ -263,8 +267,9 @@ mod tests {
         assert!(seen > 3, "{seen} of the histories fail so");
     }
 
-    /// Three crashes are reduced to the one that matters if that is enough, otherwise to fewer and
-    /// simpler ones: here the second can be any that loses names, and the third is irrelevant.
+    /// Three crashes are reduced to a single crash if that is enough to fail, and otherwise to
+    /// fewer and simpler crashes. In the second case, the second crash only has to lose directory
+    /// entries, and the third is irrelevant.
     #[test]
     fn crashes_become_few_and_plain() {
         let odd = CrashPlan { data: DataPlan::ALL[5], dir: DirPlan::LoseAll, seed: 9 };
@@ -285,7 +290,7 @@ mod tests {
         assert_eq!(fewer_crashes(&crashes, |tried| (*tried == crashes).then(broken)?), None);
     }
 
-    /// A setup that does not fail cannot be minimized, and a sound engine does not fail.
+    /// A correct engine passes the test case, so there is no failure to minimize.
     #[test]
     fn nothing_becomes_of_what_does_not_fail() {
         assert_eq!(minimize(&artifact(&Setup::exhaustive(2, 9, true))), None);

@@ -1,11 +1,12 @@
-//! Everything mixed: long histories with all that a store and the tools can do, much of it in several
-//! threads at once.
+//! Long histories that mix all store operations with the inspection tools, often on several
+//! threads.
 //!
-//! Half of the histories have one thread and repeat bit for bit, so that a failure can be reduced to
-//! a few steps. Only threads find what goes wrong between two of them; such a failure is repeated by
-//! playing the same history again, a few times if need be.
+//! Half of the histories are single-threaded and deterministic, so that a failure can be reduced to
+//! a few steps. The other half can find races. To reproduce a race, the same history is rerun,
+//! several times if necessary.
 //!
-//! Each history is followed by one of `copies`, with the same seed and half as many steps.
+//! Each history is followed by a run of the `copies` test, with the same seed and half as many
+//! steps.
 
 use super::artifact::{Artifact, Trial};
 use super::counts::counts;
@@ -13,28 +14,28 @@ use super::history::{HistoryStep, Setup};
 use super::oracle::Broken;
 use super::player::{Happened, Player};
 
-/// Compare everything readable after one in this many steps.
+/// The number of steps between full comparisons of the store with the model.
 const LOOKS: usize = 6;
 
-/// How often to play a history with threads that is known to have failed.
+/// How often to rerun a multi-threaded history to reproduce its failure.
 const TRIES: usize = 12;
 
 counts! {
     /// The totals of a campaign.
     MixedCounts {
-        /// Histories.
+        /// The number of histories.
         histories: u64,
-        /// Their steps, with those of threads.
+        /// The number of steps, including the steps of concurrent threads.
         steps: u64,
-        /// What happened in them.
+        /// The events that occurred in the histories.
         happened: Happened,
     }
 }
 
-/// Plays a history once.
+/// Runs a history once.
 ///
 /// # Errors
-/// The first thing that is not as the model says.
+/// The first difference from the model.
 pub fn run(setup: &Setup) -> Result<MixedCounts, Box<Artifact>> {
     played(setup).map_err(|broken| Trial::Mixed {}.failed(setup, broken))
 }
@@ -60,7 +61,7 @@ fn played(setup: &Setup) -> Result<MixedCounts, Broken> {
     Ok(MixedCounts { histories: 1, steps, happened: player.finish()? })
 }
 
-/// Plays a history that has failed, again if it has threads and succeeds.
+/// Tries to reproduce the failure of a history. A multi-threaded history is run several times.
 ///
 /// # Errors
 /// As [`run`].
@@ -75,7 +76,7 @@ mod tests {
     use super::*;
     use crate::support::by_tier;
 
-    /// Histories of both kinds, in which everything is as the model says.
+    /// Single-threaded and multi-threaded histories both match the model.
     #[test]
     fn everything_mixed_is_as_the_model_says() {
         for seed in 1..=by_tier(1, 20) {

@@ -1,17 +1,18 @@
 //! Crash tests: killed processes, and power failures and faults on a simulated disk.
 //!
-//! Kills: a *worker* process runs several streams of operations in parallel, as the *controller*
-//! tells it, and acknowledges each one. The controller kills it, at a random moment or at a
-//! failpoint of the engine, examines a copy of what is left, and checks that
-//! - every acknowledged operation of each stream is there (a kill keeps buffered ones too), and at
-//!   most the one in progress besides,
-//! - the content is exactly the result of these operations: no torn batch, nothing foreign, no
-//!   duplicate key, and scans in both directions agree with gets,
-//! - sequence numbers have no gap,
+//! In a kill test, a *worker* process runs several streams of operations in parallel, and
+//! acknowledges each operation to the *controller*. The controller kills the worker at a random
+//! time or at a failpoint. It then opens a copy of the store, and checks that:
+//! - every acknowledged operation of each stream is present (a kill also keeps buffered writes),
+//!   plus at most the one operation in flight;
+//! - the content is exactly the result of these operations: no torn batch, no unexpected or
+//!   duplicate key, and scans in both directions agree with gets;
+//! - sequence numbers have no gap;
 //! - checkpoints hold what the store held when they were made.
 //!
-//! The store itself stays as the kill left it. The next worker recovers it, and may be killed while
-//! doing so. `power`, `faults` and `metamorphic` do the same on a simulated disk, one history at a time.
+//! The store itself stays as the kill left it. The next worker recovers it, and may be killed
+//! during recovery. `power`, `faults` and `metamorphic` run similar checks on a simulated disk, one
+//! history at a time.
 
 pub mod artifact;
 mod bank;

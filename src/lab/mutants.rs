@@ -1,26 +1,26 @@
 //! Mutants: deliberate bugs in the engine, at least one for each rule that it depends on, and the
 //! campaigns that must detect them.
 //!
-//! They are in `tests/mutants.txt`, as changes to the sources; the engine itself does not contain
-//! them. [`infect`] builds all of them into a copy, where `BEACH_MUTANT=name` enables one. A mutant
-//! that no campaign detects shows a gap in the tests.
+//! The mutants are source patches in `tests/mutants.txt`; the engine itself does not contain them.
+//! [`insert_mutants`] adds all of them to a copy of the sources, in which `BEACH_MUTANT=name`
+//! enables one. A mutant that no campaign detects shows a gap in the tests.
 
 use std::sync::LazyLock;
 
 /// A deliberate bug.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mutant {
-    /// Its name, for `BEACH_MUTANT`.
+    /// The mutant's name, for `BEACH_MUTANT`.
     pub name: &'static str,
-    /// The number of the rule that it breaks; see [`RULES`].
+    /// The number of the rule that the mutant breaks; see [`RULES`].
     pub rule: u8,
-    /// What it does.
+    /// A description of the bug.
     pub what: &'static str,
     /// Where this bug was reported in practice; empty if it is made up.
     pub source: &'static str,
-    /// Whether it is one of the few in `--profile ci`.
+    /// Whether `--profile ci` includes this mutant.
     pub quick: bool,
-    /// What it changes.
+    /// The source changes that introduce the bug.
     changes: Vec<SourceChange>,
 }
 
@@ -42,7 +42,7 @@ impl Mutant {
         MUTANTS.iter().find(|mutant| mutant.name == name)
     }
 
-    /// The files that it changes, relative to `src`.
+    /// The files that the mutant changes, relative to `src`.
     pub fn files(&self) -> impl Iterator<Item = &'static str> {
         self.changes.iter().map(|change| change.file)
     }
@@ -75,29 +75,29 @@ pub const RULES: [&str; 20] = [
 /// A campaign, as `beach-crash` runs it against a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Campaign {
-    /// Its name in the table.
+    /// The campaign's name in the result table.
     pub name: &'static str,
-    /// The arguments for `beach-crash`; a directory of its own is added.
+    /// The arguments for `beach-crash`. The runner adds a scratch directory.
     pub words: &'static [&'static str],
-    /// Whether to run it only for mutants that no other campaign detects.
+    /// Whether this campaign runs only for mutants that no other campaign detects.
     pub is_long: bool,
 }
 
 /// The rule whose mutants only the simulated clusters reach.
 const CLUSTER_RULE: u8 = 20;
 
-/// The campaign for those: tests of this crate.
+/// The name of the campaign for cluster mutants, which runs this crate's own tests.
 pub const SIMULATION: &str = "simulation";
 
 impl Campaign {
-    /// Whether it can detect a mutant.
+    /// Whether this campaign applies to the mutant.
     #[must_use]
     pub fn concerns(&self, mutant: &Mutant) -> bool {
         (self.name == SIMULATION) == (mutant.rule == CLUSTER_RULE)
     }
 }
 
-/// The campaigns in the order to try them: those that detect most mutants quickly come first.
+/// The campaigns in the order to try them. Campaigns that detect many mutants quickly come first.
 pub const CAMPAIGNS: &[Campaign] = &[
     short("variants", &["variants", "--cycles", "6"]),
     short("faults", &["faults", "--cycles", "3"]),
@@ -113,7 +113,8 @@ pub const CAMPAIGNS: &[Campaign] = &[
         "power, long",
         &["power", "--length", "2", "--cycles", "40", "--seed", "9", "--duration", "30"],
     ),
-    // A test that fails is heard of only when all have ended: so first with the usual few clusters.
+    // A failure is reported only after all tests have ended, so first run with the default small
+    // number of clusters.
     short(SIMULATION, &["cluster::"]),
     long(SIMULATION, &["cluster::"]),
 ];
@@ -130,7 +131,8 @@ const fn long(name: &'static str, words: &'static [&'static str]) -> Campaign {
 pub static MUTANTS: LazyLock<Vec<Mutant>> =
     LazyLock::new(|| parse(include_str!("../../tests/mutants.txt")));
 
-/// Each mutant begins with its name; the first word of every line says what the line is.
+/// Parses `tests/mutants.txt`. The first word of each line is its type, and a `mutant` line begins
+/// a new mutant.
 fn parse(text: &'static str) -> Vec<Mutant> {
     let mut mutants: Vec<Mutant> = Vec::new();
     for line in text.lines() {
@@ -155,11 +157,12 @@ fn parse(text: &'static str) -> Vec<Mutant> {
     mutants
 }
 
-/// The source of `file` with all its mutants; the program is unchanged as long as
+/// Returns `source` with all mutants of `file` inserted. Behaviour is unchanged as long as
 /// `crate::mutant(name)` returns false.
 ///
 /// # Errors
-/// Mutants whose code is missing, or occurs more than once: the engine has changed, so they must change too.
+/// When a mutant's original code is missing or occurs more than once. The engine has changed, and
+/// the mutant must be updated.
 pub fn infect(file: &str, source: &str) -> Result<String, String> {
     let mut inserts = Vec::new();
     for mutant in &*MUTANTS {
@@ -172,7 +175,8 @@ pub fn infect(file: &str, source: &str) -> Result<String, String> {
             if from == to {
                 inserts.push((from, 1, 0, format!("{begin} }} ")));
             } else {
-                // If two begin at the same place, the longer one is outside.
+                // If two replacements begin at the same offset, the longer one encloses the
+                // shorter.
                 inserts.push((from, 2, usize::MAX - to, format!("{begin} else {{ ")));
                 inserts.push((to, 0, 0, " } }".to_owned()));
             }
@@ -188,7 +192,8 @@ pub fn infect(file: &str, source: &str) -> Result<String, String> {
     Ok(infected + &source[done..])
 }
 
-/// The position of the marked part of `code` in `source`, ignoring line breaks, if `code` occurs exactly once.
+/// Returns the byte range in `source` of the marked part of `code`, ignoring whitespace. Returns
+/// `None` unless `code` occurs exactly once.
 fn find(source: &str, code: &str) -> Option<(usize, usize)> {
     let (before, rest) = code.split_once('«').unwrap_or(("", code));
     let (marked, after) = rest.split_once('»').unwrap_or((rest, ""));

@@ -1,4 +1,5 @@
-//! What a store may hold after a crash: a prefix of the history's batches, each complete.
+//! The reference model. After a crash, a store must hold a prefix of the history's batches, each
+//! complete.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -20,17 +21,17 @@ pub type Batch = Vec<(Vec<u8>, OpEffect)>;
 /// The effect of an operation on its key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum OpEffect {
-    /// It has this value.
+    /// Sets the key to this value.
     Value(Vec<u8>),
-    /// It has this value until the given time.
+    /// Sets the key to this value, with this expiry time.
     Expiring(Vec<u8>, u64),
-    /// It is deleted.
+    /// Deletes the key.
     Deleted,
-    /// It is deleted, and so are all keys after it up to this one.
+    /// Deletes the range from the key up to this exclusive end key.
     DeletedUpTo(Vec<u8>),
 }
 
-/// A broken promise: what was expected, and what was found.
+/// A violated guarantee: what was expected, and what was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("expected {expected}, found {found}")]
 pub struct Broken {
@@ -43,14 +44,14 @@ pub struct Broken {
 }
 
 impl Broken {
-    /// A promise that was broken so.
+    /// Creates a violation from descriptions of the expected and the actual state.
     #[must_use]
     pub fn new(expected: impl Into<String>, found: impl Into<String>) -> Broken {
         Broken { expected: expected.into(), found: found.into() }
     }
 }
 
-/// Checks that a promise holds. The texts are formatted only if it does not.
+/// Returns a violation unless `holds` is true. The descriptions are formatted only on failure.
 pub(super) fn ensure(
     holds: bool,
     expected: impl Display,
@@ -59,7 +60,7 @@ pub(super) fn ensure(
     if holds { Ok(()) } else { Err(Broken::new(expected.to_string(), found.to_string())) }
 }
 
-/// Runs a task; a panic in the engine counts as a broken promise.
+/// Runs a task, and converts a panic into a violation.
 pub(super) fn guarded<T, F>(
     task: impl FnOnce() -> Result<T, F>,
     failure: impl FnOnce(Broken) -> F,
@@ -71,13 +72,14 @@ pub(super) fn guarded<T, F>(
     })
 }
 
-/// Every batch ever issued, and what is known about its outcome.
+/// A model of the store: every batch issued, and how many are acknowledged and durable.
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     batches: Vec<Batch>,
     /// How many sequence numbers each batch took: one per operation, except for ingests.
     seqnos: Vec<u64>,
-    /// The last batch is an ingest that has not returned yet: its sequence number will be higher than those before it.
+    /// Whether the last batch is an ingest that has not returned yet. Its sequence number is
+    /// unknown, but higher than all earlier ones.
     is_ingesting: bool,
     durable: usize,
     acknowledged: usize,
@@ -86,7 +88,8 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// For an empty store; one that `forgets` may drop old pairs, but never shows older versions again.
+    /// Creates the oracle for an empty store. With `forgets` (FIFO compaction), the store may drop
+    /// old pairs, but must never return an older version again.
     #[must_use]
     pub fn new(forgets: bool) -> Oracle {
         Oracle { forgets, ..Oracle::default() }
@@ -113,10 +116,11 @@ impl Oracle {
         self.batches.push(batch);
     }
 
-    /// Records a batch that another thread wrote, up to this sequence number; an ingest may have skipped some.
+    /// Records a batch that another thread wrote, ending at sequence number `last`. An ingest may
+    /// skip sequence numbers.
     ///
     /// # Errors
-    /// When the batch does not come right after the one before it.
+    /// When the batch does not directly follow the previous batch.
     pub(super) fn written(
         &mut self,
         batch: Batch,
@@ -141,7 +145,7 @@ impl Oracle {
         self.is_ingesting = true;
     }
 
-    /// Records the sequence number that it returned.
+    /// Records the sequence number that the last ingest returned.
     pub fn ingested(&mut self, seqno: u64) {
         self.is_ingesting = false;
         let before = self.ops(self.batches.len().saturating_sub(1));
@@ -172,10 +176,10 @@ impl Oracle {
         }
     }
 
-    /// The same for a write that returned this sequence number.
+    /// Like [`Oracle::acknowledge`], for a write that returned `seqno`.
     ///
     /// # Errors
-    /// When it is not the sequence number of the batch's last operation.
+    /// When `seqno` is not the sequence number of the batch's last operation.
     pub fn acknowledge_at(&mut self, seqno: SeqNo, durable: bool) -> Result<(), Broken> {
         self.acknowledge(durable);
         let due = self.ops(self.acknowledged);
@@ -187,7 +191,7 @@ impl Oracle {
         self.durable = self.acknowledged;
     }
 
-    /// Records a power failure: what was acknowledged but not durable may be gone.
+    /// Records a power failure, which may lose batches that were acknowledged but not durable.
     pub fn lose_power(&mut self) {
         self.acknowledged = self.durable;
     }
@@ -281,7 +285,7 @@ impl Oracle {
         ops.any(|(of, with)| of == key && matches!(with, OpEffect::Expiring(..)))
     }
 
-    /// How many batches it takes to reach exactly this sequence number.
+    /// Returns the number of batches that ends exactly at this sequence number, if there is one.
     #[must_use]
     pub fn batches_of(&self, last_seqno: u64) -> Option<usize> {
         let all = self.batches.len();
@@ -293,7 +297,7 @@ impl Oracle {
     /// Checks that the store holds a prefix of the batches, at least `floor` of them, and returns how many.
     ///
     /// # Errors
-    /// Which promise is broken.
+    /// The guarantee that is violated.
     pub fn check(&self, db: &Db, floor: usize) -> Result<usize, Broken> {
         let last = db.stats().last_seqno.0;
         let Some(kept) = self.batches_of(last) else {
@@ -306,10 +310,11 @@ impl Oracle {
         Ok(kept)
     }
 
-    /// What a store that shows `found` should show after this many batches, which must be the same.
+    /// Checks that `found` is the expected content after the first `batches`, and returns that
+    /// content.
     ///
     /// # Errors
-    /// When it shows something else.
+    /// When the contents differ.
     pub fn due(&self, batches: usize, found: &Pairs) -> Result<Pairs, Broken> {
         let mut due = self.content(batches);
         if self.forgets {
@@ -322,10 +327,11 @@ impl Oracle {
         Ok(due)
     }
 
-    /// Checks that a snapshot shows the first `batches`: forwards, backwards and key by key. Returns the content.
+    /// Checks that a snapshot holds exactly the first `batches`, by forward scan, reverse scan and
+    /// gets. Returns the content.
     ///
     /// # Errors
-    /// Where they differ.
+    /// The first difference.
     pub fn check_shown(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Broken> {
         let found = content_of(snapshot)?;
         let due = self.due(batches, &found)?;
@@ -347,10 +353,10 @@ pub(super) fn owned(pair: crate::Result<(Vec<u8>, Value)>) -> crate::Result<(Vec
     pair.map(|(key, value)| (key, value.to_vec()))
 }
 
-/// Everything a snapshot shows, by stored key; its scans and gets must agree.
+/// Returns a snapshot's content by stored key, and checks that its scans and gets agree.
 ///
 /// # Errors
-/// Where they disagree, or what could not be read.
+/// When the scans and gets disagree, or a read fails.
 pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Broken> {
     let read = |what, pairs: &mut dyn Iterator<Item = crate::Result<(Vec<u8>, Value)>>| {
         failing(what, pairs.map(owned).collect::<crate::Result<Vec<_>>>())
@@ -380,8 +386,8 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Broken> {
     Ok(content)
 }
 
-/// Scans a store that is damaged or fails: every pair must be the next expected one until the first
-/// error, and nothing may follow that. Returns the error.
+/// Checks a scan of a corrupt or failing store. Each pair before the first error must be the next
+/// expected pair, and the scan must end after an error. Returns the error, if any.
 ///
 /// # Errors
 /// An extra pair, a missing one, or one after an error.
@@ -407,7 +413,8 @@ pub fn scan_to_error<'d>(
     Ok(None)
 }
 
-/// Gets keys from such a store: each must have the expected value, or an error. Returns the errors.
+/// Checks gets on a corrupt or failing store. Each get must return the expected value or an error.
+/// Returns the errors.
 ///
 /// # Errors
 /// A wrong value.
@@ -444,15 +451,16 @@ pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Broken> {
     Some(Broken::new(shown(expected), shown(found)))
 }
 
-/// For a call that must not fail.
+/// Converts the error of a call that must succeed into a violation. `what` describes the call.
 ///
 /// # Errors
-/// When it does fail.
+/// When `result` is an error.
 pub fn failing<T>(what: &str, result: crate::Result<T>) -> Result<T, Broken> {
     result.map_err(|error| Broken::new(format!("{what} to succeed"), error.to_string()))
 }
 
-/// The operations of these changes at the store's time, with values that say which batch wrote them.
+/// Converts changes to the operations of batch `number`, at store time `now_ms`. Each value
+/// identifies the batch that wrote it.
 pub(super) fn effects(changes: &[KeyChange], number: usize, mut now_ms: u64) -> Batch {
     let effect = |(index, change): (usize, &KeyChange)| {
         let bytes = |size: u64| value(number, index, size as usize);

@@ -1,4 +1,4 @@
-//! Plays a history on a disk, in one thread, and records what the store must hold.
+//! Runs a history on a simulated disk, on one thread, and records what the store must hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -27,7 +27,7 @@ pub const DIR: &str = "/beach/sand";
 /// Files by path.
 pub type StoreFiles = BTreeMap<PathBuf, Vec<u8>>;
 
-/// All files on a disk except LOCK, whose content is only informative.
+/// Returns all files on a disk except retained WALs and LOCK, whose content is only informative.
 #[must_use]
 pub fn store_files(disk: &SimVfs) -> StoreFiles {
     let mut files = disk.dump();
@@ -36,23 +36,23 @@ pub fn store_files(disk: &SimVfs) -> StoreFiles {
     files
 }
 
-/// The numbers of the table files in the store's directory.
+/// The numbers of the SSTable files in the store's directory.
 ///
 /// # Errors
-/// When it cannot be listed.
+/// When the directory cannot be listed.
 pub fn table_files(vfs: &SimVfs) -> Result<BTreeSet<u64>, Broken> {
     let names = failing("a listing", vfs.list(Path::new(DIR)))?;
     Ok(names.iter().filter_map(|name| name.split_once(".sst")?.0.parse().ok()).collect())
 }
 
-/// The numbers of the tables in the tree.
+/// The numbers of the live SSTables.
 #[must_use]
 pub fn live_tables(db: &Db) -> BTreeSet<u64> {
     db.tables().into_iter().map(|(_, table)| table.number.0).collect()
 }
 
 counts! {
-    /// What happened, to prove that a campaign covers its subject.
+    /// Counts of events, which show that a campaign covers what it is meant to test.
     Happened {
         /// Flushes.
         flushes: u64,
@@ -62,7 +62,7 @@ counts! {
         rollovers: u64,
         /// Checkpoints made.
         checkpoints: u64,
-        /// Compactions that merged.
+        /// Compactions, excluding trivial moves.
         #[serde(skip)]
         merges: u64,
         /// Versions dropped by compactions because a newer one hides them.
@@ -81,7 +81,7 @@ counts! {
 }
 
 impl Shape {
-    /// Options with these thresholds, for a store on such a disk.
+    /// Returns options with these thresholds, for a store on this file system and runtime.
     #[must_use]
     pub fn on(&self, vfs: impl Vfs + 'static, runtime: &InlineRuntime) -> Options {
         self.options().vfs(Arc::new(vfs)).runtime(Arc::new(runtime.clone()))
@@ -92,7 +92,7 @@ pub(super) fn durability(sync: bool) -> Durability {
     if sync { Durability::Sync } else { Durability::Buffered }
 }
 
-/// These operations as the store takes them.
+/// Converts the oracle's operations to a `WriteBatch`.
 pub(super) fn write_batch(ops: &Batch) -> WriteBatch {
     let mut batch = WriteBatch::new();
     for (key, written) in ops {
@@ -124,7 +124,7 @@ pub(super) fn transacted(tx: &mut Transaction, batch: &WriteBatch) -> SeqNo {
     tx.last_seqno()
 }
 
-/// The changes that an ingest can make: ascending, each key once, only single ones deleted.
+/// Adapts changes for an ingest: sorted, one per key, and without range deletes or time changes.
 pub(super) fn for_ingest(changes: &[KeyChange]) -> Vec<KeyChange> {
     let is_pair = |change: &&KeyChange| change.size.is_some() || change.ms.is_none();
     let changes = changes.iter().filter(is_pair);
@@ -148,7 +148,7 @@ pub(super) fn begin_ingest<'d>(db: &'d Db, ops: &Batch) -> crate::Result<IngestW
     Ok(writer)
 }
 
-/// Makes a checkpoint, which is durable at once, and opens what a power failure leaves of it.
+/// Creates a checkpoint and opens it after a simulated power failure. It must be durable already.
 pub(super) fn checkpoint(db: &Db, shape: Shape, vfs: &SimVfs, number: u64) -> Result<Db, Broken> {
     let dir = format!("/beach/copy{number}");
     failing("a checkpoint", db.checkpoint(&dir))?;
@@ -156,37 +156,37 @@ pub(super) fn checkpoint(db: &Db, shape: Shape, vfs: &SimVfs, number: u64) -> Re
     failing("opening a checkpoint", options.open_read_only(&dir))
 }
 
-/// A snapshot or iterator that is held.
+/// A snapshot or iterator that is kept open across steps.
 struct HeldMoment {
-    /// None: the iterator is on the store itself, and has returned a pair from each end.
+    /// `None` for an iterator on the store itself, which has returned a pair from each end.
     snapshot: Option<Snapshot>,
     pairs: Iter,
-    /// How many batches it shows.
+    /// The number of batches that it must show.
     batches: usize,
     /// The number of compactions when it was taken.
     merges: u64,
 }
 
-/// Called with each disk that the store is on, and the number of operations on earlier disks.
+/// Called with each disk that the store runs on, and the number of operations on earlier disks.
 type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
 
-/// A store whose history is being played.
+/// Runs the steps of a history against a store, and checks the results with an oracle.
 pub struct Player {
     shape: Shape,
     /// The disk.
     pub vfs: SimVfs,
     /// Runs the background work.
     pub runtime: InlineRuntime,
-    /// What may be left after a crash.
+    /// The model of what the store must hold, also after a crash.
     pub oracle: Arc<Mutex<Oracle>>,
     db: Option<Db>,
     held: Vec<HeldMoment>,
     /// A read-only handle, and how many batches it shows.
     reader: Option<(Db, usize)>,
-    /// Operations on earlier disks: a kill continues on a new one.
+    /// The number of operations on earlier disks. Each kill moves the store to a new disk.
     ops_before: u64,
     on_disk: Option<OnDisk>,
-    /// What happened in handles that are closed by now.
+    /// The event counts of handles that are already closed.
     happened: Happened,
 }
 
@@ -214,12 +214,12 @@ impl Player {
         player.open().map(|()| player)
     }
 
-    /// What a kill would leave now, and what must be in it.
+    /// Returns the disk as a kill would leave it now, and a copy of the oracle.
     pub(super) fn killed(&self) -> (SimVfs, Oracle) {
         (self.vfs.kill(), self.oracle.lock().clone())
     }
 
-    /// The same after [`Player::finish`].
+    /// Calls [`HistoryRunner::finish`], and returns the disk and a copy of the oracle.
     pub(super) fn closed(self) -> Result<(SimVfs, Oracle), Broken> {
         let (disk, oracle) = (self.vfs.clone(), Arc::clone(&self.oracle));
         self.finish().map(|_| (disk.kill(), oracle.lock().clone()))
@@ -235,7 +235,7 @@ impl Player {
     /// Opens the store.
     ///
     /// # Errors
-    /// When it does not open.
+    /// When the store does not open.
     pub fn open(&mut self) -> Result<(), Broken> {
         let options = self.shape.on(self.vfs.clone(), &self.runtime);
         self.db = Some(failing("opening the store", options.open(Path::new(DIR)))?);
@@ -245,7 +245,7 @@ impl Player {
     /// The open store.
     ///
     /// # Errors
-    /// When there is none, because an earlier step failed.
+    /// When the store is not open, because an earlier step failed.
     pub fn db(&self) -> Result<&Db, Broken> {
         self.db.as_ref().ok_or_else(|| Broken::new("an open store", "none"))
     }
@@ -259,7 +259,7 @@ impl Player {
     /// Runs one step.
     ///
     /// # Errors
-    /// A failed call, or a wrong answer.
+    /// A failed call, or a wrong result.
     pub fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
@@ -326,8 +326,8 @@ impl Player {
             on_disk(&self.vfs, self.ops_before);
         }
         self.open()?;
-        // After an unclean end, replayed data was synced as well. An unsynced close survives a
-        // kill, and then nothing was replayed.
+        // Recovery from an unclean shutdown syncs the replayed data. After a clean close nothing is
+        // replayed or synced, and an unsynced close also survives a kill.
         if !self.db()?.recovery().clean {
             self.oracle.lock().all_durable();
         }
@@ -347,13 +347,13 @@ impl Player {
         self.oracle.lock().acknowledge_at(seqno, sync)
     }
 
-    /// Adds all changes, lets others write, and commits.
+    /// Begins an ingest of `changes`, writes the batch `meanwhile`, and commits the ingest.
     fn ingest(&self, changes: &[KeyChange], meanwhile: &[KeyChange]) -> Result<(), Broken> {
         let changes = for_ingest(changes);
         if changes.is_empty() {
             return Ok(());
         }
-        // Its values depend on its number, which it gets only after the other writes have theirs.
+        // The ingest's values depend on its batch number, which comes after that of `meanwhile`.
         let mut then = self.oracle.lock().clone();
         if !meanwhile.is_empty() {
             then.issue(meanwhile);
@@ -424,8 +424,9 @@ impl Player {
         Ok(())
     }
 
-    /// Compares everything readable with the expected content, including snapshots and the read-only handle; `look`
-    /// gets each, with what it shows of the default keyspace. Also checks that every table in the tree has its file.
+    /// Checks the store, each held snapshot and the read-only handle against the oracle, and that
+    /// every live SSTable has its file. Calls `visit` with each snapshot and its content in the
+    /// default keyspace.
     ///
     /// # Errors
     /// The first difference.
@@ -449,7 +450,7 @@ impl Player {
         ensure(tree.is_subset(&files), expected, format_args!("{files:?}"))
     }
 
-    /// A checkpoint holds everything acknowledged.
+    /// Creates a checkpoint, and checks that it holds all acknowledged writes.
     fn checkpoint(&mut self) -> Result<(), Broken> {
         self.happened.checkpoints += 1;
         let copy = checkpoint(self.db()?, self.shape, &self.vfs, self.happened.checkpoints)?;
@@ -457,7 +458,7 @@ impl Player {
         oracle.check(&copy, oracle.acknowledged()).map(drop)
     }
 
-    /// The tools say of the files what the store says, and of a copy what a repair makes of it.
+    /// Checks the inspection tools against the oracle, on the store and on a repaired copy.
     fn inspect(&self) -> Result<(), Broken> {
         let (content, now_ms) = self.oracle.lock().present();
         tools::agree(&self.vfs, Path::new(DIR), &content, now_ms)?;
@@ -469,7 +470,7 @@ impl Player {
         tools::agree(&copy, out, &content, now_ms)
     }
 
-    /// When nothing is held and everything was compacted, the tables have each pair once, and nothing else.
+    /// Releases old snapshots and compacts everything. The SSTables must then hold only live pairs.
     fn settle(&mut self, held: bool) -> Result<(), Broken> {
         let _held = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
@@ -487,7 +488,7 @@ impl Player {
         ensure((live, others) == (content.len() as u64, 0), expected, found)
     }
 
-    /// Plays several lists of steps at the same time.
+    /// Runs several lists of steps concurrently.
     fn together(&mut self, threads: &[Vec<HistoryStep>]) -> Result<(), Broken> {
         let Some(db) = self.db.take() else { return Ok(()) };
         let batches = self.oracle.lock().acknowledged();
@@ -513,10 +514,10 @@ impl Player {
         Ok(())
     }
 
-    /// Reads and drops everything held, and records what happened.
+    /// Checks and drops all held snapshots and iterators, and records the handle's event counts.
     ///
     /// # Errors
-    /// As [`Player::step`].
+    /// As [`HistoryRunner::step`].
     pub fn let_go(&mut self) -> Result<(), Broken> {
         self.release_all()?;
         let stats = self.db()?.stats();
@@ -543,7 +544,7 @@ impl Player {
     /// Checks the store's content, and closes it.
     ///
     /// # Errors
-    /// As [`Player::step`].
+    /// As [`HistoryRunner::step`].
     pub fn finish(mut self) -> Result<Happened, Broken> {
         let batches = self.oracle.lock().acknowledged();
         self.oracle.lock().check_shown(&self.db()?.snapshot(), batches)?;

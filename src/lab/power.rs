@@ -1,9 +1,9 @@
 //! Simulates a power failure at every disk operation of a history, in every way that the simulated disk supports.
 //!
-//! After each operation that changes the disk, each [`CrashPlan`] produces an image. Each new image
-//! is opened, compared with what may be left, written to, and opened again. For some images,
-//! opening is crashed at each of its operations in turn, and for some of the results once more. A
-//! kill, which keeps the kernel's cache, is checked at each operation too.
+//! After each operation that changes the disk, each [`CrashPlan`] produces a disk image. Each new
+//! image is opened, checked against the oracle, written to, and opened again. For some images, the
+//! recovery is also crashed at each of its operations, and for some of the resulting images once
+//! more. A kill, which keeps the kernel's page cache, is checked at each operation too.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -23,13 +23,14 @@ use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 
-/// Opening is crashed for one in this many images, and again for the same share of the results.
+/// Recovery is crashed for one in this many images, and again for the same share of the resulting
+/// images.
 const DEEPER: u64 = 61;
 
-/// When opening is crashed, every seventh plan is tried at each operation.
+/// When recovery is crashed, only one in this many crash plans is tried at each operation.
 const DEEP_PLANS: usize = 7;
 
-/// Differs from the seeds of all histories, since file ids are random.
+/// File ids are derived from the seed, so these seeds differ from those of the histories.
 const CHECK_SEED: u64 = 7000;
 const RECOVERY_SEED: u64 = 3000;
 
@@ -37,15 +38,15 @@ const RECOVERY_SEED: u64 = 3000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "CrashJson", into = "CrashJson")]
 pub struct Crash {
-    /// The number of disk operations before it, counted across kills; for a crash during opening,
-    /// since opening began.
+    /// The number of disk operations before the crash, counted across kills. For a crash during
+    /// recovery, counted from the start of the open.
     pub op: u64,
-    /// What was lost; none for a kill.
+    /// Which unsynced data the power failure loses. `None` for a kill.
     pub plan: Option<CrashPlan>,
 }
 
 impl Crash {
-    /// What the crash leaves of this disk.
+    /// Returns the disk image that this crash leaves.
     fn image(self, vfs: &SimVfs) -> SimVfs {
         self.plan.map_or_else(|| vfs.kill(), |plan| vfs.crash(&plan))
     }
@@ -87,12 +88,13 @@ impl From<Crash> for CrashJson {
 counts! {
     /// The totals of a campaign.
     PowerCounts {
-        /// Histories played.
+        /// Histories that were run.
         #[serde(rename = "cycles")]
         histories: u64,
         /// Images created.
         states: u64,
-        /// Those that differed from all earlier ones, or had other promises to keep.
+        /// Images that differed from all earlier images in their content or in the data they had to
+        /// hold.
         distinct: u64,
         /// Kills checked.
         kills: u64,
@@ -108,10 +110,10 @@ counts! {
         unknown_kept: u64,
         /// Images with a flipped bit in synced data that were then refused, and left unchanged.
         refused: u64,
-        /// Orphans removed when the store was opened.
+        /// Orphaned SSTables removed when the store was opened.
         #[serde(skip)]
         orphans: u64,
-        /// What happened in the histories themselves.
+        /// The events that occurred in the histories themselves.
         #[serde(flatten)]
         happened: Happened,
     }
@@ -121,10 +123,11 @@ counts! {
 #[derive(Debug, Default)]
 pub struct CheckedImages(Mutex<HashSet<u64>>);
 
-/// Plays a history and crashes it at every operation from step `from` on (0 opens the store).
+/// Runs a history and crashes it at every disk operation from step `from` on. Step 0 opens the
+/// store.
 ///
 /// # Errors
-/// The first promise that was broken.
+/// The first violation.
 pub fn crash_everywhere(
     setup: &Setup,
     from: usize,
@@ -166,10 +169,11 @@ fn play(player: &mut Player, setup: &Setup, from: usize, crasher: &Crasher) -> R
     Ok(())
 }
 
-/// Checks the one image that these crashes of this history produce; without any, all of them.
+/// Checks the single disk image that `crashes` produce in this history. If `crashes` is empty,
+/// checks all images.
 ///
 /// # Errors
-/// The promise that is broken.
+/// The violation, if there is one.
 pub fn crash_once(setup: &Setup, crashes: &[Crash]) -> Result<(), Box<Artifact>> {
     let Some((&first, again)) = crashes.split_first() else {
         return crash_everywhere(setup, 0, &Arc::default()).map(drop);
@@ -180,7 +184,8 @@ pub fn crash_once(setup: &Setup, crashes: &[Crash]) -> Result<(), Box<Artifact>>
     player.watch(move |vfs, base| {
         let (keep, oracle) = (Arc::clone(&keep), Arc::clone(&oracle));
         vfs.set_observer(Box::new(move |op, vfs| {
-            // If nothing happened between two checks, the later one has more to demand.
+            // The observer may run twice with the same operation count. Keep the later call, whose
+            // oracle is stricter.
             if base + op == first.op {
                 *keep.lock() = Some((first.image(vfs), oracle.lock().clone()));
             }
@@ -204,7 +209,8 @@ pub fn crash_once(setup: &Setup, crashes: &[Crash]) -> Result<(), Box<Artifact>>
     check_image(setup, &vfs, &oracle, floor, &mut PowerCounts::default()).map_err(violated)
 }
 
-/// Crashes opening in the ways that `due` selects for each operation, and returns what is left.
+/// Opens the store, and simulates the crashes that `crashes_at` returns for each disk operation.
+/// Returns the resulting images.
 fn crash_opening(
     setup: &Setup,
     before: &SimVfs,
@@ -222,13 +228,14 @@ fn crash_opening(
     std::mem::take(&mut *left.lock())
 }
 
-/// How many batches must be left: kills alone keep everything acknowledged.
+/// Returns the minimum number of batches that must survive: all acknowledged batches after kills
+/// only, otherwise all durable batches.
 fn floor(oracle: &Oracle, crashes: &[Crash]) -> usize {
     let power = crashes.iter().any(|crash| crash.plan.is_some());
     if power { oracle.durable() } else { oracle.acknowledged() }
 }
 
-/// Crashes the disk of a history at each operation, and checks what is left.
+/// Crashes the disk of a history at each operation, and checks each resulting image.
 #[derive(Clone)]
 struct Crasher {
     setup: Setup,
@@ -238,7 +245,7 @@ struct Crasher {
 }
 
 impl Crasher {
-    /// Starts to crash this disk.
+    /// Starts simulating crashes on this disk.
     fn watch(&self, vfs: &SimVfs, base: u64) {
         let crasher = self.clone();
         vfs.set_observer(Box::new(move |op, vfs| crasher.operation(base + op, vfs)));
@@ -258,7 +265,7 @@ impl Crasher {
         }
     }
 
-    /// Checks what these crashes left, unless that was checked before.
+    /// Checks the image that these crashes left, unless an equivalent image was checked before.
     fn judge(
         &self,
         image: &SimVfs,
@@ -275,15 +282,16 @@ impl Crasher {
         let hash = image.image_hash_but("LOCK");
         let acknowledged = oracle.acknowledged() as u64;
         let parts = [hash, floor as u64, acknowledged, oracle.hash()].map(u64::to_le_bytes);
-        // Data left by a kill can still be lost later, so it differs from an equal image of a power
-        // failure. Whether an image is crashed further depends on how it was produced, so the order
-        // in which threads reach equal images changes nothing.
+        // The key includes the kind and number of crashes. An image left by a kill can still lose
+        // data, so it differs from an equal image left by a power failure. Only the key decides
+        // whether recovery is crashed too, so the order in which threads reach equal images does
+        // not matter.
         let key = xxh3_64_with_seed(&parts.concat(), crashes.len() as u64 * 2 + u64::from(is_kill));
         if !self.checked.0.lock().insert(key) {
             return Ok(());
         }
         counts.distinct += 1;
-        // A copy for crashes during opening, since the check itself writes.
+        // Keep a copy for crashing the recovery, because the check itself writes to the image.
         let is_deep = crashes.len() < 3 && key.is_multiple_of(DEEPER);
         let before = is_deep.then(|| image.kill());
         let failed = |it| Trial::Power { crashes: crashes.to_vec() }.failed(&self.setup, it);
@@ -333,7 +341,7 @@ fn refuse_damage(
     Ok(())
 }
 
-/// Opens an image, compares it, writes to it, and opens it again.
+/// Opens an image, checks it against the oracle, writes to it, and opens it again.
 pub(super) fn check_image(
     setup: &Setup,
     vfs: &SimVfs,
@@ -395,7 +403,8 @@ mod tests {
         assert_eq!(campaign(setups).histories, by_tier(9, 73));
     }
 
-    /// Long histories in random orders; everything that the campaign is about occurs.
+    /// Runs long random histories, and checks that every kind of event that the campaign tests
+    /// occurs.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_crash_in_a_seeded_history_leaves_a_prefix() {

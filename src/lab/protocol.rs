@@ -1,8 +1,8 @@
 //! The messages between controller and worker: lines of JSON.
 //!
-//! The worker is told once where to continue its streams of operations ([`WorkOrder`]), which
-//! determines the operations. It acknowledges each one ([`Said`]) before it starts the next of that
-//! stream. A line truncated by a kill is ignored.
+//! The controller sends one [`WorkOrder`], which determines the operations and where each stream
+//! resumes. The worker acknowledges each operation with a [`WorkerMessage`] before it starts the
+//! next operation of that stream. A line truncated by a kill is ignored.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,11 +21,12 @@ pub(super) struct WorkOrder {
 /// An acknowledged operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AckedOp {
-    /// Its stream.
+    /// The operation's stream.
     pub(super) stream: u64,
-    /// Its number in the stream.
+    /// The operation's number in its stream.
     pub(super) n: u64,
-    /// The sequence number of its last change, or of the keeper's work.
+    /// The sequence number of the operation's last change. For a maintenance operation, the last
+    /// sequence number that it covers.
     pub(super) seqno: u64,
     /// The slot of the checkpoint, if one was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -38,37 +39,37 @@ pub(super) struct AckedOp {
 pub(super) enum Said {
     /// The store is open.
     Open {
-        /// Bytes of log replayed.
+        /// Bytes of WAL replayed.
         replayed_bytes: u64,
     },
     /// An operation is done.
     Ack(AckedOp),
-    /// A snapshot was checked and found right.
+    /// A snapshot passed its check.
     Looked,
     /// The store returned an error.
     Failed {
         /// The error.
         detail: String,
     },
-    /// A promise was broken.
+    /// A guarantee was violated.
     Broken {
-        /// Which, and how.
+        /// A description of the violation.
         detail: String,
     },
 }
 
-/// What a worker has said so far.
+/// A summary of a worker's messages so far.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     /// The store is open.
     pub(super) is_open: bool,
-    /// In the order of the output.
+    /// The acknowledged operations, in output order.
     pub(super) acked: Vec<AckedOp>,
-    /// Snapshots checked and found right.
+    /// The number of snapshots that passed their check.
     pub(super) looked: u64,
     /// The errors that the store returned.
     pub(super) errors: Vec<String>,
-    /// The last promise that was broken.
+    /// The last violation that the worker reported.
     pub(super) broken: Option<String>,
     /// The output has ended.
     pub(super) ended: bool,
@@ -85,7 +86,8 @@ impl Heard {
         }
     }
 
-    /// What was wrong, on a disk that does not fail.
+    /// Returns the reported violation, or else the store's last error. No error is acceptable on a
+    /// disk without faults.
     pub(super) fn complaint(&self) -> Option<String> {
         let error = || self.errors.last().map(|error| format!("the store says: {error}"));
         self.broken.clone().or_else(error)
@@ -97,7 +99,7 @@ pub(super) fn line(said: &impl Serialize) -> String {
     format!("{}\n", serde_json::json!(said))
 }
 
-/// Parses a complete line; none if it is truncated or says something else.
+/// Parses a complete line. Returns `None` if it is truncated or is not a `T`.
 #[must_use]
 pub(super) fn parse<T: DeserializeOwned>(line: &str) -> Option<T> {
     serde_json::from_str(line.strip_suffix('\n')?).ok()
@@ -107,7 +109,7 @@ pub(super) fn parse<T: DeserializeOwned>(line: &str) -> Option<T> {
 mod tests {
     use super::*;
 
-    /// Every kind of line can be parsed; one truncated anywhere cannot.
+    /// Every kind of message round-trips, and no truncated line parses.
     #[test]
     fn a_line_is_read_whole_or_not_at_all() {
         let ack = AckedOp { stream: 2, n: 1234, seqno: 56_789, checkpoint: None };

@@ -1,13 +1,14 @@
-//! Repairs: the repaired store holds nothing that the damaged one did not, and everything missing
-//! is in the report.
+//! Tests repair. The repaired store must hold no data that the corrupt store did not, and the
+//! report must list every loss.
 //!
-//! A history is played, and its store killed, closed, or cut off by a power failure, even in the middle of a job.
-//! Then one to three of its files are damaged, often every manifest, and the store is repaired. The new store
-//! - opens, and passes a check,
-//! - holds no value that was never written,
-//! - holds exactly what the old one did if only `CURRENT` and manifests are damaged, and whenever
-//!   the report says that nothing is lost,
-//! - and otherwise differs only where the report says that something may be lost.
+//! The test runs a history, and ends it with a kill, a clean close or a power failure, possibly in
+//! the middle of a background job. It then corrupts one to three files, often including all
+//! manifests, and repairs the store. The new store must:
+//! - open, and pass `check`;
+//! - hold no value that was never written;
+//! - hold exactly the old content if only `CURRENT` and manifests are corrupt, or if the report
+//!   lists no loss;
+//! - otherwise differ only in keys that the report lists as possibly lost.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -32,21 +33,21 @@ use crate::vfs::sim::{CrashPlan, SimVfs};
 /// The directory of the new store.
 const OUT: &str = "/beach/repaired";
 
-/// How many times a history is cut off in the middle.
+/// The number of crash points sampled from each history.
 const MOMENTS: usize = 6;
 
-/// Damage cases for each of these.
+/// The number of corruption cases for each disk image.
 const DAMAGES: u64 = 12;
 
-/// The longest frame in such a history.
+/// The maximum size of a WAL frame in these histories.
 const FRAME_SIZE_MAX: usize = 1024;
 
 counts! {
     /// The totals of a campaign.
     RepairCounts {
-        /// Damaged stores.
+        /// Corrupted stores.
         rounds: u64,
-        /// Those in which no problem was found, and which open.
+        /// Corrupted stores in which repair found no problem, and which open.
         unnoticed: u64,
         /// Stores repaired without losses.
         whole: u64,
@@ -54,12 +55,12 @@ counts! {
         reported: u64,
         /// Stores rebuilt without a manifest.
         rebuilt: u64,
-        /// Those of them with exactly the original content.
+        /// Rebuilt stores with exactly the original content.
         exact: u64,
     }
 }
 
-/// What a history left at some point.
+/// The disk and the oracle at one point of a history.
 struct Scene {
     disk: SimVfs,
     oracle: Oracle,
@@ -67,10 +68,10 @@ struct Scene {
     older: Vec<StoreFiles>,
 }
 
-/// Repairs what a history leaves, damaged in many ways.
+/// Corrupts the disk images of a history in many ways, and checks the repair of each.
 ///
 /// # Errors
-/// The first repair that went wrong.
+/// The first repair that violated a guarantee.
 pub fn sweep(setup: &Setup) -> Result<RepairCounts, Box<Artifact>> {
     let mut counts = RepairCounts::default();
     let failed = |case, broken| Trial::Repair { case }.failed(setup, broken);
@@ -85,14 +86,15 @@ pub fn sweep(setup: &Setup) -> Result<RepairCounts, Box<Artifact>> {
 /// Repeats one repair.
 ///
 /// # Errors
-/// What is wrong with the result.
+/// The violation, if it still occurs.
 pub fn run(setup: &Setup, case: u64) -> Result<(), Broken> {
     let scenes = scenes(setup)?;
     let Some(scene) = scenes.get((case / DAMAGES) as usize) else { return Ok(()) };
     round(setup, scene, case, &mut RepairCounts::default())
 }
 
-/// The history closed, killed at its end, and cut off at points in between.
+/// Runs a history, and returns its disk images: at sampled crash points, after a final kill, and
+/// after a clean close.
 fn scenes(setup: &Setup) -> Result<Vec<Scene>, Broken> {
     let mut player = Player::opened(setup)?;
     let (oracle, dice) = (Arc::clone(&player.oracle), SeededDice::new(setup.seed, 0x4e9a));
@@ -115,7 +117,7 @@ fn scenes(setup: &Setup) -> Result<Vec<Scene>, Broken> {
     Ok(std::mem::take(scenes))
 }
 
-/// A uniform random sample of the moments in a history.
+/// Takes a uniform random sample of a history's crash points (reservoir sampling).
 struct Moments {
     oracle: Arc<Mutex<Oracle>>,
     dice: SeededDice,
@@ -155,7 +157,7 @@ fn is_map(path: &Path) -> bool {
 }
 
 impl Scene {
-    /// One to three damaged files; all manifests count as one.
+    /// Chooses one to three files to corrupt. Deleting all manifests counts as one file.
     fn cases(&self, files: &StoreFiles, dice: &mut SeededDice) -> Vec<DamagedFile> {
         let mut cases = Vec::new();
         let mut paths: Vec<&PathBuf> = files.keys().collect();
@@ -176,7 +178,7 @@ impl Scene {
     }
 }
 
-/// Damages a copy of what is left, repairs it, and checks the result.
+/// Corrupts a copy of a disk image, repairs it, and checks the result.
 fn round(setup: &Setup, scene: &Scene, case: u64, counts: &mut RepairCounts) -> Result<(), Broken> {
     let files = store_files(&scene.disk);
     if !files.contains_key(&Path::new(DIR).join("CURRENT")) {
@@ -241,7 +243,7 @@ fn repaired(
     let keys: BTreeSet<&Vec<u8>> = content.keys().chain(oracle.keys()).collect();
     for key in keys {
         let is_due = due.iter().any(|due| due.get(key) == content.get(key));
-        // Without the store's time, expired values reappear.
+        // If the store's time was lost, expired values reappear.
         let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_maps);
         if !is_due && !is_reported(&plan, key, only_maps) && !is_revived() {
             return Err(different(key, &content, &due, plan.losses.is_empty()));
@@ -250,8 +252,8 @@ fn repaired(
     ensure(!plan.losses.is_empty(), "whole batches where nothing is lost", "parts of some")
 }
 
-/// Whether the report says that this key may have changed. Lost manifests are no excuse if nothing
-/// else is damaged.
+/// Whether the report lists this key as possibly changed. If only `CURRENT` and manifests are
+/// corrupt, the store-wide loss for a missing manifest does not excuse a change.
 fn is_reported(plan: &RepairPlan, key: &[u8], only_maps: bool) -> bool {
     plan.losses.iter().any(|loss| {
         let in_range = loss.keys.as_ref().is_none_or(|(first, last)| {
@@ -278,8 +280,8 @@ mod tests {
     use super::*;
     use crate::support::by_tier;
 
-    /// For some histories, no repair hides a loss or restores deleted data, and every kind of
-    /// answer occurs.
+    /// For several histories, no repair hides a loss or restores deleted data, and every kind of
+    /// result occurs.
     #[test]
     fn repairs_hide_nothing_and_bring_nothing_back() {
         let mut all = RepairCounts::default();

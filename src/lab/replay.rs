@@ -5,10 +5,10 @@ use super::oracle::{Broken, guarded};
 use super::{damage, faults, metamorphic, mixed, power, repair};
 
 impl Artifact {
-    /// Repeats the trial.
+    /// Runs the recorded scenario again.
     ///
     /// # Errors
-    /// The promise that is broken.
+    /// The violation, if it still occurs.
     pub fn replay(&self) -> Result<(), Broken> {
         let setup = &self.setup;
         match &self.cause {

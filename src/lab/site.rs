@@ -1,10 +1,10 @@
 //! The directory of a crash test: the store that is killed, the copy that is checked, and checkpoints.
 //!
 //! Invariants:
-//! - Only workers open the store itself: it stays as the kills left it, each recovery is done by a
-//!   worker that may be killed too, and after a violation it is the evidence.
-//! - A directory is used only if it does not exist, is empty, or belongs to an earlier crash test;
-//!   never if it holds the artifact of a violation.
+//! - Only workers open the store itself. So it stays as the kills left it, each recovery runs in a
+//!   worker that may also be killed, and after a violation the store is the evidence.
+//! - A directory is used only if it does not exist, is empty, or belongs to an earlier crash test.
+//!   It is never used if it holds the artifact of a violation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,27 +15,27 @@ use crate::vfs::os::OsVfs;
 use crate::vfs::{self, Access, Vfs};
 use crate::{Error, Options, Result};
 
-/// The most bytes of a file to copy; these stores have much smaller files.
+/// The maximum size of a file to copy. The test stores have much smaller files.
 const COPY_MAX: u64 = 256 << 20;
 
 /// The file that marks a crash test's directory.
 const SIGN: &str = "beach-crash";
 
-/// The most checkpoints that a worker makes.
+/// The maximum number of checkpoints that a worker creates.
 pub(super) const SLOTS: u64 = 4;
 
 /// Removes an empty directory, which nothing else in the library does.
 pub(super) type RemoveDir = fn(&Path) -> io::Result<()>;
 
-/// The paths in the directory.
+/// The directory of a kill test.
 #[derive(Clone, Debug)]
 pub(super) struct Site {
     dir: PathBuf,
     vfs: OsVfs,
 }
 
-/// Settings that make everything frequent: flushes, compactions, log rotations, growing logs, new
-/// manifests.
+/// Returns options with tiny thresholds, which cause frequent flushes, compactions, WAL rotations,
+/// WAL growth and manifest rollovers.
 #[must_use]
 pub fn tiny_options() -> Options {
     Options::new()
@@ -94,7 +94,7 @@ impl Site {
         self.wipe_checkpoints()
     }
 
-    /// Removes the store's empty directory, which a worker that was killed early has not created.
+    /// Removes the store's empty directory. It may not exist if the worker was killed early.
     pub(super) fn remove_store(&self, remove_dir: RemoveDir) -> Result<io::Result<()>> {
         let store = self.store();
         Ok(if self.vfs.exists(&store)? { remove_dir(&store) } else { Ok(()) })
@@ -109,8 +109,8 @@ impl Site {
         self.names(dir)?.iter().try_for_each(|name| self.vfs.remove(&dir.join(name)))
     }
 
-    /// Copies the store as it is. Tables are immutable, so a hard link is enough; older manifests
-    /// are left out, since opening never reads them.
+    /// Copies the store as it is. SSTables are immutable, so they are hard-linked. Older manifests
+    /// are skipped, because opening never reads them.
     pub(super) fn copy_store(&self) -> Result<()> {
         let (from, to) = (self.store(), self.copy());
         self.wipe(&to)?;
@@ -151,12 +151,12 @@ impl Site {
         Ok(self.names(dir)?.is_empty())
     }
 
-    /// Whether there is a store, possibly a damaged one.
+    /// Whether the directory holds a store, possibly a corrupt one.
     pub(super) fn has_current(&self, dir: &Path) -> Result<bool> {
         self.vfs.exists(&dir.join("CURRENT"))
     }
 
-    /// Calls `seen` with the reason of each edit in the store's manifests.
+    /// Calls `visit` with the reason of each edit in the store's manifests.
     pub(super) fn edits(&self, seen: &mut dyn FnMut(String)) -> Result<()> {
         let dir = self.store();
         for name in self.names(&dir)?.iter().filter(|name| name.starts_with("MANIFEST-")) {
@@ -184,7 +184,7 @@ impl Site {
 mod tests {
     use super::*;
 
-    /// A foreign directory, and one with the evidence of a violation, are left alone.
+    /// An unrelated directory is rejected, and so is a directory with the artifact of a violation.
     #[test]
     fn only_a_directory_of_ours_is_taken() {
         let home = tempfile::tempdir().unwrap();
@@ -199,7 +199,7 @@ mod tests {
         assert!(matches!(site.begin(), Err(Error::InvalidArgument(_))));
     }
 
-    /// Two stores can be started one after the other even if the first was never created.
+    /// Removing the store's directory succeeds whether or not it exists.
     #[test]
     fn a_store_is_removed_if_it_was_made() {
         let home = tempfile::tempdir().unwrap();

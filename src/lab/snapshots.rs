@@ -1,4 +1,4 @@
-//! What a snapshot must look like from inside the writing process.
+//! Checks snapshots from inside the writing process.
 
 use super::oracle::{Broken, Pairs, content_of, ensure};
 use super::workload::{WRITERS, counted, counter_key, origin, owner};
@@ -12,9 +12,10 @@ pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
     own.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-/// Checks a new snapshot: it must be the same each time, in both directions and key by key; hold
-/// exactly what the calling writer has written, if there is one; and hold nothing of another writer
-/// that is newer than that one's counter.
+/// Takes a snapshot, and checks that:
+/// - two reads of it agree, by forward scan, reverse scan and gets;
+/// - it holds exactly the pairs that the calling `writer` has written, if the caller is a writer;
+/// - it holds no value that is newer than the counter of the value's writer.
 pub(super) fn look(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Broken> {
     let snapshot = db.snapshot();
     let shown = content_of(&snapshot)?;
@@ -41,8 +42,8 @@ mod tests {
     use super::*;
     use crate::lab::workload::{StreamKind, Streams, value};
 
-    /// A correct store with two writers, then one with a missing key, then one with a value that is
-    /// newer than its writer's counter.
+    /// Checks a correct store with two writers, then the store with a missing key, then with a
+    /// value that is newer than its writer's counter.
     #[test]
     fn a_snapshot_that_lacks_something_or_has_too_much_is_noticed() {
         let home = tempfile::tempdir().unwrap();

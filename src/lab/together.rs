@@ -1,9 +1,10 @@
-//! Several threads on one store, and what each of them may see.
+//! Runs history steps on several threads against one store, and checks what each thread read.
 //!
-//! The system decides who meets whom. But every write returns its sequence number: afterwards the
-//! writes are added to the oracle in their order, as if one thread had made them all. Whatever was
-//! read must be the content at one of the moments between the beginning and the end of the read;
-//! at which one, snapshots, transactions and checkpoints say themselves.
+//! The operating system decides how the threads interleave, but every write returns its sequence
+//! number. Afterwards the writes are added to the oracle in that order, as if one thread had made
+//! them all. Each read must match the content at some point between its start and its end.
+//! Snapshots, transactions and checkpoints report their sequence number, so they must match exactly
+//! that point.
 
 use std::sync::Arc;
 use std::vec;
@@ -22,28 +23,28 @@ use crate::runtime::{Priority, Runtime, Step};
 use crate::vfs::sim::SimVfs;
 use crate::{Db, Error, Iter, Keyspace, Snapshot, Transaction, WriteBatch};
 
-/// How long a disk operation takes, in microseconds: long enough for others to come in between.
+/// How long a disk operation takes, in microseconds: long enough for other threads to interleave.
 const OPERATION_US: u64 = 20;
 
-/// After how long unfinished threads count as hanging, in microseconds.
+/// Unfinished threads are considered hung after this many microseconds.
 const HANG_US: u64 = 60_000_000;
 
-/// The store, for all threads.
+/// The store and its environment, shared by all threads.
 pub(super) struct SharedStore {
     pub(super) db: Db,
     pub(super) vfs: SimVfs,
     pub(super) shape: Shape,
     pub(super) runtime: InlineRuntime,
-    /// The store's time in the beginning; only the first thread moves it.
+    /// The store's time when the threads start. Only the first thread advances it.
     pub(super) now_ms: u64,
-    /// Batches written before.
+    /// The number of batches written before the threads start.
     pub(super) batches: usize,
 }
 
 /// A batch that was written.
 struct WrittenBatch {
     batch: Batch,
-    /// Its last sequence number.
+    /// The batch's last sequence number.
     last: u64,
     is_ingest: bool,
 }
@@ -51,14 +52,14 @@ struct WrittenBatch {
 /// Pairs that were read.
 struct Reading {
     what: &'static str,
-    /// The first and the last sequence number at which it may have looked.
+    /// The inclusive range of sequence numbers at which the read may have happened.
     between: (u64, u64),
-    /// Only the keys of this keyspace were read.
+    /// If set, only the keys of this keyspace were read.
     keyspace: Option<Keyspace>,
     pairs: Pairs,
 }
 
-/// What the threads did and saw.
+/// The writes and reads that the threads recorded.
 #[derive(Default)]
 pub(super) struct ThreadNotes {
     written: Vec<WrittenBatch>,
@@ -68,10 +69,11 @@ pub(super) struct ThreadNotes {
     broken: Option<Broken>,
 }
 
-/// Plays each list of steps on a thread of its own, while this one does the store's background work.
+/// Runs each list of steps on its own thread, while the calling thread does the store's background
+/// work.
 ///
 /// # Errors
-/// When they do not come to an end.
+/// When the threads hang.
 pub(super) fn play(
     shared: SharedStore,
     threads: &[Vec<HistoryStep>],
@@ -102,7 +104,7 @@ pub(super) fn play(
         .collect();
     workers.iter().for_each(|worker| worker.wake());
     let mut turn = 0;
-    // Submitted transactions keep the notes until they are told.
+    // A submitted transaction holds a reference to `records` until its callback has run.
     while Arc::strong_count(&shared) + Arc::strong_count(&notes) > 2 {
         turn += 1;
         if !shared.runtime.step_one(turn) {
@@ -121,11 +123,11 @@ pub(super) fn play(
 }
 
 impl ThreadNotes {
-    /// Adds what was written to the oracle, and checks what was read. Returns the snapshots that are
-    /// still held, with how many batches each shows.
+    /// Adds the recorded writes to the oracle, and checks the recorded reads. Returns the snapshots
+    /// that are still held, with the number of batches that each shows.
     ///
     /// # Errors
-    /// What nobody can have seen.
+    /// A thread's failure, a gap in the sequence numbers, or a read that matches no possible state.
     pub(super) fn judge(mut self, oracle: &mut Oracle) -> Result<Vec<(Snapshot, usize)>, Broken> {
         if let Some(broken) = self.broken {
             return Err(broken);
@@ -148,7 +150,8 @@ impl ThreadNotes {
 }
 
 impl Reading {
-    /// `ends` has the last sequence number after each number of batches.
+    /// Checks this read against the oracle. `ends[n]` is the last sequence number after `n`
+    /// batches.
     fn judge(&self, oracle: &Oracle, ends: &[u64]) -> Result<(), Broken> {
         let Reading { what, between: (from, to), keyspace, pairs } = self;
         let moments = (0..ends.len()).filter(|&batches| (*from..=*to).contains(&ends[batches]));
@@ -167,13 +170,13 @@ impl Reading {
     }
 }
 
-/// One of the threads.
+/// The state of one thread that runs history steps.
 struct HistoryThread {
     shared: Arc<SharedStore>,
     notes: Arc<Mutex<ThreadNotes>>,
     steps: vec::IntoIter<HistoryStep>,
     number: usize,
-    /// The number in the values of its last batch.
+    /// The number of this thread's last batch, which appears in the batch's values.
     batch: usize,
     now_ms: u64,
     held: Vec<Snapshot>,
@@ -191,7 +194,7 @@ impl Drop for HistoryThread {
 }
 
 impl HistoryThread {
-    /// Takes the next step; returns false after the last, and when something is wrong.
+    /// Runs the next step. Returns false when no step is left, or after a violation.
     fn go_on(&mut self) -> bool {
         let Some(step) = self.steps.next() else {
             self.is_done = true;
@@ -238,7 +241,7 @@ impl HistoryThread {
                 self.read_copy("a checkpoint", before, &copy)?;
             }
             HistoryStep::Inspect => tools::sound(&shared.vfs, DIR.as_ref())?,
-            // The rest needs the store for itself.
+            // The other steps need exclusive access to the store.
             _ => {}
         }
         Ok(())
@@ -248,7 +251,8 @@ impl HistoryThread {
         self.notes.lock().readings.push(Reading { what, between, keyspace: None, pairs });
     }
 
-    /// Reads a handle of its own, which shows at least what was there before it was asked for.
+    /// Records the content of a read-only handle or checkpoint. It must include all writes up to
+    /// sequence number `before`.
     fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Broken> {
         let at = copy.stats().last_seqno.0;
         ensure(at >= before, format_args!("{what} of {before} at least"), at)?;
@@ -256,7 +260,8 @@ impl HistoryThread {
         Ok(())
     }
 
-    /// The operations of these changes.
+    /// Converts changes to the operations of this thread's next batch. Only thread 0 may advance
+    /// the time.
     fn effects(&mut self, changes: &[KeyChange]) -> Batch {
         let is_time = |change: &KeyChange| change.size.is_none() && change.ms.is_some();
         let changes = changes.iter().filter(|change| self.number == 0 || !is_time(change));
@@ -268,7 +273,7 @@ impl HistoryThread {
         batch
     }
 
-    /// Writes a batch: as it is, in a transaction, or in one that is submitted.
+    /// Writes a batch directly, in a transaction, or in an asynchronously submitted transaction.
     fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
         let batch = self.effects(changes);
         let Some((key, _)) = batch.first() else { return Ok(()) };
@@ -338,7 +343,8 @@ impl TransactionReads {
         notes: &Mutex<ThreadNotes>,
     ) {
         let written = written(self.after.0);
-        // It keeps the time at which it began.
+        // A transaction reads at the time when it began. If it advanced the time, its second read
+        // cannot be compared with the oracle.
         let has_time =
             written.batch.iter().any(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
         let after = (!has_time).then_some(self.after);
@@ -351,7 +357,8 @@ impl TransactionReads {
     }
 }
 
-/// What an iterator returns, by stored key; one over a keyspace leaves its number out.
+/// Collects an iterator's pairs by stored key. For an iterator over the keyspace `of`, restores the
+/// keyspace prefix.
 fn pairs(iter: Iter, of: Option<Keyspace>) -> crate::Result<Pairs> {
     let stored = |key: Vec<u8>| of.map_or_else(|| key.clone(), |it| it.key(&key).into_stored());
     iter.map(|pair| pair.map(|(key, value)| (stored(key), value.to_vec()))).collect()
@@ -372,8 +379,8 @@ mod tests {
         play(shared, threads).unwrap().1
     }
 
-    /// Three threads that write and read the same keys: all their notes fit together, but not if a write is left out, or
-    /// if a reader saw a value too late.
+    /// Three threads write and read the same keys. Their records pass the check, but fail if a
+    /// write is removed or a read is moved to a later sequence number.
     #[test]
     fn only_what_was_written_can_have_been_read() {
         let round = |size: u64| {

@@ -1,4 +1,4 @@
-//! What the tools read from the files of a store must be what the store itself says.
+//! Checks that the inspection tools read the same content from a store's files as the engine does.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,14 +14,15 @@ use crate::inspect::view::View;
 use crate::vfs::Vfs;
 use crate::{Error, Keyspace};
 
-/// Checks the answers of `check`, `diff`, `find` and `du` about a store with this content. Nobody may write to it.
+/// Checks the output of `check`, `diff`, `find` and `du` against the store's expected content. The
+/// store must not be written to meanwhile.
 ///
 /// # Errors
-/// The first that differs.
+/// The first difference.
 pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> Result<(), Broken> {
     sound(vfs, dir)?;
     let mut shown = listed(vfs, dir, now_ms)?;
-    // `diff` leaves out the store's own keys.
+    // `diff` omits the system keyspace.
     let own = content.iter().filter(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
     shown.extend(own.map(|(key, value)| (key.clone(), value.clone())));
     if let Some(Broken { expected, found }) = first_difference(content, &shown) {
@@ -53,10 +54,10 @@ pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> 
     ensure(in_tables + in_logs == count as u64, format_args!("{count} live values"), found)
 }
 
-/// Every pair outside the store's own keyspace, as `diff` reads it when the other side has none.
+/// Returns every pair outside the system keyspace, by running `diff` against an empty side.
 ///
 /// # Errors
-/// When it fails or finds damage.
+/// When `diff` fails or finds corruption.
 pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Broken> {
     let none = KeyRange { from: Some(Vec::new()), to: Some(Vec::new()) };
     let of = |range| failing("`diff`", side(vfs, dir, range, now_ms));
@@ -75,7 +76,7 @@ pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Br
     Ok(pairs)
 }
 
-/// Checks that `check` finds no damage.
+/// Checks that `check` finds no corruption.
 ///
 /// # Errors
 /// The first finding.
@@ -84,7 +85,7 @@ pub(super) fn sound(vfs: &dyn Vfs, dir: &Path) -> Result<(), Broken> {
     damage.map_or(Ok(()), |found| Err(Broken::new("a sound store", found)))
 }
 
-/// The first damage that `check` finds, or else the first file that it cannot read.
+/// Returns the first corruption that `check` finds, or else the first file that it cannot read.
 pub(super) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<String>> {
     let mut first = None;
     let report = check(vfs, dir, &CheckOptions::default(), &mut |finding| {
@@ -97,10 +98,11 @@ pub(super) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<Strin
     Ok(first.or_else(|| (!report.is_sound()).then(String::new)))
 }
 
-/// How many entries `du` counts: live ones in tables and in logs, then obsolete ones and tombstones in tables.
+/// Returns the entry counts from `du`: live values in SSTables, live values in WALs, obsolete
+/// versions in SSTables, and tombstones in SSTables.
 ///
 /// # Errors
-/// When it fails.
+/// When `du` fails.
 pub(super) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Broken> {
     let view = failing("a look at the files", View::take(vfs, dir))?;
     let wanted = VersionQuery { now_ms, ..VersionQuery::default() };

@@ -1,4 +1,4 @@
-//! A worker process from the outside: its input, its output, and its end.
+//! The controller's handle on a worker process: sends its input, reads its output, and kills it.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader};
@@ -12,7 +12,7 @@ use super::protocol::{self, Heard, WorkOrder};
 use crate::runtime::processes::ChildProcess;
 use crate::runtime::{Priority, Runtime, Step, Worker};
 
-/// The longest sleep between checks whether to stop, in microseconds.
+/// The maximum time between calls to `stopping`, in microseconds.
 const NAP_US: u64 = 20_000;
 
 /// A running worker, and the thread that reads its output. Dropping it kills the worker and waits for it.
@@ -24,7 +24,7 @@ pub(super) struct Victim<'r> {
 }
 
 impl<'r> Victim<'r> {
-    /// Starts a worker and tells it where to continue.
+    /// Starts a worker and sends it the work order.
     pub(super) fn start(
         words: &[OsString],
         failpoint: Option<&str>,
@@ -77,7 +77,7 @@ impl<'r> Victim<'r> {
         let status = self.child.kill()?;
         let (heard, changed) = &*self.heard;
         let mut heard = heard.lock();
-        // The pipe ends with the process, and so does the listener.
+        // The pipe closes when the process exits, which ends the listener.
         changed.wait_while(&mut heard, |heard| !heard.ended);
         Ok((status, std::mem::take(&mut heard)))
     }
@@ -85,20 +85,21 @@ impl<'r> Victim<'r> {
 
 impl Drop for Victim<'_> {
     fn drop(&mut self) {
-        // Already dead, unless an error came first; then nothing more can be done.
+        // The worker is already dead unless an error occurred first. If this kill fails, nothing
+        // more can be done.
         let _ = self.child.kill();
         self.listener.stop();
     }
 }
 
-/// Reads one line.
+/// Reads one line of the worker's output, and adds it to the report.
 fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &(Mutex<Heard>, Condvar)) -> Step {
     let mut text = String::new();
     let read = lines.as_mut().map_or(Ok(0), |lines| lines.read_line(&mut text));
     let mut heard = shared.0.lock();
     let before = (heard.acked.is_empty(), heard.complaint());
     heard.ended |= !matches!(read, Ok(1..));
-    // A line that the kill has truncated says nothing.
+    // Ignore a line that the kill truncated.
     if let Some(said) = protocol::parse(&text) {
         heard.hear(said);
     }

@@ -1,9 +1,10 @@
-//! The writers: one thread for each stream of operations, and some that only read.
+//! The worker's threads: one for each stream of operations, and optionally some readers.
 //!
-//! In a process that will be killed, they report to the controller; in a crowd on a simulated disk, to the
-//! thread that started them. Each operation is acknowledged before the next one of its stream begins, so at
-//! most one per stream is done but unacknowledged. A writer that checks a snapshot compares it with the result
-//! of its own operations so far, and reports any difference at once.
+//! In a kill test, the threads report to the controller. In the `crowd` test on a simulated disk,
+//! they report to the thread that started them. Each operation is acknowledged before the next
+//! operation of its stream begins, so at most one per stream is done but unacknowledged. A writer
+//! that checks a snapshot compares it with the result of its own operations so far, and reports any
+//! difference immediately.
 
 use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ use crate::{Db, Durability, Error, Result, SeqNo, WriteBatch};
 pub struct Duty {
     /// The directory of the crash test.
     pub dir: PathBuf,
-    /// Whether the store is a bank.
+    /// Whether to run the bank workload.
     pub bank: bool,
     /// Number of threads that check snapshots all the time.
     pub readers: u64,
@@ -42,7 +43,7 @@ pub struct Duty {
 }
 
 impl Duty {
-    /// A worker without readers on the real file system.
+    /// Creates the settings for a worker without readers, on the real file system.
     #[must_use]
     pub fn new(dir: &Path) -> Duty {
         let (vfs, closing) = (Arc::new(OsVfs), Arc::default());
@@ -67,14 +68,15 @@ pub fn work(
         bank::found(&db)?;
     }
     let mut text = String::new();
-    // Without an order, the controller is gone.
+    // If no work order arrives, the controller has exited.
     let order = input.read_line(&mut text).ok().and_then(|_| protocol::parse::<WorkOrder>(&text));
     let Some(order) = order else { return db.close() };
     let kind = if duty.bank { StreamKind::Bank } else { StreamKind::Workload };
     let output = Mutex::new(output);
     let say = move |said: Said| {
         let mut output = output.lock();
-        // If nobody reads the output, the input has ended too.
+        // Ignore write errors: if the controller has closed the output, it has closed the input
+        // too.
         let _ = output.write_all(protocol::line(&said).as_bytes()).and_then(|()| output.flush());
     };
     say(Said::Open { replayed_bytes: db.recovery().replayed_bytes });
@@ -87,24 +89,24 @@ pub fn work(
         say: Box::new(say),
     };
     let threads = WriterThreads::start(shared, 0..=KEEPER, &order.done, u64::MAX, duty.readers)?;
-    // Nothing more is sent: the input ends when the worker should stop.
+    // The controller sends nothing more. It closes the input when the worker should stop.
     let _ = input.read_line(&mut text);
     let db = threads.stop();
     duty.closing.store(true, Ordering::Relaxed);
     db.map_or(Ok(()), Db::close)
 }
 
-/// What the threads share.
+/// The state shared by the worker's threads.
 pub(super) struct WorkPlace {
     pub(super) db: Db,
     pub(super) streams: Streams,
     pub(super) runtime: Arc<dyn Runtime>,
-    /// Paths for the first checkpoints; later ones are skipped.
+    /// The paths for the first checkpoints. Later checkpoint operations are skipped.
     pub(super) checkpoints: Vec<PathBuf>,
     pub(super) say: Box<dyn Fn(Said) + Send + Sync>,
 }
 
-/// The threads.
+/// The running writer and reader threads.
 pub(super) struct WriterThreads {
     place: Arc<WorkPlace>,
     workers: Vec<Arc<dyn Worker>>,
@@ -113,8 +115,8 @@ pub(super) struct WriterThreads {
 }
 
 impl WriterThreads {
-    /// Starts the readers, and a thread for each stream, which continues after the operation in
-    /// `done` and stops after number `last`.
+    /// Starts the readers, and a thread for each stream. A stream resumes after its operation
+    /// number in `done`, and stops after operation number `last`.
     pub(super) fn start(
         place: WorkPlace,
         streams: impl Iterator<Item = u64>,
@@ -148,7 +150,7 @@ impl WriterThreads {
         Ok(WriterThreads { place, workers, unfinished })
     }
 
-    /// Whether any has operations left.
+    /// Whether any stream has operations left.
     pub(super) fn are_at_work(&self) -> bool {
         self.unfinished.load(Ordering::Acquire) > 0
     }
@@ -166,13 +168,13 @@ impl WriterThreads {
 enum Trouble {
     #[error(transparent)]
     Engine(#[from] Error),
-    /// The store returned something wrong.
+    /// The store returned a wrong result.
     #[error(transparent)]
     Wrong(#[from] Broken),
 }
 
 impl WorkPlace {
-    /// Runs something and reports what went wrong, including a panic.
+    /// Runs `work`, and reports an error, a violation or a panic as a message.
     fn guarded(&self, work: impl FnOnce() -> Result<(), Trouble>) -> Result<(), Trouble> {
         let fallen = Fallen(self);
         let done = work();
@@ -185,7 +187,8 @@ impl WorkPlace {
         done
     }
 
-    /// Checks a snapshot, as a writer that has written these pairs, or as a mere reader.
+    /// Checks a snapshot. A writer passes its stream and the pairs it has written, and a reader
+    /// passes `None`.
     fn look(&self, writer: Option<(u64, &Pairs)>) -> Result<(), Trouble> {
         match self.streams.kind {
             StreamKind::Bank => bank::look(&self.db)?,
@@ -196,7 +199,7 @@ impl WorkPlace {
     }
 }
 
-/// Reports a panic of the thread when it is dropped.
+/// Reports a panic when it is dropped during unwinding.
 struct Fallen<'p>(&'p WorkPlace);
 
 impl Drop for Fallen<'_> {
@@ -209,11 +212,11 @@ impl Drop for Fallen<'_> {
 struct Hand {
     place: Arc<WorkPlace>,
     stream: u64,
-    /// The last completed operation, and the last one to run.
+    /// The number of the last completed operation, and (next field) of the last operation to run.
     n: u64,
     last: u64,
     unfinished: Arc<AtomicU64>,
-    /// What the store must hold from this stream.
+    /// The pairs that the store must hold for this stream.
     written: Pairs,
     checkpoints: usize,
 }
@@ -227,7 +230,8 @@ impl Hand {
         let place = Arc::clone(&self.place);
         let op = place.streams.op(self.stream, self.n);
         let done = place.guarded(|| self.perform(&op));
-        // An operation that was refused and left nothing is repeated.
+        // Retry an operation that failed without effect. An empty write succeeds only if the store
+        // is not poisoned.
         let nothing = || place.db.write(WriteBatch::new(), Durability::Buffered);
         if matches!(done, Err(Trouble::Engine(_))) && nothing().is_ok() {
             self.n -= 1;
@@ -273,7 +277,8 @@ impl Hand {
         Ok(())
     }
 
-    /// The sequence number up to which everything is durable, or that a checkpoint holds, and the checkpoint's slot.
+    /// Runs a maintenance operation. Returns the last sequence number before it began. For a
+    /// checkpoint, returns the checkpoint's last sequence number and its slot.
     fn keep(&mut self, upkeep: &Upkeep) -> Result<(SeqNo, Option<u64>)> {
         let db = &self.place.db;
         let before = db.stats().last_seqno;
@@ -324,7 +329,8 @@ pub(super) mod tests {
         }
     }
 
-    /// A worker's input: an order, and the end once the output has reached this size.
+    /// A worker's input: yields a work order, then ends once the worker's output has reached the
+    /// given size.
     struct Patient(Option<String>, Pipe, usize);
 
     impl Read for Patient {
@@ -352,8 +358,9 @@ pub(super) mod tests {
         text.split_inclusive('\n').map(|line| protocol::parse(line).unwrap()).collect()
     }
 
-    /// A few hundred operations of each stream in one process: each is acknowledged, in the order of its
-    /// stream, snapshots were checked, checkpoints made, nothing was wrong, and the store is closed.
+    /// Runs a few hundred operations of each stream in this process. Each must be acknowledged in
+    /// stream order, without errors. The worker must also check snapshots, create checkpoints, and
+    /// close the store cleanly.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_worker_answers_each_operation_and_closes_the_store() {

@@ -2,8 +2,8 @@
 //!
 //! Each *writer* has its own stream and its own keys, spread over the whole key space. Each
 //! operation also writes its number under the writer's [`counter_key`]. So a writer's operations
-//! are totally ordered, and the store's content shows how many of them it holds. The *keeper*, one
-//! more stream, writes nothing: it flushes, compacts, syncs, and makes checkpoints.
+//! are totally ordered, and the store's content shows how many of them it holds. An additional
+//! *maintenance* stream writes no keys: it flushes, compacts, syncs, and creates checkpoints.
 
 use super::bank;
 use super::dice::SeededDice;
@@ -14,13 +14,14 @@ use crate::{Attributes, Keyspace, StoredKey, WriteBatch};
 /// Number of writing streams.
 pub(super) const WRITERS: u64 = 4;
 
-/// The stream of the keeper.
+/// The number of the maintenance stream.
 pub(super) const KEEPER: u64 = WRITERS;
 
-/// Keys per writer in each of the spaces.
+/// The number of keys per writer and key prefix.
 const KEYS: u64 = 50;
 
-/// The first letters of keys, all of which occur in a writer's batches. The last one stands for another keyspace.
+/// The first characters of keys. Every writer uses all of them. The last character selects another
+/// keyspace.
 const SPACES: [char; 4] = ['a', 'h', 'p', '\u{100}'];
 
 /// How an operation gets into the store.
@@ -30,18 +31,18 @@ pub(super) enum WriteVia {
     Buffered,
     /// A batch that is durable when the write returns.
     Synced,
-    /// An ingest of tables, past the log.
+    /// An ingest of SSTables, which bypasses the WAL.
     Ingest,
 }
 
-/// The keeper's operations.
+/// An operation of the maintenance stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Upkeep {
     /// Flush the memtable.
     Flush,
     /// Make buffered writes durable.
     Sync,
-    /// Compact the keys from the first to the second (none: to the end).
+    /// Compact from the first key up to the second, or to the end if the second is `None`.
     Compact(String, Option<String>),
     /// Make a checkpoint.
     Checkpoint,
@@ -54,21 +55,21 @@ pub(super) enum Upkeep {
 pub(super) enum Task {
     /// Changes that become visible together, along with the counter.
     Write {
-        /// In order; ascending for an ingest.
+        /// The changes in order. For an ingest, they are sorted by key.
         changes: Vec<KeyChange>,
         /// Whether the writer then checks a snapshot.
         look: bool,
     },
     /// A transfer between two accounts of the bank.
     Transfer {
-        /// From which account.
+        /// The source account.
         from: u64,
-        /// To which.
+        /// The destination account.
         to: u64,
-        /// How much.
+        /// The amount of money.
         amount: u64,
     },
-    /// An operation of the keeper.
+    /// A maintenance operation.
     Keep(Upkeep),
 }
 
@@ -78,13 +79,13 @@ pub(super) type NewValue = (Vec<u8>, Option<Vec<u8>>);
 /// One operation of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StreamOp {
-    /// Its stream.
+    /// The operation's stream.
     pub(super) stream: u64,
-    /// Its number in the stream, from 1.
+    /// The operation's number in its stream, from 1.
     pub(super) n: u64,
-    /// How it is written.
+    /// How the operation is written.
     pub(super) via: WriteVia,
-    /// What it does.
+    /// What the operation does.
     pub(super) task: Task,
 }
 
@@ -100,7 +101,8 @@ pub(super) fn counted(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(value).ok()?.parse().ok()
 }
 
-/// The value written by the change with this index in an operation: first its origin, then padding.
+/// Returns the value for change `index` of operation `n` of a stream: these three numbers, followed
+/// by padding.
 #[must_use]
 pub(super) fn value(stream: u64, n: u64, index: u64, size: u64) -> Vec<u8> {
     let mut value = format!("{stream}.{n}.{index};").into_bytes();
@@ -168,7 +170,8 @@ impl StreamOp {
             let key = StoredKey::from_stored(key);
             match (value, self.n % 4) {
                 (Some(value), _) => batch.put(key, value),
-                // There is no key of another writer between these two.
+                // A range delete of exactly this key, so that it cannot affect another writer's
+                // keys.
                 (None, 0) => batch.delete_range::<StoredKey, _>(&key..=&key),
                 // An expired value counts as absent.
                 (None, 1) => batch.put_with(key, "expired", Attributes::expiring(0)),
@@ -217,8 +220,8 @@ impl StreamKind {
 pub(super) struct Streams {
     pub(super) kind: StreamKind,
     seed: u64,
-    /// The percentage of synced writes: after some kills much is not promised to be durable, after
-    /// others little.
+    /// The percentage of synced writes. It varies between stores, so that kills leave both much and
+    /// little unsynced data.
     synced: u64,
 }
 
@@ -248,7 +251,8 @@ impl Streams {
     }
 
     fn write(self, dice: &mut SeededDice, stream: u64) -> (WriteVia, Task) {
-        // One writer writes single keys, one small batches, one large ones, and one sometimes ingests.
+        // Writer 0 writes single keys, writer 1 small batches, and writer 3 large batches. Writer 2
+        // sometimes ingests.
         let count = match stream {
             _ if self.kind == StreamKind::Crowd => 1 + dice.below(2),
             0 => 1,
@@ -305,14 +309,15 @@ pub(super) struct StreamModel {
     pub(super) content: Pairs,
     /// The last operation included for each writer.
     pub(super) done: [u64; WRITERS as usize],
-    /// The sequence numbers these took, including those of ingests, which may have skipped some.
+    /// The number of sequence numbers that these operations used. An ingest counts as one, although
+    /// it may have skipped more.
     pub(super) seqnos: u64,
     /// Number of ingests.
     pub(super) ingests: u64,
 }
 
 impl StreamModel {
-    /// For a store in which nothing has happened except the creation of the bank.
+    /// Creates the model of a new store, which holds only the initial accounts if it is a bank.
     #[must_use]
     pub(super) fn new(streams: Streams) -> StreamModel {
         let is_bank = streams.kind == StreamKind::Bank;
@@ -357,7 +362,8 @@ mod tests {
         }
     }
 
-    /// Everything that the test is about occurs within a few hundred operations.
+    /// Each kind of write and of maintenance operation that is checked here occurs within a few
+    /// hundred operations.
     #[test]
     fn a_workload_has_everything_in_it() {
         let lives = (0..4).map(|epoch| Streams::new(StreamKind::Workload, 1, epoch));
@@ -383,7 +389,7 @@ mod tests {
         assert!(all.iter().all(|op| op.batch(&Pairs::new()).check().is_ok()));
     }
 
-    /// Two steps give the same result as one.
+    /// Advancing the model in several steps gives the same result as advancing it in one.
     #[test]
     fn a_model_advances_from_where_it_is() {
         for kind in [StreamKind::Workload, StreamKind::Bank] {
@@ -398,7 +404,7 @@ mod tests {
         }
     }
 
-    /// A value shows who wrote it, and a key who owns it.
+    /// A value identifies the operation that wrote it, and a key identifies its writer.
     #[test]
     fn a_value_and_its_key_tell_where_they_come_from() {
         let op = Streams::new(StreamKind::Workload, 5, 0).op(3, 17);

@@ -14,10 +14,10 @@ use crate::lab::oracle::Broken;
 use crate::lab::{self, EarlyEnd, minimize};
 use crate::runtime::threads::ThreadRuntime;
 
-/// How the names of artifacts begin.
+/// The prefix of artifact file names.
 const PREFIX: &str = "beach-crash-";
 
-/// The artifact of `run` and `bank`, in the directory of the test.
+/// The file name of the artifact that `run` and `bank` write into the test directory.
 const OF_KILLS: &str = "artifact.json";
 
 /// `replay` and `minimize`.
@@ -54,7 +54,7 @@ fn parse(path: &Path) -> Outcome<Artifact> {
     Artifact::from_json(&read(path)?).map_err(|why| no_artifact(path, why))
 }
 
-/// Reproduces a failure; 7 if it still fails.
+/// Reproduces a failure. The exit status is 7 if it still fails.
 pub(super) fn replay(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
     let json = read(&wanted.artifact)?;
     if is_of_kills(&json) {
@@ -87,7 +87,7 @@ fn report(
     out.end(if violations > 0 { Status::Violated } else { Status::Done }, fields!(violations))
 }
 
-/// Checks the directory that the kill left once more.
+/// Rechecks the directory that a failed kill test left.
 fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> Outcome {
     let kept = lab::verify_kept(json, dir, &ThreadRuntime::default());
     let broken = violation(kept, "check the store")?.map(|(_, broken)| broken);
@@ -99,7 +99,8 @@ fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> Outcome {
     report(kind, &cause, 0, broken, out)
 }
 
-/// The broken promise and its cycle, if there is one; any other failure is an error of trying to `what`.
+/// Returns the violation and its cycle, if there is one. Any other failure becomes an error, with
+/// `what` as the attempted action.
 pub(super) fn violation(ended: Result<(), EarlyEnd>, what: &str) -> Outcome<Option<(u64, Broken)>> {
     match ended {
         Ok(()) => Ok(None),
@@ -109,7 +110,8 @@ pub(super) fn violation(ended: Result<(), EarlyEnd>, what: &str) -> Outcome<Opti
     }
 }
 
-/// The directory that a file is in; for an artifact of `run` or `bank`, that of the test.
+/// Returns a file's parent directory. For an artifact of `run` or `bank`, this is the test
+/// directory.
 fn home(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -148,7 +150,7 @@ pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(steps))
 }
 
-/// Explains artifacts.
+/// Prints a summary of each artifact.
 pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> Outcome {
     let mut table = TextTable::new("artifact\tkind\tsteps\twhat\texpected\tfound");
     let mut artifacts = 0;
@@ -172,7 +174,7 @@ pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> Outcome {
     out.end(if artifacts == 0 { Status::Negative } else { Status::Done }, fields!(artifacts))
 }
 
-/// The files named, and the artifacts in the directories named.
+/// Expands each directory in `paths` to the artifacts in it. Other paths are kept as they are.
 fn files(paths: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
     let is_ours =
         |name: &str| name == OF_KILLS || name.starts_with(PREFIX) && name.ends_with(".json");

@@ -1,4 +1,4 @@
-//! What the campaigns share: arguments, running tasks on all processors, the final report.
+//! Code shared by the campaigns: arguments, running tasks on all processors, and the final report.
 
 use std::fmt::Display;
 use std::ops::AddAssign;
@@ -19,10 +19,10 @@ use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
 
-/// With this many histories, a campaign must have met everything it is about.
+/// A campaign of at least this many histories must have covered every kind of event that it tests.
 const MANY: u64 = 100;
 
-/// How often the watching thread checks the time and the progress.
+/// How often the monitoring thread checks the time and the progress.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// How much a campaign on the simulated disk does.
@@ -53,18 +53,19 @@ pub(crate) struct CampaignArgs {
 }
 
 impl ExtentArgs {
-    /// How many histories to run: as `--cycles` says, or by the profile.
+    /// Returns the number of histories to run: `--cycles` if given, otherwise the profile's
+    /// default.
     pub(super) fn cycles(&self, ci: u64, full: u64) -> u64 {
         self.cycles.unwrap_or(self.profile.pick(ci, full))
     }
 }
 
-/// The seed that was asked for, or a random one.
+/// Returns the given seed, or a random seed if there is none.
 pub(super) fn seed_or_random(seed: Option<u64>) -> u64 {
     seed.unwrap_or_else(|| ThreadRuntime::default().random_u64() >> 16)
 }
 
-/// Refuses a directory that has something in it: nobody has books of that.
+/// Rejects a non-empty directory, because the test would not know which content to expect.
 #[cfg(feature = "server")]
 pub(super) fn expect_empty(dir: &std::path::Path) -> Outcome<()> {
     if crate::cli::scratch::is_taken(dir) {
@@ -76,22 +77,23 @@ pub(super) fn expect_empty(dir: &std::path::Path) -> Outcome<()> {
 
 /// The result of the tasks.
 pub(super) struct Ended<T, F> {
-    /// The sum over those that succeeded.
+    /// The sum of the results of the successful tasks.
     pub(super) sum: T,
     /// The failed task with the lowest number, and its failure.
     pub(super) failure: Option<(u64, F)>,
-    /// How many tasks have ended, well or not.
+    /// The number of tasks that finished, including failed tasks.
     pub(super) played: u64,
     /// Whether all tasks succeeded.
     pub(super) is_complete: bool,
 }
 
-/// `0 violations` or `1 violation`: the first ends a campaign.
+/// Returns `0 violations` or `1 violation`. A campaign stops at its first violation.
 pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
     plural(failure.is_some().into(), "violation")
 }
 
-/// Plays `count` histories on all processors; `setup` and `task` get the number of each. For a panic, the cause in the artifact is `unknown`.
+/// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
+/// task panics, the artifact records `unknown` as the cause.
 pub(super) fn play<T: Default + AddAssign + Send>(
     wanted: &CampaignArgs,
     out: &Output,
@@ -108,7 +110,8 @@ pub(super) fn play<T: Default + AddAssign + Send>(
 
 /// Runs `count` tasks with a progress bar, until one fails or the time is up.
 ///
-/// A signal ends the process at once: a task can take minutes, and leaves nothing outside the simulated disk.
+/// A signal ends the process immediately, because a task can take minutes and has nothing to clean
+/// up outside the simulated disk.
 pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     wanted: &ExtentArgs,
     out: &Output,
@@ -154,8 +157,9 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     Ok(Ended { sum: sum.into_inner(), failure, played, is_complete: done == count })
 }
 
-/// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A campaign of many
-/// histories that did not meet everything it is about proves nothing, and fails.
+/// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A
+/// campaign of many histories also fails if a count in `coverage` is 0, because it then did not
+/// test what it is meant to.
 pub(super) fn conclude<T>(
     wanted: &CampaignArgs,
     cycles: u64,
@@ -178,12 +182,13 @@ pub(super) fn conclude<T>(
     verdict(Some(format!("{cause}: {broken}; run: beach-crash replay {}", path.display())), out)
 }
 
-/// The names of what was counted 0 times.
+/// Returns the names of the events that never occurred.
 pub(super) fn never_met(met: &[(&str, u64)]) -> Vec<String> {
     met.iter().filter(|(_, count)| *count == 0).map(|(name, _)| (*name).to_owned()).collect()
 }
 
-/// The end of every campaign, after its summary: says what was violated, if anything, and returns the status.
+/// Prints the violation, if any, and returns the exit status. Every campaign calls this after its
+/// summary.
 pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> Outcome {
     let Some(violation) = violation else { return Ok(Status::Done) };
     out.finish()?;

@@ -1,8 +1,11 @@
 //! `beach-crash cluster`: kills, pauses, stops and isolates the servers of a cluster while clients send requests to any of
 //! them.
 //!
-//! What must hold: what the clients saw of each key is linearizable; transfers between accounts never change the total;
-//! once all servers are back, one leads within [`HEALED_MAX`]; and in the end, all hold the same data.
+//! The test checks that:
+//! - the clients' history of each key is linearizable;
+//! - transfers between accounts never change the total;
+//! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
+//! - all servers hold the same data at the end.
 #![allow(
     clippy::disallowed_methods,
     reason = "what clients saw is kept in a file, which is no store's"
@@ -50,16 +53,17 @@ pub(crate) struct ClusterKillArgs {
     pub history: Option<PathBuf>,
 }
 
-/// Once all servers are back, one must lead within this time.
+/// Once all servers are back, the cluster must have a leader within this time.
 const HEALED_MAX: Duration = Duration::from_secs(10);
 
-/// The last rounds, whose keys clients may still use. Earlier ones are checked and dropped.
+/// The number of recent rounds whose keys clients may still use. The histories of earlier rounds
+/// are checked and dropped.
 const OPEN_ROUNDS: u64 = 40;
 
-/// What went wrong: a broken promise, or a server that failed.
+/// A violated guarantee, or a server that failed.
 type Complaint = Box<dyn std::error::Error>;
 
-/// What was done to servers.
+/// The number of injected faults of each kind.
 #[derive(Debug, Default, serde::Serialize)]
 struct HarmCounts {
     kills: u64,
@@ -68,13 +72,13 @@ struct HarmCounts {
     cuts: u64,
     slow_disks: u64,
     full_disks: u64,
-    /// Servers that lost their disk, and were replaced by new ones.
+    /// Servers that lost their disk, and were replaced by new servers.
     replaced: u64,
-    /// The longest time until one led again, once all servers were back.
+    /// The longest time until the cluster had a leader again, once all servers were back.
     healed_ms: u64,
 }
 
-/// Runs clients while bad things happen to the servers.
+/// Runs clients while injecting faults into the servers.
 pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
     if let Some(history) = &wanted.history {
         return look_again(history, out);
@@ -135,7 +139,7 @@ pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
     campaign::verdict(wrong.map(|what| format!("{what}; the stores are kept in {dir}")), out)
 }
 
-/// Harms some servers, heals them, and leaves them alone for a while.
+/// Injects one random fault, heals it, and lets the cluster run undisturbed for a while.
 fn do_harm(
     (crew, networks): (&ServerCrew, Option<&mut ServerNetworks>),
     dice: &mut SeededDice,
@@ -146,7 +150,7 @@ fn do_harm(
     let victim = dice.below(count);
     match dice.below(if networks.is_some() { 11 } else { 8 }) {
         0 | 1 => {
-            // Sometimes all of them at once.
+            // Sometimes this kills all servers at once.
             let victims: Vec<u64> =
                 (0..count).filter(|it| *it == victim || dice.below(3) == 0).collect();
             victims.iter().for_each(|victim| crew.kill(*victim));
@@ -185,7 +189,7 @@ fn do_harm(
             trouble_disk(crew.dir(victim), Some(DiskTrouble::Full))?;
             pause_below(5000, dice);
             trouble_disk(crew.dir(victim), None)?;
-            // It may have shut down by itself; either way, it is restarted.
+            // The server may have shut down by itself. Restart it either way.
             let _ = crew.end(victim);
             crew.restart(victim)?;
         }
@@ -197,7 +201,7 @@ fn do_harm(
             game.insist_on(&["RAFT", "REMOVE", &lost])?;
             crew.replace(victim, count + harm.replaced)?;
             if dice.below(2) == 0 {
-                // While it is receiving the store.
+                // Kill the new server while it is receiving the snapshot.
                 pause_below(200, dice);
                 crew.kill(victim);
                 crew.restart(victim)?;
@@ -207,7 +211,7 @@ fn do_harm(
             harm.cuts += 1;
             let is_one_way = dice.below(2) == 0;
             let networks = networks.ok_or("there are no networks")?;
-            // From each of the others, with a probability of two thirds.
+            // Partition the victim from each other server with a probability of two thirds.
             for other in (0..count).filter(|it| *it != victim) {
                 if dice.below(3) > 0 {
                     networks.cut(victim, other)?;
@@ -233,7 +237,8 @@ fn pause_below(ms: u64, dice: &mut SeededDice) {
 
 type Histories = BTreeMap<KeyOfRound, Vec<ClientAction>>;
 
-/// Reads what the keys of the rounds before this one hold in the end, and checks that all that was seen of them is linearizable.
+/// Reads the final value of each key of the rounds before `round`, and checks that each key's
+/// history is linearizable.
 fn check(dir: &Path, round: u64, game: &Game) -> Result<(), Complaint> {
     let histories = game.take_before(round);
     let keys: Vec<KeyOfRound> = histories.keys().copied().collect();

@@ -1,4 +1,5 @@
-//! `beach-crash damage`, `repair` and `crowd`: damage that no crash leaves, and races that one thread cannot show.
+//! `beach-crash damage`, `repair` and `crowd`: tests for corruption that no crash can cause, and
+//! for races between writer threads.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::lab::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
-/// Damages the files of many histories.
+/// Corrupts the files that many histories leave, and checks how the store responds.
 pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -> Outcome {
     let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
     let cycles = wanted.extent.cycles(ci, full);
@@ -42,7 +43,7 @@ pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -
     campaign::conclude(wanted, cycles, &ended, sum, &met, out)
 }
 
-/// Prints the counts for each kind of damage to each kind of file.
+/// Prints the counts for each kind of corruption in each kind of file.
 fn rows(tally: &DamageCounts, out: &mut Output) -> Outcome<()> {
     let mut table = TextTable::new(
         "file\tdamage\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
@@ -59,7 +60,7 @@ fn rows(tally: &DamageCounts, out: &mut Output) -> Outcome<()> {
     out.table(&table)
 }
 
-/// Damages and repairs the stores that many histories leave.
+/// Corrupts and repairs the stores that many histories leave.
 pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     let cycles = wanted.extent.cycles(100, 2_000);
     let setup = |number| Setup::churning(wanted.extent.seed + number);
@@ -82,11 +83,11 @@ pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     campaign::conclude(wanted, cycles, &ended, ended.sum, &met, out)
 }
 
-/// Runs crowds of writing threads.
+/// Runs the concurrent-writer test many times.
 pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> Outcome {
     let (cycles, seed) = (wanted.cycles(100, 5_000), wanted.seed);
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
-    // One after the other: each has threads of its own.
+    // Run the tests one at a time, because each starts its own threads.
     let Ended { sum, failure, .. } = campaign::run(wanted, out, ("crowds", cycles), 1, |number| {
         guarded(|| crowd::run(seed, number, &runtime), |broken| broken)
     })?;

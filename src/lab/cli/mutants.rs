@@ -1,6 +1,7 @@
 //! `beach-crash mutants`: runs the campaigns against the engine with one deliberate bug at a time.
 //!
-//! This program is rebuilt from a copy of its sources in `target/mutants` that contains all the bugs.
+//! The command copies the sources to `target/mutants`, inserts all the bugs, and builds
+//! `beach-crash` from that copy.
 #![allow(clippy::disallowed_methods, reason = "scratch files and the clock of a person's campaign")]
 
 use std::fs::{self, File};
@@ -20,20 +21,20 @@ use crate::cli::{
 use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, infect};
 use crate::runtime::processes::ChildProcess;
 
-/// How long the campaigns may take to notice a mutant.
+/// How long the campaigns may take to detect a mutant.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The name of the program with the mutants, which is built beside this one.
+/// The name of the binary with the mutants, which is built next to `beach-crash`.
 const PROGRAM: &str = "beach-crash-mutants";
 
-/// Where the sources are; a normal release build does not know.
+/// The source directory. `None` in a normal release build.
 const SOURCES: Option<&str> = if cfg!(any(feature = "mutants", debug_assertions)) {
     Some(env!("CARGO_MANIFEST_DIR"))
 } else {
     None
 };
 
-/// What is appended to `lib.rs` in the copy.
+/// The code appended to `lib.rs` in the copy.
 const SWITCH: &str = r#"
 /// Whether this deliberate bug is switched on.
 pub(crate) fn mutant(name: &str) -> bool {
@@ -68,14 +69,14 @@ pub(crate) struct MutantsArgs {
 /// The result for a mutant.
 struct MutantResult {
     mutant: &'static Mutant,
-    /// The campaigns that noticed it, and what they said.
+    /// The campaigns that detected the mutant, and how each failed.
     caught: Vec<(&'static Campaign, Notice)>,
-    /// How long it took until the first did.
+    /// The time until the first campaign detected the mutant.
     took: Duration,
 }
 
 impl MutantResult {
-    /// The names of the campaigns that noticed it, or `nobody`.
+    /// The names of the campaigns that detected the mutant, or `nobody`.
     fn by(&self) -> String {
         let names: Vec<_> = self.caught.iter().map(|(campaign, _)| campaign.name).collect();
         if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
@@ -100,7 +101,7 @@ impl Notice {
     }
 }
 
-/// Runs the campaigns without a mutant, then with each.
+/// Runs the campaigns without a mutant, then with each mutant.
 pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
     let chosen = chosen(wanted)?;
     if wanted.list {
@@ -141,7 +142,7 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
     report(&results, wanted.markdown, out)
 }
 
-/// The directory of the sources, or an error that says how to get a build that has them.
+/// Returns the source directory, or an error that explains how to build with mutants.
 fn require_sources(sources: Option<&str>) -> Outcome<&Path> {
     let remedy = "this build has no mutants; build one that has: \
                   cargo build --release --features mutants,failpoints";
@@ -241,11 +242,11 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
             true => cargo.arg("--config").arg(root.join("tests/optimized.toml")),
             false => cargo.arg("--release"),
         };
-        // Its warnings about mutants are of no interest.
+        // Capture cargo's output, because warnings about the mutants are of no interest.
         let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         let failed = || CommandError::trying("build the mutants")(io::Error::other(said));
-        // The last executable in its messages is the program.
+        // The last executable in cargo's JSON messages is the requested binary.
         let told = String::from_utf8_lossy(&output.stdout).into_owned();
         let told = told.lines().filter_map(|it| serde_json::from_str::<Value>(it).ok());
         let mut programs = told.filter_map(|it| it["executable"].as_str().map(PathBuf::from));
@@ -258,8 +259,8 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
     Ok((program, tests))
 }
 
-/// Makes `copy` the package of `root` with the mutants in it. Unchanged files are not written again,
-/// so that cargo need not rebuild them.
+/// Copies the package at `root` to `copy`, and inserts the mutants. Unchanged files are not
+/// rewritten, so that cargo need not rebuild them.
 fn copy_sources(root: &Path, copy: &Path) -> io::Result<()> {
     fs::create_dir_all(copy)?;
     for entry in fs::read_dir(root)? {
@@ -300,18 +301,18 @@ fn write_changed(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::read(path).is_ok_and(|old| old == bytes) { Ok(()) } else { fs::write(path, bytes) }
 }
 
-/// The program with the mutants, and a directory for what its campaigns write.
+/// The binaries with the mutants, and a scratch directory for their campaigns.
 struct Lab {
     program: PathBuf,
-    /// The crate's tests, with the mutants as well.
+    /// The crate's test binary, also built with the mutants.
     tests: PathBuf,
     scratch: ScratchDir,
     orderly: Orderly,
 }
 
 impl Lab {
-    /// Runs the campaigns in turn until one notices the mutant; with `all`, continues with the short
-    /// ones. Until it is noticed, all campaigns together have [`LIMIT`].
+    /// Runs the campaigns in turn until one detects the mutant. With `all`, also runs the remaining
+    /// short campaigns. The total time until the first detection is limited to [`LIMIT`].
     fn hunt(&self, mutant: &'static Mutant, all: bool) -> Outcome<MutantResult> {
         let began = waiting::now();
         let (mut caught, mut took) = (Vec::new(), None);
@@ -329,7 +330,7 @@ impl Lab {
         Ok(MutantResult { mutant, caught, took: took.unwrap_or_else(|| began.elapsed()) })
     }
 
-    /// Runs one campaign; none if it succeeded, or did not end in time.
+    /// Runs one campaign, and returns its failure. Returns `None` if it succeeded or timed out.
     fn run(
         &self,
         campaign: &Campaign,
@@ -340,7 +341,7 @@ impl Lab {
         let (mut command, said) = prepared.map_err(CommandError::trying("make a directory"))?;
         command.env("BEACH_MUTANT", mutant).env_remove("BEACH_FAILPOINT");
         if !mutant.is_empty() && campaign.is_long {
-            // As many simulated clusters as there is time for.
+            // Simulate as many clusters as the time limit allows.
             command.env("SEEDS", "1000");
         }
         let began = waiting::now();
@@ -357,7 +358,8 @@ impl Lab {
         Ok((!status.success()).then(|| Notice { status: number(status), said: last_line(&said) }))
     }
 
-    /// The command, to run in a fresh directory, and the file for its standard error.
+    /// Returns the campaign's command, set to run in a fresh directory, and the file that receives
+    /// its standard error.
     fn prepared(&self, campaign: &Campaign) -> io::Result<(Command, PathBuf)> {
         let dir = self.scratch.0.join("campaign");
         let _ = fs::remove_dir_all(&dir);
@@ -381,7 +383,7 @@ fn number(status: ExitStatus) -> u64 {
     status.code().or(signal).map_or(1, |code| u64::from(code.unsigned_abs()))
 }
 
-/// The last error message, without the hint how to replay it.
+/// Returns the last error message in a file, without the replay hint.
 fn last_line(path: &Path) -> String {
     let text = fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -13,15 +13,16 @@ use crate::lab::mixed::{self, MixedCounts};
 use crate::lab::power::{self, CheckedImages, PowerCounts};
 use crate::runtime::limits::processors;
 
-/// The cause of a panic, whose place is unknown.
+/// The cause recorded for a panic, whose crash point is unknown.
 const NO_CRASH: Trial = Trial::Power { crashes: Vec::new() };
 
-/// How many histories have up to `length` steps, synced and not.
+/// The number of histories with up to `length` steps. Each is counted twice: with synced and with
+/// buffered writes.
 fn short_count(length: u32) -> u64 {
     2 * (0..=length).map(Setup::exhaustive_count).sum::<u64>()
 }
 
-/// The history with this number, if they are sorted by length.
+/// Returns the short history with this number. The histories are numbered in order of length.
 fn short_history(number: u64) -> Setup {
     let (mut index, mut length) = (number / 2, 0);
     while index >= Setup::exhaustive_count(length) {
@@ -31,7 +32,7 @@ fn short_history(number: u64) -> Setup {
     Setup::exhaustive(length, index, number % 2 == 1)
 }
 
-/// Cuts the power at every operation of many histories.
+/// Simulates a power failure at every disk operation of many histories.
 pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output) -> Outcome {
     let length = length.unwrap_or(wanted.extent.profile.pick(2, 4));
     let (short, checked) = (short_count(length), Arc::new(CheckedImages::default()));
@@ -107,10 +108,10 @@ impl AddAssign for ByPlace {
     }
 }
 
-/// Fails every call of many histories.
+/// Injects a fault into every file system call of many histories.
 pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     let cycles = wanted.extent.cycles(4, 100);
-    // A task for each place, so that the threads share the work of one history.
+    // Each fault location is a separate task, so that the threads share the work of one history.
     let places = faults::PLACES.len() as u64;
     let sweep = |number: u64| {
         let setup = &Setup::seeded(wanted.extent.seed + number / places);
@@ -133,7 +134,7 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
         plural(cycles, "history"),
         violations(&ended.failure),
     ))?;
-    // After each run, what a kill and what a power failure leave behind.
+    // Each run checks two disk states: one after a kill, and one after a power failure.
     let sums = fields!(states: 2 * runs, kills: runs, ..sum);
     let met = [
         ("error", told),
@@ -144,7 +145,7 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     campaign::conclude(wanted, cycles, &ended, sums, &met, out)
 }
 
-/// Prints the counts for each place.
+/// Prints the counts for each fault location.
 fn fault_rows(places: &ByPlace, out: &mut Output) -> Outcome<()> {
     let mut table = TextTable::new("call\tpath\truns\tfailed\treported\tpoisoned\tunknown\tsilent");
     for ((op, path), tally) in faults::PLACES.iter().zip(&places.0) {
@@ -158,10 +159,11 @@ fn fault_rows(places: &ByPlace, out: &mut Output) -> Outcome<()> {
     out.table(&table)
 }
 
-/// Plays histories under many sets of options.
+/// Runs histories under many sets of options, and compares the results.
 pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     let (cycles, seed) = (wanted.extent.cycles(20, 2_000), wanted.extent.seed);
-    // Alternates between everything a store can do and what merges may drop.
+    // Alternate between general histories and histories that test which versions a compaction may
+    // drop.
     let setup = |number| match number % 2 {
         0 => Setup::seeded(seed + number),
         _ => Setup::layered(seed + number),
@@ -178,9 +180,9 @@ pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
     campaign::conclude(wanted, cycles, &ended, fields!(variants, answers), &[], out)
 }
 
-/// Plays histories with everything in them.
+/// Runs histories that mix all kinds of steps.
 pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
-    // With a duration, only that ends it.
+    // With `--duration`, the default number of histories is unlimited.
     let (ci, full) = wanted.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
     let (tasks, seed) = (("histories", wanted.extent.cycles(ci, full)), wanted.extent.seed);
     let setup = |number| Setup::mixed(seed + number);

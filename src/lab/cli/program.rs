@@ -1,6 +1,7 @@
-//! `beach-crash run -- PROGRAM`: kills the user's own program, and holds what is left against what it has printed.
+//! `beach-crash run -- PROGRAM`: kills the user's own program, and checks the store against the
+//! operations that the program printed.
 //!
-//! The store is only ever read: recovering it is the program's business, in its next life.
+//! The test opens the store read-only. The program itself must recover the store on its next start.
 
 mod life;
 mod transcript;
@@ -28,7 +29,7 @@ use crate::{Error, Options};
 use life::{CommandPipes, KillPlanner, KillPoint, KillSite, KillTrigger, ProgramLife};
 use transcript::{Holdings, NamedKey, ValueDigest, WrongKey};
 
-/// How many wrong keys are listed for people.
+/// The maximum number of wrong keys in the text output.
 const LISTED_MAX: usize = 10;
 
 const HOW_TO_PRINT: &str = "the program must print each operation before it asks for it, then a line `ok`, and flush each line (python3 -u, stdbuf -oL)";
@@ -57,7 +58,7 @@ pub(crate) struct ProgramArgs {
     pub program: Vec<OsString>,
 }
 
-/// Who says what is there.
+/// Where the database's content is read from: a store, or the output of the `--dump` command.
 enum ContentSource {
     Store(PathBuf),
     Command(String),
@@ -70,17 +71,17 @@ struct ProgramCounts {
     kills: u64,
     kills_at_calls: u64,
     operations: u64,
-    /// Keys that confirmed operations have changed in lives that ended by a kill.
+    /// The number of keys that confirmed operations changed, in executions that ended with a kill.
     changed: u64,
-    /// Keys to which they gave the value that they had.
+    /// The number of keys that such operations set to their existing value.
     unchanged: u64,
 }
 
 /// Why a run ends before its last cycle.
 enum ProgramFailure {
-    /// The store has what it must not have.
+    /// The store's content violates a guarantee.
     Wrong(Vec<WrongKey>, String),
-    /// There is no verdict.
+    /// The test is inconclusive, for the given reason.
     Undecided(String),
 }
 
@@ -90,7 +91,7 @@ struct ProgramTrial<'a> {
     supervisor: Supervisor,
     orderly: Orderly,
     counts: ProgramCounts,
-    /// What was there after the last life.
+    /// The content after the previous execution.
     held: Holdings,
 }
 
@@ -211,13 +212,13 @@ impl ProgramTrial<'_> {
         Ok(life)
     }
 
-    /// Reads what a life has left, and finds out whether the run can go on.
+    /// Checks the content that an execution left. Returns the failure that ends the run, if any.
     fn judge(&mut self, life: &ProgramLife) -> Outcome<Option<ProgramFailure>> {
         let ProgramLife { transcript, site, status, errors, point, .. } = life;
         let undecided = |why| Ok(Some(ProgramFailure::Undecided(why)));
         let found = match self.read() {
             Ok(found) => found,
-            // The database may not have been made yet.
+            // The database may not have been created yet.
             Err(CommandError::Vacuous(_)) if self.held.pairs.is_empty() && transcript.oks == 0 => {
                 None
             }
@@ -265,7 +266,8 @@ impl ProgramTrial<'_> {
         }
     }
 
-    /// What is there; `None` if there is no store. A command that fails is [`CommandError::Vacuous`].
+    /// Reads the current content, or returns `None` if there is no store. A failing `--dump`
+    /// command gives [`CommandError::Vacuous`].
     fn read(&self) -> Outcome<Option<Holdings>> {
         match &self.source {
             ContentSource::Command(command) => self.ask(command).map(Some),
@@ -281,7 +283,8 @@ impl ProgramTrial<'_> {
         }
     }
 
-    /// Runs the user's command. A server that it has started ends with it.
+    /// Runs the `--dump` command and parses its output. Any server that the command starts is
+    /// stopped when the command ends.
     fn ask(&self, text: &str) -> Outcome<Holdings> {
         let (mut command, failed) = (Command::new("sh"), CommandError::trying("run --dump"));
         let pipes = CommandPipes::of(command.args(["-c", text])).map_err(&failed)?;
@@ -323,7 +326,7 @@ impl ProgramTrial<'_> {
         Ok(found)
     }
 
-    /// The command line that repeats a life, on the store as it is now.
+    /// Returns the command line that repeats an execution on the store in its current state.
     fn again(&self, seed: u64, life: &ProgramLife) -> String {
         let ProgramArgs { no_trace, wait, program, .. } = self.wanted;
         let source = match &self.source {
@@ -353,7 +356,7 @@ impl ProgramTrial<'_> {
         out.line("power loss was not tested: a kill keeps what was written but not synced")
     }
 
-    /// Ends a run that has found nothing, which means something only if it could have.
+    /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
     fn conclude(&self, seed: u64, out: &mut Output) -> Outcome {
         const VARY: &str = "let the program put $BEACH_SEED into its values";
         let ProgramCounts { kills, operations, changed, unchanged, .. } = self.counts;

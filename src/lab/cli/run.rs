@@ -14,7 +14,7 @@ use crate::lab::{self, Config, Duty, FAILPOINTS, Report, StreamKind};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
-/// Threads that keep adding up the bank's accounts.
+/// The number of threads that continuously check the bank's total.
 const READERS: u64 = 2;
 
 /// How much a campaign does by default.
@@ -80,7 +80,7 @@ pub(crate) struct KillArgs {
     pub profile: Profile,
 }
 
-/// The process that is killed.
+/// Runs the worker process that the test kills.
 pub(super) fn work(dir: &Path, bank: bool) -> Outcome {
     let readers = if bank { READERS } else { 0 };
     let mut duty = Duty { bank, readers, ..Duty::new(dir) };
@@ -108,7 +108,7 @@ pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> Outcome {
     kill_and_verify(dir, &wanted.kills, StreamKind::Workload, wanted.failpoints, out)
 }
 
-/// `bank`: the same with transfers.
+/// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(wanted: &BankArgs, out: &mut Output) -> Outcome {
     kill_and_verify(&wanted.dir, &wanted.kills, StreamKind::Bank, false, out)
 }
@@ -123,7 +123,7 @@ fn kill_and_verify(
     let runtime = ThreadRuntime::default();
     let seed = campaign::seed_or_random(wanted.seed);
     let kills = wanted.profile.pick(100, 2000);
-    // About one in fourteen finishes before it is killed.
+    // About one worker in fourteen finishes before it is killed.
     let by_profile = kills + kills / 8;
     let cycles = wanted.cycles.or(wanted.duration.is_none().then_some(by_profile));
     let config = Config {
@@ -188,7 +188,7 @@ fn worker_words(dir: &Path, kind: StreamKind) -> Outcome<Vec<OsString>> {
     Ok(words)
 }
 
-/// What a full campaign must have met, but this one has not.
+/// Returns the events that a full campaign must cover but that did not occur.
 fn never_met(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String> {
     let is_run = kind == StreamKind::Workload;
     let edits = ["flush", "compaction", "rotate", "grow", "rollover", "recovery"];

@@ -1,9 +1,13 @@
-//! `beach-crash server`: kills a server under load, restarts it, and checks that everything it acknowledged is there.
+//! `beach-crash server`: kills a server under load, restarts it, and checks that every acknowledged
+//! write survived.
 //!
-//! Each client keeps books of its own keys: what was acknowledged, and what was only sent. What must hold after a kill:
-//! an acknowledged `SET` is there, or a later one of the same client; the counter is at least its highest acknowledged
-//! value, and at most the number of increments sent; a `MULTI` took effect completely or not at all; and once a `SET NX`
-//! was answered, its key exists.
+//! Each client records which writes to its own keys were acknowledged, and which were only sent.
+//! After a kill:
+//! - a key holds its last acknowledged `SET`, or a later `SET` of the same client;
+//! - the counter is at least its highest acknowledged value, and at most the number of increments
+//!   sent;
+//! - a `MULTI` took effect completely or not at all;
+//! - the key of an answered `SET NX` exists.
 
 use std::io;
 use std::net::SocketAddr;
@@ -34,13 +38,13 @@ pub(crate) struct ServerKillArgs {
     pub seed: Option<u64>,
 }
 
-/// Clients that write at the same time.
+/// The number of clients that write concurrently.
 const CLIENTS: u64 = 6;
 
 /// Keys per client.
 const KEYS: u64 = 40;
 
-/// The most requests that a client sends before it reads the first answer.
+/// The maximum number of requests that a client sends before it reads the first reply.
 const PIPELINE: u64 = 8;
 
 /// Runs the server that is killed; prints its address.
@@ -52,17 +56,20 @@ pub(super) fn serve(dir: &Path) -> Outcome {
     Ok(Status::Done)
 }
 
-/// What one client knows about its keys.
+/// One client's record of its writes.
 #[derive(Clone, Debug, Default)]
 struct ClientBooks {
-    /// For each key, the last number acknowledged, and the last one sent; 0 is none.
+    /// For each key, the numbers of the last acknowledged write and the last sent write. 0 means
+    /// none.
     keys: Vec<(u64, u64)>,
-    /// The same for the pair that is always written together.
+    /// The last acknowledged and last sent write of the two keys that are always written in one
+    /// `MULTI`.
     pair: (u64, u64),
-    /// The highest value this client was told of the shared counter, and how often it tried to increment it.
+    /// The highest value that `INCR` returned to this client, and (next field) the number of `INCR`
+    /// requests it sent.
     counter: i64,
     added: i64,
-    /// The last race for a key that this client got an answer for.
+    /// The number of this client's last `SET NX` that got a reply.
     race: u64,
     number: u64,
     answered: u64,
@@ -100,10 +107,10 @@ fn number(bytes: &[u8]) -> u64 {
     str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).unwrap_or(u64::MAX)
 }
 
-/// A broken promise.
+/// A description of a violated guarantee.
 type BrokenPromise = String;
 
-/// Writes until the server is gone.
+/// Sends writes until the connection to the server fails.
 fn write(
     client: u64,
     address: SocketAddr,
@@ -167,7 +174,7 @@ fn write(
     }
 }
 
-/// Checks all clients' books against a restarted server.
+/// Checks a restarted server against all clients' records.
 fn check(address: SocketAddr, books: &mut [ClientBooks]) -> Result<(), BrokenPromise> {
     let mut caller = Caller::connect(address).map_err(|error| error.to_string())?;
     let mut get = |key: &str| match caller.ask(&["GET", key]) {
@@ -207,12 +214,12 @@ fn check(address: SocketAddr, books: &mut [ClientBooks]) -> Result<(), BrokenPro
             "the counter was {said}, was incremented {added} times, and is {counter}"
         ));
     }
-    // This value is acknowledged, too.
+    // The value just read must survive later kills, too.
     books.iter_mut().for_each(|books| books.counter = counter);
     Ok(())
 }
 
-/// A server in its own process, and its address.
+/// Starts a server in its own process, and returns the process and its address.
 fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
     let mut command = Command::new(std::env::current_exe()?);
     let mut process = ChildProcess::start(command.args(["serve", "--dir"]).arg(dir))?;
@@ -220,7 +227,7 @@ fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
     Ok((process, address))
 }
 
-/// Kills servers, and checks what they leave.
+/// Repeatedly kills and restarts a server, and checks its data each time.
 pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome {
     campaign::expect_empty(&wanted.dir)?;
     let seed = campaign::seed_or_random(wanted.seed);
@@ -231,7 +238,7 @@ pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome
     let wrong = loop {
         let is_late = wanted.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
         let started = start(&wanted.dir);
-        // Ctrl-C reaches the server too, which is no fault of the server's.
+        // Ctrl-C also stops the server. Do not report that as a server failure.
         orderly.check()?;
         let (victim, address) = started.map_err(CommandError::trying("run the server"))?;
         let wrong = check(address, &mut books).err();

@@ -1,4 +1,4 @@
-//! Ways to damage a file.
+//! Ways to corrupt a file.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::vfs::sim::SimVfs;
 /// The unit in which a disk writes.
 const SECTOR_SIZE: usize = 512;
 
-/// One way to damage a file.
+/// One way to corrupt a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::lab) enum Harm {
     Missing,
@@ -28,22 +28,22 @@ pub(in crate::lab) enum Harm {
         size: usize,
         byte: u8,
     },
-    /// The twin's bytes from this offset on.
+    /// Overwrites a range with the same range of the twin store's file.
     Twin {
         at: usize,
         size: usize,
     },
-    /// Bytes of the same file from another place.
+    /// Overwrites a range with bytes from another offset of the same file.
     Moved {
         from: usize,
         to: usize,
         size: usize,
     },
-    /// The file as it was after an earlier step.
+    /// Replaces the file with its content after the given earlier step.
     Older(usize),
 }
 
-/// A file, and its damage.
+/// A file, and the corruption to apply to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::lab) struct DamagedFile {
     pub(in crate::lab) path: PathBuf,
@@ -57,7 +57,8 @@ impl fmt::Display for DamagedFile {
     }
 }
 
-/// Some cases of each kind for a file with these bytes, and each older copy in `older` that differs.
+/// Returns a sample of corruptions of each kind for a file, plus one for each distinct older copy
+/// in `older`.
 pub(in crate::lab) fn harms(
     path: &PathBuf,
     bytes: &[u8],
@@ -65,7 +66,7 @@ pub(in crate::lab) fn harms(
     dice: &mut SeededDice,
 ) -> Vec<Harm> {
     let mut harms = vec![Harm::Missing, Harm::Cut(0), Harm::Cut(bytes.len() / 2)];
-    // Unused space gets a few cases, not most of them.
+    // Put most corruptions in the used part of the file, and only a few in the trailing zeros.
     let used = used(bytes);
     let mut within = |size: usize| dice.below(size.max(1) as u64) as usize;
     harms.push(Harm::Cut(bytes.len().saturating_sub(1)));
@@ -100,7 +101,7 @@ pub(in crate::lab) fn harms(
     harms
 }
 
-/// Damages a file on the disk, given its older copies and its twin.
+/// Corrupts a file on the disk. `older` and `twin` supply the replacement bytes.
 pub(in crate::lab) fn damage(
     disk: &SimVfs,
     case: &DamagedFile,
@@ -119,8 +120,8 @@ pub(in crate::lab) fn damage(
     failing("a damage", harmed)
 }
 
-/// Changes bytes in place; `twin` are those of the twin's file. Deleting and replacing a file is
-/// done elsewhere.
+/// Corrupts a file's bytes in place. `twin` is the content of the twin's file. The caller handles
+/// deleting and replacing the file.
 fn apply(harm: &Harm, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
     let within = |at: usize, size: usize, all: usize| at.min(all)..(at + size).min(all);
     match *harm {
@@ -141,7 +142,7 @@ fn apply(harm: &Harm, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
         }
         Harm::Moved { from, to, size } => {
             let piece = bytes[within(from, size, bytes.len())].to_vec();
-            // The file may have been cut under another of its names.
+            // The file may already have been truncated through another hard link.
             let range = within(to, piece.len(), bytes.len());
             bytes[range.clone()].copy_from_slice(&piece[..range.len()]);
         }

@@ -1,18 +1,19 @@
-//! How stores responded, by kind of file and kind of damage.
+//! Counts how stores responded, by kind of file and kind of corruption.
 
 use std::ops::AddAssign;
 
 use super::harm::Harm;
 use crate::lab::counts::counts;
 
-/// The kinds of files; `history` stands for manifests before the current one, which nothing depends on.
+/// The kinds of files. `history` stands for manifests older than the current one, which the store
+/// does not need.
 pub const FILES: [&str; 5] = ["log", "manifest", "CURRENT", "table", "history"];
 
-/// The kinds of damage.
+/// The kinds of corruption.
 pub const HARMS: [&str; 9] =
     ["flip", "fill", "cut", "emptied", "halved", "missing", "twin", "moved", "older"];
 
-/// Where damage was noticed.
+/// Where corruption was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CameToLight {
     AtOpen,
@@ -22,21 +23,21 @@ pub(super) enum CameToLight {
 }
 
 counts! {
-    /// The responses to one kind of damage.
+    /// The responses to one kind of corruption.
     DamageAnswers {
-        /// Damaged files.
+        /// Corrupted files.
         damages: u64,
-        /// Those that had to make the store refuse to open.
+        /// Corrupted files for which the store was required to refuse to open.
         must_refuse: u64,
         /// Stores that refused to open.
         refused: u64,
-        /// Stores that reported the damage when they were read.
+        /// Stores that reported the corruption on a read.
         on_read: u64,
-        /// Stores that dropped the damaged part as a torn tail, and said so.
+        /// Stores that dropped the corrupt part as a torn tail, and reported that.
         as_tail: u64,
         /// Stores that were not affected.
         harmless: u64,
-        /// Stores that opened without the last acknowledged batches, which no promise covered.
+        /// Stores that opened without the last acknowledged batches, which no sync promise covered.
         earlier: u64,
     }
 }
@@ -53,7 +54,7 @@ impl AddAssign for DamageCounts {
 }
 
 impl DamageCounts {
-    /// Each kind of file with each kind of damage that occurred.
+    /// Returns the counts for each combination of file kind and corruption kind that occurred.
     pub fn rows(&self) -> impl Iterator<Item = (&'static str, &'static str, &DamageAnswers)> {
         FILES.iter().zip(&self.0).flat_map(|(&file, by_harm)| {
             let rows = HARMS.iter().zip(by_harm).filter(|(_, answers)| answers.damages > 0);
@@ -61,7 +62,7 @@ impl DamageCounts {
         })
     }
 
-    /// The sum of all.
+    /// The sum over all kinds of files and corruption.
     #[must_use]
     pub fn sum(&self) -> DamageAnswers {
         let mut sum = DamageAnswers::default();
@@ -69,7 +70,8 @@ impl DamageCounts {
         sum
     }
 
-    /// The responses to this damage, for a file of this size.
+    /// Returns the counters for this kind of file and corruption. `size` is the file's original
+    /// size.
     pub(super) fn at(&mut self, file: usize, size: usize, harm: &Harm) -> &mut DamageAnswers {
         let harm = match harm {
             Harm::Flip { .. } => "flip",

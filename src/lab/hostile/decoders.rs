@@ -1,4 +1,4 @@
-//! Hostile bytes for every decoder.
+//! A fuzz target for each decoder.
 
 use super::seal;
 use crate::format::batch::{self, WriteBatch};
@@ -16,10 +16,10 @@ use crate::format::table::{FOOTER_SIZE, Footer, Handle, LeafPlace, Properties, R
 use crate::table::Index;
 use crate::types::FileId;
 
-/// The id for checking frames and blocks.
+/// The file id used in the checksums of frames and blocks.
 const ID: FileId = FileId(0x0706_0504_0302_0100);
 
-/// How many entries of a block are searched for; all of them are read.
+/// The maximum number of a block's entries to look up by key. All entries are still read.
 const SEARCHES_MAX: usize = 64;
 
 pub(super) fn frame(bytes: &[u8]) {
@@ -158,7 +158,7 @@ pub(super) fn root(bytes: &[u8]) {
     for entry in 0..leaves.count() {
         let _ = LeafPlace::decode(leaves.value(entry));
     }
-    // The same bytes, taken for filter and index.
+    // Also treat the same bytes as both a Bloom filter and an index.
     let _ = Root::build(ID, (0, bytes), (0, bytes)).map(|made| Root::decode(&made));
 }
 

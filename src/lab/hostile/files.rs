@@ -1,4 +1,4 @@
-//! Runs every report on a single file with any bytes.
+//! Fuzz targets that run every inspection tool on a single file of arbitrary bytes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ fn both_ways(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
     }
 }
 
-/// What other files may say about this one: nothing, or something that is probably wrong.
+/// Returns the expectations to read the file with: an empty one, and one that is probably wrong.
 fn expectations(size: u64) -> [Expect; 2] {
     let wrong = Expect {
         id: Some(FileId(1)),
@@ -101,13 +101,13 @@ fn regions(file: &dyn File, kind: FileKind, expect: &Expect) {
     }
 }
 
-/// Offsets all over the file, its end, and the largest possible one.
+/// Returns evenly spaced offsets in the file, its end, and `u64::MAX`.
 fn places(file: &dyn File) -> impl Iterator<Item = u64> {
     let size = file.size().unwrap_or(0);
     (0..=PLACES).map(move |part| size / PLACES * part).chain([size, u64::MAX])
 }
 
-/// Everything that the engine's table reader does.
+/// Exercises the engine's SSTable reader.
 fn read_whole(vfs: &SimVfs) -> Result<()> {
     let (table, _) = Table::open_file(vfs, Path::new(PATH))?;
     let _ = table.verify();
@@ -136,7 +136,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
     Ok(())
 }
 
-/// Everything that the tools report about a table.
+/// Runs every SSTable inspection tool.
 fn table_reports(file: &dyn File) -> Result<()> {
     table::read_table(file, true, &mut |item| {
         let _ = item.finding().map(ToString::to_string);

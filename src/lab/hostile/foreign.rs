@@ -1,4 +1,4 @@
-//! Hostile bytes for the readers of the files of LevelDB, RocksDB and Pebble.
+//! Fuzz targets for the readers of LevelDB, RocksDB and Pebble files.
 
 use std::path::Path;
 
@@ -28,10 +28,11 @@ const DIALECTS: [Dialect; 3] = [Dialect::LevelDb, Dialect::RocksDb, Dialect::Peb
 
 const TABLE: &str = "000005.sst";
 
-/// The most blocks of one index that get their checksums.
+/// The maximum number of blocks per index whose checksums are corrected.
 const SEALED_MAX: usize = 64;
 
-/// The bytes as a piece, a batch, an edit, a footer, a value, and a block in each compression.
+/// Decodes the bytes as a log record fragment, a batch, an edit, a footer, a value, and a block in
+/// each compression format.
 pub(super) fn content(bytes: &[u8]) {
     let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()));
     let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
@@ -43,7 +44,7 @@ pub(super) fn content(bytes: &[u8]) {
             assert!(size < bytes.len());
         }
     }
-    // The bytes are their own dictionary too.
+    // Also use the input as the compression dictionary.
     for mut unpacker in [Unpacker::default(), Unpacker::with_dictionary(bytes.to_vec())] {
         for (dialect, version) in DIALECTS.into_iter().zip(0..) {
             let format = ForeignFormat { dialect, version, ..ForeignFormat::LEVELDB };
@@ -61,7 +62,7 @@ pub(super) fn content(bytes: &[u8]) {
     }
 }
 
-/// The bytes as a single table, and as the only log of a store.
+/// Reads the bytes as a single SSTable, and as the only WAL of a store.
 pub(super) fn file(bytes: &[u8]) {
     let Some((first, bytes)) = bytes.split_first() else { return };
     let only = |name: &str| HostileFiles::from([(name.to_owned(), bytes.to_vec())]);
@@ -69,7 +70,7 @@ pub(super) fn file(bytes: &[u8]) {
     read(&prepared(only("000004.log"), *first));
 }
 
-/// A store whose files come from the bytes.
+/// Reads a store whose files are unpacked from the bytes.
 pub(super) fn store(bytes: &[u8]) {
     let Some((first, bytes)) = bytes.split_first() else { return };
     let name = |kind, number| match kind % 5 {
@@ -82,7 +83,8 @@ pub(super) fn store(bytes: &[u8]) {
     read(&prepared(plan::listed(bytes, name), *first));
 }
 
-/// The first byte of an input says whose files they are. Below 128, it has their checksums corrected.
+/// Adds the marker file of the engine that the first input byte selects. If that byte is below 128,
+/// also corrects the checksums.
 fn prepared(mut files: HostileFiles, first: u8) -> HostileFiles {
     for (name, bytes) in files.iter_mut().filter(|_| first < 128) {
         let _ = match name.rsplit_once('.').map(|it| it.1) {
@@ -121,7 +123,8 @@ fn read_records(vfs: &SimVfs, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Reads all versions, then the last key's again, and returns the bytes that `du` counts.
+/// Reads all versions of all keys, then rereads the versions of the last key. Returns the total
+/// size that `du` reports.
 fn read_store(vfs: &SimVfs) -> Result<u64> {
     let store = ForeignStore::open(vfs, Path::new(DIR))?;
     let _ = (store.keyspaces(), store.survey(&mut |_, _| {}));
@@ -140,7 +143,7 @@ fn crc(bytes: &[u8]) -> [u8; 4] {
     masked(crc32c::crc32c(bytes)).to_le_bytes()
 }
 
-/// Corrects the pieces of a log or manifest, up to the first padding.
+/// Corrects the checksums of the record fragments in a WAL or manifest, up to the first padding.
 fn seal_pieces(mut bytes: &mut [u8]) -> Option<()> {
     loop {
         let [.., low, high, kind] = *bytes.first_chunk::<{ record::HEADER_SIZE }>()?;
@@ -158,7 +161,7 @@ fn seal_pieces(mut bytes: &mut [u8]) -> Option<()> {
     }
 }
 
-/// Corrects the records that follow the 30 bytes at the start of a blob file.
+/// Corrects the checksums of the records after a blob file's 30-byte header.
 fn seal_blobs(bytes: &mut [u8]) -> Option<()> {
     let mut bytes = bytes.get_mut(30..)?;
     loop {
@@ -172,7 +175,7 @@ fn seal_blobs(bytes: &mut [u8]) -> Option<()> {
     }
 }
 
-/// Corrects the footer, and the blocks that it leads to.
+/// Corrects the checksums of an SSTable's footer, and of the blocks reachable from it.
 fn seal_table(bytes: &mut [u8]) -> Option<()> {
     let size = bytes.len() as u64;
     if let Some(footer) = bytes.last_chunk_mut::<53>().filter(|it| it[41] >= 6 && it[2] == 0) {
@@ -211,7 +214,8 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
 mod tests {
     use super::*;
 
-    /// A byte of a checksum is changed in each: sealing restores it, and changes nothing else.
+    /// Changes one checksum byte in each fixture. Sealing must restore that byte and change nothing
+    /// else.
     #[test]
     fn sealing_restores_the_checksums_that_the_engines_wrote() {
         macro_rules! fixture {

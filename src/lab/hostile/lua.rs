@@ -1,4 +1,5 @@
-//! The libraries of scripts. The bytes are JSON, MessagePack, and three lines: a pattern or format, a subject, a replacement.
+//! The fuzz target for the Lua libraries. The input is read as JSON, as MessagePack, and as three
+//! lines: a pattern or format, a subject, and a replacement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use crate::server::lua::{ScriptBudget, install};
 
 const MEMORY_MAX: usize = 16 << 20;
 
-/// Lua's own matcher is asked only what ours has answered in time.
+/// The checks, in Lua. Lua's built-in pattern matcher runs only on inputs that our matcher finished
+/// within the time limit.
 const CHECKS: &str = r#"
 local own = {find = string.find, match = string.match, gsub = string.gsub, gmatch = string.gmatch}
 local function all(gmatch, subject, pattern)
@@ -37,7 +39,8 @@ return function(bytes, is_in_time)
     end
 end"#;
 
-/// Patterns match as in Lua itself, and what was decoded and encoded can be decoded again.
+/// Checks that patterns match as in Lua itself, and that a decoded and re-encoded value decodes
+/// again.
 pub(super) fn libraries(bytes: &[u8]) {
     let run = || {
         let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));

@@ -28,14 +28,14 @@ const STORES: &[&[(&str, &[u8])]] = &[
 /// Replacements for a length: values that are likely to break a reader's arithmetic.
 const LENGTHS: [u32; 8] = [0, 1, 0x7f, 0xff, 0x7fff_ffff, 0x8000_0000, 0xffff_fff0, 0xffff_ffff];
 
-/// The most changes to one store.
+/// The maximum number of mutations to one store.
 const HARMS_MAX: usize = 32;
 
 /// The largest size that a file may grow to.
 const FILE_SIZE_MAX: usize = 1 << 16;
 
-/// A store from `fixtures/v1`, damaged as the bytes say: the first one selects the store and
-/// whether to correct the checksums at the end; then come the changes.
+/// Returns a store from `fixtures/v1`, corrupted according to the input. The first byte selects the
+/// store and whether to correct the checksums at the end. The remaining bytes encode the mutations.
 pub(super) fn damaged(bytes: &[u8]) -> HostileFiles {
     let mut input = Input(bytes);
     let first = input.u8();
@@ -51,14 +51,16 @@ pub(super) fn damaged(bytes: &[u8]) -> HostileFiles {
     sealed(files, first & 0x80 != 0)
 }
 
-/// The files [`listed`] after the first byte, which says whether to correct the checksums.
+/// Unpacks files from the input with [`parse_files`]. The first byte selects whether to correct the
+/// checksums.
 pub(super) fn unpacked(bytes: &[u8]) -> HostileFiles {
     let mut input = Input(bytes);
     let first = input.u8();
     sealed(listed(input.0, name), first & 0x80 != 0)
 }
 
-/// The files listed in the bytes: for each one a byte for the kind, its number, two bytes for the size, and the content.
+/// Parses a sequence of files. Each has one byte for its kind, one for its number, two for its
+/// size, and then its content.
 pub(super) fn listed(bytes: &[u8], name: fn(u8, u8) -> String) -> HostileFiles {
     let (mut input, mut files) = (Input(bytes), HostileFiles::new());
     while !input.0.is_empty() {
@@ -87,7 +89,7 @@ fn sealed(mut files: HostileFiles, seal: bool) -> HostileFiles {
     files
 }
 
-/// Changes one file as the next bytes say.
+/// Applies the next mutation in the input to one file.
 fn harm(files: &mut HostileFiles, input: &mut Input<'_>) {
     let (what, whose) = (input.u8(), input.u8());
     let Some(path) = nth(files, whose) else { return };
@@ -117,7 +119,7 @@ fn harm(files: &mut HostileFiles, input: &mut Input<'_>) {
             bytes.splice(at..at, again);
         }
         _ => {
-            // A second name, so that two files claim to be the same.
+            // Copy the file under a second name, so that two files claim the same identity.
             let (kind, number) = (input.u8(), input.u8());
             files.insert(name(kind, number), bytes.clone());
         }
@@ -129,7 +131,7 @@ fn nth(files: &HostileFiles, index: u8) -> Option<String> {
     files.keys().nth(usize::from(index) % files.len().max(1)).cloned()
 }
 
-/// Bytes consumed from the front; after the end there are zeros.
+/// The fuzzer's input, consumed from the front. Numbers read past the end are zero.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {

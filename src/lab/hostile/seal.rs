@@ -1,5 +1,5 @@
-//! Correct checksums over wrong bytes, so that damage is not rejected at once but looks like a
-//! crafted file.
+//! Recomputes checksums over mutated bytes ("sealing"), so that fuzz inputs reach the code behind
+//! the checksum checks.
 
 use crate::format::block::{self, BlockKind, TRAILER_SIZE};
 use crate::format::coding::{crc32, mix};
@@ -8,16 +8,17 @@ use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, Handle, Root, leaves};
 use crate::types::FileId;
 
-/// The offset of the id in the header of a log or manifest.
+/// The offset of the file id in the header of a WAL or manifest.
 const ID_OFFSET: usize = 16;
 
 /// How many bytes of a footer its checksum covers.
 const FOOTER_CHECKED_SIZE: usize = 52;
 
-/// The most data blocks to correct in a table, since a hostile index may list one block many times.
+/// The maximum number of data blocks to correct in an SSTable. A malicious index may list one block
+/// many times.
 const BLOCKS_MAX: usize = 64;
 
-/// The bytes as they are, and with checksums corrected by `seal`.
+/// Returns two copies of the bytes: one unchanged, and one with checksums corrected by `seal`.
 pub(super) fn both(bytes: &[u8], seal: impl FnOnce(&mut [u8])) -> [Vec<u8>; 2] {
     let mut sealed = bytes.to_vec();
     seal(&mut sealed);
@@ -35,7 +36,7 @@ pub(super) fn file(bytes: &mut [u8]) {
     }
 }
 
-/// Corrects the checksum in the header of a log or manifest, if the file is long enough.
+/// Corrects the checksum in the header of a WAL or manifest, if the file is long enough.
 pub(super) fn header(bytes: &mut [u8]) {
     if let Some(bytes) = bytes.get_mut(..HEADER_SIZE) {
         set_crc(bytes, HEADER_SIZE - 4, 0);
@@ -79,8 +80,8 @@ pub(super) fn footer(bytes: &mut [u8], offset: u64) {
     }
 }
 
-/// Corrects the checksums of a table: the footer, the blocks it lists, and the data blocks in the
-/// index.
+/// Corrects the checksums of an SSTable: the footer, the blocks it lists, and the data blocks in
+/// the index.
 fn table(bytes: &mut [u8]) {
     let Some(start) = bytes.len().checked_sub(FOOTER_SIZE) else { return };
     footer(&mut bytes[start..], start as u64);
@@ -121,13 +122,13 @@ fn range(handle: Handle) -> Option<std::ops::Range<usize>> {
     Some(usize::try_from(handle.offset).ok()?..usize::try_from(handle.end()?).ok()?)
 }
 
-/// Writes the checksum of everything before `at` to that place.
+/// Computes the checksum of `bytes[..at]`, and stores it at `at`.
 fn set_crc(bytes: &mut [u8], at: usize, mix: u32) {
     let crc = crc32(&[&bytes[..at]]) ^ mix;
     bytes[at..at + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The bytes of a number at this offset; zeros if they are not all there.
+/// Returns the `N` bytes at offset `at`, or zeros if they are out of bounds.
 fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes.get(at..).and_then(|rest| rest.first_chunk()).map_or([0; N], |field| *field)
 }

@@ -1,4 +1,4 @@
-//! Clients of a cluster, which record their requests and the answers.
+//! Clients of a cluster, which record their requests and replies.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -14,10 +14,11 @@ use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, KeyAction};
 use crate::server::{Answer, Caller};
 
-/// Concurrent clients.
+/// The number of concurrent clients.
 pub(super) const CLIENTS: u64 = 8;
 
-/// Keys per round, and roughly how many requests each gets: the longer a history, the longer it takes to check.
+/// The number of keys per round, and roughly how many requests each key gets. Long histories are
+/// slow to check.
 const KEYS: u64 = 16;
 const ACTIONS: u64 = 100;
 
@@ -25,7 +26,7 @@ const ACTIONS: u64 = 100;
 const ACCOUNTS: u64 = 6;
 const MONEY: i64 = 600;
 
-/// How long a client waits for an answer.
+/// How long a client waits for a reply.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 /// A key, which is only used during one round.
@@ -41,7 +42,7 @@ impl fmt::Display for KeyOfRound {
     }
 }
 
-/// What all clients share.
+/// The state shared by all clients.
 #[derive(Debug)]
 pub(super) struct Game {
     addresses: Vec<SocketAddr>,
@@ -74,7 +75,7 @@ impl Game {
         }
     }
 
-    /// Nanoseconds since the game began.
+    /// Nanoseconds since the workload began.
     fn now(&self) -> u64 {
         self.began.elapsed().as_nanos() as u64
     }
@@ -95,7 +96,7 @@ impl Game {
         self.complaint.lock().take()
     }
 
-    /// Takes out what was seen of the keys of earlier rounds.
+    /// Removes and returns the histories of the keys of all rounds before `round`.
     pub(super) fn take_before(&self, round: u64) -> Histories {
         let mut histories = self.histories.lock();
         let later = histories.split_off(&KeyOfRound { round, key: 0 });
@@ -109,7 +110,7 @@ impl Game {
         caller.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
     }
 
-    /// Sends requests until the game is over.
+    /// Sends requests until the workload is stopped.
     pub(super) fn play(&self, client: u64, mut dice: SeededDice) {
         let mut caller = None;
         while !self.is_over.load(Ordering::Acquire) {
@@ -120,14 +121,15 @@ impl Game {
                 1 => self.count_money(asked),
                 _ => self.ask_for_key(client, asked, &mut dice),
             };
-            // Now and then it switches to another server.
+            // Occasionally switch to another server.
             if !goes_on || dice.below(200) == 0 {
                 caller = None;
             }
         }
     }
 
-    /// Sends a request about a random key; returns whether the connection is still good.
+    /// Sends a request for a random key, and records it. Returns whether the connection is still
+    /// usable.
     fn ask_for_key(&self, client: u64, caller: &mut Caller, dice: &mut SeededDice) -> bool {
         let count = self.actions.fetch_add(1, Ordering::AcqRel);
         let key = KeyOfRound { round: count / (KEYS * ACTIONS), key: dice.below(KEYS) };
@@ -145,7 +147,7 @@ impl Game {
         let ended = self.now();
         let action = match (&outcome, action) {
             (Refused, _) => return true,
-            // A read without an answer proves nothing.
+            // A read without a reply does not constrain the history.
             (Unknown, KeyAction::Read(_)) => return false,
             (Told(answer), KeyAction::Read(_)) => KeyAction::Read(number(answer)),
             (Told(answer), KeyAction::Increment(_)) => KeyAction::Increment(number(answer)),
@@ -242,7 +244,7 @@ impl Game {
         Ok(())
     }
 
-    /// Reads what these keys hold now.
+    /// Reads the current values of these keys.
     pub(super) fn read_all(&self, keys: &[KeyOfRound]) -> Result<Vec<ClientAction>, Complaint> {
         let mut found = Vec::new();
         for keys in keys.chunks(100) {

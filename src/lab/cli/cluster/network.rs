@@ -1,4 +1,5 @@
-//! A network namespace for each server, so that the kernel can drop what one sends to another: both ways, or one way.
+//! Gives each server its own network namespace, so that the kernel can drop the packets between two
+//! servers, in one or both directions.
 //!
 //! This needs root and the program `ip`. Open connections get no error, as when a cable is pulled.
 
@@ -6,11 +7,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, id};
 
-/// The networks of the servers, and a bridge between them. Dropping this removes them.
+/// The servers' network namespaces, and a bridge between them. Dropping this removes them.
 #[derive(Debug)]
 pub(super) struct ServerNetworks {
     count: u64,
-    /// Pairs of a sender and a receiver that it cannot reach.
+    /// The (sender, receiver) pairs whose packets are being dropped.
     cut: Vec<(u64, u64)>,
 }
 
@@ -30,7 +31,7 @@ fn name(what: &str, number: u64) -> String {
     format!("bc{}{what}{number}", id() % 100_000)
 }
 
-/// The address of a server; the last one is that of this machine.
+/// The IP address of a server. Number 253 is the host's address on the bridge.
 fn address(number: u64) -> Ipv4Addr {
     Ipv4Addr::new(10, 231, (id() % 250) as u8, number as u8 + 1)
 }
@@ -39,7 +40,7 @@ impl ServerNetworks {
     /// Creates the networks.
     ///
     /// # Errors
-    /// When the system refuses, or has no `ip`.
+    /// When an `ip` command fails, or `ip` is not installed.
     pub(super) fn make(count: u64) -> io::Result<ServerNetworks> {
         let networks = ServerNetworks { count, cut: Vec::new() };
         let bridge = name("b", 0);
@@ -64,7 +65,7 @@ impl ServerNetworks {
         address(number).into()
     }
 
-    /// The command that runs a program in a server's network.
+    /// Returns a command that runs a program in a server's network namespace.
     pub(super) fn command(number: u64, program: &std::path::Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &name("n", number)]).arg(program);
@@ -77,7 +78,7 @@ impl ServerNetworks {
         ip(&["-n", &name("n", from), "route", "add", "blackhole", &address(to).to_string()])
     }
 
-    /// Lets everything through again.
+    /// Removes all partitions.
     pub(super) fn heal(&mut self) -> io::Result<()> {
         for (from, to) in std::mem::take(&mut self.cut) {
             ip(&["-n", &name("n", from), "route", "del", "blackhole", &address(to).to_string()])?;
@@ -88,7 +89,7 @@ impl ServerNetworks {
 
 impl Drop for ServerNetworks {
     fn drop(&mut self) {
-        // Not all of them may exist. The interfaces go with them.
+        // Some namespaces may not exist. Deleting a namespace also deletes its interfaces.
         for number in 0..self.count {
             let _ = ip(&["netns", "del", &name("n", number)]);
         }

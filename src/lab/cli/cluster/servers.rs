@@ -48,14 +48,14 @@ pub(crate) struct MemberArgs {
     pub bootstrap: bool,
 }
 
-/// What may be wrong with a server's disk.
+/// A fault to inject into a server's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskTrouble {
     Slow,
     Full,
 }
 
-/// The file beside a store that says what is wrong with its disk.
+/// The path of the control file next to a store, which names the disk fault to inject.
 fn trouble_file(dir: &Path) -> PathBuf {
     dir.with_extension("disk")
 }
@@ -65,7 +65,8 @@ pub(super) fn trouble_disk(dir: &Path, trouble: Option<DiskTrouble>) -> io::Resu
     std::fs::write(trouble_file(dir), trouble.map(|it| format!("{it:?}")).unwrap_or_default())
 }
 
-/// The disk of a server, which reads from that file what is wrong with it. It sets `was_full` when it refuses a call.
+/// Returns a file system that injects the fault named in the control file. It sets `was_full` when
+/// it fails a call.
 fn troubled_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
     let file = trouble_file(dir);
     Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
@@ -84,7 +85,7 @@ fn troubled_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
     }))
 }
 
-/// Serves until a signal comes.
+/// Runs one server of the cluster until it receives a signal.
 pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
     let start = match &wanted.join {
         Some(other) => NodeStart::Join(other.clone()),
@@ -95,7 +96,7 @@ pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
     let store_options = tiny_options().vfs(troubled_disk(&wanted.dir, Arc::clone(&was_full)));
     let cluster = NodeOptions {
         number: Some(wanted.node),
-        // So small that a server that was away for a while gets the whole store.
+        // The Raft log is so small that a server that was down for a while needs a snapshot.
         log_size: 64 << 10,
         log_options: store_options.clone(),
         ..NodeOptions::new(wanted.peer_listen, start)
@@ -108,13 +109,14 @@ pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
     let _orderly = Orderly::begin();
     println!("{}", server.address());
     match server.run() {
-        // The campaign filled the disk on purpose and restarts this server. A message would look like a finding.
+        // The campaign filled the disk on purpose, and restarts this server. An error message would
+        // look like a test failure.
         Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Trouble),
         stopped => Ok(stopped.map(|()| Status::Done)?),
     }
 }
 
-/// Starts a cluster of `count` servers, each in its own network if there are any.
+/// Starts a cluster of `count` servers, each in its own network namespace if `networks` is given.
 pub(super) fn begin_cluster(
     dir: &Path,
     count: u64,
@@ -141,7 +143,7 @@ pub(super) fn compare(crew: &ServerCrew) -> Result<(), Complaint> {
     let read = |number| -> crate::Result<Vec<_>> {
         let db = Db::open_read_only(crew.dir(number))?;
         let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
-        // How far each has come in the log may differ.
+        // Ignore the Raft metadata, because the servers' log positions may differ.
         let own = Keyspace::SYSTEM.key("raft ");
         pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
         Ok(pairs)

@@ -1,4 +1,5 @@
-//! One life of the user's program: when it is to end, running it until then, and where the kill came.
+//! One execution of the user's program: chooses a kill point, runs the program up to it, and
+//! records where the kill happened.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,18 +17,19 @@ use crate::lab::SeededDice;
 use crate::runtime::processes::{Supervisor, SystemCall};
 use crate::runtime::streams::{await_any, impatient_pipe};
 
-/// How often signals and the clock are looked at.
+/// How often to check for signals and timeouts.
 const LOOK: Duration = Duration::from_millis(5);
-/// Lives get longer until they last this long from their first `ok`; and a call is awaited no longer.
+/// Executions are extended until they last this long after their first `ok`. Also the longest wait
+/// for a planned system call.
 const LONG: Duration = Duration::from_millis(500);
-/// Up to this many lines `ok`, a program that repeats itself is killed after each.
+/// A program that repeats the same writes is killed after each `ok` in turn, up to this many.
 const STEPS: u64 = 40;
-/// The most that a pipe holds: one read empties it.
+/// The maximum capacity of a pipe, so that one read empties it.
 const PIPE_SIZE: usize = 1 << 20;
-/// How much of the end of standard error is kept.
+/// The number of bytes kept from the end of standard error.
 const ERRORS_SIZE: usize = 2000;
 
-/// When a program is killed: after so many lines `ok`, and then at a trigger.
+/// When to kill the program: at the `trigger` that follows `oks` lines of `ok`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KillPoint {
     pub(super) oks: u64,
@@ -36,13 +38,13 @@ pub(crate) struct KillPoint {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KillTrigger {
-    /// Before the call with this number, from 1, of those with this name or of all.
+    /// Before the n-th system call (from 1) with this name, or with any name if `None`.
     Call(Option<&'static str>, u64),
     /// After this time.
     Delay(Duration),
 }
 
-/// `12:fdatasync:2`, `12:350us`.
+/// Formats as `12:fdatasync:2` or `12:350us`.
 impl fmt::Display for KillPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.trigger {
@@ -82,7 +84,8 @@ impl FromStr for KillPoint {
     }
 }
 
-/// The time and the number of calls from the start or an `ok` to the next `ok` or the end.
+/// The duration and the number of system calls between two consecutive `ok` lines. The program's
+/// start and exit also bound a gap.
 #[derive(Clone, Copy, Debug, Default)]
 struct OkGap {
     length: Duration,
@@ -95,17 +98,19 @@ impl OkGap {
     }
 }
 
-/// Chooses where to kill, from what earlier lives have shown.
+/// Chooses kill points, based on earlier executions.
 ///
-/// Each life goes a little further than all before it, until they get long or the program ends: if it writes the same
-/// each time, only there can a loss show.
+/// Each execution runs a little further than all earlier ones, until executions get long or the
+/// program exits. If the program writes the same data each time, a loss is detectable only in
+/// writes that no earlier execution reached.
 #[derive(Debug, Default)]
 pub(super) struct KillPlanner {
     furthest: u64,
-    /// Whether a life has been long, and whether one has stopped short of its point.
+    /// Whether an execution has been long, and (next field) whether an execution has ended before
+    /// its kill point.
     was_long: bool,
     has_end: bool,
-    /// Whether the program writes what is there already.
+    /// Whether the program rewrites values that the store already holds.
     is_repeating: bool,
     /// The largest gaps so far: before the first `ok`, and after it.
     gaps: [OkGap; 2],
@@ -113,7 +118,8 @@ pub(super) struct KillPlanner {
 
 impl KillPlanner {
     pub(super) fn plan(&self, cycle: u64, dice: &mut SeededDice, is_tracing: bool) -> KillPoint {
-        // Such a program has each write for the first time only once: none of the first ones is skipped.
+        // A repeating program makes each write for the first time only once, so kill it after each
+        // of the first `ok` lines in turn.
         if self.is_repeating && !self.has_end && self.furthest < STEPS {
             let at_once = KillTrigger::Delay(Duration::ZERO);
             let trigger =
@@ -121,7 +127,7 @@ impl KillPlanner {
             return KillPoint { oks: self.furthest + 1, trigger };
         }
         let oks = match (cycle % 12, self.was_long || self.has_end) {
-            // While it starts, and recovers from the last kill.
+            // Kill the program while it starts and recovers from the previous kill.
             (0 | 5 | 11, _) => 0,
             (_, true) => 1 + dice.below(self.furthest.max(1)),
             (_, false) => self.furthest + 1 + dice.below(self.furthest / 4 + 1),
@@ -146,12 +152,13 @@ impl KillPlanner {
     }
 }
 
-/// Where a kill came.
+/// Where a kill actually happened.
 #[derive(Debug)]
 pub(super) struct KillSite {
-    /// What does the same again.
+    /// The kill point that reproduces this kill.
     pub(super) point: KillPoint,
-    /// The call that was not made any more; for a kill after a delay, the last one that was begun.
+    /// The system call that the kill prevented. For a kill after a delay, the last call that had
+    /// started.
     pub(super) call: Option<SystemCall>,
 }
 
@@ -160,7 +167,7 @@ impl KillSite {
         matches!(self.point.trigger, KillTrigger::Call(..))
     }
 
-    /// The file of the call, from the current directory if it is in there.
+    /// The file of the system call, relative to the current directory if it is inside it.
     pub(super) fn file(&self) -> Option<String> {
         let file = self.call.as_ref()?.file.as_ref()?;
         let inside = std::env::current_dir().ok().and_then(|here| file.strip_prefix(here).ok());
@@ -193,12 +200,12 @@ impl fmt::Display for KillSite {
     }
 }
 
-/// A command's standard output and standard error, read without waiting.
+/// Non-blocking pipes for a command's standard output and standard error.
 pub(super) struct CommandPipes {
     pipes: [PipeReader; 2],
-    /// Without a writer, waiting for a pipe would return at once.
+    /// Keeps the write ends open. Without a writer, waiting for a pipe would return immediately.
     _writers: [io::PipeWriter; 2],
-    /// A buffer, and the end of standard error.
+    /// The read buffer, and the last bytes of standard error.
     read: Mutex<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -210,7 +217,7 @@ impl CommandPipes {
         Ok(CommandPipes { pipes: [output, errors], _writers: [to_output, to_errors], read })
     }
 
-    /// Waits for something to arrive, but not for long, and takes what has on standard error.
+    /// Waits briefly for output on either pipe, then reads any available standard error.
     pub(super) fn wait(&self, longest: Duration) {
         await_any(&self.pipes, longest.min(LOOK));
         let (buffer, errors) = &mut *self.read.lock();
@@ -219,14 +226,14 @@ impl CommandPipes {
         errors.drain(..errors.len().saturating_sub(ERRORS_SIZE));
     }
 
-    /// Passes on what has arrived on standard output.
+    /// Passes the available bytes of standard output to `consume`.
     pub(super) fn take<T>(&self, hear: impl FnOnce(&[u8]) -> T) -> T {
         let (buffer, _) = &mut *self.read.lock();
         let size = (&self.pipes[0]).read(buffer).unwrap_or(0);
         hear(&buffer[..size])
     }
 
-    /// The end of standard error, to follow a message.
+    /// Returns the end of standard error, formatted for appending to an error message.
     pub(super) fn errors(&self) -> String {
         self.wait(Duration::ZERO);
         match String::from_utf8_lossy(&self.read.lock().1).trim() {
@@ -236,32 +243,36 @@ impl CommandPipes {
     }
 }
 
-/// A program from its start to its end.
+/// One execution of the program, from its start to its exit or kill.
 #[derive(Debug)]
 pub(super) struct ProgramLife {
     pub(super) transcript: Transcript,
-    /// Where it was killed, unless it has ended by itself.
+    /// Where the program was killed. `None` if it exited by itself.
     pub(super) site: Option<KillSite>,
     pub(super) status: ExitStatus,
     /// See [`CommandPipes::errors`].
     pub(super) errors: String,
     pub(super) point: KillPoint,
-    /// How long it may go without an `ok`: before it has printed enough of them, and afterwards.
+    /// How long to wait for the next `ok`, and how long to wait for the kill point's system call
+    /// after the last required `ok`.
     patience: [Duration; 2],
     bad_line: Option<String>,
     first_ok: Option<Instant>,
-    /// The time of the last `ok`, or of the start; and how often each call has come since.
+    /// The time of the last `ok`, or of the start. The next field counts the system calls since
+    /// then, by name.
     last_ok: Instant,
     calls: BTreeMap<&'static str, u64>,
     last_call: Option<SystemCall>,
     gaps: [OkGap; 2],
-    /// When there were enough lines `ok`, and how many calls have counted since.
+    /// When the kill point's number of `ok` lines was reached, and the number of matching system
+    /// calls since then.
     armed: Option<(Instant, u64)>,
 }
 
 impl ProgramLife {
-    /// Runs the command until the point, or until it has printed no `ok` for as long as `wait`. A point that was not
-    /// `is_given` by the user may not exist, and is not awaited for long.
+    /// Runs the command until the kill point, or until it has printed no `ok` for the duration
+    /// `wait`. A kill point that the user did not give (`is_given` is false) may never be reached,
+    /// so it gets a short timeout.
     pub(super) fn run(
         (supervisor, orderly): (Supervisor, &Orderly),
         mut command: Command,
@@ -285,7 +296,8 @@ impl ProgramLife {
             gaps: Default::default(),
             armed: (point.oks == 0).then(|| (waiting::now(), 0)),
         });
-        // The output is read while the thread stands still, so the same calls follow the same `ok` each time.
+        // Read the output while the calling thread is stopped, so that the same system calls follow
+        // the same `ok` in each execution.
         let at_call = |call| life.lock().goes_on(&pipes, call);
         let meanwhile = || {
             let left = life.lock().time_left();
@@ -299,7 +311,7 @@ impl ProgramLife {
         if let Some(why) = life.bad_line {
             return Err(CommandError::Usage(why));
         }
-        // It may have ended just before the kill.
+        // The program may have exited just before the kill.
         life.site.take_if(|_| status.signal() != Some(libc::SIGKILL));
         if life.site.is_none() {
             life.end_gap(life.transcript.oks);
@@ -325,7 +337,7 @@ impl ProgramLife {
         self.gaps[usize::from(oks > 0)].widen(OkGap { length: self.last_ok.elapsed(), calls });
     }
 
-    /// How long it lives unless something happens.
+    /// The time until the program is killed, unless an `ok` or a system call comes first.
     fn time_left(&self) -> Duration {
         match (self.armed, self.point.trigger) {
             (None, _) => self.patience[0].saturating_sub(self.last_ok.elapsed()),
@@ -334,7 +346,7 @@ impl ProgramLife {
         }
     }
 
-    /// Whether it may live on, and make this call.
+    /// Returns whether the program may keep running and make `call`.
     fn goes_on(&mut self, pipes: &CommandPipes, call: Option<SystemCall>) -> bool {
         if self.site.is_some() {
             return false;
@@ -355,7 +367,8 @@ impl ProgramLife {
         self.site.is_none() && self.bad_line.is_none()
     }
 
-    /// Counts a call. If it is the one to kill at, returns how to find it from the last `ok`.
+    /// Counts a system call. If the program is to be killed at this call, returns a trigger that
+    /// identifies it relative to the last `ok`.
     fn count(&mut self, call: SystemCall) -> Option<KillTrigger> {
         let name = self.last_call.insert(call).name;
         *self.calls.entry(name).or_default() += 1;

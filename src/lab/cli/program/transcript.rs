@@ -1,8 +1,9 @@
-//! What a program has printed in one life, and what a store may hold after it.
+//! Parses the output of one execution of the user's program, and checks the store against it.
 //!
-//! A key may have what any operation gave it that is not known to be replaced. An operation is replaced by a confirmed one
-//! that its writer printed later, or that anybody printed after it was confirmed. What the store held before counts as
-//! confirmed before the first line. Of a batch that was not confirmed, all is there or nothing.
+//! A key may hold the result of any operation that is not known to be superseded. A confirmed
+//! operation supersedes the earlier operations of its own writer, and any operation that was
+//! confirmed before it was printed. The store's previous content is treated as confirmed before the
+//! first line. An unconfirmed batch must be present entirely or not at all.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -16,14 +17,14 @@ use crate::cli::bulk::{Operation, parse_operation};
 use crate::cli::{ByteString, Encoding, fields};
 use crate::format::keyspace::DEFAULT_NAME;
 
-/// How many bytes of a value are kept to be shown.
+/// The number of bytes of a value that are kept for messages.
 const HEAD_SIZE: usize = 40;
 /// How many bytes of a line are kept if it cannot be an operation.
 const OTHER_LINE_SIZE: usize = 1024;
-/// In place of the line of an operation's `ok`.
+/// The `ok` line number of an operation that has not been confirmed.
 const UNCONFIRMED: u64 = u64::MAX;
 
-/// A key after the name of its keyspace and a zero, which no name has.
+/// A keyspace name, a zero byte, and a key. Keyspace names cannot contain a zero byte.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct NamedKey(Box<[u8]>);
 
@@ -52,7 +53,7 @@ impl fmt::Display for NamedKey {
     }
 }
 
-/// Enough of a value to know it again and to show it.
+/// A value's hash, size and first bytes: enough to compare it and to print it.
 #[derive(Clone, Debug)]
 pub(super) struct ValueDigest {
     head: Box<[u8]>,
@@ -68,7 +69,7 @@ impl ValueDigest {
     }
 }
 
-/// A value or its absence, for people.
+/// Formats a value, or its absence, for a message.
 fn shown(value: Option<&ValueDigest>) -> String {
     let Some(ValueDigest { head, size, hash, attributes }) = value else {
         return "nothing".to_owned();
@@ -86,15 +87,15 @@ fn shown(value: Option<&ValueDigest>) -> String {
 #[derive(Debug, Default)]
 pub(super) struct Holdings {
     pub(super) pairs: BTreeMap<NamedKey, ValueDigest>,
-    /// When the reading had ended, in milliseconds since 1970.
+    /// When the read ended, in milliseconds since 1970.
     pub(super) now_ms: u64,
-    /// Whether the reading tells deadlines and tags.
+    /// Whether the source reports expiry times and tags.
     pub(super) has_attributes: bool,
 }
 
 impl Holdings {
-    /// Whether `found` is what is left of `written` by now. A deadline may be later than it was printed, since the store
-    /// may have begun to count later.
+    /// Returns whether `found` matches `written`, allowing for expiry. The stored expiry time may
+    /// be later than the printed one, because the store may have started the TTL later.
     fn fits(&self, written: Option<&ValueDigest>, found: Option<&ValueDigest>) -> bool {
         let Some(written) = written else { return found.is_none() };
         let Some(found) = found else { return written.attributes.is_expired(self.now_ms) };
@@ -107,20 +108,22 @@ impl Holdings {
     }
 }
 
-/// An operation: it gives each key from `from` up to `to` this value, or none.
+/// A printed operation. It sets each key in `from..to` to `value`, or deletes the keys if `value`
+/// is `None`.
 #[derive(Debug)]
 struct Announcement {
     from: NamedKey,
     to: NamedKey,
     value: Option<ValueDigest>,
     writer: usize,
-    /// The numbers of its line, of its batch's `commit` or else its own again, and of its `ok`.
+    /// Line numbers: of the operation, of its batch's `commit` (its own line if there is none), and
+    /// of its `ok`.
     line: u64,
     batch: u64,
     confirmed: u64,
 }
 
-/// A writer's operations that wait for their `ok`, and how many of them have had their `commit`.
+/// A writer's operations that await their `ok`, and how many of them a `commit` line has covered.
 #[derive(Debug, Default)]
 struct OpenAnnouncements {
     writer: usize,
@@ -128,28 +131,29 @@ struct OpenAnnouncements {
     committed: usize,
 }
 
-/// The standard output of one life.
+/// The parsed standard output of one execution.
 #[derive(Debug, Default)]
 pub(super) struct Transcript {
     operations: Vec<Announcement>,
     writers: HashMap<String, OpenAnnouncements>,
-    /// The line that has not ended yet. The last one never counts: it may be half of anything.
+    /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
-    /// The lines `ok` that have confirmed something, and how many operations.
+    /// The number of `ok` lines that confirmed an operation, and (next field) the number of
+    /// confirmed operations.
     pub(super) oks: u64,
     pub(super) confirmed: u64,
-    /// Whether an operation has ever arrived earlier than its `ok`.
+    /// Whether any operation has arrived in an earlier read than its `ok`.
     has_announced: bool,
 }
 
-/// A key that has what it must not have.
+/// A key whose value the transcript does not allow.
 #[derive(Debug)]
 pub(super) struct WrongKey {
     /// `lost`, `torn` or `unprinted`.
     pub(super) kind: &'static str,
     key: NamedKey,
-    /// The line that says what is expected, unless that was there before.
+    /// The line that wrote the expected value. `None` if the value predates this execution.
     line: Option<u64>,
     expected: String,
     found: String,
@@ -175,17 +179,18 @@ impl fmt::Display for WrongKey {
     }
 }
 
-/// A store, held against a transcript.
+/// The result of checking a store against a transcript.
 #[derive(Debug, Default)]
 pub(super) struct Judgement {
     pub(super) wrong: Vec<WrongKey>,
-    /// Keys with a confirmed operation that have changed, and those that had this value before: no loss could show there.
+    /// The number of keys with a confirmed operation whose value changed, and (next field) whose
+    /// value did not. A lost write is undetectable in an unchanged key.
     pub(super) changed: u64,
     pub(super) unchanged: u64,
 }
 
 impl Transcript {
-    /// Takes what has arrived at once. Fails for a line that is meant to be an operation, and is none.
+    /// Parses the bytes of one read. Fails on a line that looks like an operation but is invalid.
     pub(super) fn hear(&mut self, bytes: &[u8]) -> Result<(), String> {
         let earlier = self.operations.len();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -209,12 +214,13 @@ impl Transcript {
         self.operations.len() as u64
     }
 
-    /// Whether the program seems to hold its lines back: none has come, or each together with its `ok`.
+    /// Whether the program seems to buffer its output: no operation has arrived, or each arrived
+    /// together with its `ok`.
     pub(super) fn seems_buffered(&self) -> bool {
         self.operations.is_empty() || (self.oks > 0 && !self.has_announced)
     }
 
-    /// Whether an `ok` may have been taken for another thread's.
+    /// Whether one thread's `ok` may have been applied to another thread's operations.
     pub(super) fn may_mix_writers(&self) -> bool {
         self.writers.len() == 1 && self.confirmed > self.oks
     }
@@ -289,7 +295,8 @@ impl Transcript {
         Ok(())
     }
 
-    /// Holds what is there `after` the life against its lines, and against what was there `before`.
+    /// Checks the content `after` the execution against the printed operations and the content
+    /// `before` it.
     pub(super) fn judge(&self, before: &Holdings, after: &Holdings) -> Judgement {
         let puts = self.operations.iter().filter(|it| it.value.is_some()).map(|it| &it.from);
         let keys: BTreeSet<&NamedKey> =
@@ -297,7 +304,8 @@ impl Transcript {
         let mut waiting: Vec<&Announcement> =
             self.operations.iter().filter(|it| it.from < it.to).collect();
         waiting.sort_by(|one, other| other.from.cmp(&one.from));
-        // The operations that cover the key, in the order of their confirmation; and where they end.
+        // `covering` holds the operations on the current key, in order of confirmation. `ends`
+        // holds the ends of their key ranges.
         let (mut covering, mut ends) = (BTreeMap::new(), BTreeSet::new());
         let mut judge = KeyJudge::default();
         for key in keys {
@@ -318,17 +326,19 @@ impl Transcript {
     }
 }
 
-/// Judges key after key.
+/// Checks keys one at a time, and accumulates the result.
 #[derive(Default)]
 struct KeyJudge {
     judgement: Judgement,
-    /// The unconfirmed batches without which some key cannot be explained, and the keys that show a batch to be absent.
+    /// The unconfirmed batches that some key proves present, and (next field) the keys that prove a
+    /// batch absent.
     present: BTreeSet<u64>,
     absent: Vec<(u64, WrongKey)>,
 }
 
 impl KeyJudge {
-    /// `covering` begins with the operations that are not confirmed, and goes on with those that were confirmed last.
+    /// Checks one key. `covering` yields the unconfirmed operations on it first, then the confirmed
+    /// operations, latest confirmation first.
     fn key<'a>(
         &mut self,
         key: &NamedKey,
@@ -379,7 +389,7 @@ impl KeyJudge {
     }
 }
 
-/// The operations on a key that are not known to be replaced.
+/// Returns the operations on a key that are not known to be superseded.
 fn standing<'a>(covering: impl Iterator<Item = &'a Announcement>) -> Vec<&'a Announcement> {
     let (mut standing, mut newest_line) = (Vec::new(), 0);
     let (mut writers, mut batches) = (BTreeSet::new(), BTreeSet::new());
@@ -401,7 +411,9 @@ fn standing<'a>(covering: impl Iterator<Item = &'a Announcement>) -> Vec<&'a Ann
 mod tests {
     use super::*;
 
-    /// `a=1` puts, `-a` deletes, `a..c` deletes a range, `;` commits; `A:` before one of them names a writer, `ok:A` confirms.
+    /// Builds an output line from shorthand: `a=1` is a put, `-a` a delete, `a..c` a range delete,
+    /// and `;` a commit. The prefix `A:` names the writer, and `ok:A` confirms that writer's
+    /// operations.
     fn line(word: &str) -> String {
         let (writer, rest) = word.split_once(':').unwrap_or(("", word));
         let fields = match (rest.split_once('='), rest.split_once(".."), rest.strip_prefix('-')) {
@@ -436,7 +448,8 @@ mod tests {
             .join(", ")
     }
 
-    /// What was there, what was printed, what is there, and what is wrong with that.
+    /// Each case lists the previous content, the printed lines, the final content, and the expected
+    /// violations.
     #[test]
     fn a_store_may_hold_only_what_the_lines_allow() {
         for (before, words, after, expected) in [
@@ -462,7 +475,7 @@ mod tests {
             ("", "a=1 b=1 ; a=2 ;", "a=2 b=1", ""),
             ("", "a=1 ; a=2 b=2 ;", "a=1 b=2", "torn a"),
             ("a=0 b=0", "a..c ;", "b=0", "torn b"),
-            // Writers: what overlaps may have happened in either order.
+            // Operations of different writers that overlap in time may take effect in either order.
             ("", "A:a=1 B:b=1 ok:B", "b=1", ""),
             ("", "A:a=1 B:b=1 ok:B ok", "a=1", "lost b"),
             ("", "A:a=1 B:a=2 ok:A ok:B", "a=1", ""),
@@ -488,7 +501,7 @@ mod tests {
         assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
     }
 
-    /// It is 100 o'clock.
+    /// The current time is 100 ms.
     #[test]
     fn deadlines_and_keyspaces_count() {
         let put =
