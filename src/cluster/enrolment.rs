@@ -1,4 +1,4 @@
-//! How a server joins a cluster, and how its store leaves it.
+//! Bootstrapping a cluster, joining a cluster, and taking a store out of its cluster.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -27,35 +27,37 @@ const JOIN_MAX: Duration = Duration::from_secs(30);
 /// How a server starts in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeStart {
-    /// It already belongs to one.
+    /// The server already belongs to a cluster.
     Again,
-    /// It is the first server, and its store becomes the cluster's.
+    /// The server is the first of a new cluster, and its store becomes the cluster's store.
     Bootstrap,
-    /// It joins through another server, which listens for servers at this address.
+    /// The server joins through an existing member, whose peer address is given.
     Join(String),
 }
 
 /// A server's settings in a cluster.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
-    /// Its number; optional if it already belongs to the cluster.
+    /// The server's node number. Optional if the server already belongs to the cluster.
     pub number: Option<u64>,
-    /// Where it listens for other servers.
+    /// The address on which the server listens for its peers.
     pub listen: SocketAddr,
-    /// The host name by which they know it, if it has one: certificates may name only that.
+    /// The host name that peers use for this server, if any. Certificates may contain only that
+    /// name.
     pub name: Option<String>,
-    /// How it starts.
+    /// Whether the server bootstraps, joins or restarts.
     pub start: NodeStart,
     /// TLS between the servers, for an address that other machines can reach.
     pub tls: Option<PeerTls>,
-    /// Bytes of the log to keep for servers that are behind. Beyond that, half of it is purged, and they get the whole store.
+    /// Bytes of Raft log to keep for lagging servers. When the log grows beyond this, half of it is
+    /// purged, and servers that need the purged entries get a full snapshot.
     pub log_size: u64,
-    /// Options for the log's own store.
+    /// Options for the store that holds the Raft log.
     pub log_options: Options,
 }
 
 impl NodeOptions {
-    /// Settings for a server that listens for others at this address.
+    /// Returns the default settings for a server that listens for its peers at this address.
     #[must_use]
     pub fn new(listen: SocketAddr, start: NodeStart) -> NodeOptions {
         let log_options = Options::new().old_logs_size(0);
@@ -64,23 +66,23 @@ impl NodeOptions {
     }
 }
 
-/// Where the Raft log that belongs to a store is.
+/// Returns the directory of a store's Raft log.
 fn log_dir(store: &Path) -> PathBuf {
     store.join(CLUSTER_LOG)
 }
 
-/// Whether a store belongs to a server of a cluster, or is such a server's log.
+/// Whether a store belongs to a server of a cluster, or is such a server's Raft log.
 #[must_use]
 pub fn is_of_cluster(store: &Path) -> bool {
     let is_log = |of: &Path| log_dir(of) == store && of.join(CURRENT).exists();
     log_dir(store).exists() || store.parent().is_some_and(is_log)
 }
 
-/// Checks whether the server of the store in `dir` could start in its cluster, as far as its own files tell. `db` is the
-/// store, if there is one. Changes nothing.
+/// Checks, using only local files, whether the server of the store in `dir` could start in its
+/// cluster. `db` is the store, if it exists. Changes nothing.
 ///
 /// # Errors
-/// Why it could not start.
+/// The reason why the server could not start.
 pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let log = options.log_options.clone().open_read_only(log_dir(dir));
     let log = if_there(log, dir, options)?;
@@ -92,8 +94,9 @@ pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     }
 }
 
-/// Refuses the copy of a server's directory. It may be from before writes that the server has acknowledged since: together with
-/// another server that was away, it would be a majority without them.
+/// Rejects a copied or restored server directory. The copy may lack writes that the server
+/// acknowledged later. Together with another server that was offline, it could then form a majority
+/// without those writes.
 fn check_birth(me: &NodeIdentity, db: &Db, dir: &Path, noted: Option<u64>) -> Result<()> {
     let found = birth_of(&log_dir(dir));
     let is_same = noted != Some(0) && noted.zip(found).is_none_or(|(noted, found)| noted == found);
@@ -109,7 +112,7 @@ fn check_birth(me: &NodeIdentity, db: &Db, dir: &Path, noted: Option<u64>) -> Re
     )))
 }
 
-/// The log, or `None` if it does not exist and may be created.
+/// Returns the opened Raft log, or `None` if it does not exist and may be created.
 fn if_there<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<Option<T>> {
     match log {
         Err(Error::NoStore { .. }) if options.start == NodeStart::Again => Err(wrong(format!(
@@ -121,7 +124,8 @@ fn if_there<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<Opti
     }
 }
 
-/// Checks that a server that is `known` to its log could start with these options.
+/// Checks that a server could start with these options. `known` is the identity in its Raft log, if
+/// any.
 fn admit(
     known: Option<&NodeIdentity>,
     db: Option<&Db>,
@@ -158,12 +162,13 @@ fn admit(
     }
 }
 
-/// Where another server's store is received until it is complete.
+/// Returns the directory in which a snapshot from another server is staged until it is complete.
 pub(super) fn incoming_dir(store: &Path) -> PathBuf {
     store.join(CLUSTER_INCOMING)
 }
 
-/// Opens or creates a server's log, and finds out who the server is.
+/// Opens or creates a server's Raft log, and returns it with the server's identity. A new server
+/// first bootstraps or joins the cluster.
 pub(super) fn own_log(
     db: &Db,
     dir: &Path,
@@ -177,7 +182,7 @@ pub(super) fn own_log(
     };
     let log = if_there(open(false), dir, options)?;
     let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
-    // Before the log is created, which makes this the store of a cluster.
+    // Check first: creating the Raft log would mark this store as part of a cluster.
     admit(known.as_ref(), Some(db), dir, options)?;
     remove(&incoming_dir(dir))?;
     let mut log = log.map_or_else(|| open(true), Ok)?;
@@ -208,7 +213,7 @@ pub(super) fn own_log(
         me.cluster = runtime.block_on(join(me.node, other, cable, own))?;
     } else {
         me.cluster = format!("{:016x}", random.random_u64());
-        // As if everything in the store were the first entry.
+        // Treat the store's existing contents as the first log entry.
         let first = LogPlace { term: 0, leader: 0, index: 0 };
         StateMachine::begin(db, &Members::alone(me.node, own, first), first)?;
         runtime.block_on(log.purge(first.id())).map_err(failed)?;
@@ -217,7 +222,8 @@ pub(super) fn own_log(
     Ok((log, me))
 }
 
-/// A restart with `--join` may name another cluster.
+/// Checks that `other` is in this server's cluster: a restart with `--join` may name a different
+/// cluster.
 async fn check_same(me: &NodeIdentity, other: &str, cable: &Arc<Cable>, dir: &Path) -> Result<()> {
     let greeting = cable.greeting(&me.cluster, me.node, None, PeerErrand::Raft);
     match Wire::connect(other, cable, &greeting).await {
@@ -229,7 +235,8 @@ async fn check_same(me: &NodeIdentity, other: &str, cable: &Arc<Cable>, dir: &Pa
     }
 }
 
-/// Asks until a server lets it join, and returns the cluster's id.
+/// Sends join requests until one is accepted or `JOIN_MAX` has passed, and returns the cluster's
+/// id.
 async fn join(number: u64, other: &str, cable: &Arc<Cable>, own: ClusterNode) -> Result<String> {
     let (mut address, mut told, began) = (other.to_owned(), String::new(), Instant::now());
     let greeting = cable.greeting("", number, None, PeerErrand::Join(own));
@@ -241,7 +248,7 @@ async fn join(number: u64, other: &str, cable: &Arc<Cable>, own: ClusterNode) ->
                 address = leader.unwrap_or_else(|| other.to_owned());
                 "it has no leader".to_owned()
             }
-            // They do not trust each other's certificates, or speak different protocols.
+            // The servers do not trust each other's certificates, or use different protocols.
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 return Err(wrong(format!(
                     "cannot join the cluster at {address}: {error}; each server's --peer-ca has to vouch for the other's --tls-cert"
@@ -263,10 +270,12 @@ async fn join(number: u64, other: &str, cable: &Arc<Cable>, own: ClusterNode) ->
     }
 }
 
-/// Takes a store out of its cluster, once all that its server's log has is applied. Returns how many entries that were.
+/// Takes a store out of its cluster, after applying all entries of its Raft log. Returns the number
+/// of entries applied.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] when it belongs to no cluster, or when the log or the store cannot be read.
+/// [`Error::InvalidArgument`] when the store belongs to no cluster, or when the Raft log or the
+/// store cannot be read.
 pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
     let place = log_dir(dir);
     let log = match RaftLog::open(&place, Options::new().create(false)) {
@@ -279,7 +288,7 @@ pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
     let applied = machine.apply_all(&log).map_err(wrong)?;
     db.sync()?;
     drop(log);
-    // From here on it is a single server's store.
+    // From here on, the store is a standalone store.
     retire(&place)?;
     retire(&incoming_dir(dir))?;
     Ok(applied)

@@ -1,4 +1,4 @@
-//! Log entries and their encoding.
+//! Raft log entries and their encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +14,8 @@ use super::failed;
 use crate::WriteBatch;
 use crate::format::coding::{ByteReader, put_varint};
 
-/// The runtime of Raft's tasks; in this crate's own tests a single thread, whose order and time follow from a seed.
+/// The async runtime of Raft's tasks. This crate's unit tests use a single-threaded simulator,
+/// whose scheduling and clock are determined by a seed.
 #[cfg(not(test))]
 pub(super) type RaftRuntime = openraft_rt_tokio::TokioRuntime;
 #[cfg(test)]
@@ -35,30 +36,32 @@ const ENTRY_VERSION: u8 = 1;
 /// Where to find a server of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterNode {
-    /// Where it listens for other servers.
+    /// The address on which the server listens for its peers.
     pub address: String,
-    /// Drawn when its store was made: a server that has lost its disk does not get its old place back.
+    /// A random incarnation id, chosen when the server's store was created. It keeps a server that
+    /// has lost its disk from rejoining as its former self.
     pub life: u64,
 }
 
-/// Whose log it is.
+/// The identity of the server that owns a Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     /// The cluster's random id; empty until the server has joined.
     pub cluster: String,
-    /// The server's number in it.
+    /// The server's node number in the cluster.
     pub node: u64,
-    /// A random number, drawn when its log was made: see [`ClusterNode::life`].
+    /// A random incarnation id, chosen when the Raft log was created: see [`ClusterNode::life`].
     pub life: u64,
 }
 
 /// A write to the store that a leader proposes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The last proposal that was applied when this one was evaluated, 0 if there was none. If another came in between,
-    /// this one is outdated and no node applies it. None for one that depends on nothing it read.
+    /// The index of the last proposal that had been applied when this proposal was evaluated, or 0
+    /// if there was none. If another proposal is applied in between, this proposal is stale and no
+    /// node applies it. `None` if the proposal does not depend on any read.
     pub after: Option<u64>,
-    /// What it writes.
+    /// The writes to apply.
     #[serde(with = "batch_bytes")]
     pub batch: Arc<WriteBatch>,
 }
@@ -72,9 +75,9 @@ impl fmt::Display for Proposal {
 /// The outcome of a committed proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProposalEnd {
-    /// It is in the store.
+    /// The proposal was applied to the store.
     Applied,
-    /// Another came first, so nothing was written.
+    /// Another proposal was applied first, so nothing was written.
     Overtaken,
 }
 
@@ -98,7 +101,7 @@ mod batch_bytes {
     }
 }
 
-/// An entry's position in the log, as it is stored.
+/// The stored form of a Raft log id.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct LogPlace {
     pub(super) term: u64,
@@ -117,22 +120,22 @@ impl LogPlace {
     }
 }
 
-/// The members of the cluster, as they are stored.
+/// The stored form of the cluster's membership.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Members {
-    /// The entry that set them.
+    /// The log entry that set this membership.
     since: Option<LogPlace>,
     /// The voters. During a change there are two sets, and a majority of each is needed.
     voters: Vec<BTreeSet<u64>>,
     /// All servers and their addresses.
     nodes: BTreeMap<u64, ClusterNode>,
-    /// Numbers of servers that have left. They are never reused.
+    /// The node numbers of servers that have left. They are never reused.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) former: BTreeSet<u64>,
 }
 
 impl Members {
-    /// A cluster of one server.
+    /// Returns the membership of a cluster with one server.
     pub(super) fn alone(node: u64, place: ClusterNode, since: LogPlace) -> Self {
         let (voters, nodes) = (vec![BTreeSet::from([node])], BTreeMap::from([(node, place)]));
         Members { since: Some(since), voters, nodes, ..Members::default() }
@@ -147,19 +150,19 @@ impl Members {
         Members { since: since.map(LogPlace::of), voters, nodes, ..Members::default() }
     }
 
-    /// Adds the numbers of servers that have left since `before`.
+    /// Records in `former` the servers that had left in `before` or have left since.
     pub(super) fn after(mut self, before: Members) -> Self {
         self.former = before.former;
         self.former.extend(before.nodes.into_keys().filter(|it| !self.nodes.contains_key(it)));
         self
     }
 
-    /// Whether a server has a vote, in both sets during a change.
+    /// Whether a server is a voter. During a membership change it must be in both sets.
     pub(super) fn votes(&self, node: u64) -> bool {
         !self.voters.is_empty() && self.voters.iter().all(|set| set.contains(&node))
     }
 
-    /// Whether nobody else votes.
+    /// Whether no server other than `node` is a voter.
     pub(super) fn is_alone(&self, node: u64) -> bool {
         self.voters.iter().all(|set| set.iter().all(|it| *it == node))
     }
@@ -238,18 +241,19 @@ pub(super) fn decoded(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftTypes>
 /// A Raft log entry as tools show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownEntry {
-    /// Its index.
+    /// The entry's index in the log.
     pub index: u64,
-    /// The leader that made it.
+    /// The node number of the leader that created the entry.
     pub leader: u64,
-    /// That leader's term.
+    /// The term in which the entry was created.
     pub term: u64,
-    /// What it writes; none for an entry about the cluster itself.
+    /// The entry's writes, or `None` for a blank entry or a membership change.
     pub batch: Option<Arc<WriteBatch>>,
 }
 
 impl ShownEntry {
-    /// Decodes a pair of a Raft log's store; none if it is not an entry.
+    /// Decodes a key-value pair of a Raft log's store. Returns `None` if the pair is not a log
+    /// entry.
     #[must_use]
     pub fn read(key: &[u8], value: &[u8]) -> Option<ShownEntry> {
         let digits = str::from_utf8(key).ok().filter(|it| it.len() == 20)?;

@@ -1,4 +1,5 @@
-//! Clients of a server that is not the leader: their requests are passed on to the leader, and its replies back.
+//! Forwards the clients of a server that is not the leader: their requests go to the leader, and
+//! its replies come back.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -19,30 +20,31 @@ pub const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 /// How long a former leader may still send pending replies.
 const LAST_WORDS: Duration = Duration::from_millis(200);
 
-/// The error a client gets after that.
+/// The error that a client gets if there is still no leader after [`LEADERLESS_MAX`].
 pub const NOBODY_LEADS: &str =
     "CLUSTERDOWN there is no leader: a majority of the servers has to be reachable";
 
-/// A client to be passed on to the leader.
+/// A client to be forwarded to the leader.
 #[derive(Debug)]
 pub struct Referred {
-    /// Its connection.
+    /// The client's connection.
     pub socket: OwnedFd,
-    /// What the leader is told about it.
+    /// The client's session state, which is sent to the leader.
     pub introduction: String,
-    /// Replies it has not received yet.
+    /// Replies that have not been sent to the client yet.
     pub output: Vec<u8>,
     /// Requests that have not been answered yet.
     pub input: Vec<u8>,
 }
 
-/// Copies bytes both ways until one side disconnects. If that is the leader, the client has to reconnect.
+/// Proxies a client to the leader until one side disconnects. If the leader disconnects, the client
+/// has to reconnect.
 pub(super) async fn refer(node: Arc<NodeShared>, client: Referred) {
     let _ = pass_on(&node, client).await;
 }
 
 async fn pass_on(node: &NodeShared, client: Referred) -> io::Result<()> {
-    // Reading and writing are the same for every kind of stream socket.
+    // The socket may be TCP, but reads and writes work the same on every kind of stream socket.
     let mut socket = UnixStream::from_std(StdStream::from(client.socket))?;
     socket.write_all(&client.output).await?;
     let (leads, wire) = match find_leader(node, &client.introduction).await {
@@ -52,7 +54,8 @@ async fn pass_on(node: &NodeShared, client: Referred) -> io::Result<()> {
     let mut leader = wire.into_stream();
     leader.write_all(&client.input).await?;
     let mut leaders = node.leader.subscribe();
-    // Otherwise the client would wait for an old leader that hangs.
+    // Disconnect when the leader changes. Otherwise the client would wait for a former leader that
+    // hangs.
     let replaced = async {
         let _ = leaders.wait_for(|now| now.as_ref().is_none_or(|(now, _)| *now != leads)).await;
         sleep(LAST_WORDS).await;

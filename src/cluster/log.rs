@@ -1,7 +1,9 @@
-//! A node's Raft log: a store of its own, with the entries' indexes as keys. Recent entries are in memory as well.
+//! A node's Raft log. It is a separate store whose keys are the entries' indexes. Recent entries
+//! are also cached in memory.
 //!
-//! Raft's writes are submitted to the store in order, and only a vote waits for its sync: Raft is told when an
-//! entry is durable, and goes on meanwhile. After a failed write nothing else is written, so the log has no holes.
+//! Raft's writes are submitted to the store in order, and only a vote waits for its fsync. For
+//! entries, Raft continues at once and gets a callback when they are durable. After a failed write
+//! nothing else is written, so the log has no holes.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -36,35 +38,37 @@ const KEPT_SIZE: usize = 16 << 20;
 /// Bytes of entries that are read for one message.
 pub(super) const READ_SIZE: usize = 4 << 20;
 
-/// In decimal digits, so that every tool shows the entries in order.
+/// Returns the key of an entry: its index in zero-padded decimal, so that every tool shows the
+/// entries in order.
 fn key(index: u64) -> String {
     format!("{index:020}")
 }
 
-/// Whether a store is the log of a server in a cluster.
+/// Whether a store is the Raft log of a server in a cluster.
 #[must_use]
 pub fn is_raft_log(db: &Db) -> bool {
     owner_in(db).is_ok_and(|owner| owner.is_some())
 }
 
-/// Whose log a store is.
+/// Returns the identity of the server that owns the Raft log in `db`.
 pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
     db.get(NODE)?.map(|it| from_json(&it).map_err(wrong)).transpose()
 }
 
-/// When the directory of a log was made, as noted there; 0 if the server must not go on with it.
+/// Returns the creation time of the Raft log's directory, as recorded in the log. 0 means that the
+/// server must not use this log again.
 pub(super) fn birth_in(db: &Db) -> Result<Option<u64>> {
     db.get(BIRTH)?.map(|it| from_json(&it).map_err(wrong)).transpose()
 }
 
-/// A node's log. Clones share it.
+/// A node's Raft log. Clones refer to the same log.
 #[derive(Clone)]
 pub struct RaftLog {
     db: Arc<Db>,
     shared: Arc<SharedLog>,
 }
 
-/// What the log shares with the store's own threads.
+/// State shared between the Raft log and the threads of its store.
 #[derive(Default)]
 struct SharedLog {
     ends: Mutex<LogEnds>,
@@ -73,30 +77,32 @@ struct SharedLog {
     /// How many writes were submitted.
     submitted: AtomicU64,
     last_turn: Mutex<LastTurn>,
-    /// The last entry that the server's store has applied.
+    /// The index of the last entry that the state machine has applied.
     applied: Arc<AtomicU64>,
 }
 
-/// The last write that had its turn, and the store's last sequence number after it. If either
-/// differs when the next write has its turn, an earlier one failed.
+/// The number of the last write that ran, and the store's last sequence number after it. If either
+/// is not as expected when the next write runs, an earlier write failed.
 #[derive(Default)]
 struct LastTurn {
     number: u64,
     seqno: SeqNo,
 }
 
-/// Both ends of the log, and its last entries.
+/// The first and last log ids, the vote, and the cache of recent entries.
 #[derive(Default)]
 struct LogEnds {
     purged: Option<LogIdOf<RaftTypes>>,
     last: Option<LogIdOf<RaftTypes>>,
     vote: Option<VoteOf<RaftTypes>>,
-    /// The last entries, without a gap, and their sizes. Those from `written` on cannot be read from the store yet.
+    /// The most recent entries, without gaps, and their sizes. Entries from index `written` on
+    /// cannot be read from the store yet.
     tail: VecDeque<(EntryOf<RaftTypes>, usize)>,
     tail_size: usize,
-    /// The index after the last entry that the store has.
+    /// The index after the last entry that has been written to the store.
     written: u64,
-    /// How often the log was truncated: a write from before says nothing about entries appended since.
+    /// The number of truncations so far. An append that was submitted before a truncation must not
+    /// advance `written` when it completes.
     cuts: u64,
     /// A write failed, so nothing else is written.
     has_failed: bool,
@@ -152,10 +158,10 @@ impl RaftLog {
         Ok(RaftLog { db: Arc::new(db), shared: Arc::new(shared) })
     }
 
-    /// Whose log it is; none if that was never set.
+    /// Returns the identity of the server that owns this log, or `None` if it was never set.
     ///
     /// # Errors
-    /// When that cannot be read.
+    /// When the identity cannot be read.
     pub fn owner(&self) -> Result<Option<NodeIdentity>> {
         owner_in(&self.db)
     }
@@ -168,12 +174,12 @@ impl RaftLog {
         self.note(NODE, owner)
     }
 
-    /// When its directory was made, as noted here.
+    /// Returns the recorded creation time of the log's directory.
     pub(super) fn birth(&self) -> Result<Option<u64>> {
         birth_in(&self.db)
     }
 
-    /// Notes that, durably.
+    /// Durably records the creation time of the log's directory.
     pub(super) fn set_birth(&self, birth: u64) -> io::Result<()> {
         self.note(BIRTH, &birth)
     }
@@ -221,8 +227,9 @@ impl RaftLog {
         self.db.submit(durability, work, told).map_err(failed)
     }
 
-    /// The first durable entries of a range, waiting until there are some; none if the log ends
-    /// before it. Only these may be applied: a store must not be ahead of its log.
+    /// Returns the first durable entries of a range, and waits until there is at least one. Returns
+    /// no entries if the log ends before the range. Only durable entries may be applied, because a
+    /// store must not be ahead of its Raft log.
     async fn read_written(&self, from: u64, to: u64) -> io::Result<Vec<EntryOf<RaftTypes>>> {
         loop {
             let mut told = pin!(self.shared.told.notified());
@@ -244,7 +251,7 @@ impl RaftLog {
         }
     }
 
-    /// The last entry.
+    /// Returns the index of the last entry, or 0 if there is none.
     pub(super) fn last_index(&self) -> u64 {
         self.shared.ends.lock().last.map_or(0, |last| last.index)
     }
@@ -254,13 +261,14 @@ impl RaftLog {
         self.shared.ends.lock().vote
     }
 
-    /// Where the store notes the last entry that it has applied.
+    /// Returns the shared cell in which the state machine publishes the index of the last applied
+    /// entry.
     pub(super) fn applied(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.shared.applied)
     }
 
-    /// Makes way for a store that is ahead: if the power failed after it got a snapshot, the
-    /// entries that the snapshot replaced may still be here.
+    /// Discards the log if the store is ahead of it. If the power failed after a snapshot was
+    /// installed, the log may still hold the entries that the snapshot replaced.
     pub(super) fn give_way_to(&self, applied: LogIdOf<RaftTypes>) -> io::Result<()> {
         let has_purged = self.shared.ends.lock().purged >= Some(applied);
         let is_same = |it: &EntryOf<RaftTypes>| it.log_id == applied;
@@ -287,14 +295,16 @@ impl RaftLog {
             ends.written = ends.written.min(from);
             ends.cuts += 1;
         }
-        // Needs no sync, since later writes come after it. If it is lost, a store that is ahead shows it: see `give_way_to`.
+        // No fsync is needed, since later writes are ordered after this one. If the truncation is
+        // lost, the store is ahead of the log at the next start: see `reconcile_with_applied`.
         let write = move |tx: &mut Transaction| {
             tx.delete_range(key(from)..=key(u64::MAX));
         };
         self.submit(Durability::Buffered, write, drop)
     }
 
-    /// Purges entries that a synced store has.
+    /// Purges the entries up to and including `upto`. They must already be durable in the data
+    /// store.
     fn forget(&self, upto: LogIdOf<RaftTypes>) -> io::Result<()> {
         let from = {
             let mut ends = self.shared.ends.lock();
@@ -314,7 +324,8 @@ impl RaftLog {
         self.submit(Durability::Buffered, write, drop)
     }
 
-    /// The entries of a range at one point in time: recent ones from memory, older ones from a snapshot of the store.
+    /// Returns a consistent view of the entries in a range: recent entries come from memory, older
+    /// entries from a snapshot of the store.
     pub(super) fn read(
         &self,
         from: u64,
@@ -350,7 +361,8 @@ impl RaftLog {
     }
 }
 
-/// The entries of a range that a store has, and their size. Stops after the entry that exceeds `size_max`.
+/// Reads the entries of a range from a snapshot, and returns them with their total size. Stops
+/// after the entry that exceeds `size_max`.
 fn read_older(
     view: &Snapshot,
     from: u64,
@@ -372,7 +384,7 @@ fn read_older(
     Ok((entries, size))
 }
 
-/// The first index of a range, and the first after it.
+/// Converts a range to its first index and its exclusive end.
 fn first_and_end(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let from = match range.start_bound() {
         Bound::Included(from) => *from,
@@ -444,7 +456,7 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
         let write = move |tx: &mut Transaction| {
             tx.put(VOTE, &stored);
         };
-        // If the caller has stopped waiting, nobody needs the result.
+        // If the caller has stopped waiting, the result is dropped.
         self.submit(Durability::Sync, write, |written| drop(tell.send(written)))?;
         told.await.map_err(failed)??;
         self.shared.ends.lock().vote = Some(*vote);

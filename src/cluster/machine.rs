@@ -1,10 +1,11 @@
-//! A node's store, to which committed entries are applied in order.
+//! The Raft state machine: a node's store, to which committed entries are applied in order.
 //!
-//! The store records how far it has come in the same batch as each entry, so that a crash cannot separate them. A snapshot
-//! for another node is a snapshot of the store: taking one copies nothing. Installing one writes only the differences,
-//! atomically: a crash leaves the old store or the new one.
+//! The last applied log id is written in the same batch as each entry, so that a crash cannot
+//! separate them. A Raft snapshot is a snapshot of the store, so taking one copies nothing.
+//! Installing a snapshot atomically writes only the differences: a crash leaves either the old or
+//! the new contents.
 //!
-//! Before blocking on the disk, this tells the runtime, so that consensus goes on in another thread.
+//! Blocking disk I/O runs inside `block_in_place`, so that Raft continues on another thread.
 
 use std::io;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use crate::{
     Db, Durability, Keyspace, Result, Snapshot, StoredKey, Transaction, Value, WriteBatch,
 };
 
-/// Keys in the system keyspace: how far the store has come, and who belongs to the cluster.
+/// Keys in the system keyspace, for the last applied log id and the cluster's membership.
 const APPLIED: &str = "raft applied";
 const MEMBERS: &str = "raft members";
 
@@ -50,7 +51,7 @@ impl StoreMoment {
         found.map(|it| from_json(&it)).transpose()
     }
 
-    /// The last entry that it has applied.
+    /// Returns the id of the last entry that was applied before the snapshot.
     pub(super) fn last_applied(&self) -> io::Result<Option<LogPlace>> {
         Ok(self.applied()?.map(|applied| applied.last))
     }
@@ -61,11 +62,11 @@ impl StoreMoment {
     }
 }
 
-/// The last proposal that is applied when a transaction runs, 0 if there is none: what the
-/// transaction reads depends on it.
+/// Returns the index of the last applied proposal as seen by a transaction, or 0 if there is none.
+/// It identifies the state that the transaction reads.
 ///
 /// # Errors
-/// When it cannot be read.
+/// When the index cannot be read.
 pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
     let applied = tx.get(Keyspace::SYSTEM.key(APPLIED))?;
     let applied = applied.map(|it| from_json::<AppliedUpto>(&it)).transpose();
@@ -77,12 +78,12 @@ pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
 pub struct StateMachine {
     db: Arc<Db>,
     applied: Option<AppliedUpto>,
-    /// The index of that entry, for the log.
+    /// The index of the last applied entry, shared with the Raft log.
     upto: Arc<AtomicU64>,
 }
 
 impl StateMachine {
-    /// For a store that nothing else writes to.
+    /// Creates a state machine for a store that has no other writer.
     ///
     /// # Errors
     /// When the store's progress cannot be read.
@@ -91,7 +92,8 @@ impl StateMachine {
         Ok(StateMachine { db, applied, upto: Arc::default() })
     }
 
-    /// The same for a server that restarts with its log.
+    /// Creates the state machine of a restarting server, and reconciles the Raft log with the
+    /// store.
     pub(super) fn again(db: Arc<Db>, log: &RaftLog) -> io::Result<StateMachine> {
         let machine = StateMachine { upto: log.applied(), ..StateMachine::new(db)? };
         if let Some(applied) = machine.applied {
@@ -101,7 +103,8 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Makes a store the first of a cluster, whose history begins with its contents: later servers get all of them.
+    /// Makes a store the first of a new cluster. Its existing contents are the cluster's initial
+    /// state, which servers that join later receive in full.
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -139,7 +142,7 @@ impl StateMachine {
         let applied = AppliedUpto { last, proposal };
         batch.put(Keyspace::SYSTEM.key(APPLIED), to_json(&applied)?);
         let may_wait = self.db.may_wait(batch.size_bytes());
-        // No sync: if it is lost here, it is applied again from the log.
+        // No fsync: if the write is lost, the entry is applied again from the Raft log.
         let write = || self.db.write_replicated(batch);
         let written = if may_wait { block_in_place(write) } else { write() };
         written.map_err(failed)?;
@@ -167,11 +170,11 @@ impl StateMachine {
         }
     }
 
-    /// Makes the store's contents the same as another's.
+    /// Replaces the store's contents with those of a snapshot, writing only the differences.
     fn become_like(&self, other: &Snapshot) -> Result<()> {
         let mut changes = self.db.ingest_writer()?.with_own();
         let mut ours = self.db.everything().peekable();
-        // An error counts as before, so that it is taken and returned.
+        // An error sorts first, so that the loop below consumes it and returns it.
         let is_before = |pair: &Result<(Vec<u8>, Value)>, key: &Vec<u8>| {
             pair.as_ref().map_or(true, |(old, _)| old < key)
         };
@@ -201,7 +204,7 @@ impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<RaftTypes, StoreMoment>> {
         let moment = StoreMoment(self.db.snapshot());
-        // The log is purged up to a snapshot, which therefore has to be durable.
+        // The Raft log is purged up to a snapshot, so the snapshot has to be durable.
         block_in_place(|| self.db.sync()).map_err(failed)?;
         let last_log_id = moment.applied()?.map(|applied| applied.last.id());
         let meta = SnapshotMetaOf::<RaftTypes> {
@@ -250,7 +253,8 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         moment: StoreMoment,
     ) -> io::Result<()> {
         block_in_place(|| self.become_like(&moment.0)).map_err(failed)?;
-        // The store reads its time only when it opens; from then on a batch has to set it.
+        // The store loads its persisted time only when it opens. While it is open, only a batch can
+        // set the time.
         let time = moment.0.get(StoredKey::from_stored(TIME_KEY)).map_err(failed)?;
         if let Some(time_ms) = time.and_then(|it| read_time(&it)) {
             let mut batch = WriteBatch::new();

@@ -1,4 +1,5 @@
-//! Cluster membership: how servers join, get a vote, lead or leave, and how far each one is.
+//! Cluster membership: adding, promoting and removing servers, leadership transfer, and replication
+//! progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,7 +24,7 @@ const UPKEEP: Duration = Duration::from_millis(200);
 /// A server that is at most this many entries behind has caught up.
 const CAUGHT_UP: u64 = 100;
 
-/// A server that was heard from within this time is reachable.
+/// A server that has responded within this time is considered reachable.
 const THERE: Duration = Duration::from_secs(1);
 
 /// How long to wait for a membership change.
@@ -32,7 +33,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(10);
 /// How long another server may take to become the leader.
 const HANDOVER_MAX: Duration = Duration::from_millis(500);
 
-/// What a server knows about its cluster.
+/// The state of a cluster, as seen by one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// The cluster's id.
@@ -43,37 +44,39 @@ pub struct ClusterStatus {
     pub term: u64,
     /// The leader's number.
     pub leader: Option<u64>,
-    /// The last entry in the server's log; `committed` and `applied` are the last of those.
+    /// The index of the last entry in the server's Raft log.
     pub last: u64,
-    /// See `last`.
+    /// The index of the last committed entry.
     pub committed: u64,
-    /// See `last`.
+    /// The index of the last applied entry.
     pub applied: u64,
     /// All servers.
     pub members: Vec<MemberStatus>,
-    /// A number that no server has ever had.
+    /// A node number that has never been used in this cluster.
     pub free_number: u64,
 }
 
-/// What is known about one server.
+/// The state of one member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its number.
+    /// The member's node number.
     pub node: u64,
-    /// Where it listens for other servers.
+    /// The address on which the member listens for its peers.
     pub address: String,
-    /// Whether it has a vote, by a committed entry; if not, it is catching up.
+    /// Whether the member is a voter in the committed membership. If not, it is a learner that is
+    /// catching up.
     pub votes: bool,
-    /// The last entry that it is known to have. Only the leader knows this and `silent_ms`.
+    /// The index of the last entry known to be replicated to the member. Only the leader reports
+    /// this and `silent_ms`.
     pub last: Option<u64>,
-    /// Milliseconds since it was last heard from.
+    /// Milliseconds since the member last responded.
     pub silent_ms: Option<u64>,
 }
 
 /// A change to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Give this server a vote now.
+    /// Make this server a voter now.
     Promote(u64),
     /// Remove this server.
     Remove(u64),
@@ -87,7 +90,7 @@ fn index(at: Option<&LogIdOf<RaftTypes>>) -> u64 {
     at.map_or(0, |at| at.index)
 }
 
-/// The time since a server was last heard from.
+/// Returns the time since a server last responded.
 fn silence(metrics: &Metrics, node: u64) -> Option<Duration> {
     metrics.heartbeat.as_ref()?.get(&node)?.as_ref().map(|heard| heard.elapsed())
 }
@@ -112,20 +115,22 @@ impl NodeShared {
         members.map(|(number, place)| (*number, place.clone())).collect()
     }
 
-    /// The members as committed, and applied here.
+    /// Returns the committed membership that this server has applied.
     fn settled_members(&self) -> io::Result<Members> {
         StoreMoment(self.db.snapshot()).members()
     }
 
     pub(super) fn status(&self) -> Option<ClusterStatus> {
         let metrics = self.metrics()?;
-        // Not the members of the last entry: until it is committed, the previous voters may still be needed.
+        // Use the applied membership, not the latest in the log: until a change is committed, the
+        // previous voters may still be needed.
         let settled = self.settled_members().ok()?;
         let has = |node: &u64| metrics.replication.as_ref()?.get(node)?.as_ref();
         let silence = |node: u64| silence(&metrics, node).filter(|_| node != self.me.node);
         let is_gone = |it: &u64| silence(*it).is_some_and(|silence| silence >= THERE);
         let voters = || metrics.membership_config.voter_ids();
-        // A leader that does not hear from a majority leads no longer, even if it does not know yet.
+        // A leader that cannot reach a majority is not reported as leader, even if it has not
+        // stepped down yet.
         let leads_alone = |leader: &u64| {
             *leader == self.me.node && 2 * voters().filter(is_gone).count() >= voters().count()
         };
@@ -150,7 +155,8 @@ impl NodeShared {
         })
     }
 
-    /// Adds a server to the cluster; again if it missed the reply, or has moved.
+    /// Adds a server to the cluster. The server may repeat the request if it missed the reply or
+    /// its address has changed.
     pub(super) async fn admit(&self, number: u64, place: &ClusterNode) -> Result<(), Dismissal> {
         if self.term() == 0 {
             return Err(self.elsewhere());
@@ -230,17 +236,17 @@ impl NodeShared {
         changed.map_err(|_| late)?.map(drop).map_err(said)
     }
 
-    /// Hands leadership over, if this server has it and another can take it.
+    /// Transfers leadership, if this server is the leader and another voter is reachable.
     pub(super) async fn hand_over(&self) {
         let (Ok(raft), Some(metrics)) = (self.raft(), self.metrics()) else { return };
         if let Some(heir) = heir(&metrics).filter(|_| self.term() > 0) {
-            // If that fails, the others notice that this leader is gone.
+            // If the transfer fails, the other servers notice that this leader is gone.
             let _ = hand_over(raft, heir).await;
         }
     }
 
-    /// Periodic upkeep: servers that have caught up get a vote, the log is kept short, and the
-    /// others learn this server's address.
+    /// Periodic maintenance: promotes learners that have caught up, trims the Raft log, and
+    /// announces this server's address if it has changed.
     pub(super) async fn look_after(self: Arc<Self>, log_size: u64) {
         let Ok(raft) = self.raft() else { return };
         loop {
@@ -280,34 +286,37 @@ impl NodeShared {
             let first = index(metrics.purged.as_ref()) + 1;
             let size = self.log.size_from(first).unwrap_or(0);
             if size > log_size {
-                // A server that is receiving the whole store needs the log after it, up to a limit.
+                // A server that is receiving a snapshot needs the entries after it. Keep them, up
+                // to a limit.
                 let kept = self.kept_log().filter(|_| size < 4 * log_size).unwrap_or(u64::MAX);
-                // A snapshot syncs the store, and only what a synced store has is purged.
+                // Taking a snapshot syncs the store. Only entries that are durable in the store are
+                // purged.
                 let _ = raft.trigger().snapshot().await;
                 let _ = raft.trigger().purge_log((first + (last - first) / 2).min(kept)).await;
             }
         }
     }
 
-    /// Keeps the log from an entry on until the guard is dropped.
+    /// Prevents the entries from `index` on from being purged until the guard is dropped.
     pub(super) fn keep_log_from(&self, index: u64) -> KeptLog<'_> {
         self.kept.lock().push(index);
         KeptLog { node: self, index }
     }
 
-    /// The first entry that another server still needs.
+    /// Returns the index of the first entry that another server still needs.
     fn kept_log(&self) -> Option<u64> {
         self.kept.lock().iter().min().copied()
     }
 
-    /// This server's address, if the others have an old one.
+    /// Returns this server's current address, if the membership has an outdated address for it.
     fn place_to_tell(&self) -> Option<ClusterNode> {
         let known = self.members().remove(&self.me.node)?;
         let place = ClusterNode { address: self.address.clone(), life: self.me.life };
         (known.address != place.address).then_some(place)
     }
 
-    /// Tells the leader this server's address. The others cannot reach it to say who leads, so it asks them.
+    /// Sends this server's new address to the leader. The leader cannot reach this server, so this
+    /// server asks each peer where the leader is.
     async fn tell_place(&self, place: ClusterNode) {
         let greeting = self.cable.greeting("", self.me.node, None, PeerErrand::Join(place));
         let others = self.members().into_iter().filter(|(number, _)| *number != self.me.node);
@@ -325,7 +334,7 @@ impl NodeShared {
     }
 }
 
-/// Keeps the log for a server that is receiving the whole store.
+/// A guard that keeps Raft log entries for a server that is receiving a snapshot.
 #[derive(Debug)]
 pub(super) struct KeptLog<'n> {
     node: &'n NodeShared,

@@ -1,12 +1,13 @@
-//! Replication: several servers hold the same store, and nothing is lost that a majority has.
+//! Replication: several servers hold the same store, and a write that has reached a majority of
+//! them is never lost.
 //!
-//! Consensus comes from openraft, which nothing outside this module knows about.
+//! Consensus comes from openraft, which no code outside this module uses directly.
 //! [docs/cluster.md](../../../docs/cluster.md) explains how it works.
 //!
 //! ```text
-//! server ── node ── openraft ── log: a store of its own
-//!             │        │  └──── machine: the store
-//!  others ── reception └─ peers ── others
+//! server ── node ── openraft ── log: a separate store
+//!             │        │  └──── state_machine: the data store
+//!  peers ── rpc_server └─ rpc_client ── peers
 //! ```
 
 mod enrolment;
@@ -35,12 +36,13 @@ pub use node::{CommitFailure, Replica};
 pub use shared::{ClusterNews, TellNews};
 pub use wire::{PeerKeys, PeerTls};
 
-/// Wraps an error for openraft. One from the log or the store stops Raft, and with it the server.
+/// Wraps an error for openraft. An error from the Raft log or the store stops Raft, and with it the
+/// server.
 fn failed(error: impl std::fmt::Display) -> std::io::Error {
     std::io::Error::other(error.to_string())
 }
 
-/// Wraps an error for whoever starts a server.
+/// Wraps an error as `InvalidArgument`, for the caller that starts a server.
 fn wrong(why: impl std::fmt::Display) -> crate::Error {
     crate::Error::InvalidArgument(why.to_string())
 }

@@ -1,4 +1,4 @@
-//! A server in a cluster: who leads, what is proposed, who joins.
+//! A running server of a cluster: tracks the leader, proposes writes and confirms reads.
 
 use std::fmt;
 use std::io;
@@ -42,9 +42,9 @@ const COMMIT_MAX: Duration = Duration::from_secs(5);
 /// Why a commit failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommitFailure {
-    /// It is not in the store and never will be.
+    /// The write is not in the store and never will be.
     NotWritten(String),
-    /// It may be in the store, or get there later.
+    /// The write may be in the store, or may be applied later.
     Unknown(String),
 }
 
@@ -54,7 +54,7 @@ pub struct Replica {
     shared: Arc<NodeShared>,
     runtime: Option<Runtime>,
     clock: ThreadRuntime,
-    /// The log's time minus the monotonic clock's.
+    /// The time of the replicated store minus the time of the monotonic clock.
     behind_ms: AtomicU64,
 }
 
@@ -82,7 +82,8 @@ impl NodeShared {
             if had != term || *self.leader.borrow() != leader {
                 match &leader {
                     Some((number, _)) if term > 0 => tracing::info!(term, number, "leads"),
-                    // It will lead once it has applied what earlier leaders committed.
+                    // This server starts to act as leader once it has applied the entries that
+                    // earlier leaders committed.
                     Some((number, _)) if *number == self.me.node => {}
                     Some((number, _)) => tracing::info!(leader = number, "follows"),
                     None => tracing::info!("nobody leads"),
@@ -100,7 +101,8 @@ impl NodeShared {
                 break;
             }
         }
-        // Raft stops by itself only after a failed read or write: nothing here can be relied on any more.
+        // Raft stops by itself only after a failed read or write, so this server's state can no
+        // longer be trusted.
         self.term.store(0, Ordering::Release);
         self.leader.send_replace(None);
         let why = raft.metrics().borrow_watched().running_state.clone();
@@ -109,11 +111,13 @@ impl NodeShared {
 }
 
 impl Replica {
-    /// Starts a store's server in its cluster; `asks_who` says whether its clients need a password.
+    /// Starts a store's server in its cluster. `requires_auth` is whether its clients need a
+    /// password.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] when the options do not match what is on disk, or no server lets
-    /// it join; [`Error::Io`] when the address is taken; as [`RaftLog::open`](super::RaftLog::open).
+    /// [`Error::InvalidArgument`] when the options do not match the files on disk, or no server
+    /// accepts the join request; [`Error::Io`] when the address is in use; as
+    /// [`RaftLog::open`](super::RaftLog::open).
     pub fn open(
         db: Arc<Db>,
         dir: &Path,
@@ -158,19 +162,21 @@ impl Replica {
         Ok(Replica { shared, runtime: Some(runtime), clock, behind_ms: AtomicU64::new(0) })
     }
 
-    /// The term in which it leads; 0 if it does not, or has yet to apply what earlier leaders committed.
+    /// Returns the term in which this server is the leader. Returns 0 if it is not the leader, or
+    /// has yet to apply the entries that earlier leaders committed.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.shared.term()
     }
 
-    /// Whether another server leads, as far as this one knows.
+    /// Whether this server currently sees another server as the leader.
     #[must_use]
     pub fn follows(&self) -> bool {
         self.shared.leader().is_some_and(|(number, _)| number != self.shared.me.node)
     }
 
-    /// The time for a leader's reads and writes, in milliseconds since 1970. It never goes back, whoever leads.
+    /// Returns the time for a leader's reads and writes, in milliseconds since 1970. It never
+    /// decreases, even when the leader changes.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         let ticks_ms = self.clock.monotonic_us() / 1000;
@@ -179,14 +185,16 @@ impl Replica {
         self.clock.now_ms().max(behind_ms + ticks_ms)
     }
 
-    /// How many milliseconds that time is ahead of this server's system clock, because another server's was.
+    /// Returns how many milliseconds [`Replica::now_ms`] is ahead of this server's system clock.
+    /// That happens when another server's clock was ahead.
     #[must_use]
     pub fn ahead_ms(&self) -> u64 {
         self.now_ms().saturating_sub(self.clock.now_ms())
     }
 
-    /// Commits a proposal that was evaluated in this term, or, without one, confirms that what was
-    /// read in this term was the latest. Then calls `done`, with the entry's index if there is one.
+    /// Commits a proposal that was evaluated in `term`. Without a proposal, confirms that the reads
+    /// made in `term` were not stale. Then calls `done`, with the entry's index if there was a
+    /// proposal.
     pub fn commit(
         &self,
         term: u64,
@@ -204,7 +212,7 @@ impl Replica {
         self.runtime().spawn(async move { done(commit.await) });
     }
 
-    /// Passes a client on to the leader; if there is none, the client waits for a while.
+    /// Forwards a client to the leader. If there is no leader, the client waits for a limited time.
     pub fn refer(&self, client: guests::Referred) {
         self.runtime().spawn(guests::refer(Arc::clone(&self.shared), client));
     }
@@ -213,32 +221,33 @@ impl Replica {
         self.runtime.as_ref().expect("it is there until the end")
     }
 
-    /// Hands leadership over, if this server has it and another can take it.
+    /// Transfers leadership, if this server is the leader and another voter is reachable.
     pub fn hand_over(&self) {
         self.runtime().block_on(self.shared.hand_over());
     }
 
-    /// The same without waiting: this server cannot write, but another may.
+    /// Starts a leadership transfer without waiting for it. Used when this server cannot write,
+    /// since another server may be able to.
     pub fn step_aside(&self) {
         let shared = Arc::clone(&self.shared);
         self.runtime().spawn(async move { shared.hand_over().await });
     }
 
-    /// Pulls the cable between this server and the others, or puts it in again: to see what happens.
+    /// Starts or ends a simulated network partition between this server and its peers.
     pub fn isolate(&self, is_isolated: bool) {
         self.shared.cable.is_pulled.send_replace(is_isolated);
     }
 
-    /// What it knows about the cluster.
+    /// Returns the state of the cluster, as seen by this server.
     #[must_use]
     pub fn status(&self) -> Option<ClusterStatus> {
         self.shared.status()
     }
 
-    /// Changes the cluster, and waits until that is done.
+    /// Applies a membership change or a leadership transfer, and waits until it is done.
     ///
     /// # Errors
-    /// The reason, in words for people.
+    /// A human-readable reason.
     pub fn change(&self, change: MemberChange) -> std::result::Result<(), String> {
         self.runtime().block_on(self.shared.change(change))
     }
@@ -267,7 +276,7 @@ async fn commit(
     match timeout(COMMIT_MAX, propose(raft, shared.me.node, term, proposal)).await {
         Ok(end) => end,
         Err(_) => {
-            // If this server's own disk is the bottleneck, another one leads better.
+            // If this server's own disk is the bottleneck, another server is a better leader.
             shared.hand_over().await;
             Err(CommitFailure::Unknown("it was not committed for too long".to_owned()))
         }
@@ -297,7 +306,7 @@ pub(super) async fn propose(
     }
 }
 
-/// Confirms that what was read in this term was the latest.
+/// Confirms that the reads made in `term` were not stale, using Raft's read index.
 pub(super) async fn confirm(
     raft: &RaftHandle,
     term: u64,
@@ -328,15 +337,16 @@ pub(super) fn raft_config(cluster: &str) -> io::Result<Arc<Config>> {
         heartbeat_interval: 100,
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
-        // `NodeShared::look_after` purges the log, by its size.
+        // `NodeShared::maintain_membership` purges the log, based on its size.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
         backoff: "50ms".parse().map_err(failed)?,
         enable_pre_vote: Some(true),
-        // Applied entries may be lost with the power, and a leader without an election would not notice.
+        // A power loss may undo applied entries. A leader that resumed without an election would
+        // not notice.
         enable_leader_restore: Some(false),
-        // The others write entries while this server does.
+        // Followers write entries in parallel with the leader.
         broadcast_submitted_on_append: Some(true),
         ..Config::default()
     };

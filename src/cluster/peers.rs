@@ -1,4 +1,4 @@
-//! How openraft reaches the other servers.
+//! Outgoing Raft RPCs: openraft's network implementation.
 
 use std::future::Future;
 use std::io;
@@ -29,17 +29,18 @@ use crate::{StoredKey, WriteBatch};
 /// How long an append may take: a slow disk is no reason to send the entries again.
 const APPEND_MAX: Duration = Duration::from_secs(10);
 
-/// How long sending one piece of a snapshot may take.
+/// How long sending one chunk of a snapshot may take.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// How long the other server may then take to install it.
+/// How long the receiver may take to install a complete snapshot.
 const INSTALL_MAX: Duration = Duration::from_secs(3600);
 
-/// Bytes of a snapshot per message. Afterwards the sender pauses `PAUSE` times as long as it took, for clients' sake.
+/// Bytes of a snapshot per message. After each message, the sender pauses `PAUSE` times as long as
+/// the message took, to leave resources for clients.
 const PIECE_SIZE: usize = 1 << 20;
 const PAUSE: u32 = 2;
 
-/// How long a new commit index may wait for entries to travel with.
+/// How long a new commit index is held back so that it can be sent with the next entries.
 const NEWS_MAX: Duration = Duration::from_millis(10);
 
 type AppendAnswer = Result<StreamAppendResult<RaftTypes>, RPCError<RaftTypes>>;
@@ -50,7 +51,7 @@ pub(super) struct Peers {
     pub(super) node: Arc<NodeShared>,
 }
 
-/// The connection to one of them.
+/// The RPC client for one peer.
 #[derive(Debug)]
 pub(super) struct PeerClient {
     node: Arc<NodeShared>,
@@ -69,7 +70,7 @@ impl RaftNetworkFactory<RaftTypes> for Peers {
 
 impl PeerClient {
     async fn connect(&self) -> io::Result<Wire> {
-        // It may have moved since.
+        // The peer's address may have changed since this client was created.
         let place = self.node.members().remove(&self.number).unwrap_or_else(|| self.place.clone());
         match self.node.call(self.number, &place, PeerErrand::Raft).await? {
             Ok(wire) => Ok(wire),
@@ -84,7 +85,8 @@ impl PeerClient {
         bytes: &[u8],
         within: Duration,
     ) -> Result<T, RPCError<RaftTypes>> {
-        // A request that is abandoned half-way leaves no partial reply for the next one.
+        // Take the connection, so that a request that is cancelled half-way leaves no partial reply
+        // for the next request.
         let known = self.wire.take();
         let was_connected = known.is_some();
         let asked = async {
@@ -101,13 +103,14 @@ impl PeerClient {
                 self.wire = Some(wire);
                 Ok(answer)
             }
-            // The server may have restarted, and already be listening.
+            // The peer may have restarted and be listening again, so do not report it as
+            // unreachable.
             Err(error) if was_connected => Err(NetworkError::new(&error).into()),
             Err(error) => Err(Unreachable::new(&error).into()),
         }
     }
 
-    /// Sends a store's pairs, in order.
+    /// Sends a snapshot as the store's key-value pairs, in key order.
     async fn send_store(
         &self,
         vote: VoteOf<RaftTypes>,
@@ -141,7 +144,8 @@ impl PeerClient {
     }
 }
 
-/// Holds a bare commit index back briefly, so that it can travel with the next entries.
+/// Briefly holds back a request that only advances the commit index, so that it can be combined
+/// with the next entries.
 fn without_bare_commits(
     requests: impl Stream<Item = AppendEntriesRequest<RaftTypes>> + Send + Unpin + 'static,
 ) -> BoxStream<'static, AppendEntriesRequest<RaftTypes>> {

@@ -1,4 +1,4 @@
-//! Connections from other servers: they identify themselves, then send Raft requests or pass on their clients.
+//! Incoming connections from peers. After a handshake, a peer sends Raft RPCs or forwards a client.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use super::wire::{Dismissal, Greeting, PeerErrand, PeerRequest, PeerStream, Wire
 use crate::backup::remove;
 use crate::{Attributes, Clock, Options, StoredKey, WriteBatch};
 
-/// How long a new connection may take to identify itself.
+/// How long a new connection may take to send its handshake.
 const GREETING_MAX: Duration = Duration::from_secs(5);
 
 /// How long to wait when there are no file descriptors for another connection.
@@ -37,7 +37,7 @@ pub(super) async fn receive(node: Arc<NodeShared>, listener: TcpListener) {
     }
 }
 
-/// An error ends only its connection: the other side reconnects.
+/// Serves one incoming connection. An error closes only this connection, and the peer reconnects.
 async fn welcome(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
     let greeted = async {
         let accepted = Wire::accept(stream, &node.cable).await;
@@ -72,7 +72,7 @@ async fn welcome(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
     }
 }
 
-/// Hands the server a client that another server has passed on.
+/// Passes a client that a peer has forwarded to the local server.
 async fn introduce(node: &NodeShared, stream: PeerStream, introduction: String) -> io::Result<()> {
     let mut secured = match stream {
         Either::Left(stream) => {
@@ -123,7 +123,8 @@ async fn reply<T: Serialize>(
     wire.say(&answer.map_err(|error| error.to_string()), &[]).await
 }
 
-/// Receives another server's store, first into a separate one: a partial transfer changes nothing.
+/// Receives and installs a snapshot. It is staged in a separate store, so that a partial transfer
+/// changes nothing.
 async fn take_store(
     node: &NodeShared,
     mut wire: Wire,
@@ -170,7 +171,8 @@ async fn take_store(
 }
 
 impl NodeShared {
-    /// Checks whom a greeting is from and for; the error says why it is refused.
+    /// Validates the sender and the intended receiver of a handshake. The error is the reason for
+    /// the rejection.
     fn check(&self, greeting: &Greeting) -> Result<(), String> {
         self.cable.check(greeting)?;
         let is_new = matches!(greeting.errand, PeerErrand::Join(_));

@@ -1,4 +1,4 @@
-//! What the parts of a node share: who it is, who leads, and how it calls the others.
+//! State shared by the tasks of a node: its identity, the current leader, and connections to peers.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -24,37 +24,40 @@ use crate::Db;
 /// The running Raft instance.
 pub(super) type RaftHandle = Raft<RaftTypes, StateMachine>;
 
-/// What the cluster reports to its server.
+/// An event that the cluster module reports to the server.
 #[derive(Debug)]
 pub enum ClusterNews {
     /// The leader has changed: to another server, to this one, or to none.
     Leader,
-    /// Raft has stopped, and why: this server cannot go on.
+    /// Raft has stopped for the given reason, and this server cannot continue.
     Ended(String),
-    /// A client passed on by another server, and what that server says about it.
+    /// A peer has forwarded a client: its connection and its session state.
     Guest(OwnedFd, String),
 }
 
-/// Reports it, from any thread.
+/// The callback that receives cluster events. It may be called from any thread.
 pub type TellNews = Box<dyn Fn(ClusterNews) + Send + Sync>;
 
-/// A running node, as its tasks see it.
+/// The state that the tasks of a running node share.
 pub(super) struct NodeShared {
     pub(super) me: NodeIdentity,
     pub(super) db: Arc<Db>,
-    /// Where another server's store is received.
+    /// The directory in which an incoming snapshot is staged.
     pub(super) incoming_dir: PathBuf,
-    /// Where it listens for other servers.
+    /// The address on which this server listens for its peers.
     pub(super) address: String,
     pub(super) cable: Arc<Cable>,
     pub(super) log: RaftLog,
-    /// Why another server last refused this one, so that each reason is logged once.
+    /// The reason for the last rejection by a peer, kept so that a repeated reason is logged only
+    /// once.
     pub(super) refusal: Mutex<String>,
     pub(super) raft: OnceLock<RaftHandle>,
-    /// The term in which it leads and has applied everything committed before; 0 otherwise.
+    /// The term in which this server is the leader and has applied all earlier committed entries; 0
+    /// otherwise.
     pub(super) term: AtomicU64,
     pub(super) leader: watch::Sender<Option<(u64, ClusterNode)>>,
-    /// Where the log is kept from, for others: see [`NodeShared::keep_log_from`].
+    /// The indexes from which the Raft log must be kept for other servers: see
+    /// [`NodeShared::pin_log_from`].
     pub(super) kept: Mutex<Vec<u64>>,
     pub(super) tell: TellNews,
 }
@@ -100,7 +103,7 @@ impl NodeShared {
         let connected = Wire::connect(&place.address, &self.cable, &greeting).await;
         let refusal = match &connected {
             Ok(Err(Dismissal::Refused(why))) => Some(why.clone()),
-            // They do not trust each other's certificates.
+            // The servers do not trust each other's certificates.
             Err(error) if error.kind() == ErrorKind::InvalidData => Some(error.to_string()),
             _ => None,
         };
@@ -113,7 +116,8 @@ impl NodeShared {
         Ok(connected?.map(|(wire, _)| wire))
     }
 
-    /// The last entry that another server has acknowledged for good: uncommitted ones may be replaced.
+    /// Returns the index of the last committed entry that a peer has acknowledged. Uncommitted
+    /// entries are excluded, because they may be replaced.
     fn acknowledged_by(&self, number: u64) -> u64 {
         let has = || {
             let metrics = self.metrics()?;
@@ -123,9 +127,11 @@ impl NodeShared {
         has().unwrap_or_default()
     }
 
-    /// Ends this server if it has lost entries that it had acknowledged, and keeps it from starting again.
+    /// Stops this server if it has lost entries that it had acknowledged, and prevents it from
+    /// starting again.
     pub(super) fn check_memory(&self, acknowledged: u64) -> Result<(), String> {
-        // Of a snapshot that was just installed, only the store may know yet.
+        // A snapshot that was just installed may be reflected in the store but not yet in the Raft
+        // log.
         let applied = self.log.applied().load(Ordering::Acquire);
         if self.log.last_index().max(applied) >= acknowledged {
             return Ok(());
@@ -134,14 +140,15 @@ impl NodeShared {
             "it lacks writes that it had acknowledged, as if its directory was put back: remove server {} (beach cluster remove {}) and let a new one join",
             self.me.node, self.me.node
         );
-        // If that cannot be noted, the others tell it again.
+        // If this write fails, the peers' handshakes trigger the same check after a restart.
         let _ = block_in_place(|| self.log.set_birth(0));
         (self.tell)(ClusterNews::Ended(why.clone()));
         Err(why)
     }
 
-    /// Ends this server if a leader has other entries where its store has applied some. openraft does not compare those: it would
-    /// go on after them, with a store that differs from the others for good.
+    /// Stops this server if the leader's entries differ from entries that this server has already
+    /// applied. openraft does not compare applied entries. It would continue after them, and the
+    /// store would diverge permanently.
     pub(super) fn check_history(
         &self,
         request: &AppendEntriesRequest<RaftTypes>,

@@ -1,5 +1,6 @@
-//! Simulates whole clusters in one thread: what happens, and when, follows from a seed. Messages are late or lost,
-//! the power fails, disks lose what was not synced, and clients must still see one consistent store.
+//! Simulates whole clusters in one thread, with all events and their timing determined by a seed.
+//! Messages are delayed or lost, the power fails, and disks lose unsynced data. Clients must still
+//! see one consistent store.
 //!
 //! `SEEDS=5000 cargo test --release --lib cluster::simulation` runs 5,000 seeds, `SEED=17` a single one.
 
@@ -39,28 +40,30 @@ const NODES: u64 = 3;
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 3;
 
-/// How long clients send requests, and how long all servers may then take to become equal.
+/// How long clients send requests, and how long the servers may then take to converge.
 const PLAY: Duration = Duration::from_secs(12);
 const PEACE: Duration = Duration::from_secs(5);
 
 /// A running server, until its power fails.
 #[derive(Clone)]
 struct SimNode {
-    /// Distinguishes restarts: no message reaches or leaves a server that has ended.
+    /// Distinguishes restarts of a server. An earlier incarnation can no longer send or receive
+    /// messages.
     life: u64,
     disk: SimVfs,
     db: Arc<Db>,
     raft: RaftHandle,
 }
 
-/// What all tasks share.
+/// The state shared by all tasks of a simulation.
 struct World {
     dice: Mutex<SeededDice>,
     nodes: Mutex<BTreeMap<u64, SimNode>>,
     lives: Mutex<u64>,
     /// Broken links: no message gets from the first server to the second.
     cut: Mutex<BTreeSet<(u64, u64)>>,
-    /// Lives and terms in which a server leads and has applied everything committed before.
+    /// The pairs of incarnation and term in which a server is the leader and has applied all
+    /// earlier committed entries.
     leads: Mutex<BTreeSet<(u64, u64)>>,
     histories: Mutex<BTreeMap<String, Vec<ClientAction>>>,
 }
@@ -83,14 +86,15 @@ impl World {
         self.nodes.lock().get(&number).cloned()
     }
 
-    /// The state of all servers.
+    /// Returns the Raft metrics of all servers as text.
     fn picture(&self) -> String {
         let nodes = self.nodes.lock();
         let shown = nodes.values().map(|node| node.raft.metrics().borrow_watched().to_string());
         shown.collect::<Vec<_>>().join("\n")
     }
 
-    /// Carries a message; it is lost if the link is broken or the sender is gone.
+    /// Simulates the delivery of a message. It is lost by chance, if the link is broken, or if the
+    /// sender is gone.
     async fn travel(&self, from: (u64, u64), to: u64) -> Result<SimNode, Unreachable<RaftTypes>> {
         let (delay, is_lost) = (self.below(4), self.below(100) == 0);
         SimRuntime::sleep(ms(delay)).await;
@@ -183,7 +187,7 @@ impl RaftNetworkV2<RaftTypes> for SimPeer {
     }
 }
 
-/// Runs the engine's threads as long as a store is open, with random delays.
+/// Steps the engine's background jobs with random delays for as long as the store is open.
 pub(super) fn run_threads(lab: &Lab, db: &Arc<Db>, below: impl Fn(u64) -> u64 + Send + 'static) {
     let (runtime, alive) = (lab.runtime.clone(), Arc::downgrade(db));
     drop(SimRuntime::spawn(async move {
@@ -226,7 +230,7 @@ async fn boot(world: &Arc<World>, number: u64, disk: SimVfs, is_new: bool) -> io
     Ok(())
 }
 
-/// Fails the power, or just kills the process, and returns what is left on the disk.
+/// Crashes a server with a power loss or a process kill, and returns the resulting disk.
 fn lose(world: &World, number: u64) -> Option<SimVfs> {
     let node = world.nodes.lock().remove(&number)?;
     let plans: Vec<CrashPlan> = CrashPlan::all(world.below(1 << 20)).collect();
@@ -234,14 +238,16 @@ fn lose(world: &World, number: u64) -> Option<SimVfs> {
         0 => node.disk.kill(),
         _ => node.disk.crash(&plans[world.below(plans.len() as u64) as usize]),
     };
-    // What is left of the process can no longer reach anyone.
+    // The old Raft instance can no longer reach other servers, so it may shut down in the
+    // background.
     drop(SimRuntime::spawn(async move {
         let _ = node.raft.shutdown().await;
     }));
     Some(left)
 }
 
-/// The term in which a server leads and has everything committed, as far as it knows.
+/// Returns the term in which a server considers itself the leader and has applied all committed
+/// entries.
 async fn term_of(world: &World, node: &SimNode) -> Option<u64> {
     let (leads, term) = {
         let now = node.raft.server_metrics().borrow_watched().clone();
@@ -256,7 +262,8 @@ async fn term_of(world: &World, node: &SimNode) -> Option<u64> {
     Some(term)
 }
 
-/// Performs an action the way a server would, and returns the outcome; none if it was not performed.
+/// Performs an action as a server would. Returns whether it was acknowledged, and its result.
+/// Returns `None` if it certainly had no effect.
 async fn act(
     world: &World,
     number: u64,
@@ -343,7 +350,7 @@ async fn play(world: Arc<World>, client: u64, until: u64) {
     }
 }
 
-/// Makes servers purge what they have applied, so that those behind get a whole store.
+/// Makes random servers purge their applied entries, so that lagging servers need a snapshot.
 async fn forget_logs(world: &World) {
     for number in (1..=NODES).filter(|_| world.below(2) == 0) {
         let Some(node) = world.node(number) else { continue };
@@ -354,7 +361,7 @@ async fn forget_logs(world: &World) {
     }
 }
 
-/// Breaks links, fails the power, and makes leaders purge their logs, until the quiet phase.
+/// Breaks links, crashes servers and purges Raft logs until the time `until`.
 async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
     while now() < until {
         SimRuntime::sleep(ms(world.below(800))).await;
@@ -391,7 +398,8 @@ async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
                 forget_logs(&world).await;
                 world.cut.lock().clear();
                 if let Some(node) = world.node(victim).filter(|_| world.below(2) == 0) {
-                    // The isolated server leads again, though others have led meanwhile.
+                    // Make the formerly isolated server run for leader again, after other servers
+                    // have led.
                     SimRuntime::sleep(ms(400)).await;
                     let _ = node.raft.trigger().elect(false).await;
                 }
@@ -401,7 +409,7 @@ async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Everything in a store except how far it has come.
+/// Returns all pairs of a store except the last applied log id.
 fn content(db: &Db) -> Vec<(Vec<u8>, Vec<u8>)> {
     let own = Keyspace::SYSTEM.key("raft applied").stored().into_owned();
     let pairs = db.everything().map(|pair| pair.expect("a pair"));
@@ -423,7 +431,7 @@ async fn begin(seed: u64) -> Arc<World> {
     world
 }
 
-/// Waits until one of these servers leads.
+/// Waits until one of the selected servers is the leader.
 async fn leader_of(world: &World, numbers: impl Fn(u64) -> bool) -> (SimNode, u64, u64) {
     loop {
         for number in (1..=NODES).filter(|it| numbers(*it)) {
@@ -436,7 +444,8 @@ async fn leader_of(world: &World, numbers: impl Fn(u64) -> bool) -> (SimNode, u6
     }
 }
 
-/// A leader that is elected again has missed what others committed in between, and so have its earlier reads.
+/// A re-elected leader has missed the entries that other leaders committed in between, so its reads
+/// from the earlier term are stale.
 #[test]
 fn what_was_read_in_an_earlier_term_is_not_confirmed() {
     SimRuntime::with_seed(1).block_on(async {
@@ -472,7 +481,7 @@ async fn simulate(seed: u64) {
     for player in players {
         player.await.expect("it ends");
     }
-    // Every read gets the latest value from here on, and soon all servers are equal.
+    // From here on every read must return the latest value, and the servers must soon converge.
     let keys: Vec<String> = world.histories.lock().keys().cloned().collect();
     for key in keys {
         let began = now();

@@ -1,4 +1,5 @@
-//! The log and the state machine against openraft's requirements, and under power failures.
+//! Tests the Raft log and the state machine against openraft's requirements, and under power
+//! failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -37,7 +38,7 @@ impl StoreBuilder<RaftTypes, RaftLog, StateMachine, Arc<Db>> for Builder {
     }
 }
 
-/// Everything openraft requires of its log and state storage.
+/// Runs openraft's test suite for log storage and state machines.
 #[test]
 fn openrafts_own_suite_passes() {
     let tested = SimRuntime::with_seed(7).block_on(Suite::test_all(Builder));
@@ -57,7 +58,7 @@ impl Lab {
         Lab { disk, runtime: InlineRuntime::new(7) }
     }
 
-    /// Small, so that flushes and compactions come soon.
+    /// Returns options with small sizes, so that flushes and compactions happen soon.
     pub(super) fn options(&self) -> Options {
         let options = Options::new().memtable_size(4 << 10).log_size(1 << 10).table_size(4 << 10);
         options.vfs(Arc::new(self.disk.clone())).runtime(Arc::new(self.runtime.clone()))
@@ -72,7 +73,7 @@ impl Lab {
         StateMachine::new(Arc::new(db)).expect("a machine")
     }
 
-    /// Runs a future to its end, and the engine's threads along with it.
+    /// Runs a future to completion, stepping the engine's background jobs while it is pending.
     fn end<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
@@ -83,9 +84,11 @@ impl Lab {
         }
     }
 
-    /// Fails the power in every way at every change of the disk, and has `check` look at what is left.
+    /// Simulates every kind of crash at every change of the disk, and calls `check` on each
+    /// resulting disk.
     fn watch(&self, check: impl Fn(&Lab) + Send + 'static) {
-        // A killed process leaves more than what is durable: a different state, even if it looks the same.
+        // Deduplicate kills and power losses separately. A killed process also leaves unsynced
+        // data, so its disk is a different state even if the bytes are equal.
         let mut last = [None; 2];
         self.disk.set_observer(Box::new(move |op, disk| {
             let plans = CrashPlan::all(op).map(|plan| (0, disk.crash(&plan)));
@@ -107,14 +110,15 @@ fn entry(term: u64, index: u64, size: usize) -> EntryOf<RaftTypes> {
     openraft::Entry { log_id, payload: EntryPayload::Normal(proposal) }
 }
 
-/// What Raft was told is durable.
+/// The entries and the vote that were reported to Raft as durable.
 #[derive(Clone, Debug, Default)]
 struct Promised {
     terms: BTreeMap<u64, u64>,
     vote: u64,
 }
 
-/// At every change of the disk: what Raft was promised is there, and no entry is missing between others.
+/// After a crash at any change of the disk, everything reported as durable is present, and the log
+/// has no gaps.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loss_of_power_takes_nothing_from_the_log_that_was_promised() {
@@ -136,7 +140,8 @@ fn a_loss_of_power_takes_nothing_from_the_log_that_was_promised() {
         for (index, term) in &expected.terms {
             assert_eq!(terms.get(index), Some(term), "{index}: {terms:?} {expected:?}");
         }
-        // Raft relies on what it has read, so the next power failure must not take that either.
+        // Raft relies on the entries that it has read, so they must also survive the next power
+        // failure.
         let again = Lab::on(left.disk.crash(&CrashPlan::LOSE_ALL));
         let mut log = again.log();
         assert_eq!(again.end(log.try_get_log_entries(..)).expect("no gap"), entries);
@@ -178,7 +183,7 @@ fn a_loss_of_power_takes_nothing_from_the_log_that_was_promised() {
     assert_eq!(left.last_log_id.map(|last| last.index), Some(29));
 }
 
-/// Whichever disk call fails, once: nothing is written after the failed write.
+/// Fails each disk call in turn, once, and checks that nothing is written after the failed write.
 #[test]
 fn a_failed_write_leaves_no_hole_in_the_log() {
     let mut refusals = 0;
@@ -238,14 +243,14 @@ fn apply(lab: &Lab, machine: &mut StateMachine, entries: Vec<EntryOf<RaftTypes>>
     lab.end(machine.apply(entries)).expect("applied");
 }
 
-/// All pairs of the store, including its own.
+/// Returns all pairs of the store, including those in the system keyspace.
 fn pairs(db: &Db) -> BTreeMap<Vec<u8>, Vec<u8>> {
     db.everything()
         .map(|pair| pair.map(|(key, value)| (key, value.to_vec())).expect("a pair"))
         .collect()
 }
 
-/// A snapshot from another node replaces everything, or nothing.
+/// Installing a snapshot from another node is atomic.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loss_of_power_leaves_the_store_before_a_snapshot_or_after_it() {
@@ -302,13 +307,14 @@ fn a_proposal_that_was_overtaken_is_not_applied() {
     apply(&lab, &mut machine, vec![proposal(Some(0), 1, "low"), proposal(Some(0), 2, "high")]);
     assert_eq!(&tide(&machine)[..], b"low");
     drop(machine);
-    // That survives a restart.
+    // The index of the last applied proposal survives a restart.
     let mut machine = lab.machine();
     apply(&lab, &mut machine, vec![proposal(Some(0), 3, "wrong"), proposal(Some(1), 4, "ebb")]);
     assert_eq!(&tide(&machine)[..], b"ebb");
 }
 
-/// A snapshot was installed, but a power failure undid the truncation of the log that goes with it.
+/// A snapshot was installed, but a power failure undid the corresponding truncation of the Raft
+/// log.
 #[test]
 fn a_log_gives_way_to_a_store_that_is_ahead() {
     for (term, last) in [(2, 4), (1, 5)] {

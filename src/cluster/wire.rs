@@ -1,5 +1,6 @@
-//! The protocol between servers: messages over TCP, each a line of JSON, with bytes after it if it
-//! has any. The side that connects first says who it is, whom it wants, and what for.
+//! The protocol between servers. Each message over TCP is a length prefix and a line of JSON,
+//! optionally followed by raw bytes. The connecting side first sends a handshake with its identity,
+//! the intended receiver and the purpose of the connection.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -24,16 +25,17 @@ use crate::VALUE_SIZE_MAX;
 use crate::format::coding::{ByteReader, put_sized};
 use crate::runtime::sockets::keep_alive;
 
-/// All servers of a cluster speak the same version, since openraft's messages may change.
+/// The protocol version. All servers of a cluster must use the same version, since openraft's
+/// messages may change.
 const PROTOCOL: u32 = 1;
 
-/// The longest message: the largest value, and what goes with it.
+/// The maximum size of a message: the largest value, plus room for the data around it.
 const MESSAGE_SIZE_MAX: u32 = (VALUE_SIZE_MAX + (64 << 20)) as u32;
 
-/// The longest greeting, and the longest reply to it.
+/// The maximum size of a handshake, and of the reply to it.
 const GREETING_SIZE_MAX: u32 = 64 << 10;
 
-/// How long connecting may take, including the reply to the greeting.
+/// How long connecting may take, including the reply to the handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The first message on a connection.
@@ -45,9 +47,10 @@ pub(super) struct Greeting {
     /// Empty if the sender has not joined a cluster yet.
     pub(super) cluster: String,
     pub(super) from: u64,
-    /// The number and life of the server it wants; none if any server will do.
+    /// The node number and incarnation id of the intended receiver, or `None` if any server will
+    /// do.
     pub(super) to: Option<(u64, u64)>,
-    /// The last entry that the other server has acknowledged to this one.
+    /// The index of the last entry that the receiver has acknowledged to the sender.
     #[serde(default)]
     pub(super) acknowledged: u64,
     pub(super) errand: PeerErrand,
@@ -60,20 +63,20 @@ pub(super) enum PeerErrand {
     Raft,
     /// The sender wants to join the cluster. The reply is the cluster's id.
     Join(ClusterNode),
-    /// A client's bytes follow; this says what is known about the client.
+    /// A forwarded client's bytes follow. The string is the client's session state.
     Client(String),
 }
 
-/// Why a server is turned away.
+/// The reason why a peer's connection is rejected.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Dismissal {
     /// Retrying is pointless.
     Refused(String),
-    /// Not now, or not here: the leader's address, if it is known.
+    /// Retry later or at the leader, whose address is given if known.
     Elsewhere(Option<String>),
 }
 
-/// Requests from Raft; the replies are openraft's own.
+/// Raft RPC requests. The replies are openraft's own types.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum PeerRequest {
     /// The entries follow as bytes.
@@ -81,17 +84,18 @@ pub(super) enum PeerRequest {
     Vote(VoteRequest<RaftTypes>),
     PreVote(VoteRequest<RaftTypes>),
     Transfer(TransferLeaderRequest<RaftTypes>),
-    /// [`PeerRequest::Pairs`] follow, and then comes the reply.
+    /// Starts a snapshot transfer. [`PeerRequest::Pairs`] messages follow, and the reply comes
+    /// after the last of them.
     Snapshot(VoteOf<RaftTypes>, SnapshotMetaOf<RaftTypes>),
-    /// Some of a snapshot's pairs, as a batch. An empty one marks the end.
+    /// A chunk of a snapshot's key-value pairs, encoded as a batch. An empty batch marks the end.
     Pairs,
 }
 
-/// Lets the servers authenticate each other, and encrypts what they say. Its keys can be renewed at any time.
+/// Mutual TLS between the servers. The keys can be renewed at any time.
 #[derive(Clone)]
 pub struct PeerTls(Arc<ArcSwap<PeerKeys>>);
 
-/// A certificate in use, and those that it trusts.
+/// The TLS configuration in use: this server's certificate and the certificates that it trusts.
 pub struct PeerKeys {
     /// For incoming connections.
     pub acceptor: TlsAcceptor,
@@ -100,13 +104,13 @@ pub struct PeerKeys {
 }
 
 impl PeerTls {
-    /// With the first keys.
+    /// Creates the TLS settings with their initial keys.
     #[must_use]
     pub fn new(keys: PeerKeys) -> PeerTls {
         PeerTls(Arc::new(ArcSwap::from_pointee(keys)))
     }
 
-    /// Uses other keys for new connections.
+    /// Replaces the keys. Only new connections are affected.
     pub fn renew(&self, keys: PeerKeys) {
         self.0.store(Arc::new(keys));
     }
@@ -118,12 +122,12 @@ impl fmt::Debug for PeerTls {
     }
 }
 
-/// What a server's connections to the others have in common.
+/// The settings shared by all of a server's peer connections.
 #[derive(Debug)]
 pub(super) struct Cable {
     tls: Option<PeerTls>,
     asks_who: bool,
-    /// While this is true, nothing is sent or received, and nobody is told.
+    /// Simulates a network partition: while this is true, traffic stops without an error.
     pub(super) is_pulled: watch::Sender<bool>,
 }
 
@@ -132,7 +136,7 @@ impl Cable {
         Cable { tls, asks_who, is_pulled: watch::Sender::new(false) }
     }
 
-    /// This server's greeting.
+    /// Builds this server's handshake.
     pub(super) fn greeting(
         &self,
         cluster: &str,
@@ -144,7 +148,8 @@ impl Cable {
         Greeting { protocol: PROTOCOL, asks_who, cluster, from, to, acknowledged: 0, errand }
     }
 
-    /// Checks that the sender can be in the same cluster; the error says why not.
+    /// Checks that the sender is compatible with this server. The error is the reason why it is
+    /// not.
     pub(super) fn check(&self, greeting: &Greeting) -> Result<(), String> {
         let why = match (greeting.protocol == PROTOCOL, greeting.asks_who, self.asks_who) {
             (false, ..) => "it runs another version of beach: all servers need the same",
@@ -164,13 +169,13 @@ impl Cable {
         let _ = self.is_pulled.subscribe().wait_for(|it| *it == is_pulled).await;
     }
 
-    /// Waits until the cable is pulled.
+    /// Waits until a simulated partition starts.
     pub(super) async fn pulled(&self) {
         self.until(true).await;
     }
 }
 
-/// After how long an idle connection is tried.
+/// The idle time after which TCP keepalive probes start.
 const IDLE: Duration = Duration::from_secs(300);
 
 /// Plain TCP on one machine, TLS otherwise.
@@ -186,7 +191,7 @@ pub(super) struct Wire {
 impl Wire {
     /// Accepts a connection.
     pub(super) async fn accept(stream: TcpStream, cable: &Arc<Cable>) -> io::Result<Wire> {
-        // Sends small messages at once. If the option cannot be set, they are only late.
+        // Disable Nagle's algorithm. If that fails, small messages are only delayed.
         let _ = stream.set_nodelay(true);
         keep_alive(&stream, IDLE);
         let stream = match &cable.tls {
@@ -199,10 +204,12 @@ impl Wire {
         Ok(Wire { stream: BufReader::new(stream), cable: Arc::clone(cable) })
     }
 
-    /// Connects, and sends the greeting.
+    /// Connects to a peer, sends the handshake, and returns the connection with the peer's cluster
+    /// id.
     ///
     /// # Errors
-    /// When the server cannot be reached; a [`Dismissal`] when it refuses.
+    /// An I/O error when the peer cannot be reached; a [`PeerRejection`] when it rejects the
+    /// handshake.
     pub(super) async fn connect(
         address: &str,
         cable: &Arc<Cable>,
@@ -227,7 +234,7 @@ impl Wire {
             let (answer, _) = wire.hear_short::<Result<String, Dismissal>>().await?;
             Ok(answer.map(|cluster| (wire, cluster)))
         };
-        // The kernel accepts connections even for a stopped process.
+        // The timeout is needed because the kernel accepts connections even for a stopped process.
         timeout(CONNECT_MAX, connect).await.unwrap_or_else(|late| Err(failed(late)))
     }
 
@@ -249,7 +256,7 @@ impl Wire {
         self.hear_within(MESSAGE_SIZE_MAX).await
     }
 
-    /// The same from a peer that has not been identified yet.
+    /// Receives a message from a peer that has not been identified yet, with a small size limit.
     pub(super) async fn hear_short<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<u8>)> {
         self.hear_within(GREETING_SIZE_MAX).await
     }
@@ -265,7 +272,7 @@ impl Wire {
                 "this is not the protocol of a cluster; if it needs certificates: --tls-cert, --tls-key, --peer-ca",
             ));
         }
-        // Allocates for what arrives, not for the size that was announced.
+        // Grow the buffer as bytes arrive, instead of trusting the announced size.
         let mut frame = Vec::new();
         (&mut self.stream).take(size.into()).read_to_end(&mut frame).await?;
         if frame.len() < size as usize {
@@ -278,7 +285,8 @@ impl Wire {
         Ok((message, frame))
     }
 
-    /// The plain stream, after the greeting. Nothing has been read ahead by then.
+    /// Returns the underlying stream. Call this right after the handshake, when the read buffer is
+    /// empty.
     pub(super) fn into_stream(self) -> PeerStream {
         self.stream.into_inner()
     }
@@ -293,7 +301,7 @@ pub(super) fn write_entries(entries: &[EntryOf<RaftTypes>]) -> io::Result<Vec<u8
     Ok(bytes)
 }
 
-/// Decodes entries; `index` is that of the first.
+/// Decodes consecutive entries, the first of which has this `index`.
 pub(super) fn read_entries(index: u64, bytes: &[u8]) -> io::Result<Vec<EntryOf<RaftTypes>>> {
     let (mut reader, mut entries) = (ByteReader::new(bytes), Vec::new());
     while !reader.is_empty() {
