@@ -1,11 +1,14 @@
-//! Stores of LevelDB, RocksDB and Pebble: which of their files count.
+//! Reads the stores of LevelDB, RocksDB and Pebble, and determines which of their files are live.
 //!
 //! Invariants:
 //! - Files are only opened for reading, and no lock is taken.
-//! - Keys are handed on as keys of their column family's keyspace, ordered by their bytes. A table is merged as it is only if the
-//!   manifest or a reading of all of it says that it has that order; everything else is sorted.
-//! - Intact bytes that are not understood are [`Error::Unsupported`]: they may change what other bytes mean.
-//! - Without a reliable manifest every file is read, and the highest sequence number decides.
+//! - Keys are returned in the keyspace of their column family, in bytewise order. An SSTable is
+//!   merged directly only if the manifest or a full scan shows that it is in that order. All other
+//!   input is sorted first.
+//! - Intact bytes that cannot be decoded are [`Error::Unsupported`], because they may change the
+//!   meaning of other bytes.
+//! - Without a reliable manifest every file is read, and the version with the highest sequence
+//!   number wins.
 
 mod check;
 mod doctor;
@@ -48,36 +51,37 @@ use table::ForeignTable;
 pub struct ForeignStore {
     dialect: Dialect,
     dir: PathBuf,
-    /// The last sequence number by the manifest; none if that is unreliable.
+    /// The last sequence number according to the manifest, or `None` if the manifest is unreliable.
     last_seqno: Option<u64>,
     families: BTreeMap<u32, ColumnFamily>,
-    /// Those that a read looks into last come first.
+    /// The SSTables, in the reverse of the order in which a read searches them.
     tables: Arc<Vec<PlacedTable>>,
-    /// Oldest first.
+    /// The WALs, oldest first.
     logs: Vec<StoreLog>,
     blobs: Arc<BlobFiles>,
     /// All other files, with their sizes.
     others: Vec<(ByteUse, u64)>,
-    /// The lines of its options that name other directories.
+    /// The lines of the store's OPTIONS file that name other directories.
     elsewhere: Vec<String>,
     findings: Vec<Finding>,
 }
 
-/// By number, and whether each counts.
+/// The blob files by number, each with whether it is live.
 type BlobFiles = BTreeMap<u64, (Arc<dyn File>, bool)>;
 
-/// A table, and where its keys belong.
+/// An SSTable, with its keyspace, key order and key range.
 #[derive(Clone, Debug)]
 struct PlacedTable {
     table: ForeignTable,
     shape: KeyShape,
-    /// Its keys are within these, and its range deletions end with them; all keys while its family is in doubt.
+    /// A range that contains the SSTable's keys, and to which its range deletions are clipped.
+    /// Unbounded while its column family is unknown.
     span: KeyRange,
-    /// Whether its keys, without their times, are known to ascend by their bytes.
+    /// Whether the keys, without their timestamps, are known to be in ascending bytewise order.
     is_ordered: bool,
 }
 
-/// Whether a file ends like a table of another engine.
+/// Whether a file ends with the magic number of another engine's SSTable.
 #[must_use]
 pub fn is_table(file: &dyn File) -> bool {
     let end = file.size().and_then(|size| read(file, size.saturating_sub(8), 8));
@@ -85,10 +89,12 @@ pub fn is_table(file: &dyn File) -> bool {
 }
 
 impl ForeignStore {
-    /// Opens the store in `dir`. Tables that no manifest describes are read once, to find their keys and their order.
+    /// Opens the store in `dir`. SSTables that no manifest describes are scanned once, to find
+    /// their key range and key order.
     ///
     /// # Errors
-    /// [`Error::Moved`] when its program kept changing files; [`Error::Unsupported`]; [`Error::Io`].
+    /// [`Error::Moved`] when a running process kept changing the files; [`Error::Unsupported`];
+    /// [`Error::Io`].
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let mut store = ForeignStore::glance(vfs, dir)?;
         for it in Arc::make_mut(&mut store.tables) {
@@ -103,7 +109,8 @@ impl ForeignStore {
         Ok(store)
     }
 
-    /// The same without that reading: enough for its keyspaces, and slow for anything else.
+    /// Like `open`, but without scanning SSTables. This is enough to list the keyspaces, but makes
+    /// other reads slow.
     pub(crate) fn glance(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let dialect = dialect_of(vfs, dir).unwrap_or(Dialect::LevelDb);
         let look = || {
@@ -116,7 +123,7 @@ impl ForeignStore {
         if dialect == Dialect::LevelDb {
             return Ok(store);
         }
-        // What the manifest does not say, the files do.
+        // Fill in information that the manifest lacks from the files themselves.
         let mut tables = Arc::unwrap_or_clone(std::mem::take(&mut store.tables));
         let is_unplaced =
             |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
@@ -136,7 +143,8 @@ impl ForeignStore {
         Ok(store)
     }
 
-    /// Places a table by its own properties, and returns the family that they name.
+    /// Sets an SSTable's keyspace and key order from its own properties, and returns the column
+    /// family that they name.
     fn ask(&self, placed: &mut PlacedTable) -> Result<Option<(u32, ColumnFamily)>> {
         let properties = placed.table.head(&mut ForeignNotes::default())?.properties;
         let family = ColumnFamily {
@@ -152,7 +160,7 @@ impl ForeignStore {
         Ok(properties.family().zip(Some(family)))
     }
 
-    /// How the keys of a family are written in the logs.
+    /// Returns the format of a column family's keys in the WALs.
     fn shape(&self, number: u32) -> KeyShape {
         self.families
             .get(&number)
@@ -160,7 +168,8 @@ impl ForeignStore {
             .shape(family::keyspace(number))
     }
 
-    /// Its column families by their numbers. One whose name is lost, unfit or taken by a later one is called like `#2`.
+    /// Returns the column families in the order of their numbers. A family gets a name like `#2` if
+    /// its own name is lost, invalid, or used by a later family.
     #[must_use]
     pub fn keyspaces(&self) -> Vec<(String, Keyspace)> {
         let mut taken = HashSet::from([DEFAULT_NAME]);
@@ -175,26 +184,26 @@ impl ForeignStore {
         all
     }
 
-    /// The name of a keyspace's order, if it is known not to be that of bytes.
+    /// Returns the name of a keyspace's comparator, if its order is known not to be bytewise.
     #[must_use]
     pub fn other_order(&self, keyspace: Keyspace) -> Option<&str> {
         let family = self.families.get(&keyspace.0.saturating_sub(1))?;
         family.comparator.as_deref().filter(|_| family.shape(keyspace).order != KeyOrder::Bytes)
     }
 
-    /// Whether a manifest says which files count.
+    /// Whether a reliable manifest lists the live files.
     #[must_use]
     pub fn has_manifest(&self) -> bool {
         self.last_seqno.is_some()
     }
 
-    /// The problems that opening it has met.
+    /// Returns the problems found while opening the store.
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
-    /// The number of files, and the bytes of those in which no version counts.
+    /// Returns the number of files, and the sizes of the files that hold no live versions.
     pub(super) fn files(&self) -> Result<Du> {
         let files = self.tables.len() + self.logs.len() + self.blobs.len() + self.others.len();
         let mut du = Du { files: files as u64, ..Du::default() };
@@ -205,7 +214,7 @@ impl ForeignStore {
         Ok(du)
     }
 
-    /// The tables, logs and blob files that count, or those that do not.
+    /// Returns the SSTables, WALs and blob files that are live, or those that are not.
     fn data_files(&self, is_live: bool) -> impl Iterator<Item = &Arc<dyn File>> {
         let tables = self.tables.iter().map(|it| (&it.table.file.file, it.table.file.is_live));
         let logs = self.logs.iter().map(|it| (&it.file, it.is_live));
@@ -213,7 +222,8 @@ impl ForeignStore {
         all.filter(move |it| it.1 == is_live).map(|it| it.0)
     }
 
-    /// The finding for a missing file, with the options whose names end so.
+    /// Returns the finding for a missing file. It quotes the directory options whose names end with
+    /// `option`.
     fn missing(&self, code: Code, name: &str, option: &str) -> Finding {
         let mut what = "it is missing, but the store needs it".to_owned();
         for line in self.elsewhere.iter().filter(|line| line.contains(option)) {
@@ -227,15 +237,16 @@ impl ForeignStore {
     }
 }
 
-/// What is noticed while files are read.
+/// Findings and byte counts that are collected while files are read.
 #[derive(Debug, Default)]
 struct ForeignNotes {
     findings: Vec<Finding>,
     /// Bytes that hold no versions, by use.
     overhead: ByteSums,
-    /// Bytes of tables that were read.
+    /// The number of SSTable bytes that were read.
     read: u64,
-    /// For each block that one flipped bit explains, by its offset: that bit's offset and number.
+    /// Maps the offset of each block that has a single flipped bit to the byte offset and number of
+    /// that bit.
     flips: BTreeMap<u64, (u64, u8)>,
 }
 
@@ -243,7 +254,8 @@ fn finding(code: Code, path: &Path, what: impl Into<String>) -> Finding {
     Finding { is_foreign: true, ..Finding::new(code, path, what) }
 }
 
-/// What was decoded; none if it is malformed, an error if it is another engine's.
+/// Converts a decoding result: malformed bytes become `None`, and an unknown feature becomes
+/// [`Error::Unsupported`].
 fn known<T>(file: &dyn File, decoded: Result<T, Undecodable>) -> Result<Option<T>> {
     match decoded {
         Err(Undecodable::Unknown(what)) => {
@@ -253,7 +265,7 @@ fn known<T>(file: &dyn File, decoded: Result<T, Undecodable>) -> Result<Option<T
     }
 }
 
-/// These bytes of a file, or as many as there are.
+/// Reads `size` bytes at `offset`, or fewer if the file ends first.
 fn read(file: &dyn File, offset: u64, size: u64) -> Result<Vec<u8>> {
     let mut bytes = vec![0; size as usize];
     let read = file.read_at(&mut bytes, offset)?;

@@ -1,4 +1,4 @@
-//! Reads all of a foreign store, to check it and to sum it up.
+//! Reads a whole foreign store, to verify and summarise it.
 
 use std::collections::HashSet;
 
@@ -13,27 +13,28 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::{Dead, VersionQuery};
 use crate::types::{Level, SeqNo};
 
-/// What is in the files that count.
+/// A summary of a foreign store's live files.
 #[derive(Debug, Default)]
 pub struct ForeignSurvey {
-    /// The tables in the order of a read, with their levels if a manifest says them.
+    /// The SSTables in the order in which a read searches them, with their levels if a manifest
+    /// records them.
     pub tables: Vec<(Option<Level>, TableMeta)>,
-    /// The number of logs.
+    /// The number of live WALs.
     pub logs: u64,
-    /// Bytes of their intact records.
+    /// The size in bytes of the intact records in the live WALs.
     pub log_bytes: u64,
-    /// Operations in them.
+    /// The number of operations in the live WALs.
     pub log_ops: u64,
     /// The highest sequence number.
     pub last_seqno: SeqNo,
     /// All problems.
     pub findings: Vec<Finding>,
-    /// The sums of a check.
+    /// The totals of the check.
     pub report: CheckReport,
 }
 
 impl ForeignStore {
-    /// Reads every file that counts, and calls `progress` with the bytes of tables read and their total.
+    /// Reads every live file. Calls `progress` with the SSTable bytes read so far and their total.
     ///
     /// # Errors
     /// As [`ForeignStore::open`].
@@ -47,7 +48,8 @@ impl ForeignStore {
             let before = notes.findings.len();
             let mut meta = table.survey(table.keys.is_some(), &mut notes)?;
             let keys = (meta.smallest.user.clone(), meta.largest.user.clone());
-            // Range deletions may reach beyond them.
+            // Range deletions may extend beyond the key range in the manifest, so skip SSTables
+            // that have any.
             if notes.findings.len() == before
                 && table.keys.as_ref().is_some_and(|it| *it != keys)
                 && table.head(&mut notes)?.ranges().is_none()
@@ -96,7 +98,8 @@ impl ForeignStore {
         Ok(ForeignSurvey { findings: notes.findings, last_seqno: last, ..survey })
     }
 
-    /// Tables of a level below L0 that have more than one key in common, where the order of keys is known.
+    /// Finds SSTables of the same level below L0 that overlap by more than one key. Only SSTables
+    /// with a known key order are checked.
     fn overlaps(&self) -> Vec<Finding> {
         let tables = self.tables.iter().filter(|it| it.table.file.level > Some(Level(0)));
         let mut tables: Vec<_> =

@@ -1,4 +1,4 @@
-//! Diagnoses a foreign table, and mends flipped bits in a copy.
+//! Diagnoses a foreign SSTable, and corrects flipped bits in a copy.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +12,8 @@ use crate::inspect::salvage::write_new;
 use crate::inspect::table::doctor::{Cure, DamageCause, Diagnosis, copy_changed};
 use crate::vfs::{File, Vfs};
 
-/// Diagnoses a table of another engine. Only single flipped bits under a checksum have a cure. Notices are among the results.
+/// Diagnoses an SSTable of another engine. Only a single flipped bit in checksummed data can be
+/// corrected. The results include notices.
 ///
 /// # Errors
 /// As [`super::ForeignStore::open`].
@@ -34,10 +35,10 @@ pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
     notes.findings.into_iter().map(diagnosis).collect()
 }
 
-/// As [`crate::inspect::table::doctor::write_fixed`], for a table of another engine.
+/// As [`crate::inspect::table::doctor::write_fixed`], for an SSTable of another engine.
 ///
 /// # Errors
-/// The same.
+/// As [`crate::inspect::table::doctor::write_fixed`].
 pub fn write_fixed(
     vfs: &dyn Vfs,
     file: &dyn File,

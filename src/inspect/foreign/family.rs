@@ -1,4 +1,4 @@
-//! Column families: their keyspaces, the orders of their keys, and range deletions in these orders.
+//! Column families: their keyspaces, their key orders, and range deletions in these orders.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,13 +7,13 @@ use crate::format::keyspace::Keyspace;
 use crate::inspect::versions::KeyRange;
 use crate::types::SeqNo;
 
-/// The comparators that order keys by their bytes: everybody's, and that of MyRocks.
+/// The names of the bytewise comparators: the default of all three engines, and that of MyRocks.
 const BYTEWISE: [&str; 2] = ["leveldb.BytewiseComparator", "RocksDB_SE_v3.10"];
 const REVERSED: [&str; 2] = ["rocksdb.ReverseBytewiseComparator", "rev:RocksDB_SE_v3.10"];
-/// How the name of a comparator ends if keys end with eight bytes of time.
+/// The suffix of a comparator's name if keys end with an eight-byte timestamp.
 const TIMED: &str = ".u64ts";
 
-/// How a program orders its keys, apart from their times.
+/// The order of a comparator, ignoring timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyOrder {
     Bytes,
@@ -21,12 +21,12 @@ pub(super) enum KeyOrder {
     Unknown,
 }
 
-/// What is known of a column family.
+/// The known metadata of a column family.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ColumnFamily {
     pub(super) name: Option<String>,
     pub(super) comparator: Option<String>,
-    /// Its operations count in the logs from this number on.
+    /// The number of the first WAL whose operations are still live for this family.
     pub(super) log: u64,
 }
 
@@ -42,12 +42,14 @@ impl ColumnFamily {
     }
 }
 
-/// Number 1 is BeachDB's own keyspace.
+/// Maps a column family to a keyspace. Keyspace 1 is skipped, because it is BeachDB's system
+/// keyspace.
 pub(super) fn keyspace(family: u32) -> Keyspace {
     Keyspace(if family == 0 { 0 } else { family.min(Keyspace::NOWHERE.0 - 2) + 1 })
 }
 
-/// How the keys of one family in one file become keys that are ordered by their bytes.
+/// Describes the keys of one column family in one file, so that they can be converted to
+/// bytewise-ordered stored keys.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyShape {
     pub(super) keyspace: Keyspace,
@@ -56,18 +58,19 @@ pub(super) struct KeyShape {
 }
 
 impl KeyShape {
-    /// Whether keys are as BeachDB's own.
+    /// Whether the keys are like BeachDB's: in bytewise order and without timestamps.
     pub(super) fn is_plain(self) -> bool {
         self.order == KeyOrder::Bytes && !self.has_times
     }
 
-    /// A user key without its time, and that.
+    /// Splits a user key into the key without its timestamp, and the timestamp.
     pub(super) fn split(self, key: &[u8]) -> (&[u8], Option<u64>) {
         let timed = key.split_last_chunk().filter(|_| self.has_times);
         timed.map_or((key, None), |(key, time)| (key, Some(u64::from_le_bytes(*time))))
     }
 
-    /// The stored keys from one user key to another in the program's order; all of the keyspace if that is unknown.
+    /// Converts a range of user keys in the comparator's order to a range of stored keys. Returns
+    /// the whole keyspace if the order is unknown.
     pub(super) fn range(self, first: &[u8], last: &[u8], has_last: bool) -> KeyRange {
         let end = |key, is_after: bool| {
             let key = [self.split(key).0, if is_after { &[0] } else { &[] }].concat();
@@ -85,13 +88,15 @@ impl KeyShape {
     }
 }
 
-/// The sequence number of a range deletion, and the key after its last.
+/// The sequence number of a range deletion, and its exclusive end key.
 type DeletionEnd = (SeqNo, Vec<u8>);
 
-/// Range deletions, for keys that ascend. They may be added at any time before their first key, and are forgotten after their last.
+/// Tracks range deletions during a scan in ascending key order. A deletion may be added at any time
+/// before the scan reaches its first key, and is dropped after its last key.
 #[derive(Debug, Default)]
 pub(super) struct DeletionSweep {
-    /// Those that have not begun, the next one first; and those that have, the newest first.
+    /// `ahead` holds the deletions that the scan has not reached, nearest first. `begun` holds the
+    /// others, newest first.
     ahead: BinaryHeap<Reverse<(Vec<u8>, DeletionEnd)>>,
     begun: BinaryHeap<DeletionEnd>,
 }
@@ -102,7 +107,7 @@ impl DeletionSweep {
         self.ahead.extend(ends.map(|(from, to)| Reverse((from, (seqno, to)))));
     }
 
-    /// The newest one over this key.
+    /// Returns the sequence number of the newest range deletion that covers this key.
     pub(super) fn over(&mut self, key: &[u8]) -> Option<SeqNo> {
         while self.ahead.peek().is_some_and(|next| *next.0.0 <= *key) {
             self.begun.extend(self.ahead.pop().map(|Reverse((_, end))| end));
@@ -118,7 +123,7 @@ impl DeletionSweep {
 mod tests {
     use super::*;
 
-    /// Every two deletions among four keys, in both orders, against the definition.
+    /// Checks every pair of deletions over four keys, in both orders, against the definition.
     #[test]
     fn the_newest_deletion_over_a_key_is_found_in_both_orders() {
         for (order, ends) in [KeyOrder::Bytes, KeyOrder::Reversed]

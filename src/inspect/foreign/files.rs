@@ -1,4 +1,5 @@
-//! The files in a foreign directory: what their names say, which engine wrote them, and how to have thousands of them open.
+//! The files in a foreign directory: parses their names, detects the engine that wrote them, and
+//! limits the number of open files.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use crate::inspect::{FileType, identify};
 use crate::runtime::limits;
 use crate::vfs::{self, Access, File, Fill, Vfs, open_if_there};
 
-/// What a file is by its name.
+/// The kind of a file, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ForeignName<'a> {
     Table(u64),
@@ -24,9 +25,9 @@ pub(super) enum ForeignName<'a> {
     Blobs(u64),
     Manifest,
     Options,
-    /// Pebble's successor of CURRENT: the one with the highest number names the manifest.
+    /// Pebble's replacement for CURRENT. The marker with the highest number names the manifest.
     Marker(u64, &'a str),
-    /// A UUID, as in Flink's checkpoints: only the content tells.
+    /// A UUID, as in Flink's checkpoints. The kind of file can only be determined from its content.
     Random,
     Other,
 }
@@ -52,7 +53,8 @@ impl ForeignName<'_> {
     }
 }
 
-/// The engine that wrote the files in a directory; none if any of them is BeachDB's.
+/// Returns the engine that wrote the files in a directory, or `None` if any of the files is
+/// BeachDB's.
 #[must_use]
 pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     let open = |name: &str| vfs.open(&dir.join(name), Access::Read).ok();
@@ -95,7 +97,8 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         };
     let (is_plain, named) =
         (foreign::is_plain_current(&current), names.iter().rev().find_map(by_name));
-    // With two such signs, thousands of tables need not be asked.
+    // A foreign CURRENT and an engine-specific file name are enough, which avoids opening thousands
+    // of SSTables.
     if !(is_plain && named.is_some())
         && (!(is_plain || names.iter().any(tells)) || names.iter().any(is_ours))
     {
@@ -107,11 +110,11 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     Some(told.unwrap_or_else(by_manifest))
 }
 
-/// How many of the files that are not held open stay so after a read.
+/// How many of the files that are opened on demand stay open after a read.
 const RECENT_MAX: usize = 32;
 
-/// Opens files for reading. They are held open, so that their program cannot take them away, until a quarter of the allowed number
-/// is reached; the others are opened when they are read.
+/// Opens files for reading. Files are held open, so that a running engine cannot delete them during
+/// the read, up to a quarter of the limit on open files. The remaining files are opened on demand.
 #[derive(Debug)]
 pub(super) struct FileOpener {
     vfs: Arc<dyn Vfs>,
@@ -123,7 +126,8 @@ impl FileOpener {
         Ok(Arc::new(FileOpener { vfs: vfs.hold_dir(dir)?, recent: Mutex::default() }))
     }
 
-    /// Opens a file after `count` others, if it is there.
+    /// Opens a file, given that `count` files were opened before it. Returns `None` if it does not
+    /// exist.
     pub(super) fn open(self: &Arc<Self>, path: &Path, count: u64) -> Result<Option<Arc<dyn File>>> {
         match open_if_there(&*self.vfs, path)? {
             Some(file) if count >= limits::open_files_max() / 4 => {

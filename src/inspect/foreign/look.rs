@@ -1,4 +1,5 @@
-//! One look at a foreign directory: its manifest, the files that count by it, and those that are missing.
+//! Discovers the contents of a foreign directory: its manifest, the live files that the manifest
+//! lists, and any missing files.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ use crate::inspect::view::{StoreLog, StoreTable};
 use crate::types::{FileNumber, Level};
 use crate::vfs::{self, File, Vfs, open_if_there};
 
-/// So much is read of the options, and of a log for its first batch.
+/// The number of bytes to read from an OPTIONS file, and from a WAL to find its first batch.
 const HEAD_MAX: u64 = 256 << 10;
 
 /// The options that name other directories.
@@ -38,7 +39,7 @@ struct DataFiles {
     tables: NumberedFiles,
     logs: NumberedFiles,
     blobs: NumberedFiles,
-    /// Tables without a number.
+    /// SSTables whose names contain no file number.
     nameless: Vec<Arc<dyn File>>,
 }
 
@@ -46,7 +47,8 @@ pub(super) fn is_lost(found: &Finding) -> bool {
     found.is_damage() && !found.is_mended()
 }
 
-/// The state of the current manifest, and its path. If nothing names one, the newest is read for what it tells of the families.
+/// Returns the state and the path of the current manifest. If no current manifest is found, the
+/// newest manifest is read only for its column families, and the path is `None`.
 pub(super) fn manifest(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -82,7 +84,7 @@ pub(super) fn manifest(
     Ok((state, Some(file.path().to_owned())))
 }
 
-/// The manifest that Pebble's last marker names, or else CURRENT.
+/// Opens the manifest named by Pebble's latest marker or, without markers, by CURRENT.
 fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn File>, Finding>> {
     let markers = names.iter().filter_map(|name| match ForeignName::of(name) {
         ForeignName::Marker(number, name) => Some((number, name.to_owned())),
@@ -124,14 +126,15 @@ pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Foreig
         elsewhere: Vec::new(),
         findings: notes.findings,
     };
-    // After the manifest: a log that was begun meanwhile is listed, and one that was removed is missed.
+    // List the files after reading the manifest. A WAL created in between is then included, and a
+    // WAL deleted in between is reported as missing.
     let names = store::list(vfs, dir)?;
     let files = store.sort_files(vfs, &names, manifest.as_deref())?;
     if let Some(manifest) = manifest.filter(|_| store.has_manifest()) {
         let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK");
         let mut missing = store.missing_tables(&state, &files);
         let logs = store.missing_logs(&state, &files.logs, was_opened)?;
-        // A store that is running has later tables too, and may have its logs elsewhere.
+        // A running store also has newer SSTables, and may keep its WALs in another directory.
         let is_gone = !missing.is_empty()
             || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
         missing.extend(logs);
@@ -154,14 +157,15 @@ impl ForeignStore {
         manifest: Option<&Path>,
     ) -> Result<DataFiles> {
         let (mut files, opener) = (DataFiles::default(), FileOpener::new(vfs, &self.dir)?);
-        // The newest files are the first to be removed, so they are the ones to hold open.
+        // The newest files are the most likely to be deleted soon, so hold them open first.
         for (count, name) in (0..).zip(names.iter().rev()) {
             let path = self.dir.join(name);
             if store::is_dir(vfs, &path) {
                 continue;
             }
             let Some(file) = opener.open(&path, count)? else { continue };
-            // Of two names, LevelDB takes `.ldb`, which comes later here.
+            // If both `.ldb` and `.sst` exist, LevelDB uses `.ldb`. It comes later in this loop, so
+            // it replaces the other.
             let (what, file) = match ForeignName::of(name) {
                 ForeignName::Table(number) => (ByteUse::Orphans, files.tables.insert(number, file)),
                 ForeignName::Log(number) => (ByteUse::Orphans, files.logs.insert(number, file)),
@@ -208,7 +212,8 @@ impl ForeignStore {
         found
     }
 
-    /// A checkpoint may have no log at all, but a store that `was_opened` has.
+    /// Returns findings for missing and truncated WALs. A checkpoint may have no WAL at all, but a
+    /// store that `was_opened` must have one.
     fn missing_logs(
         &self,
         state: &ForeignState,
@@ -217,7 +222,8 @@ impl ForeignStore {
     ) -> Result<Vec<Finding>> {
         let (mut found, mut missing) = (Vec::new(), Vec::new());
         let newest = self.families.values().map(|it| it.log).max().unwrap_or(0);
-        // RocksDB may name a number that only comes before its log's. Then that log goes on where the tables end.
+        // RocksDB may record a number that is lower than that of its actual WAL. That WAL must then
+        // continue at the sequence number where the SSTables end.
         let is_missing = match logs.range(newest..).next() {
             Some((number, _)) if *number == newest => false,
             _ if self.dialect == Dialect::LevelDb => newest > 0,
@@ -247,7 +253,9 @@ impl ForeignStore {
         Ok(found)
     }
 
-    /// An unreliable `state` still tells the families of the tables that it knows, and the numbers of ingested ones.
+    /// Records the SSTables, WALs and blob files, and marks the live files. Even an unreliable
+    /// `state` supplies the column families of the SSTables that it lists, and the sequence numbers
+    /// of ingested SSTables.
     fn arrange(&mut self, state: &ForeignState, mut files: DataFiles) -> Result<()> {
         let (is_ruled, dialect, mut tables) = (self.has_manifest(), self.dialect, Vec::new());
         let place = |file: StoreTable, shape: KeyShape| -> Result<PlacedTable> {
@@ -293,7 +301,8 @@ impl ForeignStore {
         }
         tables.reverse();
         self.tables = Arc::new(tables);
-        // RocksDB may need a log that all families have flushed, for a prepared transaction.
+        // RocksDB may still need a WAL that all column families have flushed, for a prepared
+        // transaction.
         let first =
             if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
         for (number, file) in files.logs {
@@ -315,7 +324,7 @@ impl ForeignStore {
     }
 }
 
-/// The lines of a file of options that name other directories.
+/// Returns the lines of an OPTIONS file that name other directories.
 fn elsewhere(file: &dyn File) -> Result<Vec<String>> {
     let text = super::read(file, 0, file.size()?.min(HEAD_MAX))?;
     let is_set = |line: &&str| {
@@ -330,7 +339,7 @@ fn elsewhere(file: &dyn File) -> Result<Vec<String>> {
         .collect())
 }
 
-/// The sequence number that a log begins with, unless its first batch is damaged or very large.
+/// Returns the first sequence number of a WAL, unless its first batch is corrupt or very large.
 fn first_seqno(source: RecordFile, file: &dyn File) -> Result<Option<u64>> {
     let mut first = None;
     source.walk::<Error>(file, file.size()?.min(HEAD_MAX), &mut |part| {

@@ -1,4 +1,4 @@
-//! One table of another engine on its own, part by part.
+//! Reads a single SSTable of another engine, block by block, without its store.
 
 use std::sync::Arc;
 
@@ -18,58 +18,63 @@ pub use super::table::ForeignHead;
 pub use crate::format::foreign::dialect::ForeignKind;
 pub use crate::format::foreign::table::ForeignHandle;
 
-/// What is met in a table, in this order: the head, then each block with its entries, the range deletions last.
+/// An item of an SSTable. The head comes first, then each block followed by its entries, with the
+/// range deletions last.
 #[derive(Debug)]
 pub enum ForeignItem<'a> {
-    /// What the table says of itself, and all problems outside the blocks that follow.
+    /// The SSTable's metadata, and all problems found outside the blocks that follow.
     Head(&'a ForeignHead, &'a [Finding]),
-    /// A data block, or that of the range deletions.
+    /// A data block, or the block of range deletions.
     Block(&'a ForeignBlock),
-    /// An entry of that block.
+    /// An entry of the preceding block.
     Entry(ForeignEntry<'a>),
 }
 
 /// A block with entries.
 #[derive(Debug, Default)]
 pub struct ForeignBlock {
-    /// Its position among the data blocks; none for the range deletions.
+    /// The block's position among the data blocks, or `None` for the block of range deletions.
     pub position: Option<u64>,
-    /// Where it is.
+    /// The block's offset and size.
     pub handle: ForeignHandle,
-    /// How a data block is packed, and the size of its content, if it can be read.
+    /// The compression and the uncompressed size of a data block, if it is readable.
     pub packing: Option<(ForeignCompression, usize)>,
-    /// The number of its entries that are wanted.
+    /// The number of entries that match the requested key, or of all entries if no key was
+    /// requested.
     pub entries: u64,
-    /// The first and the last of them: user key, sequence number, kind.
+    /// The user key, sequence number and kind of the first and the last matching entry.
     pub bounds: Option<[(Vec<u8>, SeqNo, ForeignKind); 2]>,
-    /// Its problems.
+    /// The problems found in the block.
     pub findings: Vec<Finding>,
 }
 
 /// A version, or a range deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct ForeignEntry<'a> {
-    /// Its position in its block.
+    /// The entry's position in its block.
     pub position: u64,
-    /// The user key, with its time if it has one.
+    /// The user key, including its timestamp if it has one.
     pub key: &'a [u8],
-    /// Its sequence number; in an ingested table 0, unless the table has it in its properties.
+    /// The sequence number. In an ingested SSTable it is 0, unless the properties record a global
+    /// sequence number.
     pub seqno: SeqNo,
-    /// What it is.
+    /// The kind of entry.
     pub kind: ForeignKind,
-    /// Its value, or the end of its range.
+    /// The value, or the end key of a range deletion.
     pub value: &'a [u8],
 }
 
 impl ForeignStore {
-    /// The tables that count, in the order of a read, with their levels if a manifest says them.
+    /// Returns the live SSTables in the order in which a read searches them, with their levels if a
+    /// manifest records them.
     pub fn live_tables(&self) -> impl Iterator<Item = (&Arc<dyn File>, Option<Level>)> {
         let tables = self.tables.iter().rev().map(|it| &it.table.file);
         tables.filter(|it| it.is_live).map(|it| (&it.file, it.level))
     }
 }
 
-/// Whether a file is a table of another engine: by its end, or if that is lost, by its first block.
+/// Whether a file is an SSTable of another engine, judging by its footer or, if that is lost, by
+/// its first block.
 #[must_use]
 pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
     is_table(&**file)
@@ -81,7 +86,8 @@ fn lone(file: &Arc<dyn File>) -> Result<ForeignTable> {
     ForeignTable::new(StoreTable::new(FileNumber(0), Arc::clone(file)))
 }
 
-/// A walk that checks the order of keys, if the table says that it is that of bytes.
+/// Opens an iterator over an SSTable. It checks the key order if the properties name the bytewise
+/// comparator.
 pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
     let mut walk = ForeignWalk::open(lone(file)?, false, notes)?;
     walk.is_ordered =
@@ -89,11 +95,12 @@ pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<For
     Ok(walk)
 }
 
-/// Reads all of a table; or with a key, only the blocks that may hold it, and its versions, at any time. Entries are visited only
-/// `with_entries`. Of the totals, only the numbers of blocks, entries, tombstones and damaged places are set.
+/// Reads a whole SSTable. With a `key`, reads only the blocks that may contain it and only its
+/// versions, at any timestamp. Entries are visited only if `with_entries` is set. Only the numbers
+/// of blocks, entries, tombstones and corrupt regions are set in the returned totals.
 ///
 /// # Errors
-/// [`Error::Unsupported`], [`Error::Io`], and those of `visit`.
+/// [`Error::Unsupported`], [`Error::Io`], and the errors of `visit`.
 pub fn read_foreign_table<E: From<Error>>(
     file: &Arc<dyn File>,
     (key, with_entries): (Option<&[u8]>, bool),
@@ -106,7 +113,7 @@ pub fn read_foreign_table<E: From<Error>>(
         Ok(walk)
     };
     let (notes, unheard) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
-    // A block is summed up before its entries are listed, so a second walk follows the first.
+    // A block's summary is visited before its entries, so a second iterator follows the first.
     let (mut walk, mut second) = (open(notes)?, with_entries.then(|| open(unheard)).transpose()?);
     let is_timed = walk.head.properties.has_timestamps();
     let is_wanted = |entry: &ForeignEntry<'_>| {

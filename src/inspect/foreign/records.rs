@@ -1,7 +1,9 @@
-//! The records of a log or manifest, past damage: after a bad piece, the next place where header and checksum fit is looked for.
+//! Reads the records of a foreign WAL or manifest, and continues past corruption. After a bad
+//! fragment, it searches for the next offset with a valid header and checksum.
 //!
-//! A log whose pieces have its number may be in a reused file, and end where the remains of an older log begin. There, bad bytes are
-//! damage only if something shows that they are no such remains.
+//! A WAL whose fragments carry its log number may be in a recycled file, and then ends where the
+//! remains of an older WAL begin. In such a file, bad bytes are reported as corruption only if
+//! there is evidence that they are not such remains.
 
 use super::{ForeignNotes, finding, known};
 use crate::error::{Error, Result};
@@ -15,48 +17,52 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::vfs::File;
 
-/// After so many findings in a file, one more stands for the rest.
+/// The maximum number of findings per file. One more finding summarises the rest.
 const FINDINGS_MAX: usize = 10_000;
 
-/// In one block, so many bad pieces are searched in vain for a flipped bit.
+/// The maximum number of unsuccessful searches for a flipped bit in one block.
 const SEARCHES_MAX: usize = 16;
 
-/// What a file of records is.
+/// Describes a WAL or manifest, so that its records can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFile {
-    /// Who wrote it.
+    /// The engine that wrote the file.
     pub dialect: Dialect,
-    /// A log, or else a manifest.
+    /// True for a WAL, false for a manifest.
     pub is_log: bool,
-    /// A log's number; if it is unknown, that of the first piece is taken.
+    /// The WAL's number. If it is unknown, the number in the first fragment is used.
     pub number: Option<u64>,
 }
 
 /// An intact record.
 #[derive(Clone, Copy, Debug)]
 pub struct ForeignRecord<'a> {
-    /// Its content, unpacked.
+    /// The record's content, decompressed.
     pub bytes: &'a [u8],
-    /// Where its first piece begins.
+    /// The offset of the record's first fragment.
     pub offset: u64,
-    /// Its size in the file, with the headers of its pieces. If it is packed, its content may be larger.
+    /// The record's size in the file, including the fragment headers. The content may be larger if
+    /// it is compressed.
     pub size: u64,
-    /// The engine would not read it: LevelDB skips the rest of a block after damage, the others the rest of the file.
+    /// Whether the engine would skip this record. After corruption, LevelDB skips the rest of the
+    /// block, and the other engines skip the rest of the file.
     pub is_skipped: bool,
-    /// The lower half of its log's number, if its pieces have it.
+    /// The low 32 bits of the WAL's number, if the fragments carry it.
     pub log: Option<u32>,
 }
 
-/// A part of a log or manifest.
+/// A part of a WAL or manifest.
 #[derive(Debug)]
 pub enum ForeignPart<'a> {
     /// A batch or an edit.
     Record(ForeignRecord<'a>),
-    /// A piece that is about the log itself.
+    /// A control record, which describes the WAL itself.
     Remark(PieceRole, ForeignRecord<'a>),
-    /// Bytes that are no record; or a piece with a flipped bit, before the record that is read with it.
+    /// Bytes that are not a valid record. Also reports a fragment with a flipped bit, just before
+    /// the corrected record.
     Hole(Box<Hole>),
-    /// What an older log has left in the file: offset, size, and its number if a whole piece is left.
+    /// The remains of an older WAL in a recycled file: offset, size, and the older WAL's number if
+    /// a whole fragment is left.
     Remains(u64, u64, Option<u32>),
     /// Zeros up to the end: offset and size.
     Unused(u64, u64),
@@ -82,7 +88,7 @@ impl RecordFile {
     /// Visits the parts in the first `size` bytes of the file, in their order.
     ///
     /// # Errors
-    /// Those of `visit`; [`Error::Unsupported`]; [`Error::Io`].
+    /// The errors of `visit`; [`Error::Unsupported`]; [`Error::Io`].
     pub fn walk<E: From<Error>>(
         self,
         file: &dyn File,
@@ -97,7 +103,8 @@ impl RecordFile {
     }
 }
 
-/// Visits each intact record, and counts the bytes outside of those that `visit` accepts.
+/// Visits each intact record. All bytes outside the records that `visit` accepts are counted as
+/// overhead in `notes`.
 pub(super) fn read(
     file: &dyn File,
     source: RecordFile,
@@ -148,24 +155,27 @@ struct RecordWalk<'w, E> {
     at: WalkState,
 }
 
-/// What a walk has seen so far.
+/// The state of a scan over a file's records.
 #[derive(Default)]
 struct WalkState {
     log: Option<u32>,
-    /// The largest header: more than LevelDB's if the file may be reused.
+    /// The largest header size seen. It exceeds LevelDB's header size if the file may be recycled.
     header: usize,
-    /// Its records have no numbers, so a piece with one is only somebody's value.
+    /// The records carry no log number, so bytes that look like a numbered fragment are just part
+    /// of a user's value.
     is_plain: bool,
     is_packed: bool,
     is_skipped: bool,
-    /// Where the last whole record ends, the last byte that is not a reserved zero, and the last that is not of an older log.
+    /// Three end offsets. `done`: the last complete record. `used`: the data before the
+    /// preallocated zeros. `own`: the data that does not belong to an older WAL.
     done: u64,
     used: u64,
     own: u64,
-    /// Since that record: the worst that was seen, and the first older log.
+    /// The most severe anomaly and the first older WAL number seen since the last complete record.
     doubt: WalkDoubt,
     older: Option<u32>,
-    /// The record so far: its offset, whether it is skipped, its bytes, and its mended pieces.
+    /// The record being assembled: its offset, whether the engine would skip it, its bytes, and its
+    /// corrected bit flips.
     begun: Option<(u64, bool)>,
     bytes: Vec<u8>,
     flips: Vec<Hole>,
@@ -178,11 +188,11 @@ struct WalkState {
 enum WalkDoubt {
     #[default]
     None,
-    /// The file ends inside a piece.
+    /// The file ends inside a fragment.
     Cut,
-    /// Bytes that are no piece of this log.
+    /// Bytes that are not a fragment of this WAL.
     Invalid,
-    /// Neither a crash nor an older log explains it.
+    /// Corruption that neither a crash nor an older WAL explains.
     Damage,
 }
 
@@ -191,7 +201,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let mut block = super::read(self.file, start, (self.size - start).min(BLOCK_SIZE as u64))?;
         let filled = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         self.at.is_skipped &= self.source.dialect != Dialect::LevelDb;
-        // Whether a piece should begin here, or one is searched for.
+        // `is_due` is true if a fragment must start at `at`, and false while searching for the next
+        // fragment.
         let (mut at, mut is_due, mut searches) = (0, true, 0);
         while at < filled && at + self.at.header <= BLOCK_SIZE {
             let (offset, rest) = (start + at as u64, &mut block[at..]);
@@ -224,14 +235,16 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         Ok(())
     }
 
-    /// Notes that no piece is where one should be. The block has only zeros from `filled` on.
+    /// Records that there is no valid fragment at an offset where one must start. The block
+    /// contains only zeros from `filled` on.
     fn bad(&mut self, offset: u64, rest: &[u8], is_cut: bool, filled: u64) {
         let at = &mut self.at;
         let claimed = at.log.and_then(|log| record::claimed_size(rest, log));
         let end = claimed.map(|size| offset + (at.header + size) as u64);
         let doubt = match end {
             _ if is_cut => WalkDoubt::Cut,
-            // An older log would have left more than this piece, and a piece at the start of every block.
+            // This is not a recycled file's remains: an older WAL would have left data after this
+            // fragment, and a fragment at the start of every block.
             Some(end) if end == self.size => WalkDoubt::Damage,
             None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => {
                 WalkDoubt::Damage
@@ -264,7 +277,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             (at.log, at.header) = (at.log.or(log), at.header.max(header));
             at.is_plain = part.is_some() && at.header == HEADER_SIZE;
         }
-        // A piece that cannot be split moves to the next block if it does not fit.
+        // A fragment that cannot be split moves to the next block if it does not fit.
         let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
         let follows = at.used == offset
             || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding;
@@ -275,7 +288,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             return Ok(());
         }
         let (is_first, is_last) = part.unwrap_or((true, true));
-        // Early versions of LevelDB left an empty first piece before a record.
+        // Early versions of LevelDB could leave an empty first fragment before a record.
         let is_lost =
             if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
         if is_lost || !follows || at.doubt > WalkDoubt::None && is_first {
@@ -300,7 +313,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         self.at.begun.take_if(|_| is_last).map_or(Ok(()), |begun| self.record(role, begun))
     }
 
-    /// Hands on the record that has just become whole, after the damage before and in it.
+    /// Visits the record that was just completed, after reporting any corruption before it or
+    /// inside it.
     fn record(&mut self, role: PieceRole, (offset, is_skipped): (u64, bool)) -> Result<(), E> {
         let is_after_damage = std::mem::take(&mut self.at.doubt) > WalkDoubt::None;
         if is_after_damage {
@@ -315,7 +329,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
         match role {
             PieceRole::Part { .. } => {
-                // The piece that names the compression may be lost.
+                // The control record that names the compression may have been lost.
                 let may_be_packed =
                     is_first && is_after_damage && source.dialect == Dialect::RocksDb;
                 let is_unpacked = (at.is_packed || may_be_packed)
@@ -323,7 +337,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                 at.is_packed |= is_unpacked;
                 let bytes = match at.is_packed {
                     true if is_unpacked => &at.unpacked,
-                    // No batch is empty.
+                    // Decompression failed. An empty batch is invalid, so the visitor treats it as
+                    // malformed.
                     true => &[][..],
                     false => record.bytes,
                 };

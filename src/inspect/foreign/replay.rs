@@ -1,7 +1,8 @@
-//! The operations in a foreign store's logs, and whether each counts.
+//! Replays the operations in a foreign store's WALs, and determines whether each is live.
 //!
-//! A log may count for one column family and not for another. A prepared transaction is held until its end, which may be in a later
-//! log: its commit gives it its numbers, and decides whether it was flushed.
+//! A WAL may be live for one column family and obsolete for another. A prepared transaction is
+//! buffered until its commit or rollback, which may be in a later WAL. The commit determines its
+//! sequence numbers and whether it was already flushed.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +16,21 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::Code;
 use crate::inspect::versions::Dead;
 
-/// Where an operation is.
+/// The location of an operation in a WAL.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoggedAt {
-    /// Among the store's logs.
+    /// The index of the WAL in the store's list of WALs.
     pub(super) log: usize,
-    /// Offset and size of its record, its position in it, and its share of that size.
+    /// The offset and size of the record, the operation's position in the record, and its share of
+    /// the record's size.
     pub(super) offset: u64,
     pub(super) size: u64,
     pub(super) position: u64,
     pub(super) bytes: u64,
 }
 
-/// An operation of a prepared transaction: all but key and value, and those.
+/// A buffered operation of a prepared transaction: the operation without key and value, the key,
+/// the value, and the location.
 type HeldOp = (ForeignOp<'static>, Vec<u8>, Vec<u8>, LoggedAt);
 
 type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<Dead>) + 'v;
@@ -36,15 +39,15 @@ struct LogReplay<'r> {
     store: &'r ForeignStore,
     visit: &'r mut OpVisitor<'r>,
     prepared: BTreeMap<Vec<u8>, Vec<HeldOp>>,
-    /// The first log with a transaction that writes before its commit.
+    /// The first WAL that contains a transaction that writes its data before it commits.
     early: Option<usize>,
-    /// Whether the engine would have left out this record, because of damage before it.
+    /// Whether the engine would skip the current record because of earlier corruption.
     is_skipped: bool,
 }
 
 impl ForeignStore {
-    /// Visits the operations in the logs that count, or in `all`. Returns the size of the intact records. Problems in a log that
-    /// does not count lose nothing, and are not noted.
+    /// Visits the operations in the live WALs, or in every WAL if `all` is set. Returns the size of
+    /// the intact records. Problems in an obsolete WAL lose no data, so they are not reported.
     pub(super) fn replay(
         &self,
         all: bool,
@@ -80,7 +83,8 @@ impl ForeignStore {
 }
 
 impl LogReplay<'_> {
-    /// Returns how much of the record's size is that of its operations; `unpacked` is the size of the batch.
+    /// Replays a batch, and returns the share of the record's size that its operations take.
+    /// `unpacked` is the uncompressed size of the batch.
     fn batch(&mut self, mut batch: ForeignBatch<'_>, mut at: LoggedAt, unpacked: u64) -> u64 {
         let (mut begun, mut counted) = (Vec::new(), 0);
         while let Some(item) = batch.next() {
@@ -94,7 +98,8 @@ impl LogReplay<'_> {
                     } else {
                         self.write(op, at, at.log);
                     }
-                    // A range deletion is no version of a key: its bytes count with the record's own.
+                    // A range deletion is not a version of a key, so its bytes count as record
+                    // overhead.
                     counted += if op.kind == ForeignKind::RangeDeletion { 0 } else { at.bytes };
                     at.position += 1;
                 }
@@ -140,7 +145,7 @@ impl LogReplay<'_> {
         }
     }
 
-    /// Hands on an operation that took effect in this log.
+    /// Visits an operation that took effect in the WAL with index `log`.
     fn write(&mut self, op: ForeignOp<'_>, at: LoggedAt, log: usize) {
         let LogReplay { store, is_skipped, .. } = *self;
         let log = &store.logs[log];

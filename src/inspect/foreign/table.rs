@@ -1,5 +1,6 @@
-//! The entries of a table, past damage. A block that one flipped bit explains is read with that bit restored; without footer or
-//! index, blocks are found by their checksums.
+//! Reads the entries of a foreign SSTable, and continues past corruption. A block with a single
+//! flipped bit is read with that bit corrected. Without a footer or an index, blocks are located by
+//! their checksums.
 
 mod blocks;
 mod head;
@@ -21,19 +22,21 @@ use crate::types::SeqNo;
 pub use head::ForeignHead;
 pub(super) use walk::ForeignWalk;
 
-/// A table of a foreign store. What the store knows of it is set in its fields; [`ForeignTable::head`] reads what it says itself.
+/// An SSTable of a foreign store. The fields hold the store's metadata about it, and
+/// [`ForeignTable::head`] reads the metadata in the file itself.
 #[derive(Clone, Debug)]
 pub(super) struct ForeignTable {
     pub(super) file: StoreTable,
-    /// Where it ends: bytes may have been appended to the file.
+    /// The offset at which the SSTable ends. The file may be longer if bytes were appended.
     pub(super) size: u64,
-    /// Its first and last key, if it is known to be ordered by bytes.
+    /// The first and last key, if the SSTable is known to be in bytewise order.
     pub(super) keys: Option<(Vec<u8>, Vec<u8>)>,
-    /// The engine of its store. It decides where the table's own bytes do not.
+    /// The engine of the store. It is used where the SSTable's own bytes are ambiguous.
     pub(super) dialect: Option<Dialect>,
-    /// All keys are handed on as keys of this keyspace.
+    /// The keyspace in which all keys are returned.
     pub(super) keyspace: Keyspace,
-    /// Its smallest and largest sequence number by the manifest: an ingested table gets its number from them.
+    /// The smallest and largest sequence number according to the manifest. An ingested SSTable gets
+    /// its global sequence number from them.
     pub(super) seqnos: Option<(u64, u64)>,
 }
 
@@ -43,7 +46,8 @@ impl ForeignTable {
         Ok(ForeignTable { file, size, keys: None, dialect: None, keyspace, seqnos: None })
     }
 
-    /// Takes over what the manifest says, unless the size shows that it is about another file.
+    /// Adopts the size and key range from the manifest. Returns a finding instead if the size shows
+    /// that the manifest describes a different file.
     pub(super) fn describe(
         &mut self,
         named: &NamedTable,
@@ -60,7 +64,8 @@ impl ForeignTable {
         Ok(Some(self.finding(Code::TableCut, what).of_keys(&keys.0, &keys.1)))
     }
 
-    /// Reads all of it, and sets its keys if it is ordered by bytes. Returns its problems.
+    /// Scans the whole SSTable. If it is in bytewise order, sets `keys` and returns the problems
+    /// found.
     pub(super) fn find_order(&mut self) -> Result<Vec<Finding>> {
         let mut notes = ForeignNotes::default();
         let meta = self.survey(true, &mut notes)?;
@@ -75,7 +80,8 @@ impl ForeignTable {
         Ok(notes.findings)
     }
 
-    /// Reads all entries and range deletions, and sums them up. The smallest and largest key are so by their bytes.
+    /// Reads and summarises all entries and range deletions. The smallest and largest key are
+    /// determined in bytewise order.
     pub(super) fn survey(&self, is_ordered: bool, notes: &mut ForeignNotes) -> Result<TableMeta> {
         let mut meta =
             TableMeta { number: self.file.number, size: self.size, ..TableMeta::default() };
@@ -109,7 +115,7 @@ impl ForeignTable {
         finding(code, self.file.path(), what).in_level(self.file.level)
     }
 
-    /// Makes the findings about one block.
+    /// Returns a function that creates findings about one block.
     fn part(&self, code: Code, name: &str, handle: ForeignHandle) -> impl Fn(&str) -> Finding {
         move |what| self.finding(code, format!("{name}: {what}")).at(handle.offset, handle.size)
     }

@@ -1,4 +1,5 @@
-//! The value that a read makes of what is stored: it may be in a blob file, or one of several columns.
+//! Resolves a stored value to the value that a read returns. It may be in a blob file, or be one of
+//! several wide columns.
 
 use std::collections::HashMap;
 
@@ -13,28 +14,31 @@ use crate::inspect::finding::Code;
 use crate::inspect::versions::{Dead, KeyVersion};
 use crate::vfs::File;
 
-/// After so many damaged values in a blob file, one finding stands for the rest.
+/// The maximum number of corrupt values to report per blob file. One more finding summarises the
+/// rest.
 const FINDINGS_MAX: u64 = 100;
 
-/// Blobs are packed like the blocks of this format.
+/// Blobs are compressed like the blocks of this format.
 const BLOB_FORMAT: ForeignFormat =
     ForeignFormat { dialect: Dialect::RocksDb, version: 2, ..ForeignFormat::LEVELDB };
 
 #[derive(Debug, Default)]
 pub(super) struct ValueReader {
-    /// Blobs that expire up to this time have, in milliseconds since 1970.
+    /// The current time in milliseconds since 1970. A blob whose expiry time is not later than this
+    /// has expired.
     pub(super) now_ms: u64,
-    /// Bytes of the blob files that count, less those of the blobs so far.
+    /// The size of the live blob files, minus the size of the blobs referenced so far.
     pub(super) garbage: u64,
     unpacker: Unpacker,
     blob: Vec<u8>,
     columns: value::WideColumns,
-    /// The number of damaged values in each file.
+    /// The number of corrupt values in each blob file.
     damaged: HashMap<u64, u64>,
 }
 
 impl ValueReader {
-    /// Replaces the stored value of a version in `file`. A blob is only read if it `is_wanted`.
+    /// Replaces the stored value of a version from `file` with the resolved value. A blob is read
+    /// only if `is_wanted` is set.
     pub(super) fn resolve<'a>(
         &'a mut self,
         store: &'a ForeignStore,

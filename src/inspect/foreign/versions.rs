@@ -1,7 +1,9 @@
-//! The versions in a foreign store, by the bytes of their keys, newest first.
+//! Iterates over the versions in a foreign store in bytewise key order, with the newest version of
+//! each key first.
 //!
-//! Tables in that order are merged. Logs and all other tables go through a [`SortWindow`]. A table is opened before any key of its
-//! span is handed on, so its range deletions are known in time.
+//! SSTables in bytewise order are merged. WALs and all other SSTables are sorted with a
+//! [`SortWindow`]. An SSTable is opened before any key in its range is returned, so its range
+//! deletions are known in time.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, HashSet, VecDeque};
@@ -23,7 +25,8 @@ use crate::inspect::versions::{
 };
 use crate::types::{SeqNo, ValueKind};
 
-/// Size in bytes of the versions kept in memory, and what each takes beyond its key and value.
+/// The memory budget in bytes for sorting, and the overhead of each version beyond its key and
+/// value.
 const BUDGET: u64 = 96 << 20;
 const VERSION_SIZE: u64 = 320;
 
@@ -32,23 +35,25 @@ const VERSION_SIZE: u64 = 320;
 pub(in crate::inspect) struct ForeignVersions {
     reading: ForeignReading,
     runs: Vec<ForeignRun>,
-    /// The runs that have not ended, by their next versions.
+    /// The indexes of the runs that are not exhausted, ordered by their next version.
     order: VecDeque<usize>,
-    /// The tables that must be sorted, and whether each was read before.
+    /// The SSTables that must be sorted, and whether each was read before.
     unordered: Vec<(usize, bool)>,
     window: SortWindow<VersionOrder, (VersionFacts, Vec<u8>)>,
-    /// Whether the last version came from the first run or from the window; none before the first and after the last.
+    /// Whether the last version came from the first run rather than the window. `None` before the
+    /// first version and after the last.
     is_from_run: Option<bool>,
     has_begun: bool,
     values: ValueReader,
-    /// The last key whose blob was read; a read needs none of its older ones.
+    /// The last key whose blob was read. A read does not need the blobs of that key's older
+    /// versions.
     blob_key: LastKey,
     pub(super) wants_all_blobs: bool,
     told: HashSet<Finding>,
     total: u64,
 }
 
-/// What all sources of versions share.
+/// The state shared by all sources of versions.
 #[derive(Debug)]
 struct ForeignReading {
     store: ForeignStore,
@@ -57,42 +62,42 @@ struct ForeignReading {
     notes: ForeignNotes,
 }
 
-/// Tables that do not overlap, in key order.
+/// A sorted run: SSTables that do not overlap, in key order.
 #[derive(Debug, Default)]
 struct ForeignRun {
     tables: VecDeque<usize>,
     walk: Option<TableVersions>,
 }
 
-/// A position in a table.
+/// An iterator over the versions in one SSTable.
 #[derive(Debug)]
 struct TableVersions {
     walk: ForeignWalk,
     shape: KeyShape,
-    /// The current key without its time, if it has one.
+    /// The current key without its timestamp. Only set if keys have timestamps.
     timeless: Vec<u8>,
     age: VersionAge,
 }
 
 type VersionOrder = (Vec<u8>, Reverse<VersionAge>);
 
-/// Which of the versions of a key is the newer one.
+/// Orders the versions of a key: the greater value is the newer version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct VersionAge {
     time: Option<u64>,
     seqno: SeqNo,
-    /// Among the store's tables, and after them its logs.
+    /// The index of the file, counting the store's SSTables first and then its WALs.
     file: usize,
-    /// Of its block or record, and its position there.
+    /// The offset of the version's block or record, and the version's position in it.
     offset: u64,
     position: u64,
 }
 
-/// What else is known about a version.
+/// The metadata of a version that does not affect its order.
 #[derive(Clone, Copy, Debug)]
 struct VersionFacts {
     kind: ForeignKind,
-    /// Of its block or record.
+    /// The size of the version's block or record.
     size: u64,
     block: u64,
     value_size: u64,
@@ -101,7 +106,8 @@ struct VersionFacts {
 }
 
 impl TableVersions {
-    /// Before the first entry. Takes the table's range deletions, unless it `was_read` before.
+    /// Opens an iterator that is positioned before the first entry. Registers the SSTable's range
+    /// deletions, unless it `was_read` before.
     fn open(file: usize, was_read: bool, reading: &mut ForeignReading) -> Result<TableVersions> {
         let ForeignReading { store, deletions, notes, .. } = reading;
         let mut placed = store.tables[file].clone();
@@ -120,7 +126,8 @@ impl TableVersions {
             for it in ranges.iter().filter(|_| shape.order != KeyOrder::Unknown) {
                 let KeyRange { from, to } =
                     shape.range(Keyspace::split(&it.from).1, Keyspace::split(&it.to).1, false);
-                // Beyond its table it may cover newer versions, whose numbers a compaction has set to 0.
+                // Clip the deletion to its SSTable's range. Outside that range it may cover newer
+                // versions whose sequence numbers a compaction has set to 0.
                 let to = to.into_iter().chain(span.to.clone()).min();
                 deletions
                     .add(KeyRange { from: from.max(span.from.clone()), to }, it.trailer.seqno());
@@ -184,7 +191,8 @@ impl ForeignRun {
             self.walk = None;
             let Some(table) = self.tables.pop_front() else { return Ok(()) };
             let it = self.walk.insert(TableVersions::open(table, false, reading)?);
-            // With its time, a key in the index may seem to be past the end.
+            // An index key that includes a timestamp may wrongly compare as past the end, so use no
+            // upper bound then.
             let KeyRange { from, to } = &reading.wanted.range;
             it.walk.narrow(from.as_ref(), to.as_ref().filter(|_| !it.shape.has_times));
         }
@@ -337,7 +345,7 @@ impl ForeignVersions {
         self.runs[run].advance(&mut self.reading)?;
         let Some(head) = self.runs[run].head() else { return Ok(()) };
         let is_before = |other: &usize| self.runs[*other].head() < Some(head);
-        // Most often it stays the first.
+        // Fast path: the run usually stays in first place.
         match self.order.front().is_some_and(is_before) {
             true => self.order.insert(self.order.partition_point(is_before), run),
             false => self.order.push_front(run),
@@ -381,7 +389,8 @@ impl ForeignVersions {
                 };
                 return offer(window, shape.keyspace.key(key).into_stored(), age, facts, op.value);
             }
-            // `find` tells what the engine would do, and that stops at damage.
+            // `find` shows the engine's own behaviour, and the engine stops replaying at
+            // corruption.
             let counts = |dead: Dead| {
                 dead == Dead::NoManifest || dead.counts_if_foreign() && !wanted.dead_files
             };
@@ -404,7 +413,7 @@ impl ForeignVersions {
             {
                 continue;
             }
-            // Problems in a table that does not count lose nothing.
+            // Problems in an obsolete SSTable lose no data, so they are not reported.
             let is_heard = table.file.is_live && !*was_read;
             let mut it = TableVersions::open(*file, std::mem::replace(was_read, true), reading)?;
             let notes = if is_heard { &mut reading.notes } else { &mut ForeignNotes::default() };
@@ -421,7 +430,8 @@ mod tests {
     use super::*;
     use crate::vfs::os::OsVfs;
 
-    /// Stores with tables in another order are read through a small window, and through one that holds it all.
+    /// Reads stores whose SSTables are not in bytewise order twice: with a small sort window, and
+    /// with a window that holds all versions.
     #[test]
     fn a_small_window_gives_the_same_versions() -> Result<()> {
         for (name, count) in [("leveldb/reverse", 1015), ("rocksdb/families", 1281)] {

@@ -1,4 +1,5 @@
-//! Foreign logs and manifests for the dumps: those of a directory, and what a single file is by its content.
+//! Finds foreign WALs and manifests for the dump tools. Lists the files of a directory, or
+//! identifies a single file by its content.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -19,37 +20,39 @@ pub use crate::format::foreign::dialect::{Dialect, ForeignKind};
 pub use crate::format::foreign::edit::{BlobAmount, ForeignEdit, ForeignFamily, ForeignState};
 pub use crate::format::foreign::record::{PieceRole, is_packed, previous_log, time_sizes};
 
-/// So many bytes at the start of a file tell what it is.
+/// The number of bytes at the start of a file that are read to identify it.
 const TELLING_SIZE: u64 = 1 << 20;
 
-/// A log or manifest of another engine.
+/// A WAL or manifest of another engine.
 #[derive(Clone, Debug)]
 pub struct ForeignJournal {
     /// The open file.
     pub file: Arc<dyn File>,
-    /// How to read it.
+    /// The parameters for reading the file's records.
     pub source: RecordFile,
-    /// The engines that may have written it: simple records are the same in all.
+    /// The engines that may have written the file. Simple records have the same format in all
+    /// engines.
     pub engines: Vec<Dialect>,
-    /// Whether its store's manifest says that it counts, or nothing says otherwise.
+    /// False only if the store's metadata shows that the file is obsolete.
     pub is_live: bool,
 }
 
-/// The logs and manifests that a path stands for.
+/// The WALs and manifests found at a path.
 #[derive(Debug, Default)]
 pub struct ForeignJournals {
-    /// By their numbers.
+    /// The files, sorted by number.
     pub files: Vec<ForeignJournal>,
-    /// What a directory's manifest says, if it is reliable.
+    /// The state recorded in the directory's manifest, if that is reliable.
     pub state: Option<ForeignState>,
-    /// What is wrong with CURRENT and the manifest.
+    /// The problems found in CURRENT and the manifest.
     pub findings: Vec<Finding>,
-    /// The logs that are missing, or shorter than the manifest says.
+    /// Findings for the WALs that are missing, or shorter than the manifest records.
     pub lost_logs: Vec<Finding>,
 }
 
 impl ForeignJournals {
-    /// Those of a foreign directory, or this one file; none if the path is anything else.
+    /// Returns the WALs and manifests of a foreign directory, or the single such file at `path`.
+    /// Returns `None` for any other path.
     ///
     /// # Errors
     /// [`Error::Unsupported`]; [`Error::Io`].
@@ -67,7 +70,7 @@ impl ForeignJournals {
         let mut notes = ForeignNotes::default();
         let (state, manifest) = match look::manifest(vfs, dir, &names, dialect, &mut notes) {
             Ok((state, manifest)) => (Some(state), manifest),
-            // The logs can be read all the same, and so can the edits before that one.
+            // The WALs are still readable, and so are the edits before the unsupported edit.
             Err(Error::Unsupported { path, .. }) => (None, Some(path)),
             Err(error) => return Err(error),
         };
@@ -126,7 +129,7 @@ impl ForeignJournal {
         unknown.walk::<Error>(&*file, size, &mut |part| {
             let (role, record) = match part {
                 ForeignPart::Record(record) => (None, record),
-                // It has no checksum, and any file may have such bytes.
+                // An end marker has no checksum, so any file may contain such bytes by chance.
                 ForeignPart::Remark(PieceRole::End, it) if it.offset > 0 && is_log.is_none() => {
                     return Ok(());
                 }
@@ -151,11 +154,11 @@ impl ForeignJournal {
             }
             Ok(())
         })?;
-        // Without a whole record, only the name tells of a log that was just begun.
+        // A WAL that was just created has no complete record, so only its name identifies it.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
         let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_));
         let is_log = is_log.or(is_begun.then_some(true));
-        // RocksDB's reader takes the pieces of all three.
+        // RocksDB's reader accepts the fragments of all three engines.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };
         let source = |is_log| RecordFile { dialect, is_log, number: number.map(u64::from) };
         Ok(is_log.map(|is_log| ForeignJournal {
@@ -166,7 +169,8 @@ impl ForeignJournal {
         }))
     }
 
-    /// A record's content, as the first engine that can read it means it; none if it is malformed.
+    /// Decodes a record in the format of the first candidate engine that accepts it. Returns `None`
+    /// if the record is malformed.
     ///
     /// # Errors
     /// [`Error::Unsupported`].
@@ -178,7 +182,8 @@ impl ForeignJournal {
         for (position, engine) in self.engines.iter().enumerate() {
             match decode(*engine) {
                 Ok(content) => return Ok(Some(content)),
-                // To LevelDB, whatever it does not know is of the others.
+                // Keep the earlier error unless it is LevelDB's, which reports everything unknown
+                // as a feature of another engine.
                 Err(Undecodable::Malformed)
                     if position > 0 && self.engines[position - 1] != LevelDb => {}
                 failed => found = failed,

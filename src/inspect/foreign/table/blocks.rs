@@ -10,13 +10,14 @@ use crate::inspect::foreign::{ForeignNotes, known};
 /// The most bytes of neighbouring blocks that are read at once.
 const AHEAD_MAX: u64 = 128 << 10;
 
-/// How many bytes a reader hashes in search of flipped bits: some seconds. Enough for one block of 90 KiB, or 500 of 4 KiB.
+/// The number of bytes that a reader may hash in search of flipped bits, which takes a few seconds.
+/// This is enough for one block of 90 KiB, or 500 blocks of 4 KiB.
 const EFFORT_MAX: u64 = 1 << 36;
 
-/// Makes a finding about a block from what is wrong with it.
+/// Creates a finding about a block from a description of the problem.
 pub(super) type BlockComplaint<'a> = &'a dyn Fn(&str) -> Finding;
 
-/// Reads the blocks of one table.
+/// Reads the blocks of one SSTable.
 #[derive(Debug)]
 pub(super) struct ForeignBlocks {
     format: ForeignFormat,
@@ -43,7 +44,8 @@ impl ForeignBlocks {
         }
     }
 
-    /// A block with its trailer as it is in the file, if it can be there.
+    /// Returns the raw bytes of a block and its trailer, or `None` if the handle is out of bounds
+    /// or too large.
     pub(super) fn raw(
         &mut self,
         table: &ForeignTable,
@@ -64,7 +66,8 @@ impl ForeignBlocks {
         Ok(self.bytes.get_mut(place))
     }
 
-    /// Whether a block is intact, or one flipped bit explains it; that is restored.
+    /// Returns whether a block is intact or has a single flipped bit. The bit is corrected in the
+    /// buffer.
     pub(super) fn verify(
         &mut self,
         table: &ForeignTable,
@@ -94,7 +97,7 @@ impl ForeignBlocks {
         Ok(flip.is_some())
     }
 
-    /// Replaces `content` with that of a block, and returns whether that was possible.
+    /// Reads and decompresses a block into `content`, and returns whether that succeeded.
     pub(super) fn read(
         &mut self,
         (table, handle): (&ForeignTable, ForeignHandle),
@@ -115,7 +118,7 @@ impl ForeignBlocks {
         Ok(true)
     }
 
-    /// What `decode` makes of the content of a block that holds no data.
+    /// Reads a metadata or index block, and decodes its content with `decode`.
     pub(super) fn decoded<T>(
         &mut self,
         (table, handle): (&ForeignTable, ForeignHandle),
@@ -133,7 +136,7 @@ impl ForeignBlocks {
     }
 }
 
-/// Notes a wrong checksum that this bit explains: (offset, bit).
+/// Records a checksum mismatch that is explained by a flipped bit, given as (offset, bit).
 pub(super) fn note_flip(found: Finding, (offset, bit): (u64, u8), notes: &mut ForeignNotes) {
     notes.flips.insert(found.offset.unwrap_or_default(), (offset, bit));
     notes.findings.push(found.because(format!(

@@ -1,4 +1,4 @@
-//! What a table says of itself: footer, meta index, properties, range deletions.
+//! Reads an SSTable's own metadata: footer, meta index, properties and range deletions.
 
 use super::ForeignTable;
 use super::blocks::{ForeignBlocks, note_flip};
@@ -15,21 +15,22 @@ use crate::format::key::Trailer;
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, known, read};
 
-/// Names in the meta index. Of several, the first that is there counts.
+/// Block names in the meta index. Where there are several alternatives, the first that is present
+/// is used.
 pub(super) const PROPERTIES: [&str; 2] = ["rocksdb.properties", "rocksdb.stats"];
 pub(super) const RANGES: [&str; 2] = ["rocksdb.range_del2", "rocksdb.range_del"];
 pub(super) const DICTIONARY: &str = "rocksdb.compression_dict";
 pub(super) const VALUE_INDEX: &str = "pebble.value_index";
 const INDEX: &str = "rocksdb.index";
 
-/// What is known of a table before its data are read.
+/// The metadata of an SSTable, which is read before its data blocks.
 #[derive(Clone, Debug)]
 pub struct ForeignHead {
-    /// How it is read. Without a footer, it is what fits the blocks.
+    /// The SSTable's format. Without a footer, it is inferred from the blocks.
     pub format: ForeignFormat,
-    /// None if it is lost.
+    /// The footer, or `None` if it is lost.
     pub footer: Option<ForeignFooter>,
-    /// Empty if they are lost, and in LevelDB.
+    /// The table properties. Empty if they are lost, and always in LevelDB.
     pub properties: ForeignProperties,
     /// The meta index.
     pub meta: ForeignProperties,
@@ -37,14 +38,14 @@ pub struct ForeignHead {
     pub(super) found: Option<Vec<ForeignHandle>>,
 }
 
-/// A deletion of the keys from one up to another, in the store's order.
+/// A range deletion. Its bounds are in the order of the store's comparator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::inspect::foreign) struct ForeignRangeDeletion {
-    /// Both are keys of the table's keyspace; `to` is not included.
+    /// Both bounds are keys of the SSTable's keyspace. `to` is exclusive.
     pub(in crate::inspect::foreign) from: Vec<u8>,
     pub(in crate::inspect::foreign) to: Vec<u8>,
     pub(in crate::inspect::foreign) trailer: Trailer,
-    /// The block that it is in.
+    /// The block that contains the range deletion.
     pub(in crate::inspect::foreign) block: ForeignHandle,
 }
 
@@ -54,13 +55,13 @@ impl ForeignHead {
         ForeignHead { format, footer, properties, meta, found: None }
     }
 
-    /// The engine that wrote it, if footer or properties tell.
+    /// Returns the engine that wrote the SSTable, if the footer or the properties identify it.
     #[must_use]
     pub fn engine(&self) -> Option<Dialect> {
         (self.footer.is_some() || !self.properties.0.is_empty()).then_some(self.format.dialect)
     }
 
-    /// The index, or its upper level.
+    /// Returns the index block, or the top level of a partitioned index.
     #[must_use]
     pub fn index(&self) -> Option<ForeignHandle> {
         self.footer?.index.or_else(|| self.meta.handle(INDEX))
@@ -72,7 +73,7 @@ impl ForeignHead {
         RANGES.iter().find_map(|name| self.meta.handle(name))
     }
 
-    /// The blocks that the meta index names, but for the index, in the order of the file.
+    /// Returns the blocks listed in the meta index, except the index block, in file order.
     #[must_use]
     pub fn meta_blocks(&self) -> Vec<(ForeignHandle, &str)> {
         let names = self.meta.0.keys().filter(|name| *name != INDEX);
@@ -90,7 +91,8 @@ impl ForeignHead {
 }
 
 impl ForeignTable {
-    /// Reads footer, meta index and properties. If one of them is lost, all of the table is searched.
+    /// Reads the footer, meta index and properties. If any of them is lost, the whole SSTable is
+    /// searched for blocks.
     pub(in crate::inspect::foreign) fn head(
         &self,
         notes: &mut ForeignNotes,
@@ -139,11 +141,13 @@ impl ForeignTable {
         Ok(footer)
     }
 
-    /// Reads meta index and properties, and returns whether that says all that a read needs.
+    /// Reads the meta index and the properties, and returns whether they suffice to read the
+    /// SSTable.
     fn read_meta(&self, head: &mut ForeignHead, notes: &mut ForeignNotes) -> Result<bool> {
         let Some(footer) = head.footer else { return Ok(false) };
         let mut blocks = ForeignBlocks::new(head.format);
-        // That of LevelDB names only filters. A table on its own may be an early one of RocksDB.
+        // LevelDB's meta index lists only filters. But a standalone SSTable in this format may be
+        // from an early RocksDB.
         let is_plain = head.format.dialect == Dialect::LevelDb;
         let part =
             (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
@@ -171,7 +175,8 @@ impl ForeignTable {
         Ok(!head.properties.0.is_empty() && head.index().is_some())
     }
 
-    /// The sequence number that 0 stands for: not 0 only in an ingested table.
+    /// Returns the sequence number that replaces 0 in the entries. It is nonzero only in an
+    /// ingested SSTable.
     pub(super) fn zero_seqno(&self, head: &ForeignHead) -> u64 {
         let own = head.properties.ingested().filter(|_| head.format.dialect == Dialect::RocksDb);
         match self.seqnos {
@@ -181,7 +186,8 @@ impl ForeignTable {
         }
     }
 
-    /// Its range deletions as they are in the file: they may reach beyond the keys that the manifest gives the table.
+    /// Returns the range deletions as stored in the file. They may extend beyond the SSTable's key
+    /// range in the manifest.
     pub(in crate::inspect::foreign) fn range_deletions(
         &self,
         head: &ForeignHead,
@@ -213,7 +219,7 @@ impl ForeignTable {
             .unwrap_or_default())
     }
 
-    /// Verifies the blocks that no read here needs.
+    /// Verifies the filters and the other meta blocks that reading the entries does not use.
     pub(in crate::inspect::foreign) fn check_filters(
         &self,
         notes: &mut ForeignNotes,
@@ -244,13 +250,14 @@ impl ForeignTable {
     }
 }
 
-/// A trailer, with this number instead of 0.
+/// Returns the trailer with a sequence number of 0 replaced by `global_seqno`.
 #[inline]
 pub(super) fn numbered(trailer: Trailer, zero: u64) -> Trailer {
     if trailer.0 >> 8 == 0 { Trailer(zero << 8 | trailer.0) } else { trailer }
 }
 
-/// The handles in a block of an index, if they ascend.
+/// Returns the handles in an index block, or `None` if it is malformed or they are not in ascending
+/// order.
 pub(super) fn handles(content: Vec<u8>, encoding: IndexEncoding) -> Option<Vec<ForeignHandle>> {
     let (mut entries, mut all) = (ForeignEntries::new(content)?, Vec::<ForeignHandle>::new());
     while !entries.is_done() {

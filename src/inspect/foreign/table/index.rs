@@ -1,4 +1,5 @@
-//! The data blocks of a table, in order. Only a part of a large index is kept; it is read again for the next part.
+//! Iterates over the data blocks of an SSTable. Only part of a large index is kept in memory, and
+//! the index is read again for the next part.
 
 use std::ops::Range;
 
@@ -15,19 +16,22 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::foreign::{ForeignNotes, known};
 
-/// Bytes of an index that are kept: at least so many, and so large a part of the table. That takes some 20 readings at most.
+/// The memory budget for an index is the larger of `KEPT_MIN` bytes and 1/`KEPT_SHARE` of the
+/// SSTable's size. The index is then read at most about 20 times.
 const KEPT_MIN: u64 = 256 << 10;
 const KEPT_SHARE: u64 = 2048;
 
 /// A position in the list of data blocks.
 #[derive(Debug, Default)]
 pub(super) struct ForeignIndex {
-    /// Only blocks that may hold keys between these are wanted.
+    /// Only the blocks that may contain keys within these bounds are visited.
     pub(super) bounds: (Option<Vec<u8>>, Option<Vec<u8>>),
-    /// The next blocks, each with the place in `keys` of a key that none of its own is above.
+    /// The next blocks, each with the range in `keys` of its index key, which is an upper bound of
+    /// its keys.
     blocks: Vec<(ForeignHandle, Option<Range<usize>>)>,
     keys: Vec<u8>,
-    /// The position of the first of them in the table, and the key of the block before.
+    /// The position in the SSTable of the first of `blocks`, and the index key of the block before
+    /// it.
     first: u64,
     floor: Option<Vec<u8>>,
     next: usize,
@@ -55,18 +59,18 @@ impl ForeignIndex {
         Ok(is_there)
     }
 
-    /// The current block, and its position in the table.
+    /// Returns the current block and its position in the SSTable.
     #[inline]
     pub(super) fn block(&self) -> (ForeignHandle, u64) {
         (self.blocks[self.next - 1].0, self.first + self.next as u64 - 1)
     }
 
-    /// Where the blocks that are wanted next end.
+    /// Returns the end offset of the last buffered block, as a limit for readahead.
     pub(super) fn end(&self) -> u64 {
         self.blocks.last().map_or(0, |(handle, _)| handle.end())
     }
 
-    /// The index key before the current block.
+    /// Returns the index key of the previous block.
     pub(super) fn floor(&self) -> Option<&[u8]> {
         self.next.checked_sub(2).map_or(self.floor.as_deref(), |block| self.key(block))
     }
@@ -82,7 +86,7 @@ impl ForeignIndex {
         self.blocks[block].1.clone().map(|place| &self.keys[place])
     }
 
-    /// A finding about the current block, with the keys that it may hold.
+    /// Returns a finding about the current block, with the range of keys that it may contain.
     pub(super) fn finding(&self, table: &ForeignTable, code: Code, what: &str) -> Finding {
         let (handle, position) = self.block();
         let found = table.part(code, &format!("data block {position}"), handle)(what);
@@ -92,7 +96,8 @@ impl ForeignIndex {
         }
     }
 
-    /// Lists the first blocks, and counts all bytes that are in no data block.
+    /// Loads the first blocks from the index, and counts all bytes outside the data blocks as
+    /// overhead.
     pub(super) fn begin(
         &mut self,
         table: &ForeignTable,
@@ -126,7 +131,8 @@ impl ForeignIndex {
         Ok(())
     }
 
-    /// Reads the index, and keeps the blocks after those that were kept; none if it is damaged.
+    /// Reads the index and buffers the next part of its blocks. Returns `None` if the index is
+    /// corrupt.
     fn fill(
         &mut self,
         table: &ForeignTable,
@@ -161,7 +167,8 @@ impl ForeignIndex {
             self.has_more = false;
             return Ok(None);
         };
-        // A search in the wrong table might otherwise read no block, and notice nothing.
+        // Compare with the manifest here. Otherwise a lookup in the wrong file might read no block
+        // and detect nothing.
         if let (Some((first, last)), Some(end)) = (&table.keys, &sums.last_key) {
             stored.make(end, &mut key);
             if key < *last && head.ranges().is_none() {
@@ -173,10 +180,10 @@ impl ForeignIndex {
     }
 }
 
-/// Turns the user keys of a table into those of its store.
+/// Converts the user keys of an SSTable to stored keys.
 #[derive(Debug)]
 pub(super) struct KeyMaker {
-    /// What begins every key of the keyspace.
+    /// The prefix of every key in the keyspace.
     prefix: Vec<u8>,
     lacks_timestamps: bool,
 }
@@ -202,13 +209,13 @@ impl KeyMaker {
     }
 }
 
-/// What all of an index says.
+/// Totals computed from a whole index.
 #[derive(Debug, Default)]
 struct IndexSums {
     /// Bytes of the data blocks, and of the index.
     data: u64,
     index: u64,
-    /// Where the data end, and with which key.
+    /// The end offset of the data blocks, and the last index key.
     end: u64,
     last_key: Option<Vec<u8>>,
 }
@@ -233,7 +240,8 @@ impl IndexSums {
     }
 }
 
-/// Visits each data block with its user key; returns none unless the index is intact, and its blocks follow one another.
+/// Visits each data block with the user key of its index entry. Returns `None` unless the index is
+/// intact and the blocks are consecutive.
 fn visit(
     table: &ForeignTable,
     head: &ForeignHead,

@@ -1,7 +1,8 @@
-//! Finds the blocks of a table by their checksums, and tells by their content what they are.
+//! Locates the blocks of an SSTable by their checksums, and classifies them by their content.
 //!
-//! Without a footer the kind of checksum is the one that fits a block. A context is what makes a block fit that unpacks to entries,
-//! if the next block fits it too.
+//! Without a footer, the checksum type is inferred as the type that matches some block. A checksum
+//! context is derived from a block that decompresses to valid entries, and is accepted if the next
+//! block matches it too.
 
 use super::ForeignTable;
 use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
@@ -20,13 +21,15 @@ use crate::format::foreign::table::{
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, known, read};
 
-/// How much of the table is in memory. A block of up to half of that is found.
+/// The number of bytes of the SSTable that are held in memory. Blocks of up to half this size can
+/// be found.
 const WINDOW_SIZE: u64 = 64 << 20;
-/// After damage: the largest block that is looked for, and how many bytes are summed up before giving up.
+/// The largest block size to search for after corruption.
 const GUESSED_SIZE_MAX: usize = 256 << 10;
-/// A fuzzer, whose tables are mostly damage, would do little else.
+/// The number of bytes to checksum in vain before giving up. It is small when fuzzing, where most
+/// SSTables are corrupt and the search would take nearly all the time.
 const GUESSED_MAX: usize = if cfg!(fuzzing) { 32 << 10 } else { 1 << 30 };
-/// Blocks up to this size are tried first for the kind of checksum.
+/// To infer the checksum type, blocks up to this size are tried first.
 const USUAL_SIZE_MAX: usize = 20 << 10;
 
 const TRAILER: usize = TRAILER_SIZE as usize;
@@ -35,19 +38,20 @@ const KINDS: [ChecksumKind; 4] =
 
 /// The state of a search.
 struct ChecksumSearch {
-    /// What the format may be; the first is the one that last fitted.
+    /// The candidate formats, with the most recent match first.
     formats: Vec<ForeignFormat>,
     unpacker: Unpacker,
     guessed: usize,
     data: Vec<ForeignHandle>,
-    /// Data come first in a table.
+    /// Whether a block other than a data block was seen. Data blocks come first in an SSTable.
     is_past_data: bool,
-    /// Whether there are values, and each begins like one of Pebble's formats 3 and 4.
+    /// Whether every value starts with a value prefix of Pebble's formats 3 and 4. `None` until a
+    /// value is seen.
     has_prefixes: Option<bool>,
 }
 
 impl ForeignTable {
-    /// Whether it begins with an intact block.
+    /// Whether the file begins with an intact block.
     pub(in crate::inspect::foreign) fn begins_with_block(&self) -> Result<bool> {
         let bytes = read(&*self.file.file, 0, self.size.min(2 * GUESSED_SIZE_MAX as u64))?;
         let mut search = ChecksumSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
@@ -64,7 +68,7 @@ impl ForeignTable {
     ) -> Result<ForeignHead> {
         let window = |start: u64| read(&*self.file.file, start, WINDOW_SIZE.min(end - start));
         let (mut bytes, mut start, mut search) = (window(0)?, 0, ChecksumSearch::new(self, &head));
-        // Unless it has led to an intact block, the footer may be what is damaged.
+        // The footer itself may be corrupt, unless it has led to an intact block.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
             let found = search.checksum(&bytes, head.footer.map(|_| checksum));
@@ -99,7 +103,8 @@ impl ForeignTable {
                 None => search.data.extend((!search.is_past_data).then_some(handle)),
             }
             (at, done) = (handle.end(), handle.end());
-            // Damage in many places of a large table does not end the search.
+            // Each block that is found restores some budget, so that scattered corruption in a
+            // large SSTable does not end the search.
             search.guessed = search.guessed.saturating_sub(size * 64);
         }
         let footer = if end == self.size { FOOTER_SIZE_MAX } else { 0 };
@@ -123,7 +128,8 @@ impl ForeignTable {
     }
 }
 
-/// A block follows the number of a compression and a checksum, and does not begin with zeros.
+/// Whether a block may start at `at`. A block follows a trailer (a compression type and a
+/// checksum), and does not begin with zeros.
 fn may_begin(bytes: &[u8], at: usize) -> bool {
     at >= TRAILER
         && checksum::is_compression(bytes[at - TRAILER])
@@ -152,7 +158,8 @@ impl ChecksumSearch {
         }
     }
 
-    /// The checksum by which a block is intact: the first, or one of a usual size, or any.
+    /// Infers the checksum from an intact block. Tries the first block, then blocks of a usual size
+    /// at any offset, then larger blocks.
     fn checksum(&mut self, bytes: &[u8], likely: Option<BlockChecksum>) -> Option<BlockChecksum> {
         let passes = [
             (1, USUAL_SIZE_MAX),
@@ -168,7 +175,7 @@ impl ChecksumSearch {
         })
     }
 
-    /// The checksum by which a block of at most `size_max` bytes begins at `at`.
+    /// Returns the checksum under which an intact block of at most `size_max` bytes starts at `at`.
     fn checksum_at(
         &mut self,
         bytes: &[u8],
@@ -179,7 +186,7 @@ impl ChecksumSearch {
         let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < GUESSED_MAX)?, at as u64);
         let mut plain =
             likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
-        // A packed block begins with the size of its content, which is larger.
+        // A compressed block begins with its uncompressed size, which exceeds the block's size.
         let claimed = ByteReader::new(rest).varint().and_then(|it| it.try_into().ok()).unwrap_or(0);
         let may_end = |size: usize| rest[size] == 0 || (size..=SIZE_MAX).contains(&claimed);
         plain.find(|it| self.block_size(*it, rest, offset).is_some()).or_else(|| {
@@ -191,7 +198,8 @@ impl ChecksumSearch {
                         (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                     let mut all =
                         kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
-                    // Zeros may align the next block, which then begins with one more.
+                    // The next block may follow zero padding. The last zero is then the first byte
+                    // of that block.
                     let zeros = from(next).iter().take_while(|it| **it == 0).count();
                     let starts = [next, next + zeros.saturating_sub(1)];
                     all.find(|it| {
@@ -213,7 +221,7 @@ impl ChecksumSearch {
         size
     }
 
-    /// Whether these bytes unpack to a block with entries, whatever their checksum.
+    /// Whether these bytes decompress to a block with valid entries, regardless of their checksum.
     fn has_entries(&mut self, sealed: &[u8]) -> bool {
         let (block, trailer) = sealed.split_at(sealed.len() - TRAILER);
         if self.guessed >= GUESSED_MAX || trailer[0] == 0 && !ForeignEntries::may_be(block) {
@@ -232,7 +240,8 @@ impl ChecksumSearch {
         false
     }
 
-    /// The first of the formats by which a block unpacks, and its content. It is refused only if all refuse it.
+    /// Returns the index of the first candidate format that decompresses a block, and the content.
+    /// The block is unsupported only if it is unsupported in every format.
     fn unpack(&mut self, sealed: &[u8]) -> Result<(usize, Vec<u8>), Undecodable> {
         let (mut content, mut error) = (Vec::new(), None);
         for (tried, format) in self.formats.iter().enumerate() {
@@ -245,7 +254,7 @@ impl ChecksumSearch {
         Err(error.unwrap_or(Undecodable::Malformed))
     }
 
-    /// Tells what an intact block is, and notes it there.
+    /// Classifies an intact block, and records it as a data block or in `head`.
     fn sort(&mut self, handle: ForeignHandle, content: &[u8], head: &mut ForeignHead) {
         let mut name = |name: &str| {
             let mut value = Vec::new();
@@ -267,13 +276,14 @@ impl ChecksumSearch {
         self.is_past_data = true;
     }
 
-    /// The kind of the first entry, if all are versions.
+    /// Returns the kind of the first entry, if every entry has a valid internal key.
     fn first_kind(&mut self, content: &[u8]) -> Option<ForeignKind> {
         let (mut entries, mut first) = (ForeignEntries::new(content.to_vec())?, None);
         let mut has_prefixes = self.has_prefixes;
         while !entries.is_done() {
             let (key, value) = entries.advance()?;
-            // The widest reading of each engine; a walk tells of what does not fit.
+            // Decode with each engine's most permissive format. A later scan reports entries that
+            // are invalid in the actual format.
             let [pebble, rocksdb] = [Dialect::Pebble, Dialect::RocksDb].map(|dialect| {
                 version_of(key, ForeignFormat { dialect, version: 4, ..ForeignFormat::LEVELDB })
             });
@@ -289,7 +299,8 @@ impl ChecksumSearch {
         first
     }
 
-    /// Whether a block lists blocks before it: one that was found, or only such as are lost.
+    /// Whether a block is an index: it lists earlier blocks, and either one of them was found or
+    /// all of them are lost.
     fn is_index(&self, block: ForeignHandle, content: &[u8]) -> bool {
         let is_lost = |handle: &ForeignHandle| {
             let next = self.data.partition_point(|it| it.end() <= handle.offset);

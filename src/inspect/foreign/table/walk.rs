@@ -1,4 +1,4 @@
-//! A position among the entries of a table.
+//! An iterator over the entries of a foreign SSTable.
 
 use std::ops::Range;
 
@@ -18,49 +18,55 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, known};
 
-/// The bit of a kind with which Pebble marks a version that a newer one hides.
+/// The bit in an entry's kind with which Pebble marks a version that is shadowed by a newer
+/// version.
 const HIDDEN: u64 = 64;
 
-/// A position in a table. Range deletions are not among its entries.
+/// An iterator over the entries of an SSTable, excluding range deletions.
 #[derive(Debug)]
 pub(in crate::inspect::foreign) struct ForeignWalk {
     pub(in crate::inspect::foreign) table: ForeignTable,
     pub(in crate::inspect::foreign) head: ForeignHead,
-    /// A key of the table's keyspace.
+    /// The current key, in the SSTable's keyspace.
     pub(in crate::inspect::foreign) key: Vec<u8>,
-    /// With the number of an ingested table. Its last byte is the engine's: use `kind`.
+    /// The current trailer, with the global sequence number of an ingested SSTable applied. Its
+    /// kind byte is engine-specific, so use `kind` instead.
     pub(in crate::inspect::foreign) trailer: Trailer,
     pub(in crate::inspect::foreign) kind: ForeignKind,
     /// The current entry's share of its block's bytes.
     pub(in crate::inspect::foreign) bytes: u64,
-    /// How the current block is packed, and the size of its content; none if it is lost.
+    /// The compression and uncompressed size of the current block, or `None` if the block is
+    /// unreadable.
     pub(in crate::inspect::foreign) packing: Option<(ForeignCompression, usize)>,
-    /// Entries that are out of the order of bytes are reported, and left out with the rest of their block.
+    /// If set, an entry that is out of bytewise order is reported, and is skipped with the rest of
+    /// its block.
     pub(in crate::inspect::foreign) is_ordered: bool,
     index: ForeignIndex,
     blocks: ForeignBlocks,
     entries: ForeignEntries,
     values: Option<ValueBlocks>,
-    /// Where the value is: in the entry's, or in the current value block.
+    /// Whether the value is in the current value block rather than in the entry, and its range
+    /// there.
     value: (bool, Range<usize>),
     keys: KeyMaker,
     next_key: Vec<u8>,
     zero_seqno: u64,
-    /// The entries of this block so far, and its bytes that no entry stands for yet.
+    /// The number of entries read from this block, and the block's bytes that are not yet
+    /// attributed to an entry.
     count: u64,
     uncounted: u64,
     has_begun: bool,
 }
 
-/// Why an entry is not handed on.
+/// The reason why an entry is not returned.
 enum EntryFault {
-    /// Nor are those after it in its block.
+    /// The entry is invalid. The rest of its block is skipped too.
     Invalid(Code, &'static str),
     Refused(Undecodable),
 }
 
 impl ForeignWalk {
-    /// Before the first entry.
+    /// Opens an iterator that is positioned before the first entry.
     pub(in crate::inspect::foreign) fn open(
         table: ForeignTable,
         is_ordered: bool,
@@ -96,7 +102,8 @@ impl ForeignWalk {
         })
     }
 
-    /// Leaves out the blocks that the index puts before `from`, and after the first that reaches `to`. Only before the first step.
+    /// Skips the blocks that the index places before `from`, and the blocks after the first that
+    /// reaches `to`. Must be called before the first advance.
     pub(in crate::inspect::foreign) fn narrow(
         &mut self,
         from: Option<&Vec<u8>>,
@@ -105,7 +112,7 @@ impl ForeignWalk {
         self.index.bounds = (from.cloned(), to.cloned());
     }
 
-    /// Reads the index now; otherwise the first step does.
+    /// Reads the index now instead of at the first advance.
     pub(in crate::inspect::foreign) fn read_index(
         &mut self,
         notes: &mut ForeignNotes,
@@ -113,19 +120,20 @@ impl ForeignWalk {
         self.index.begin(&self.table, &self.head, notes)
     }
 
-    /// The current block, and its position in the table.
+    /// Returns the current block and its position in the SSTable.
     pub(in crate::inspect::foreign) fn block(&self) -> (ForeignHandle, u64) {
         self.index.block()
     }
 
-    /// The current entry's block, its position in the table, and the entry's position in it.
+    /// Returns the current block, the block's position in the SSTable, and the entry's position in
+    /// the block.
     #[inline]
     pub(in crate::inspect::foreign) fn place(&self) -> (ForeignHandle, u64, u64) {
         let (handle, position) = self.index.block();
         (handle, position, self.count - 1)
     }
 
-    /// The current value, wherever in the table it is; empty for a deletion.
+    /// Returns the current value, from the entry or from a value block. It is empty for a deletion.
     #[inline]
     pub(in crate::inspect::foreign) fn value(&self) -> &[u8] {
         match (&self.value, &self.values) {
@@ -148,7 +156,8 @@ impl ForeignWalk {
         Ok(true)
     }
 
-    /// Moves before the first entry of the next block, which may be lost, and returns whether there is one.
+    /// Moves to the start of the next block, which may be unreadable, and returns whether there is
+    /// a next block.
     pub(in crate::inspect::foreign) fn next_block(
         &mut self,
         notes: &mut ForeignNotes,
@@ -221,7 +230,7 @@ impl ForeignWalk {
 
     #[inline]
     fn check_order(&self, trailer: Trailer) -> Result<(), EntryFault> {
-        // Keys ascend, so only the first of a block can be too low.
+        // Keys ascend, so only the first key of a block can be below the lower bound.
         let (key, is_first) = (&*self.next_key, self.count == 0);
         if is_first && self.index.floor().is_some_and(|it| key < it)
             || self.index.ceiling().is_some_and(|it| key > it)
@@ -243,7 +252,7 @@ impl ForeignWalk {
         Ok(())
     }
 
-    /// Finds the current entry's value, and returns whether it is there.
+    /// Locates the current entry's value, and returns whether it is readable.
     #[inline]
     fn find_value(&mut self, notes: &mut ForeignNotes) -> Result<bool> {
         let value = self.entries.value();
@@ -288,13 +297,14 @@ pub(super) fn version_of(
 struct ValueBlocks {
     handles: Vec<ForeignHandle>,
     blocks: ForeignBlocks,
-    /// The number of the last block, whether it was readable, and its content.
+    /// The number of the last block read, and whether it was readable. `content` holds its bytes.
     current: Option<(u64, bool)>,
     content: Vec<u8>,
 }
 
 impl ValueBlocks {
-    /// None if the table's values have no prefix.
+    /// Reads the index of the value blocks. Returns `None` if the SSTable's format has no value
+    /// prefixes.
     fn open(
         table: &ForeignTable,
         head: &ForeignHead,
@@ -305,7 +315,8 @@ impl ValueBlocks {
         }
         let (mut blocks, mut handles) = (ForeignBlocks::new(head.format), Vec::new());
         if let Some(handle) = head.meta.handle(VALUE_INDEX) {
-            // Rows of number, offset and size, whose widths follow the handle.
+            // Each row has a block number, an offset and a size. Their widths follow the handle in
+            // the meta index.
             let decode = |rows: Vec<u8>| {
                 let widths = head.meta.0.get(VALUE_INDEX)?.last_chunk::<3>();
                 let [a, b, c] =
@@ -323,7 +334,7 @@ impl ValueBlocks {
         Ok(Some(ValueBlocks { handles, blocks, current: None, content: Vec::new() }))
     }
 
-    /// Reads the block of a value, and returns where in it the value is.
+    /// Reads the block that contains a value, and returns the value's range in that block.
     fn find(
         &mut self,
         table: &ForeignTable,
