@@ -1,4 +1,4 @@
-//! A file system that fails when told to.
+//! A file system that injects faults.
 //!
 //! It passes every call on to another file system, unless a [`Fault`] matches it. It counts calls
 //! by kind, so that a test can first count the calls of a run and then fail each of them in turn.
@@ -55,7 +55,7 @@ impl OpKind {
     /// Every kind.
     pub const ALL: &[OpKind] = <OpKind as strum::VariantArray>::VARIANTS;
 
-    /// The verb in its error message.
+    /// The verb for this kind of call in error messages.
     fn verb(self) -> &'static str {
         match self {
             OpKind::Create => "create",
@@ -137,7 +137,7 @@ pub struct FaultVfs {
 
 #[derive(Debug, Default)]
 struct Rules {
-    /// Each with the number of calls that it still lets through.
+    /// The rules. The `after` field of each counts down the calls that it still lets through.
     faults: Vec<Fault>,
     injected: u64,
     calls: BTreeMap<OpKind, u64>,
@@ -219,7 +219,8 @@ impl FaultVfs {
         self.rules.lock().calls.clone()
     }
 
-    /// How a call fails, if it does; for a rename or a link, `paths` has both.
+    /// Returns the fault to inject into a call, if any. For a rename or a link, `paths` has both
+    /// paths.
     fn judge(&self, op: OpKind, paths: &[&Path], size: usize) -> Result<Option<FaultError>> {
         if let (Some(watcher), Some(path)) = (&self.watcher, paths.last()) {
             watcher(op, path, size)?;
@@ -353,7 +354,8 @@ impl File for FaultFile {
             return self.file.sync();
         };
         if let Some(sim) = &self.vfs.sim {
-            // This fails only if the file was removed in the meantime, and then nothing of it is durable anyway.
+            // This fails only if the file was removed in the meantime, and then none of its data is
+            // durable anyway.
             let _ = sim.lose_pending(self.path());
         }
         Err(fault.at(OpKind::Sync, self.path()))
@@ -364,7 +366,7 @@ impl File for FaultFile {
         self.file.size()
     }
 
-    /// Never made to fail, since it only queries.
+    /// No faults are injected here, since this is only a query.
     fn is_in_place(&self) -> Result<bool> {
         self.file.is_in_place()
     }
@@ -379,7 +381,8 @@ mod tests {
 
     const F: &str = "/db/f.wal";
 
-    /// A faulty file system over a simulated disk with one durable file, `old` in it.
+    /// Returns a fault-injecting file system over a simulated disk with one durable file, which
+    /// contains `old`.
     fn faulty() -> (SimVfs, FaultVfs, Arc<dyn File>) {
         let sim = SimVfs::new();
         sim.install(F, b"old").expect("an installed file");
@@ -392,7 +395,7 @@ mod tests {
         Fault { op, path_contains: ".wal".to_owned(), after, times, error }
     }
 
-    /// Five writes against each rule: which of them fail, by number.
+    /// Makes five writes under each rule, and checks which of them fail.
     #[test]
     fn a_fault_strikes_after_its_count_once_or_always() {
         for (after, times, expected) in [
@@ -451,7 +454,7 @@ mod tests {
         }
     }
 
-    /// Calls without a separate kind count as the kind given in the documentation.
+    /// Calls that have no `OpKind` of their own count as the kind that the documentation gives.
     #[test]
     fn lookups_and_directories_fail_too() {
         let (_, vfs, file) = faulty();
@@ -499,8 +502,8 @@ mod tests {
         Ok(())
     }
 
-    /// A sync fails, the next one succeeds, and what was written before the failed one is still not
-    /// durable: this catches callers that retry a sync.
+    /// After a failed sync and a successful one, the data written before the failure is still not
+    /// durable. This catches callers that retry a sync.
     #[test]
     fn a_failed_sync_drops_the_pages() -> Result<()> {
         let (sim, vfs, file) = faulty();

@@ -1,5 +1,5 @@
-//! What a module in a browser has in place of `os`: the files that somebody has handed to the page. They are read in
-//! slices, by `page/site/worker.js`, and cannot be changed.
+//! The browser's replacement for `os`: the files that the user has given to the page. They are
+//! read-only, and `page/site/worker.js` reads them in slices.
 #![expect(unsafe_code, reason = "calls of the script around the module")]
 
 use std::io::{self, ErrorKind};
@@ -16,17 +16,19 @@ unsafe extern "C" {
     /// The number of the file or directory at this path; negative if there is none.
     fn find(path: *const u8, size: usize) -> i32;
     safe fn is_dir(number: i32) -> bool;
-    /// A directory's content is its names, each followed by a slash.
+    /// Returns the size of the content. A directory's content is the names of its entries, each
+    /// followed by a slash.
     safe fn size(number: i32) -> f64;
-    /// Fills the buffer, which does not reach past the end; returns whether it could.
+    /// Fills the buffer, which must not extend past the end of the file. Returns whether the read
+    /// succeeded.
     fn read(number: i32, into: *mut u8, size: usize, offset: f64) -> bool;
 }
 
-/// Browsers do not say more about a failed read; this is the usual reason.
+/// The message for a failed read. Browsers give no details, so it states the usual cause.
 const CHANGED: &str = "it has changed or gone since it was chosen; close the program that uses it, or copy its folder, \
     and choose it again";
 
-/// The files that the page has.
+/// The files that the user has given to the page.
 #[derive(Clone, Debug, Default)]
 pub struct HostVfs;
 
@@ -44,7 +46,8 @@ impl HostFile {
         (number >= 0).then(|| HostFile { path: path.to_owned(), number })
     }
 
-    /// The file, or the directory, for an `action` that needs one.
+    /// Looks up a file, or a directory if `wants_dir` is set. `action` is the verb for the error
+    /// message.
     fn of_kind(action: &'static str, path: &Path, wants_dir: bool) -> Result<HostFile> {
         let kind = match HostFile::at(path) {
             Some(found) if is_dir(found.number) == wants_dir => return Ok(found),
@@ -81,7 +84,7 @@ impl File for HostFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
         let wanted = self.size()?.saturating_sub(offset).min(buffer.len() as u64) as usize;
-        // SAFETY: the script writes `wanted` bytes, and the buffer has as many.
+        // SAFETY: the script writes `wanted` bytes, and the buffer is at least that long.
         match wanted == 0
             || unsafe { read(self.number, buffer.as_mut_ptr(), wanted, offset as f64) }
         {
@@ -160,7 +163,7 @@ impl Vfs for HostVfs {
     }
 }
 
-/// The errors of the simulated disk, where no system has numbers for them.
+/// The errors of the simulated disk on WebAssembly, which has no errno values.
 pub(super) struct Errno;
 
 impl Errno {

@@ -27,13 +27,13 @@ use rustix::io::Errno;
 /// How [`Vfs::open`] opens an existing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Read only. Changes nothing, not even the access time if the system allows that.
+    /// Read only. Does not even update the access time, where the system supports that.
     Read,
     /// Read and write.
     ReadWrite,
 }
 
-/// What [`File::allocate`] puts into a file's new bytes. Both read as zeros.
+/// How [`File::allocate`] fills a file's new bytes. In both cases they read as zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fill {
     /// Only reserves space, so that later writes cannot run out of it. Cheap.
@@ -46,16 +46,17 @@ pub enum Fill {
 /// How a file will be read, for [`File::advise`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
-    /// At random: from now on, no readahead.
+    /// Random access: disables readahead from now on.
     Scattered,
-    /// These bytes come next: they may be prefetched.
+    /// This range will be read next, and may be prefetched.
     Next {
-        /// Their offset.
+        /// The offset of the range.
         offset: u64,
-        /// Their number.
+        /// The size of the range in bytes.
         size: u64,
     },
-    /// Not soon: its cached pages may be dropped, and the next read comes from disk.
+    /// The file will not be read again soon. Its cached pages may be dropped, so that the next read
+    /// comes from disk.
     Done,
 }
 
@@ -63,24 +64,26 @@ pub enum Advice {
 ///
 /// Errors are [`crate::Error::Io`] and carry the file's path.
 pub trait File: Send + Sync + fmt::Debug {
-    /// The path that it was opened with.
+    /// Returns the path with which the file was opened.
     fn path(&self) -> &Path;
 
     /// Reads at `offset` until `buffer` is full or the file ends; returns the bytes read. Fewer
     /// than requested means the end of the file, never an error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize>;
 
-    /// Reads as many of these bytes as the system has in memory, from the first on, and returns their number. The disk may be
-    /// asked for the others, but not waited for. Errors are left to [`File::read_at`].
+    /// Reads without blocking: copies the leading bytes of the range that are in the page cache,
+    /// and returns their number. It may start to read the rest from disk, but does not wait. Errors
+    /// are left to [`File::read_at`].
     fn read_at_once(&self, _buffer: &mut [u8], _offset: u64) -> usize {
         0
     }
 
-    /// Writes all of `bytes` at `offset`, extending the file if necessary. On an error some of the
-    /// bytes may have been written, unless it [`is_refusal`]: then none were.
+    /// Writes all of `bytes` at `offset`, extending the file if necessary. After an error, some of
+    /// the bytes may have been written. If [`is_refusal`] is true for the error, nothing was
+    /// written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()>;
 
-    /// The same for bytes that are in several places.
+    /// Like [`File::write_at`], for bytes in several buffers (a vectored write).
     fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> Result<()> {
         self.write_at(&parts.concat(), offset)
     }
@@ -102,8 +105,8 @@ pub trait File: Send + Sync + fmt::Debug {
     /// The file's size in bytes.
     fn size(&self) -> Result<u64>;
 
-    /// Frees up to `size` bytes at the end of a removed file, and returns how many it still has. Freeing a large
-    /// file all at once would block other I/O.
+    /// Frees up to `size` bytes at the end of a removed file, and returns its remaining size.
+    /// Freeing a large file all at once would block other I/O.
     ///
     /// # Errors
     /// If the file still has a name, or is open elsewhere.
@@ -111,13 +114,15 @@ pub trait File: Send + Sync + fmt::Debug {
         Ok(0)
     }
 
-    /// Cuts the file off at `size`, if nobody else has it open and it has no other name. Only to save space: it may do nothing.
+    /// Truncates the file to `size`, if it is not open elsewhere and has no other hard link. This
+    /// only saves space, so it may do nothing.
     fn trim_unshared(&self, _size: u64) {}
 
     /// Tells the system how the file will be read. Only a hint for speed, which may be ignored.
     fn advise(&self, _advice: Advice) {}
 
-    /// Whether its path still refers to it, that is, the file was not removed, moved or replaced.
+    /// Whether the path still refers to this file, that is, the file was not removed, moved or
+    /// replaced.
     fn is_in_place(&self) -> Result<bool> {
         Ok(true)
     }
@@ -136,12 +141,15 @@ pub trait Lock: Send + Sync + fmt::Debug {
 /// As on a real disk, a name that was created, linked, renamed or removed is durable only after
 /// [`Vfs::sync_dir`] on its directory, and content only after [`File::sync`].
 pub trait Vfs: Send + Sync + fmt::Debug {
-    /// This file system with a directory held open: paths that begin with `dir` refer to it while the result lives,
-    /// even if the process changes its current directory or the directory is renamed. Other paths work as before.
+    /// Returns this file system with a directory held open. Paths that begin with `dir` keep
+    /// referring to that directory, even if the process changes its current directory or the
+    /// directory is renamed. Other paths work as before.
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>>;
 
-    /// This file system, but no new file is more accessible than `file`, and [`Vfs::create_dir_all`] makes its directory
-    /// no more accessible than that of `file`, even if it exists. If it has such a file already, that one stays in force.
+    /// Returns this file system with limited permissions. New files are no more accessible than
+    /// `file`. [`Vfs::create_dir_all`] makes its directory, even an existing one, no more
+    /// accessible than the directory of `file`. If a limit is already set, that limit stays in
+    /// force.
     ///
     /// Returns `None` if the file system has no permissions.
     fn with_permissions_of(&self, _file: &Path) -> Option<Arc<dyn Vfs>> {
@@ -154,7 +162,8 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// Opens an existing file.
     fn open(&self, path: &Path, access: Access) -> Result<Arc<dyn File>>;
 
-    /// Whether the file or directory exists. Only "not found" counts as no; other errors are returned.
+    /// Whether the file or directory exists. Only "not found" gives `false`; other errors are
+    /// returned.
     fn exists(&self, path: &Path) -> Result<bool>;
 
     /// The names in a directory, in byte order (without `.` and `..`).
@@ -186,7 +195,8 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// Makes the directory's names durable.
     fn sync_dir(&self, path: &Path) -> Result<()>;
 
-    /// The network file system that holds the directory, or another one where locks and syncs may be weaker.
+    /// Returns the name of the directory's file system, if it is a network file system or another
+    /// kind whose locks and syncs may be weaker.
     fn network_name(&self, _dir: &Path) -> Option<&'static str> {
         None
     }
@@ -205,15 +215,16 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>>;
 }
 
-/// Whether a call failed for lack of space: the disk is full, a quota is used up, or the file would become larger than
-/// allowed. A [`File::write_at`] that failed like this has changed nothing.
+/// Whether a call failed for lack of space: the disk is full, a quota is used up, or the file would
+/// become larger than allowed. A [`File::write_at`] that failed like this has changed nothing.
 #[must_use]
 pub fn is_refusal(error: &Error) -> bool {
     use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.io_kind(), Some(StorageFull | QuotaExceeded | FileTooLarge))
 }
 
-/// The error of a write that may have written something, so that it is no refusal.
+/// Wraps the error of a write that may have written some bytes, so that [`is_refusal`] is false for
+/// it.
 fn unfinished(error: io::Error) -> io::Error {
     io::Error::new(ErrorKind::WriteZero, error)
 }
@@ -236,7 +247,8 @@ pub(crate) fn is_desktop_metadata(name: &str) -> bool {
     name.starts_with("._") || [".DS_Store", "Thumbs.db", "desktop.ini"].iter().any(is_known)
 }
 
-/// Opens a file for reading; none if it does not exist, say because a writer has just removed it.
+/// Opens a file for reading. Returns `None` if it does not exist, for example because a writer has
+/// just removed it.
 pub(crate) fn open_if_there(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn File>>> {
     match vfs.open(path, Access::Read) {
         Ok(file) => Ok(Some(file)),
@@ -248,7 +260,7 @@ pub(crate) fn open_if_there(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn
 /// Reads a whole file, at most `size_max` bytes of it.
 ///
 /// # Errors
-/// The file's own.
+/// The errors of [`File::size`] and [`File::read_at`].
 pub fn read_all(file: &dyn File, size_max: u64) -> Result<Vec<u8>> {
     let size = file.size()?.min(size_max);
     let mut bytes = vec![0; usize::try_from(size).unwrap_or(usize::MAX)];
@@ -257,7 +269,7 @@ pub fn read_all(file: &dyn File, size_max: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The number at the beginning of a lock file: its holder's pid.
+/// Parses the holder's pid from the beginning of a lock file.
 fn pid_in(text: &[u8]) -> Option<u32> {
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     std::str::from_utf8(&text[..digits]).ok()?.parse().ok()

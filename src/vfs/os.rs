@@ -3,10 +3,11 @@
 //! - Every positioned read and write is a `pread` or `pwrite`, or behaves like one, so handles can
 //!   be shared freely.
 //! - Opening for reading does not even update the access time, if the system allows that.
-//! - A held directory ([`Vfs::hold_dir`]) is accessed through its descriptor, even if the process changes its
-//!   current directory or the directory is renamed.
+//! - A held directory ([`Vfs::hold_dir`]) is accessed through its descriptor, even if the process
+//!   changes its current directory or the directory is renamed.
 //! - Files opened before a `fork` cannot be changed by the child: see `fork`.
-//! - What root creates belongs to the owner of its directory: a service can go on with its store after root has compacted it.
+//! - A file that root creates is given to the owner of its directory, so that a service can still
+//!   use its store after root has compacted it.
 #![expect(clippy::disallowed_methods, reason = "this module is what the others go through")]
 
 mod fork;
@@ -42,7 +43,8 @@ use permissions::Template;
 /// Not larger: that would leave large folios in the page cache, which slow down later small writes.
 const ZEROS_SIZE: u64 = 4096;
 
-/// Stands for the name of a file system that is not a network's, but cannot sync directories.
+/// Reported in place of a network file system's name for a file system that cannot sync
+/// directories.
 const CANNOT_SYNC: &str = "without syncs of directories";
 
 /// The operating system's file system, with the held directories.
@@ -62,11 +64,11 @@ pub const OsVfs: OsVfs = OsVfs { held: None, template: None };
 
 #[derive(Debug)]
 struct HeldDir {
-    /// The prefix of paths into it.
+    /// The path prefix that refers to this directory.
     path: PathBuf,
     dir: OwnedFd,
     process: Process,
-    /// It could not be synced, because its file system does not support that.
+    /// Set when a sync failed because the file system cannot sync directories.
     cannot_sync: AtomicBool,
     /// The directories held earlier.
     others: OsVfs,
@@ -76,14 +78,15 @@ impl OsVfs {
     /// Checks that this process may create and remove files in a directory.
     ///
     /// # Errors
-    /// Why not, as [`Error::Io`].
+    /// [`Error::Io`] with the reason.
     pub fn check_writable(dir: &Path) -> Result<()> {
         use rustix::fs::Access;
         let allowed = rustix::fs::access(or_here(dir), Access::WRITE_OK | Access::EXEC_OK);
         allowed.map_err(|errno| Error::io("write into", dir, errno.into()))
     }
 
-    /// Resolves a path: relative to a held directory, the most recent first, or as the system does.
+    /// Resolves a path to a directory descriptor and a relative path. The most recently held
+    /// directory that matches is used, or else the current directory.
     fn place<'p>(&'p self, path: &'p Path) -> (BorrowedFd<'p>, &'p Path) {
         let Some(held) = &self.held else { return (CWD, or_here(path)) };
         match path.strip_prefix(&held.path) {
@@ -92,7 +95,8 @@ impl OsVfs {
         }
     }
 
-    /// Like [`OsVfs::place`], for changing names, which fails in a forked child of the process that held the directory.
+    /// Like [`OsVfs::resolve`], for operations that modify a directory. Fails in a forked child of
+    /// the process that held the directory.
     fn place_to_change<'p>(&'p self, path: &'p Path) -> io::Result<(BorrowedFd<'p>, &'p Path)> {
         self.held.as_ref().map_or(Ok(()), |held| held.process.check())?;
         Ok(self.place(path))
@@ -114,7 +118,7 @@ impl OsVfs {
         Ok(created)
     }
 
-    /// If this is root, gives a new file or directory to the owner of the directory that it is in.
+    /// When running as root, gives a new file or directory to the owner of its parent directory.
     fn hand_over(&self, path: &Path, new: &OwnedFd) {
         if !rustix::process::geteuid().is_root() {
             return;
@@ -124,12 +128,13 @@ impl OsVfs {
             && found.st_uid != 0
         {
             let (owner, group) = (Uid::from_raw(found.st_uid), Gid::from_raw(found.st_gid));
-            // Where root may not do that, the file stays as the file system made it.
+            // If root may not change the owner, the file keeps the owner that it was created with.
             let _ = rustix::fs::fchown(new, Some(owner), Some(group));
         }
     }
 
-    /// If this is root, gives a new store that is root's to the owner of the store that it was made from.
+    /// When running as root, gives the new root-owned store in `dir` to the owner of the `source`
+    /// store.
     #[cfg(feature = "cli")]
     pub(crate) fn hand_over_store(dir: &Path, source: &Path) {
         let (Ok(from), Ok(made)) = (rustix::fs::stat(source), rustix::fs::stat(dir)) else {
@@ -139,10 +144,10 @@ impl OsVfs {
             return;
         }
         let (owner, group) = (Uid::from_raw(from.st_uid), Gid::from_raw(from.st_gid));
-        // The directory last: from then on its owner can change what the names stand for.
+        // Change the directory last, because its new owner could then replace the files in it.
         let files = OsVfs.names(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
         for path in files.chain([dir.to_owned()]) {
-            // Where root may not do that, it stays as the file system made it.
+            // If root may not change the owner, the file keeps the owner that it was created with.
             let _ = rustix::fs::chownat(
                 CWD,
                 &path,
@@ -219,8 +224,8 @@ impl Vfs for OsVfs {
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
         let created = self.place_to_change(path).and_then(|_| self.create_at(path));
         let created = created.map_err(|error| Error::io("create", path, error))?;
-        // As in `open_quietly`, but only now: where new files get another owner, the file would be created and then the open
-        // refused.
+        // Set `O_NOATIME` only after creating the file. On a file system that gives new files
+        // another owner, the open would otherwise create the file and then fail.
         #[cfg(any(target_os = "linux", target_os = "android"))]
         let _ = rustix::fs::fcntl_setfl(&created, OFlags::NOATIME);
         Ok(self.wrap(path, created))
@@ -282,7 +287,7 @@ impl Vfs for OsVfs {
         let missing = path.ancestors().take_while(|dir| !or_here(dir).exists());
         let missing: Vec<&Path> = missing.collect();
         fs::create_dir_all(path).map_err(|error| Error::io("create", path, error))?;
-        // The outermost first: each gets the owner of the one that it is in.
+        // Outermost first, so that each directory inherits the owner of its parent.
         for dir in missing.into_iter().rev() {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
             if let Ok(new) = OsVfs.open_at(dir, flags) {
@@ -300,7 +305,8 @@ impl Vfs for OsVfs {
     fn sync_dir(&self, path: &Path) -> Result<()> {
         let failed = |error| Error::io("sync", path, error);
         match sync_opened(&self.open_dir(path).map_err(failed)?) {
-            // Some file systems have no such thing. They are reported like a network's.
+            // Some file systems cannot sync directories. They are reported like network file
+            // systems.
             Err(Errno::INVAL | Errno::BADF) => {
                 self.held.iter().for_each(|held| held.cannot_sync.store(true, Ordering::Relaxed));
                 Ok(())
@@ -345,7 +351,7 @@ fn read_full(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usiz
     Ok(done)
 }
 
-/// Writes everything. An error is a refusal only if nothing was written: see [`super::is_refusal`].
+/// Writes all parts. [`super::is_refusal`] is true for an error only if nothing was written.
 fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -> io::Result<()> {
     let mut done = 0;
     while parts.iter().any(|part| !part.is_empty()) {
@@ -360,7 +366,8 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
                 done += size as u64;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // A network file system may take the bytes, and report that it has lost earlier ones.
+            // A network file system may accept these bytes while it reports that earlier bytes were
+            // lost.
             Err(error) if done > 0 || network(file).is_some() => return Err(unfinished(error)),
             Err(error) => return Err(error),
         }
@@ -368,7 +375,8 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
     Ok(())
 }
 
-/// Syncs a file. On macOS, `sync_data` asks to empty the drive's cache, which SMB and some other file systems do not know.
+/// Syncs a file. On macOS, `sync_data` requests a flush of the drive's cache. SMB and some other
+/// file systems do not support that, so this falls back to `fsync`.
 fn sync_file(file: &fs::File) -> io::Result<()> {
     let is_unknown = |error: &io::Error| {
         matches!(Errno::from_io_error(error), Some(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL))
@@ -381,7 +389,8 @@ fn sync_file(file: &fs::File) -> io::Result<()> {
     }
 }
 
-/// Syncs a directory. On macOS, `fsync` would leave it in the drive's cache; `File::sync_data` takes care of that itself.
+/// Syncs a directory. On macOS, `fsync` would leave it in the drive's cache, so this tries
+/// `F_FULLFSYNC` first, as `File::sync_data` does for files.
 fn sync_opened(dir: &OwnedFd) -> rustix::io::Result<()> {
     #[cfg(target_vendor = "apple")]
     if rustix::fs::fcntl_fullfsync(dir).is_ok() {
@@ -390,17 +399,17 @@ fn sync_opened(dir: &OwnedFd) -> rustix::io::Result<()> {
     rustix::fs::fsync(dir)
 }
 
-/// Device and inode of a file; of the descriptor itself for the empty path.
+/// Returns the device and inode of a file, or of the descriptor itself if `path` is empty.
 fn identity(dir: impl AsFd, path: &Path) -> rustix::io::Result<(Dev, u64)> {
     let empty = path.as_os_str().is_empty();
-    // Requests nothing else: after a file's times were queried, the next write has to update them (Linux 6.13 and
-    // later), which makes each sync of a log take half as long again.
+    // Request only the inode. On Linux 6.13 and later, querying a file's timestamps forces the next
+    // write to update them, which makes each fsync of a WAL take 50% longer.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     {
         use rustix::fs::{StatxFlags, makedev, statx};
         let flags = if empty { AtFlags::EMPTY_PATH } else { AtFlags::empty() };
         match statx(&dir, path, flags, StatxFlags::INO) {
-            // Linux before 4.11, or a container that does not know the call.
+            // Linux before 4.11, or a container that does not allow `statx`.
             Err(Errno::NOSYS | Errno::PERM) => {}
             found => {
                 let found = found?;
@@ -416,10 +425,10 @@ fn identity(dir: impl AsFd, path: &Path) -> rustix::io::Result<(Dev, u64)> {
 struct OsFile {
     path: PathBuf,
     file: fs::File,
-    /// The file system that its path refers to.
+    /// The file system in which `path` is resolved.
     vfs: OsVfs,
     process: Process,
-    /// Its device and inode, once they were asked for.
+    /// The file's device and inode, cached at first use.
     identity: OnceLock<(Dev, u64)>,
     #[cfg(target_os = "linux")]
     mapped: map::Mapped,
@@ -450,7 +459,7 @@ impl File for OsFile {
     #[cfg(target_os = "linux")]
     fn read_at_once(&self, buffer: &mut [u8], offset: u64) -> usize {
         use rustix::io::{ReadWriteFlags, preadv2};
-        // From Linux 5.9 on, this also starts to read what is missing.
+        // From Linux 5.9 on, this also starts to read the uncached pages.
         let buffers = &mut [io::IoSliceMut::new(buffer)];
         preadv2(&self.file, buffers, offset, ReadWriteFlags::NOWAIT).unwrap_or(0)
     }
@@ -495,7 +504,8 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn write_back(&self) {
-        // Through a separate descriptor: the system reports an error once to each descriptor, and here it would be ignored.
+        // Use a separate descriptor. The kernel reports a write error once per descriptor, and the
+        // next real sync must still see it.
         use std::os::fd::AsRawFd;
         let path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
         let _ = fs::File::open(path).and_then(|file| file.sync_data());
@@ -548,7 +558,8 @@ impl File for OsFile {
     }
 }
 
-/// Reserves the bytes `from..to`, by writing zeros where the file system cannot reserve.
+/// Reserves the bytes `from..to`. Falls back to writing zeros if the file system cannot
+/// preallocate.
 fn reserve(file: &fs::File, from: u64, to: u64) -> io::Result<()> {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     {

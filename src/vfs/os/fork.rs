@@ -1,4 +1,4 @@
-//! Keeps a forked child from damaging its parent's store.
+//! Keeps a forked child from corrupting its parent's store.
 //!
 //! The child has copies of all descriptors and all memory, but none of the parent's threads. This has two consequences:
 //! - Files belong to the process that opened them: [`Process::check`] refuses writes from any other.
@@ -16,7 +16,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Once, OnceLock};
 
-/// Number of forks between the first process that asked and this one.
+/// The number of forks between the process that installed the fork handler and this process.
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
 /// The head of the list of descriptors that a child closes; the list grows as needed.
@@ -32,8 +32,8 @@ impl Process {
     /// The current process.
     pub(super) fn this() -> Process {
         static WATCHING: Once = Once::new();
-        // If there is no memory for the handler, children are not detected. SAFETY: the handler
-        // does only what is allowed after a fork; see there.
+        // If there is no memory for the handler, children are not detected.
+        // SAFETY: the handler does only what is allowed after a fork; see `in_child`.
         WATCHING.call_once(|| unsafe {
             libc::pthread_atfork(None, None, Some(in_child));
         });
@@ -46,7 +46,7 @@ impl Process {
     }
 
     /// # Errors
-    /// If this is another process.
+    /// If the current process is not the owner.
     #[inline]
     pub(super) fn check(self) -> io::Result<()> {
         if self.is_this() { Ok(()) } else { Err(foreign()) }

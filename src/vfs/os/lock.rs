@@ -1,8 +1,10 @@
-//! The lock of a store: one on the directory itself, and one on the file `LOCK` in it.
+//! The lock of a store. It consists of a lock on the directory itself and a lock on the file `LOCK`
+//! in it.
 //!
-//! The one on the directory cannot be removed while it is held. One on a file is lost with the file: after `LOCK` is
-//! removed, another process could create and lock a new one. But on a network file system, other machines see only locks on
-//! files. A file system that supports one of them is enough.
+//! The directory lock cannot be removed while it is held. The file lock is lost with the file:
+//! after `LOCK` is removed, another process could create and lock a new file. But on a network file
+//! system, other machines see only file locks. The file system needs to support only one of the
+//! two.
 //!
 //! Both are advisory `flock`s on their own descriptors: they exclude other handles in this process as well as other
 //! processes, and the system releases them when the process ends. The file also holds the owner's process id, for users and
@@ -60,7 +62,8 @@ fn open_text(vfs: &OsVfs, path: &Path) -> io::Result<OwnedFd> {
     }
 }
 
-/// Writes through the descriptor that has the lock: on SMB, any other is refused.
+/// Writes the lock file through the descriptor that holds the lock, because SMB rejects writes
+/// through any other.
 fn write_text(text: &FileLock, content: &[u8]) -> io::Result<()> {
     let Some(text) = &text.file else { return Ok(()) };
     match rustix::io::pwrite(text, content, 0) {
@@ -69,7 +72,7 @@ fn write_text(text: &FileLock, content: &[u8]) -> io::Result<()> {
         written => written?,
     };
     let size = content.len() as u64;
-    // Cheaper than to cut it whether it is longer or not.
+    // Checking the size is cheaper than truncating unconditionally.
     let is_longer = rustix::fs::fstat(text)?.st_size as u64 > size;
     if is_longer {
         ftruncate(text, size)?;
@@ -77,13 +80,15 @@ fn write_text(text: &FileLock, content: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// The pid of the process that has the lock, if the lock file has one and the process can be seen from here.
+/// Returns the pid of the lock's holder, if the lock file contains a pid and the holder is visible
+/// from this process.
 fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
     let mut text = [0; TEXT_SIZE];
     let size =
         read_full(&vfs.open_quietly(path, OFlags::RDONLY).ok()?.into(), &mut text, 0).ok()?;
     let written = crate::vfs::pid_in(&text[..size])?;
-    // In another container, or on another machine, that number belongs to another process.
+    // The pid in the file may be from another container or machine, so verify it with `/proc/locks`
+    // if that exists.
     if fs::metadata("/proc/locks").is_err() {
         return Some(written);
     }
@@ -99,14 +104,15 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
             (locked == place || is_same_inode && pid == written).then_some(pid)
         })
     };
-    // Beside much locking by others, it is not always found at once; why is not known.
+    // When other processes take many locks, the entry is sometimes not found at the first try. The
+    // cause is unknown.
     (0..3).find_map(|_| find(&fs::read_to_string("/proc/locks").ok()?))
 }
 
 /// Released when dropped, or by the end of the process.
 struct OsLock {
     _text: FileLock,
-    /// Released last: whoever can lock the directory finds the file free, too.
+    /// Released last, so that a process that gets the directory lock also finds the file unlocked.
     dir: FileLock,
 }
 
@@ -130,7 +136,7 @@ impl FileLock {
         let (process, place) = (Process::this(), fork::close_in_children(&file));
         let locked = flock(&file, FlockOperation::NonBlockingLockExclusive);
         let locked = locked.map_err(|errno| match errno {
-            // SMB says it like this.
+            // SMB reports a lock that is already held as `EACCES`.
             Errno::ACCESS if network(&file).is_some() => Errno::WOULDBLOCK,
             errno => errno,
         });
@@ -152,8 +158,9 @@ impl Drop for FileLock {
             std::mem::forget(file);
             return;
         }
-        // Closing the descriptor is not enough: a process that another thread is just starting briefly
-        // has a copy, and would hold the lock that long. If unlocking fails, closing has to do.
+        // Closing the descriptor is not enough. A child process that another thread is spawning
+        // briefly has a copy, and would hold the lock for that long. If unlocking fails, closing is
+        // the fallback.
         let _ = file.as_ref().map(|file| flock(file, FlockOperation::Unlock));
         self.place.clear();
     }

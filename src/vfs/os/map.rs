@@ -6,19 +6,22 @@
 //!
 //! Invariants:
 //! - A mapping is used only within the file's size, and only for allocated blocks on a file system
-//!   that overwrites them in place: so a full disk shows up in `fallocate`, never as a signal in
-//!   the middle of a copy. A file system that lets files share blocks does not: after the file is
-//!   copied (`cp` may do that), the next store into each page needs a new block.
-//! - The file is never truncated while a part after its new end is mapped: both happen under the lock here.
+//!   that overwrites them in place. A full disk therefore shows up in `fallocate`, never as a
+//!   signal in the middle of a copy. File systems with shared blocks (reflinks) are excluded: after
+//!   the file is copied, which `cp` may do by sharing, the next store into each page needs a new
+//!   block.
+//! - The file is never truncated while a range past its new end is mapped. Both happen under the
+//!   lock in this module.
 //! - On any failure, the caller falls back to `pwrite`, which reports the error.
 //!
-//! `fdatasync` covers mapped pages as it does written ones: since Linux 2.6.19 the first store to a
-//! clean page of a shared mapping is a fault that marks the page dirty in the page cache (see
-//! `page_mkwrite` in the kernel's `Documentation/filesystems/locking.rst`), writing it back
-//! write-protects it again, and an error in that is kept with the file, whatever made the page dirty.
+//! `fdatasync` covers mapped pages just like written pages. Since Linux 2.6.19, the first store to
+//! a clean page of a shared mapping faults and marks the page dirty in the page cache (see
+//! `page_mkwrite` in the kernel's `Documentation/filesystems/locking.rst`). Writeback
+//! write-protects the page again. A writeback error is recorded on the file, however the page
+//! became dirty.
 //!
-//! If another process truncates the live log, this one is killed with `SIGBUS`; the next open then
-//! runs as after any kill, and finds the log damaged.
+//! If another process truncates the live WAL, this process is killed with `SIGBUS`. The next open
+//! then recovers as after any kill, and finds the WAL corrupt.
 
 #![expect(unsafe_code, reason = "the system calls that map, and the copy into what they gave")]
 
@@ -32,7 +35,7 @@ use rustix::io::retry_on_intr;
 use rustix::ioctl::{Getter, Opcode, ioctl, opcode};
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, munmap};
 
-/// This many writes without a sync in between are worth a mapping.
+/// The file is mapped after this many small writes without a sync in between.
 const STREAM_WRITES: u32 = 32;
 
 /// Larger writes use `pwrite`, whose overhead is then small compared to the copy.
@@ -51,11 +54,11 @@ const READY_SIZE: usize = 64 << 10;
 /// The magic numbers of file systems that overwrite allocated blocks in place: ext2 to ext4, tmpfs.
 const IN_PLACE: [u64; 2] = [0xef53, 0x0102_1994];
 
-/// The magic number of XFS, which overwrites them in place if it was made without `reflink`.
+/// The magic number of XFS, which overwrites blocks in place if it was created without `reflink`.
 const XFS: u64 = 0x5846_5342;
 
-/// From Linux's `xfs_fs.h`: the call that describes an XFS file system, the place of the flags in its answer, and the flag
-/// that says that files can share blocks.
+/// From Linux's `xfs_fs.h`: the ioctl that returns the geometry of an XFS file system, the index of
+/// the flags in its result, and the flag for reflink support.
 const XFS_GEOMETRY: Opcode = opcode::read::<XfsGeometry>(b'X', 126);
 const XFS_FLAGS: usize = 23;
 const XFS_REFLINK: u32 = 1 << 20;
@@ -113,7 +116,8 @@ impl Mapped {
 }
 
 impl MapState {
-    /// Moves the window to the place of the write, if the file is large enough there.
+    /// Moves the window to the write's offset and writes. Returns `false` if the file is too small
+    /// or cannot be mapped.
     fn move_and_write(&mut self, file: &fs::File, bytes: &[u8], offset: u64) -> bool {
         self.window = None;
         match MappedRange::open(file, bytes.len(), offset) {
@@ -140,7 +144,7 @@ fn overwrites_in_place(file: &fs::File) -> io::Result<bool> {
     if kind != XFS {
         return Ok(IN_PLACE.contains(&kind));
     }
-    // SAFETY: the call only writes its answer, which has this size and may have any content.
+    // SAFETY: the ioctl only writes its result, which has this size and is valid with any content.
     let geometry = unsafe { ioctl(file, Getter::<XFS_GEOMETRY, XfsGeometry>::new())? };
     Ok(geometry[XFS_FLAGS] & XFS_REFLINK == 0)
 }
@@ -150,9 +154,9 @@ fn overwrites_in_place(file: &fs::File) -> io::Result<bool> {
 struct MappedRange {
     base: NonNull<u8>,
     size: usize,
-    /// Its offset in the file.
+    /// The offset of the mapping in the file.
     offset: u64,
-    /// Number of bytes from its start that were prefaulted.
+    /// The number of bytes at the start of the mapping that were prefaulted.
     ready: usize,
 }
 
@@ -182,14 +186,15 @@ impl MappedRange {
         let base: NonNull<u8> = NonNull::new(base.cast()).ok_or(io::ErrorKind::Unsupported)?;
         let ready = usize::try_from(offset - start).unwrap_or(0) / READY_SIZE * READY_SIZE;
         let window = MappedRange { base, size, offset: start, ready };
-        // Readahead would create large folios, and faulting a page of one for writing walks over
-        // all of it. SAFETY: the advice concerns only the window's own mapping, and changes no
-        // data.
+        // Readahead would create large folios, and a write fault on one page of a folio walks over
+        // the whole folio.
+        // SAFETY: the advice concerns only the window's own mapping, and changes no data.
         unsafe { madvise(window.base.as_ptr().cast(), size, Advice::Random)? };
         Ok(Some(window))
     }
 
-    /// Copies the bytes to their place; returns `false` if that is not entirely within the window.
+    /// Copies the bytes to the file offset `offset`. Returns `false` if they do not fit entirely
+    /// within the window.
     fn write(&mut self, bytes: &[u8], offset: u64) -> io::Result<bool> {
         let place = offset.checked_sub(self.offset).and_then(|place| usize::try_from(place).ok());
         let Some(place) = place else { return Ok(false) };

@@ -24,7 +24,7 @@ const NETWORKS: [(u32, &str); 13] = [
 #[cfg(any(target_os = "linux", target_os = "android"))]
 pub(super) fn network(file: impl AsFd) -> Option<&'static str> {
     let kind = rustix::fs::fstatfs(file).ok()?.f_type;
-    // The magic numbers have 32 bits, whatever the type.
+    // The magic numbers have 32 bits, although the type of `f_type` varies by platform.
     NETWORKS.iter().find(|(magic, _)| *magic == kind as u32).map(|(_, name)| *name)
 }
 

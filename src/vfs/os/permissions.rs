@@ -61,9 +61,10 @@ impl Template {
 }
 
 impl Allowed {
-    /// Takes away the permissions that an open file or directory has beyond these.
+    /// Removes any permissions of an open file or directory that exceed this limit.
     ///
-    /// Errors are ignored: some file systems have no permissions, and a directory of another user is not ours to change.
+    /// Errors are ignored, because some file systems have no permissions, and another user's
+    /// directory cannot be changed.
     pub(super) fn impose_on(self, file: &OwnedFd) {
         let Ok(found) = fstat(file) else { return };
         let mut mode = mode_of(&found) & self.mode;

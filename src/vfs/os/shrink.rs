@@ -1,4 +1,4 @@
-//! Frees the space of a large file piece by piece.
+//! Frees the space of a large file in small steps.
 //!
 //! The last close of a removed file frees all of its blocks at once. If the file system reports freed blocks to
 //! the disk (the `discard` mount option, common on cloud machines), that takes tens of milliseconds for a log of
@@ -21,8 +21,9 @@ pub(super) fn shrink(file: &File, size: u64) -> io::Result<u64> {
     cut(file, left, 0).map(|()| left)
 }
 
-/// Truncates a file that has at most so many names and is open nowhere else: only then the system grants a write lease, and
-/// who opens it meanwhile waits.
+/// Truncates a file that has at most `links_max` hard links and is not open elsewhere. A write
+/// lease ensures the latter: the kernel grants it only if there is no other open descriptor, and
+/// blocks new opens while it is held.
 pub(super) fn cut(file: &File, size: u64, names: u64) -> io::Result<()> {
     if std::os::unix::fs::MetadataExt::nlink(&file.metadata()?) > names {
         return Err(io::ErrorKind::ResourceBusy.into());
@@ -34,7 +35,8 @@ pub(super) fn cut(file: &File, size: u64, names: u64) -> io::Result<()> {
             _ => Ok(()),
         }
     };
-    // If another process opens the file right now, that must not kill this one: this signal is ignored.
+    // Breaking the lease sends a signal, which must not kill this process. `SIGURG` is ignored by
+    // default.
     control(F_SETSIG, libc::SIGURG)?;
     control(libc::F_SETLEASE, libc::F_WRLCK)?;
     file.set_len(size).and(control(libc::F_SETLEASE, libc::F_UNLCK))

@@ -1,4 +1,4 @@
-//! Against a real directory: what the trait promises is what the system does.
+//! Checks in a real directory that the operating system behaves as the `Vfs` trait documents.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
@@ -11,8 +11,8 @@ fn scratch() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
-/// A buffer larger than the file comes back short, one after its end empty: the end of a file
-/// is a count, never an error.
+/// A read into a buffer larger than the file is short, and a read past the end returns 0. The end
+/// of a file is never an error.
 #[test]
 fn a_short_read_means_the_file_ends() -> Result<()> {
     let dir = scratch();
@@ -27,7 +27,8 @@ fn a_short_read_means_the_file_ends() -> Result<()> {
     Ok(())
 }
 
-/// Only files that can no longer be read are truncated: neither a file with a name, nor one that is open elsewhere.
+/// A file is truncated only if it can no longer be read, that is, it has no name and is not open
+/// elsewhere.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_removed_file_is_freed_piece_by_piece() -> Result<()> {
@@ -47,7 +48,8 @@ fn a_removed_file_is_freed_piece_by_piece() -> Result<()> {
     Ok(())
 }
 
-/// The second create fails, says so in our words, and leaves the first file's bytes alone.
+/// The second create fails with BeachDB's error message, and leaves the first file's bytes
+/// unchanged.
 #[test]
 fn create_refuses_an_existing_file() -> Result<()> {
     let dir = scratch();
@@ -60,8 +62,8 @@ fn create_refuses_an_existing_file() -> Result<()> {
     Ok(())
 }
 
-/// The second name shows the same bytes, now and when the first is gone; one that is taken is
-/// refused and left alone; and a file system that cannot link is told apart from one that failed.
+/// A link shows the same bytes, also after the first name is removed. Linking to an existing name
+/// fails and changes nothing. `cannot_link` distinguishes unsupported links from other failures.
 #[test]
 fn a_link_is_a_second_name_of_one_content() -> Result<()> {
     let dir = scratch();
@@ -81,8 +83,8 @@ fn a_link_is_a_second_name_of_one_content() -> Result<()> {
     Ok(())
 }
 
-/// Both fills give the asked size in zeros after the old content; the blocks the system counts
-/// show that the space is really there, and a smaller size changes nothing.
+/// Both fills extend the old content with zeros to the requested size. The block count shows that
+/// the space is really allocated. A smaller size changes nothing.
 #[test]
 fn allocated_space_is_zeros_and_really_there() -> Result<()> {
     let dir = scratch();
@@ -103,7 +105,7 @@ fn allocated_space_is_zeros_and_really_there() -> Result<()> {
     Ok(())
 }
 
-/// More than any disk holds: the call fails, and the file is as it was.
+/// Allocating more than any disk holds fails, and leaves the file unchanged.
 #[test]
 fn a_failed_allocation_gives_the_space_back() -> Result<()> {
     let dir = scratch();
@@ -115,7 +117,7 @@ fn a_failed_allocation_gives_the_space_back() -> Result<()> {
     Ok(())
 }
 
-/// Makes a file a hole of the largest size that its file system allows, and returns that.
+/// Extends a file sparsely to the largest size that its file system allows, and returns that size.
 fn largest_hole(path: &Path) -> u64 {
     let hole = fs::File::options().write(true).open(path).expect("open");
     let (mut largest, mut too_large) = (1_u64, 1_u64 << 63);
@@ -130,8 +132,8 @@ fn largest_hole(path: &Path) -> u64 {
     largest
 }
 
-/// The file is a hole up to just below the largest size its file system allows, so that writing
-/// zeros succeeds for a page or so and then fails: the pages written are cut off again.
+/// The file is sparse and just below the largest size that its file system allows, so writing zeros
+/// succeeds for a page or so and then fails. The pages that were written are truncated again.
 #[test]
 fn zeros_written_before_a_failure_are_taken_back() -> Result<()> {
     let dir = scratch();
@@ -145,8 +147,9 @@ fn zeros_written_before_a_failure_are_taken_back() -> Result<()> {
     Ok(())
 }
 
-/// A file cannot be larger than this one. A write after its end is a refusal and changes nothing. One across the end
-/// writes a part first, which is there, and is no refusal, though the system's error is the same.
+/// The file has the maximum size. A write past its end changes nothing, and `is_refusal` is true. A
+/// write across the end writes some bytes first, so `is_refusal` is false, although the system's
+/// error is the same.
 #[test]
 fn a_write_is_refused_only_if_nothing_was_written() -> Result<()> {
     let dir = scratch();
@@ -164,8 +167,8 @@ fn a_write_is_refused_only_if_nothing_was_written() -> Result<()> {
     Ok(())
 }
 
-/// A handle opened for reading cannot write, and reading through it leaves the access time (set
-/// to long ago, so that `relatime` would move it) as it was.
+/// A handle opened for reading cannot write, and reading through it does not update the access
+/// time. The access time is set far in the past, so that `relatime` would update it.
 #[test]
 fn a_reader_changes_nothing() -> Result<()> {
     let dir = scratch();
@@ -202,8 +205,8 @@ fn is_cached(path: &Path, offset: u64) -> bool {
     state & 1 == 1
 }
 
-/// Of a file that is read here and there, what is asked for comes into memory and nothing after it;
-/// of one that is not, more does. Bytes that are said to be next are fetched unread.
+/// Without advice, a read triggers readahead. With `Advice::Scattered`, only the requested page is
+/// cached. `Advice::Next` prefetches a range without a read.
 #[cfg(target_os = "linux")]
 #[test]
 fn advice_decides_what_is_fetched() -> Result<()> {
@@ -246,7 +249,7 @@ fn advice_decides_what_is_fetched() -> Result<()> {
     Ok(())
 }
 
-/// Created out of order and listed in order; a name that is not UTF-8 is not among them.
+/// Files created out of order are listed in order, and a name that is not UTF-8 is omitted.
 #[test]
 fn a_listing_is_sorted_and_only_of_readable_names() -> Result<()> {
     use std::os::unix::ffi::OsStrExt;
@@ -277,7 +280,7 @@ fn names_move_and_go() -> Result<()> {
     Ok(())
 }
 
-/// The first call makes the whole chain and says so, the second finds it there.
+/// The first call creates all directories and returns true. The second call returns false.
 #[test]
 fn creating_directories_says_whether_they_were_there() -> Result<()> {
     let dir = scratch();
@@ -290,7 +293,8 @@ fn creating_directories_says_whether_they_were_there() -> Result<()> {
     Ok(())
 }
 
-/// Files, directories and the lock file, which root makes in somebody else's directory, belong to that person. Needs root.
+/// Files, directories and the lock file that root creates in another user's directory belong to
+/// that user. Needs root.
 #[test]
 fn what_root_makes_belongs_to_the_owner_of_the_directory() -> Result<()> {
     use std::os::unix::fs::chown;
@@ -308,14 +312,15 @@ fn what_root_makes_belongs_to_the_owner_of_the_directory() -> Result<()> {
         let found = dir.path().join(name).metadata().expect("it is there");
         assert_eq!((found.uid(), found.gid()), (1234, 5678), "{name}");
     }
-    // What is there already keeps its owner.
+    // An existing file keeps its owner.
     chown(store.join("LOCK"), Some(1), Some(1)).expect("given away");
     held.lock(&store.join("LOCK"), b"1\n")?;
     assert_eq!(store.join("LOCK").metadata().expect("it is there").uid(), 1);
     Ok(())
 }
 
-/// The directories in /proc cannot be synced, like those of some shared folders: that is no error, but reported.
+/// The directories in /proc cannot be synced, like those of some shared folders. That is not an
+/// error, but `network_name` reports it.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_directory_that_cannot_be_synced_is_reported() -> Result<()> {
@@ -329,8 +334,8 @@ fn a_directory_that_cannot_be_synced_is_reported() -> Result<()> {
     Ok(())
 }
 
-/// Another machine, which does not see the lock on the directory, has locked the file, or tries to. (Here that is the same
-/// machine.) Its process ids mean nothing here, so none is named.
+/// Simulates another machine, which sees only the file lock and not the directory lock. Its pids
+/// are meaningless on this machine, so the error names no pid.
 #[test]
 fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     use rustix::fs::{FlockOperation, flock};
@@ -346,7 +351,8 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
         refused => panic!("{refused:?}"),
     }
     drop(other);
-    // A child that another test is starting has all open files until it is another program.
+    // A child process that another test is spawning holds copies of all descriptors until it calls
+    // `exec`.
     let soon = |is_free: &mut dyn FnMut() -> bool| {
         let mut tries = 0;
         while !is_free() && tries < 2_000 {
@@ -366,7 +372,8 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     Ok(())
 }
 
-/// The holder has another pid in its own container, and wrote that: whoever has this number here is not named.
+/// The holder wrote the pid that it has in its own container. The error must not name the local
+/// process that has this pid.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_pid_of_another_container_is_not_believed() -> Result<()> {
@@ -380,8 +387,9 @@ fn a_pid_of_another_container_is_not_believed() -> Result<()> {
     Ok(())
 }
 
-/// The second handle is of the same process, the harder case: it is refused with the pid the
-/// first wrote, changes nothing in the file, and succeeds once the first is dropped.
+/// The second handle is in the same process, which is the harder case. It fails with the pid that
+/// the first handle wrote and leaves the file unchanged. It succeeds once the first handle is
+/// dropped.
 #[test]
 fn a_lock_excludes_another_handle_of_this_process() -> Result<()> {
     let dir = scratch();
@@ -391,7 +399,8 @@ fn a_lock_excludes_another_handle_of_this_process() -> Result<()> {
     let text = format!("{own}\n");
     let held = OsVfs.lock(&path, text.as_bytes())?;
     assert_eq!(fs::read(&path).expect("read"), text.as_bytes());
-    // Beside other tests, the holder is not always found at once; why is not known.
+    // While other tests run, the holder is sometimes not found at the first try. The cause is
+    // unknown.
     let named = (0..1_000).find_map(|_| match OsVfs.lock(&path, b"1\n") {
         Err(Error::Locked { pid, .. }) => pid,
         other => panic!("{other:?}"),
@@ -422,8 +431,8 @@ fn a_lock_that_cannot_be_taken_is_an_io_error() {
     }
 }
 
-/// Taken and dropped in a loop while another thread starts processes, each of which has a copy of
-/// every descriptor until it runs its program: dropped is free all the same.
+/// Takes and drops the lock in a loop while another thread spawns processes. Each child has a copy
+/// of every descriptor until it calls `exec`, but a dropped lock must be free at once.
 #[test]
 fn a_dropped_lock_is_free_even_while_processes_are_started() {
     let dir = scratch();

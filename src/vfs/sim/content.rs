@@ -122,7 +122,8 @@ pub(super) fn mix(hash: u64, number: u64) -> u64 {
     xxh3_64_with_seed(&number.to_le_bytes(), hash)
 }
 
-/// Which page holds `offset`, where in it, and how many of `size` bytes lie in that page.
+/// Returns the index of the page that holds `offset`, the offset within that page, and how many of
+/// `size` bytes lie in that page.
 fn piece(offset: u64, size: usize) -> (usize, usize, usize) {
     let start = (offset % PAGE_SIZE as u64) as usize;
     ((offset / PAGE_SIZE as u64) as usize, start, size.min(PAGE_SIZE - start))
@@ -132,9 +133,9 @@ fn piece(offset: u64, size: usize) -> (usize, usize, usize) {
 mod tests {
     use super::*;
 
-    /// A thousand writes and cuts at places that cross pages, each done to a plain vector too:
-    /// the bytes are equal after each, a clone made before is unchanged by it, and the hash is
-    /// that of a file which got the same bytes in one write.
+    /// Applies a thousand writes and truncations across page boundaries, to a plain vector as well.
+    /// After each, the bytes are equal, an earlier clone is unchanged, and the hash equals that of
+    /// a file that got the same bytes in one write.
     #[test]
     fn pages_behave_like_one_vector() {
         let (mut content, mut model) = (FileContent::default(), Vec::new());
@@ -158,7 +159,7 @@ mod tests {
         }
     }
 
-    /// Zeros that were written and zeros that were not are the same file; one more is another.
+    /// Written zeros and a hole have the same hash. One extra or different byte changes it.
     #[test]
     fn a_hash_depends_on_the_bytes_alone() {
         let mut hole = FileContent::default();

@@ -1,8 +1,8 @@
 //! Power losses: the plans, and the disk image that each leaves.
 //!
-//! A real disk could legally leave each of these images, so every promise of the store must hold on
-//! them: synced bytes and names are there, and the plan decides about everything since then. The
-//! choices of a plan depend only on its seed.
+//! A real disk could legally leave each of these images, so every guarantee of the store must hold
+//! on them. Synced bytes and names survive, and the plan decides the outcome of all later changes.
+//! A plan's choices depend only on its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,25 +19,28 @@ use super::disk::{DataOp, Dir, DirEntry, Disk, FileState, Inode, NameChange, Nam
 /// reads as zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, Serialize, Deserialize)]
 pub enum DataPlan {
-    /// None survives: each file is as it was at its last sync.
+    /// No write survives: each file is as it was at its last sync.
     LoseAll,
-    /// All survive.
+    /// All writes survive.
     KeepAll,
-    /// The first few survive, in the order they were made over all files.
+    /// A prefix of the writes survives, in the order in which they were made across all files.
     Prefix,
-    /// All but one survive.
+    /// All writes but one survive.
     DropOne,
-    /// The writes before one of them survive, and that one up to some byte; half of the time it is the last one.
+    /// One write is torn at a random byte. Earlier writes survive, and later writes are lost. Half
+    /// of the time the torn write is the last write.
     TearLast,
-    /// As [`DataPlan::TearLast`], cut between two sectors of 512 bytes.
+    /// As [`DataPlan::TearLast`], but the write is torn at a 512-byte sector boundary.
     TearSector,
-    /// The last write of each file is lost and its size kept: fresh bytes read as zeros.
+    /// The last write of each file is lost, but the file keeps its size. Appended bytes read as
+    /// zeros.
     ZeroTail,
-    /// The last write of each file is garbage, or its latter part from some sector on.
+    /// The last write of each file is replaced by garbage, either entirely or from a sector
+    /// boundary on.
     GarbageTail,
-    /// Each sector of 512 bytes shows the state after one of the writes to it, or before all.
+    /// Each 512-byte sector independently keeps a prefix, possibly empty, of the writes to it.
     Subset512,
-    /// The same by pages of 4096 bytes.
+    /// As [`DataPlan::Subset512`], with pages of 4096 bytes.
     Subset4096,
     /// Only the last write of each file survives.
     LastOnly,
@@ -50,20 +53,20 @@ impl DataPlan {
 
 /// What happens to the names created, renamed and removed since each directory's last sync.
 ///
-/// A rename happens or does not ([`DirPlan::RenameBoth`] aside), and replaces its target whole.
+/// A rename is atomic, except under [`DirPlan::RenameBoth`], and replaces its target entirely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, Serialize, Deserialize)]
 pub enum DirPlan {
-    /// None of it happened.
+    /// No operation survives.
     LoseAll,
-    /// All of it happened.
+    /// All operations survive.
     KeepAll,
-    /// The first few operations happened, in order over all directories.
+    /// A prefix of the operations survives, in their order across all directories.
     Prefix,
-    /// Each operation happened or not, independently.
+    /// Each operation survives or is lost, independently.
     Subset,
-    /// All happened except the removes.
+    /// All operations survive except removals.
     UndoRemoves,
-    /// All happened, but renamed files still have their old name too.
+    /// All operations survive, but renamed files keep their old name too.
     RenameBoth,
 }
 
@@ -101,12 +104,12 @@ impl CrashPlan {
     }
 }
 
-/// The disk after the power loss, with nothing pending.
+/// Returns the disk after the power loss, with no pending changes.
 pub(super) fn image(disk: &Disk, plan: &CrashPlan) -> Disk {
     let names = NamePlan::new(disk, plan.dir, Dice::new(plan.seed, 1));
     let mut image = disk.blank();
     let mut inodes = BTreeSet::new();
-    // A directory's path follows its parent's, so a parent's fate is known before its children's.
+    // A directory sorts after its parent, so whether the parent survives is already known.
     for (path, dir) in &disk.dirs {
         if !is_named(&image, path) {
             continue;
@@ -138,7 +141,7 @@ fn is_named(image: &Disk, path: &str) -> bool {
 /// Which changes of names survive.
 struct NamePlan {
     plan: DirPlan,
-    /// For the plans that choose among operations: the chosen ones.
+    /// The sequence numbers of the surviving operations, for the plans that choose among them.
     kept: BTreeSet<u64>,
 }
 
@@ -181,23 +184,24 @@ impl NamePlan {
 enum WriteOutcome {
     Kept,
     Lost,
-    /// Only this many bytes of it are kept.
+    /// Only this many leading bytes of the write are kept.
     Cut(usize),
     SizeOnly,
-    /// From the sector of this byte on, it is garbage derived from the seed.
+    /// The write is garbage from the sector that contains this byte on. The second field seeds the
+    /// garbage.
     Garbage(usize, u64),
 }
 
 /// What happens to every pending write to the files of an image.
 struct ContentPlan {
-    /// By the write's sequence number; those not in it are kept.
+    /// The outcomes by sequence number. Writes without an entry are kept.
     outcomes: BTreeMap<u64, WriteOutcome>,
     /// For the subset plans: the size of a sector or page.
     unit: Option<u64>,
     dice: Dice,
 }
 
-/// A pending write: its sequence number, its file, itself.
+/// A pending write: its sequence number, its file and the operation.
 type PendingWrite<'a> = (u64, Inode, &'a DataOp);
 
 impl ContentPlan {
@@ -262,12 +266,13 @@ fn outcomes(
     }
 }
 
-/// The write with this index lost, and all after it.
+/// Marks the write at `index` and all later writes as lost.
 fn lost_from(ops: &[PendingWrite<'_>], index: usize) -> BTreeMap<u64, WriteOutcome> {
     ops[index..].iter().map(|(seq, ..)| (*seq, WriteOutcome::Lost)).collect()
 }
 
-/// One write cut at a multiple of `unit` in the file, those after it lost.
+/// Tears one write at a file offset that is a multiple of `unit`, and marks all later writes as
+/// lost.
 fn torn(ops: &[PendingWrite<'_>], unit: u64, dice: &mut Dice) -> BTreeMap<u64, WriteOutcome> {
     let writes: Vec<usize> =
         (0..ops.len()).filter(|&index| matches!(ops[index].2, DataOp::Write { .. })).collect();
@@ -295,7 +300,7 @@ fn last_writes<'a>(ops: &[PendingWrite<'a>]) -> impl Iterator<Item = (u64, usize
     last.into_values()
 }
 
-/// Applies what is left of a write.
+/// Applies the part of a write that survives.
 fn suffer(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
     match (outcome, op) {
         (WriteOutcome::Lost, _) => {}
@@ -317,8 +322,8 @@ fn suffer(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
     }
 }
 
-/// Each unit of the file as some of the writes to it left it, in their order; the file's size
-/// either where the last surviving byte puts it or what it would have been.
+/// Returns the file's content when each `unit` of it keeps a random prefix of the writes to it. The
+/// file either ends at the last surviving byte or has its full size.
 fn mixture(file: &FileState, unit: u64, mut dice: Dice) -> FileContent {
     let writes = || file.pending.iter().flat_map(|change| pieces(&change.op, unit));
     let mut left: BTreeMap<u64, usize> = BTreeMap::new();
@@ -350,7 +355,7 @@ fn mixture(file: &FileState, unit: u64, mut dice: Dice) -> FileContent {
     content
 }
 
-/// Splits a write where units of the file meet.
+/// Splits a write at file offsets that are multiples of `unit`.
 fn pieces(op: &DataOp, unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
     let (mut offset, mut bytes): (u64, &[u8]) = match op {
         DataOp::Write { offset, bytes } => (*offset, bytes),
@@ -373,7 +378,8 @@ struct Dice {
 }
 
 impl Dice {
-    /// Independent choices for each `purpose`, so that one plan does not shift another's.
+    /// Creates an independent stream for each `purpose`, so that the choices of one plan do not
+    /// shift those of another.
     fn new(seed: u64, purpose: u64) -> Dice {
         Dice { seed: mix(seed, purpose), count: 0 }
     }

@@ -2,10 +2,10 @@
 //!
 //! Invariants, for every file and every directory:
 //!
-//! - `live` is `durable` with `pending` applied in order, except that a file some of whose writes
-//!   a failed sync dropped (`lost`) shows them live until they are overwritten;
-//! - sequence numbers ascend in `pending`, across all files and all directories;
-//! - a file is kept as long as a name (durable, live or pending) or an open handle refers to it.
+//! - `live` is `durable` with `pending` applied in order. The exception is a file with `lost` set:
+//!   writes that a failed sync dropped stay in `live` until they are overwritten.
+//! - Sequence numbers ascend in `pending`, across all files and all directories.
+//! - A file is kept as long as a name (durable, live or pending) or an open handle refers to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,9 +21,10 @@ use super::content::{FileContent, mix};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Inode(pub(super) u64);
 
-/// Directories by their normal path (`""` is the root, then `"db"`, `"db/sub"`), files by inode.
+/// The directories by normalised path (`""` is the root, then `"db"`, `"db/sub"`), and the files by
+/// inode.
 ///
-/// Cheap to clone: a pointer for each.
+/// Cheap to clone: one pointer per directory and file.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     pub(super) dirs: BTreeMap<String, Arc<Dir>>,
@@ -257,7 +258,7 @@ impl Disk {
         Ok(())
     }
 
-    /// A failed sync: what was written since the last one will never be durable.
+    /// Simulates a failed sync: the writes since the last sync will never be durable.
     pub(super) fn lose_pending(&mut self, inode: Inode) -> io::Result<()> {
         let file = self.file_mut(inode)?;
         file.lost |= !file.pending.is_empty();
@@ -265,7 +266,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Writes a file with durable content and a durable name, whatever was there before.
+    /// Writes a file with durable content and a durable name, replacing any existing content.
     pub(super) fn install(&mut self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let first_seq = self.next_seq;
         let inode = match self.find_file(path) {
@@ -318,7 +319,7 @@ impl Disk {
         names + self.files.values().map(|file| file.pending.len()).sum::<usize>()
     }
 
-    /// A hash of the live names and bytes.
+    /// Returns a hash of the live names and bytes, ignoring entries that are named `excluded`.
     pub(super) fn hash(&self, but: &str) -> u64 {
         let mut hash = 0;
         for (dir, state) in &self.dirs {
@@ -370,7 +371,8 @@ pub(super) fn missing_dirs(disk: &Disk, path: &Path) -> io::Result<Vec<PathBuf>>
     Ok(missing)
 }
 
-/// A path without its root, `.` and `..`. The current directory of a simulated disk is its root.
+/// Normalises a path by removing its root and resolving `.` and `..`. The current directory of a
+/// simulated disk is its root.
 fn normal(path: &Path) -> String {
     let mut parts: Vec<String> = Vec::new();
     for component in path.components() {
@@ -383,7 +385,7 @@ fn normal(path: &Path) -> String {
     parts.join("/")
 }
 
-/// The directory a path lies in and its name there; none for the root.
+/// Splits a path into its directory and its file name. Returns `None` for the root.
 fn split(path: &Path) -> Option<(String, String)> {
     let path = normal(path);
     match path.rsplit_once('/') {

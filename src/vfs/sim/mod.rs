@@ -9,7 +9,7 @@
 //!
 //! Fully deterministic: no clock, no randomness. Images share their pages, so taking one is cheap.
 //!
-//! Lock order: the observer's, then the state's. The observer runs without the state's.
+//! Lock order: the observer lock, then the state lock. The observer runs without the state lock.
 
 mod content;
 mod crash;
@@ -81,16 +81,17 @@ impl SimVfs {
         SimVfs::default()
     }
 
-    /// The disk after a power loss now: everything that was synced, and of the rest what the plan
-    /// keeps. It has no pending changes, locks or observer, and its counts start at 0.
+    /// Returns the disk as a power loss would leave it now: all synced data, and the unsynced data
+    /// that the plan keeps. The new disk has no pending changes, locks or observer, and its counts
+    /// start at 0.
     #[must_use]
     pub fn crash(&self, plan: &CrashPlan) -> SimVfs {
         let disk = self.shared.state.lock().disk.clone();
         SimVfs::with_disk(crash::image(&disk, plan))
     }
 
-    /// The disk after killing the process now: everything written is there, but what was not
-    /// durable still is not, and a later power loss may take it. Locks are released.
+    /// Returns the disk as killing the process would leave it now. All written data is visible, but
+    /// unsynced data is still not durable, so a later power loss may undo it. Locks are released.
     #[must_use]
     pub fn kill(&self) -> SimVfs {
         let mut disk = self.shared.state.lock().disk.clone();
@@ -110,7 +111,7 @@ impl SimVfs {
         self.shared.state.lock().op_count
     }
 
-    /// Number of syncs among them, of files and directories.
+    /// Number of successful syncs of files and directories.
     #[must_use]
     pub fn sync_count(&self) -> u64 {
         self.shared.state.lock().sync_count
@@ -125,8 +126,9 @@ impl SimVfs {
     /// Sets an observer, which is called after every operation that changes the disk, with the number
     /// of operations so far, and also before each sync takes effect (with the number before it).
     ///
-    /// It may crash, kill and read this disk. Its own changes are not observed. Other threads that
-    /// change the disk wait for it, so it must not wait for them. It must not set an observer.
+    /// The observer may crash, kill and read this disk. Its own changes are not observed. Other
+    /// threads that change the disk wait for the observer, so it must not wait for them. It must
+    /// not set an observer.
     pub fn set_observer(&self, observer: Observer) {
         *self.shared.observer.lock().borrow_mut() = Some(observer);
     }
@@ -169,15 +171,15 @@ impl SimVfs {
     /// durable. Creates missing directories. Does not count as an operation.
     ///
     /// # Errors
-    /// [`Error::Io`] if the path, or one above it, is not of that kind.
+    /// [`Error::Io`] if the path is a directory, or one of its ancestors is a file.
     pub fn install(&self, path: impl AsRef<Path>, bytes: &[u8]) -> Result<()> {
         let path = path.as_ref();
         let installed = self.shared.state.lock().disk.install(path, bytes);
         installed.map_err(|error| Error::io("write", path, error))
     }
 
-    /// Damages a file: `change` may modify its visible content, and the result is durable. Does not
-    /// count as an operation.
+    /// Corrupts a file: `change` may modify its visible content, and the result is durable. Does
+    /// not count as an operation.
     ///
     /// # Errors
     /// [`Error::Io`] if there is no such file.

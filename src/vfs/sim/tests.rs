@@ -1,5 +1,5 @@
-//! Small histories whose every legal outcome is known, and one long one that checks the rule
-//! after them all: what was synced is never lost, whatever the plan.
+//! Short histories whose legal outcomes are all known, and one long random history that checks the
+//! general rule: synced data is never lost under any plan.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -44,7 +44,7 @@ fn listing_set<const N: usize>(names: [&str; N]) -> BTreeSet<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// The engine's own order of work: content synced, name not, then both.
+/// Follows the engine's order: first the content is synced, then the name.
 #[test]
 fn content_and_name_become_durable_apart() -> Result<()> {
     let sim = sim();
@@ -63,8 +63,8 @@ fn content_and_name_become_durable_apart() -> Result<()> {
     Ok(())
 }
 
-/// Three appends to a durable file, each plan over two hundred seeds: exactly the listed contents
-/// come about, no other and none of them never.
+/// Makes three appends to a durable file, and runs each plan with two hundred seeds. Exactly the
+/// listed contents must occur.
 #[test]
 fn each_data_plan_leaves_what_it_says() -> Result<()> {
     let sim = sim();
@@ -90,7 +90,7 @@ fn each_data_plan_leaves_what_it_says() -> Result<()> {
     Ok(())
 }
 
-/// The garbage is in the last write and nowhere else, and begins where the write or a sector does.
+/// The garbage is confined to the last write, and begins at the start of the write or of a sector.
 #[test]
 fn garbage_stays_within_the_last_write() -> Result<()> {
     let sim = sim();
@@ -102,7 +102,8 @@ fn garbage_stays_within_the_last_write() -> Result<()> {
     let mut starts = BTreeSet::new();
     for bytes in garbage.into_iter().flatten() {
         assert!(bytes.starts_with(b"Daa") && bytes.len() == 1203);
-        // A run of garbage may by chance begin with a byte as it was; eight are out of the question.
+        // Garbage may by chance begin with a byte that equals the original, but not with eight such
+        // bytes.
         let intact = bytes[3..].iter().take_while(|byte| **byte == b'c').count();
         starts.insert(if intact < 8 { 3 } else { (3 + intact) / 512 * 512 });
         assert!(intact < 8 || (3 + intact) % 512 < 8, "garbage begins at {}", 3 + intact);
@@ -111,8 +112,8 @@ fn garbage_stays_within_the_last_write() -> Result<()> {
     Ok(())
 }
 
-/// A write over several sectors is cut only where sectors meet, counted from the file's beginning
-/// and not from the write's.
+/// A write that spans several sectors is torn only at sector boundaries, measured from the start of
+/// the file and not of the write.
 #[test]
 fn a_sector_tear_cuts_between_sectors() -> Result<()> {
     let sim = sim();
@@ -124,8 +125,8 @@ fn a_sector_tear_cuts_between_sectors() -> Result<()> {
     Ok(())
 }
 
-/// Two writes over three sectors of a durable file: each sector is one of its versions, whole;
-/// all combinations of the first two come about, and 4 KiB pages never differ within the page.
+/// Makes two writes over three sectors of a durable file. Each sector holds one of its versions in
+/// full, and all combinations occur. With 4 KiB pages, a page never mixes versions.
 #[test]
 fn subsets_choose_a_version_for_each_sector() -> Result<()> {
     let sim = sim();
@@ -148,8 +149,8 @@ fn subsets_choose_a_version_for_each_sector() -> Result<()> {
     Ok(())
 }
 
-/// An append of two sectors of which the second is lost: the file ends after the first, or has
-/// its whole size and zeros.
+/// If the second sector of an append is lost, the file either ends after the first sector or has
+/// its full size with zeros.
 #[test]
 fn a_subset_may_keep_the_size_without_the_bytes() -> Result<()> {
     let sim = sim();
@@ -163,7 +164,7 @@ fn a_subset_may_keep_the_size_without_the_bytes() -> Result<()> {
     Ok(())
 }
 
-/// An allocation is pending like a write, and zeros wherever it survives.
+/// An allocation is pending like a write, and reads as zeros if it survives.
 #[test]
 fn an_extension_is_lost_or_kept_like_a_write() -> Result<()> {
     let sim = sim();
@@ -180,8 +181,8 @@ fn an_extension_is_lost_or_kept_like_a_write() -> Result<()> {
     Ok(())
 }
 
-/// Writes to two files in turn: a prefix never has a later write without an earlier one, though
-/// they are of different files.
+/// Writes alternately to two files. A prefix never contains a later write without an earlier write,
+/// even across files.
 #[test]
 fn a_prefix_is_in_order_over_all_files() -> Result<()> {
     let sim = sim();
@@ -201,8 +202,8 @@ fn a_prefix_is_in_order_over_all_files() -> Result<()> {
     Ok(())
 }
 
-/// A create, a rename over an existing file and a remove, each plan over two hundred seeds:
-/// exactly the listed directories come about.
+/// Makes a create, a rename over an existing file and a remove, and runs each plan with two hundred
+/// seeds. Exactly the listed directory contents must occur.
 #[test]
 fn each_directory_plan_leaves_what_it_says() -> Result<()> {
     let sim = sim();
@@ -235,8 +236,8 @@ fn each_directory_plan_leaves_what_it_says() -> Result<()> {
     Ok(())
 }
 
-/// Every subset of names: the renamed file is whole under its new name or absent there, never
-/// a mixture of old name gone and new name missing.
+/// Under every subset of directory operations, the renamed file has either its old or its new name.
+/// It never loses both.
 #[test]
 fn a_rename_happens_or_does_not() -> Result<()> {
     let sim = sim();
@@ -255,8 +256,9 @@ fn a_rename_happens_or_does_not() -> Result<()> {
     Ok(())
 }
 
-/// A second name is durable only with its directory, under every plan like one that was created; it
-/// shows what is written through the first, and keeps the content when the first is gone.
+/// A hard link is durable only after its directory is synced, like a created file under every plan.
+/// It shows the writes made through the first name, and keeps the content when the first name is
+/// removed.
 #[test]
 fn a_link_is_a_name_of_its_own_and_the_content_is_one() -> Result<()> {
     let sim = sim();
@@ -281,8 +283,8 @@ fn a_link_is_a_name_of_its_own_and_the_content_is_one() -> Result<()> {
     Ok(())
 }
 
-/// The store's own directory is a name like any other: without a sync of its parent it is gone
-/// with all that is in it, synced or not.
+/// The store's directory is an ordinary entry of its parent. If the parent is not synced, the
+/// directory is lost with all its files, synced or not.
 #[test]
 fn an_unsynced_directory_is_lost_with_its_files() -> Result<()> {
     let sim = SimVfs::new();
@@ -301,7 +303,8 @@ fn an_unsynced_directory_is_lost_with_its_files() -> Result<()> {
     Ok(())
 }
 
-/// After a kill all is there, and a power loss after the kill takes the same as one before it.
+/// All data is visible after a kill, and a later power loss loses the same data as it would have
+/// before the kill.
 #[test]
 fn a_kill_keeps_what_a_power_loss_still_takes() -> Result<()> {
     let sim = sim();
@@ -319,7 +322,7 @@ fn a_kill_keeps_what_a_power_loss_still_takes() -> Result<()> {
     Ok(())
 }
 
-/// A crashed disk and its original go their own ways.
+/// Writes to a crash image and to its original do not affect each other.
 #[test]
 fn an_image_and_its_original_are_independent() -> Result<()> {
     let sim = sim();
@@ -368,9 +371,9 @@ fn a_removed_file_lives_as_long_as_its_handles() -> Result<()> {
     Ok(())
 }
 
-/// A file replaced by a rename is led to by its durable name alone, one created and removed by
-/// unsynced operations alone. Either may come back, so the bytes outlast the sync of another
-/// directory.
+/// A file replaced by a rename is referenced only by its durable name. A file that was created and
+/// removed without a sync is referenced only by pending operations. A power loss may bring either
+/// back, so their bytes must survive the sync of another directory.
 #[test]
 fn a_file_is_kept_as_long_as_a_power_loss_may_show_it() -> Result<()> {
     let sim = sim();
@@ -388,8 +391,8 @@ fn a_file_is_kept_as_long_as_a_power_loss_may_show_it() -> Result<()> {
     Ok(())
 }
 
-/// What the real file system refuses is refused here, with the same kind of error, and does not
-/// count as an operation.
+/// An operation that fails on a real file system fails here with the same kind of error, and does
+/// not count as an operation.
 #[test]
 fn refusals_are_those_of_a_real_disk() -> Result<()> {
     let sim = sim();
@@ -411,8 +414,8 @@ fn refusals_are_those_of_a_real_disk() -> Result<()> {
     Ok(())
 }
 
-/// The observer is called at every operation with its number, before a sync too; it crashes the
-/// disk at each, and even changes it, without waiting for itself.
+/// The observer is called with the operation count after every operation, and also before each
+/// sync. It can crash the disk each time, and even change it, without a deadlock.
 #[test]
 fn an_observer_sees_every_moment() -> Result<()> {
     let sim = sim();
@@ -447,8 +450,8 @@ fn an_observer_sees_every_moment() -> Result<()> {
     Ok(())
 }
 
-/// After a failed sync the bytes can be read and are never durable, even when a later sync
-/// succeeds; what is written afterwards is.
+/// After a failed sync, the bytes can be read but never become durable, even if a later sync
+/// succeeds. Later writes do become durable.
 #[test]
 fn writes_lost_by_a_failed_sync_stay_lost() -> Result<()> {
     let sim = sim();
@@ -465,7 +468,7 @@ fn writes_lost_by_a_failed_sync_stay_lost() -> Result<()> {
     Ok(())
 }
 
-/// Damage to a file is visible through open handles, and durable.
+/// Corruption of a file is visible through open handles, and durable.
 #[test]
 fn damage_is_durable_and_seen_by_open_handles() -> Result<()> {
     let sim = sim();
@@ -482,7 +485,8 @@ fn damage_is_durable_and_seen_by_open_handles() -> Result<()> {
     Ok(())
 }
 
-/// Equal trees hash alike however they came about; another byte, name or directory does not.
+/// Equal directory trees have equal hashes, regardless of their history. A different byte, name or
+/// directory changes the hash.
 #[test]
 fn equal_images_have_equal_hashes() -> Result<()> {
     let (one, two) = (sim(), sim());
@@ -505,17 +509,18 @@ fn equal_images_have_equal_hashes() -> Result<()> {
     Ok(())
 }
 
-/// Three thousand random operations on four files. A log of what each sync promised is kept
-/// beside it, and every so often all sixty-six plans are tried: synced bytes that were not
-/// written since are there, a file whose name was synced and not touched since is there, and the
-/// same plan gives the same image twice.
+/// Runs three thousand random operations on four files, and records the data that each sync made
+/// durable. Periodically it tries all sixty-six plans and checks that:
+/// - synced bytes that were not overwritten since survive;
+/// - a file whose name was synced and not changed since survives;
+/// - the same plan gives the same image twice.
 #[test]
 fn what_was_synced_survives_every_plan() -> Result<()> {
     let sim = sim();
     let names = ["a", "b", "c", "d"];
     let path = |index: usize| Path::new("/db").join(names[index]);
-    // By file: the promised content, none when its name is not promised; the offset from which
-    // on bytes may have changed since the sync.
+    // For each file, the content that must survive, or `None` if its name is not durable. Only
+    // bytes past this content may have changed since the sync.
     let mut promised: [Option<Vec<u8>>; 4] = Default::default();
     let tried = AtomicU64::new(0);
     let mut random = random_below(42);
@@ -525,7 +530,7 @@ fn what_was_synced_survives_every_plan() -> Result<()> {
         match (random(10), live) {
             (0..=5, Some(live)) => {
                 let file = sim.open(&path, Access::ReadWrite)?;
-                // After what was promised, as the engine writes.
+                // Write only past the synced content, as the engine does.
                 let from = promised[index].as_ref().map_or(0, Vec::len);
                 let offset = from + random(live.len() - from + 600);
                 file.write_at(&vec![round as u8; 1 + random(1500)], offset as u64)?;
@@ -535,7 +540,8 @@ fn what_was_synced_survives_every_plan() -> Result<()> {
                 sim.sync_dir(Path::new("/db"))?;
                 for (index, promise) in promised.iter_mut().enumerate() {
                     let there = sim.exists(&Path::new("/db").join(names[index]))?;
-                    // The directory's sync promises names; content not yet promised is empty.
+                    // Syncing the directory makes the names durable. A file that was never synced
+                    // may be empty.
                     *promise = there.then(|| promise.take().unwrap_or_default());
                 }
                 promised[index] = Some(live);

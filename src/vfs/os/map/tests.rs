@@ -3,7 +3,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use super::*;
 use crate::support::skips::{Need, require};
 
-/// An open file of `size` zeros in a directory that goes with the guard.
+/// Returns a temporary directory and an open file of `size` zeros in it.
 fn file(size: u64) -> (tempfile::TempDir, fs::File) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut options = fs::File::options();
@@ -21,7 +21,7 @@ fn mappable() -> bool {
     require(Need::FileSystem, overwrites_in_place(&file).expect("the type of its file system"))
 }
 
-/// A mapping that takes the next small write for part of a stream.
+/// Returns a `Mapped` that treats the next small write as part of a stream, and so maps the file.
 fn streaming() -> Mapped {
     let mapped = Mapped::default();
     mapped.state.lock().writes = STREAM_WRITES;
@@ -32,9 +32,9 @@ fn content(dir: &tempfile::TempDir) -> Vec<u8> {
     fs::read(dir.path().join("f")).expect("the file")
 }
 
-/// Pseudo-random sizes at ascending and at random offsets, over several windows: the file, read
-/// through another descriptor after each write and as a whole in the end, is byte for byte what the
-/// same writes make of a vector. Both ways of writing were taken, often.
+/// Makes writes of pseudo-random sizes at ascending and at random offsets, over several windows.
+/// The file must equal a vector that gets the same writes. It is read through another descriptor
+/// after each write, and as a whole at the end. Both write paths must be used often.
 #[test]
 fn the_bytes_are_those_that_pwrite_would_leave() {
     const SIZE: usize = 3 * WINDOW_SIZE as usize + 12_345;
@@ -70,8 +70,8 @@ fn the_bytes_are_those_that_pwrite_would_leave() {
     assert!(content(&dir) == model);
 }
 
-/// The first write of a window, the last that fits, one across the edge, one after the end: the
-/// window moves where it can, refuses where the file ends, and the file keeps its size.
+/// Writes at the start of a window, at its end, across its edge, and past the end of the file. The
+/// window moves where it can, writes past the end are declined, and the file keeps its size.
 #[test]
 fn a_window_moves_over_its_edge_and_stops_at_the_end() {
     const SIZE: u64 = WINDOW_SIZE + 2 * WINDOW_ALIGN;
@@ -97,7 +97,7 @@ fn a_window_moves_over_its_edge_and_stops_at_the_end() {
     assert_eq!(content.iter().filter(|byte| **byte == 7).count(), 1 + 8 + 4 + 8 + 8);
 }
 
-/// Where the file ended yesterday it goes on today: growth is seen at the next write that needs it.
+/// The file's growth is detected at the first write past the old end.
 #[test]
 fn a_file_that_grew_is_mapped_farther() {
     if !mappable() {
@@ -111,8 +111,8 @@ fn a_file_that_grew_is_mapped_farther() {
     assert!(mapped.write(&file, b"two", WINDOW_ALIGN));
 }
 
-/// A few writes a sync stay with `pwrite`, and end the mapping of an earlier stream; a long stream
-/// between two syncs stays mapped.
+/// With few writes per sync, `pwrite` is used and an earlier mapping is dropped. A long stream of
+/// writes between two syncs stays mapped.
 #[test]
 fn only_streams_are_mapped() {
     if !mappable() {
@@ -139,8 +139,8 @@ fn only_streams_are_mapped() {
     assert!(!mapped.write(&file, &[0; SMALL_MAX + 1], 0), "too large to be worth it");
 }
 
-/// A sparse copy of a log has holes, which no copy may meet: the window's blocks are there
-/// before anything is written.
+/// A sparse copy of a WAL has holes, and a mapped write must never hit one. The window's blocks are
+/// allocated before anything is written.
 #[test]
 fn a_hole_gets_blocks_before_it_is_mapped() {
     if !mappable() {
@@ -154,7 +154,7 @@ fn a_hole_gets_blocks_before_it_is_mapped() {
     assert_eq!(file.metadata().expect("metadata").len(), 4 * WINDOW_SIZE);
 }
 
-/// A descriptor that may not write cannot be mapped for writing: refused once, and not tried again.
+/// A read-only descriptor cannot be mapped for writing. Mapping fails once and is not tried again.
 #[test]
 fn what_cannot_be_mapped_is_left_to_pwrite() {
     let (dir, _file) = file(WINDOW_SIZE);
