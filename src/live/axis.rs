@@ -7,15 +7,15 @@ use crate::format::table::TableMeta;
 use crate::text::json::ByteString;
 use crate::{Keyspace, Level};
 
-/// The tables of the fullest level, in key order.
+/// The key axis, defined by the SSTables of the largest level in key order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyAxis {
-    /// First key, last key, and the total size of the tables before.
+    /// For each SSTable: its first key, its last key, and the total size of the SSTables before it.
     tables: Vec<(Vec<u8>, Vec<u8>, u64)>,
     pub(super) total: u64,
 }
 
-/// A table as it is drawn: its metadata and position.
+/// An SSTable as it is drawn: its metadata and position.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct DrawnTable<'a> {
     n: u64,
@@ -29,12 +29,13 @@ pub(crate) struct DrawnTable<'a> {
     last_in: Option<String>,
     lo: f64,
     hi: f64,
-    /// Its bytes per unit of width, relative to the level that defines the axis.
+    /// The SSTable's bytes per unit of width, relative to the level that defines the axis.
     thick: f64,
 }
 
 impl KeyAxis {
-    /// Based on the fullest level or, if there is only L0, on its largest table.
+    /// Builds the axis from the largest level or, if only L0 has data, from the largest SSTable in
+    /// L0.
     pub(crate) fn of(tables: &[(Level, &TableMeta)]) -> KeyAxis {
         let of =
             |level: u8| tables.iter().filter(move |(it, _)| it.0 == level).map(|(_, table)| *table);
@@ -65,7 +66,7 @@ impl KeyAxis {
         }
     }
 
-    /// For tables that do not overlap.
+    /// Builds the axis from SSTables that are sorted and do not overlap.
     fn new<'t>(tables: impl Iterator<Item = &'t TableMeta>) -> KeyAxis {
         let mut axis = KeyAxis::default();
         for table in tables {
@@ -92,8 +93,9 @@ pub(super) fn keyspace_of(stored: &[u8]) -> Option<String> {
     (keyspace != Keyspace::DEFAULT).then(|| keyspace.to_string())
 }
 
-/// How far `key` is between `from` and `to`, judging by the first bytes in which those differ. These are read as numbers
-/// whose digits are the bytes that occur there, so that decimal keys are where people expect them.
+/// Returns how far `key` lies between `from` and `to`, based on the first bytes in which `from` and
+/// `to` differ. These bytes are read as digits whose base is the range of byte values that occur,
+/// so that decimal keys are spaced evenly.
 fn fraction(from: &[u8], to: &[u8], key: &[u8]) -> f64 {
     let same = from.iter().zip(to).take_while(|(a, b)| a == b).count();
     let both = || from.iter().skip(same).take(8).chain(to.iter().skip(same).take(8));

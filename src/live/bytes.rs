@@ -1,4 +1,4 @@
-//! The bytes of a store's files, and what they mean.
+//! Annotated bytes of a store's files, for the web UI.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 use std::io::ErrorKind;
@@ -22,7 +22,7 @@ const REGIONS_MAX: usize = 1000;
 /// How many bytes of a region are shown.
 const SHOWN_MAX: usize = 64;
 
-/// Where a store's files are.
+/// The file system and directory of the store that is shown.
 #[derive(Clone, Debug)]
 pub(crate) struct ShownFiles {
     pub(crate) vfs: Arc<dyn Vfs>,
@@ -36,7 +36,7 @@ impl Default for ShownFiles {
 }
 
 impl ShownFiles {
-    /// In the operating system's file system.
+    /// Uses a directory in the operating system's file system.
     pub(crate) fn in_dir(dir: PathBuf) -> ShownFiles {
         ShownFiles { vfs: Arc::new(OsVfs), dir }
     }
@@ -45,11 +45,12 @@ impl ShownFiles {
         self.vfs.open(&self.dir.join(name), Access::Read)
     }
 
-    /// The part of a table, or the log record, that contains a byte: a line of JSON for each field.
-    /// Empty if the file no longer exists.
+    /// Describes a `part` of an SSTable, or the WAL record that contains the offset `at`, with one
+    /// line of JSON per field. There are no fields if the file no longer exists.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if the file is neither; when it cannot be read.
+    /// [`Error::InvalidArgument`] if the file is neither an SSTable nor a WAL; an I/O error if it
+    /// cannot be read.
     pub(crate) fn explained(
         &self,
         name: &str,

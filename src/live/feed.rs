@@ -21,7 +21,7 @@ const SYNCS_KEPT: usize = 512;
 /// How many finished jobs are kept.
 const JOBS_KEPT: usize = 16;
 
-/// How long a read counts as the slowest.
+/// How long the slowest read keeps that status, in milliseconds.
 const SLOWEST_KEPT_MS: u64 = 60_000;
 
 /// An event for observers.
@@ -100,12 +100,12 @@ impl EventFeed {
         self.writes_left.store(shown, Ordering::Relaxed);
     }
 
-    /// Writes that were not shown.
+    /// Returns the number of writes that were not shown individually.
     pub(super) fn untold(&self) -> u64 {
         self.untold.load(Ordering::Relaxed)
     }
 
-    /// Running jobs, and finished ones, latest first.
+    /// Returns the running jobs, and the finished jobs with the latest first.
     pub(super) fn jobs(&self) -> (Vec<Event>, Vec<Event>) {
         let recent = self.recent.lock();
         (recent.running.values().cloned().collect(), recent.ended.iter().cloned().collect())
@@ -137,7 +137,8 @@ impl Listener for EventFeed {
                 recent.ended.push_front(event.clone());
                 recent.ended.truncate(JOBS_KEPT);
             }
-            // The event does not say which job failed; one that is still running reappears when it ends.
+            // The event does not identify the failed job, so clear all. A job that is still running
+            // reappears when it ends.
             Event::JobFailed { .. } => self.recent.lock().running.clear(),
             _ => {}
         }

@@ -1,11 +1,12 @@
-//! What happens in a store, as JSON for a page that draws it: first the current state, then every change.
+//! Reports a store's activity as JSON for the web UI: first the current state, then every change.
 //!
 //! ```text
-//! the store ── feed ── picture, one for each who watches ── lines
+//! store ── EventFeed ── ObserverState (one per observer) ── lines of JSON
 //! ```
 //!
 //! Invariants:
-//! - The store never waits for observers: one that is too slow misses events, and gets the full state again.
+//! - The store never waits for observers. An observer that is too slow misses events, and gets the
+//!   full state again.
 //! - Without observers, a write costs a single check.
 
 mod axis;

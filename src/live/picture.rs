@@ -1,4 +1,4 @@
-//! The lines of JSON that an observer gets.
+//! Encodes a store's state and events as the lines of JSON that an observer receives.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,10 +20,12 @@ use crate::{
     ValueKind,
 };
 
-/// Up to this many entries, a store is reported entry by entry, and so is a new table.
+/// The entries of a new SSTable are listed individually up to this count. A whole store is listed
+/// up to four times this count.
 const LISTED_MAX: u64 = 64;
 
-/// The same limit in bytes, all of which have to be read.
+/// The maximum size in bytes of a store or SSTable whose entries are listed, since listing reads
+/// all of it.
 const LISTED_SIZE_MAX: u64 = 1 << 20;
 
 /// Microseconds between progress reports of a compaction.
@@ -32,34 +34,37 @@ const MERGED_US: u64 = 100_000;
 /// How many bytes of a value are shown.
 const VALUE_SHOWN: usize = 100;
 
-/// What an observer already knows, and how the rest is turned into lines of JSON.
+/// Tracks the state that an observer has been sent, and turns further changes into lines of JSON.
 #[derive(Debug, Default)]
 pub(crate) struct Picture {
     files: ShownFiles,
     axis: KeyAxis,
-    /// Jobs that were running at the start, and some that had already finished.
+    /// The jobs that were running, and the recent jobs that had finished, when the full state was
+    /// last sent.
     running: BTreeSet<u64>,
     ended: BTreeSet<u64>,
-    /// The last operation reported.
+    /// The sequence number of the last operation reported.
     seqno: u64,
     /// The number of operations at the last tick, and the time of that tick.
     writes: u64,
     ticked_us: u64,
     /// When a compaction's progress was last reported.
     merged_us: Option<u64>,
-    /// How many writes the feed has left out, and whether a large one was left out since the last tick.
+    /// The number of writes that the feed has skipped, and whether a large batch was skipped since
+    /// the last tick.
     untold: u64,
     was_large: bool,
-    /// Events lost because the observer was too slow; the next full state says how many.
+    /// The number of events lost because the observer was too slow. The next full state reports it.
     pub(crate) missed: u64,
     is_behind: bool,
-    /// The blocks that reads had needed, and the jobs that were done, by the last tick.
+    /// The number of block reads and of finished jobs at the last tick.
     done: (u64, u64),
-    /// Whether the last tick reported writes; then one more says that they have stopped.
+    /// Whether the last tick reported writes. If so, one more tick is sent to show that they have
+    /// stopped.
     was_writing: bool,
 }
 
-/// A table, with its entries if there are only a few.
+/// An SSTable, with its entries if there are only a few.
 #[derive(Clone, Debug, Serialize)]
 struct TableFields<'a> {
     #[serde(flatten)]
@@ -114,7 +119,7 @@ impl Serialize for StoredKeyFields {
     }
 }
 
-/// The start of a value, which may not be text.
+/// Returns the start of a value as text, replacing invalid UTF-8.
 fn shown(value: &[u8]) -> String {
     let text = String::from_utf8_lossy(&value[..value.len().min(VALUE_SHOWN)]).into_owned();
     if value.len() > VALUE_SHOWN {
@@ -150,18 +155,19 @@ fn entries(mut versions: Versions) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>
 }
 
 impl Picture {
-    /// For an observer that knows nothing yet.
+    /// Creates the state of a new observer.
     pub(crate) fn new(files: ShownFiles) -> Picture {
         Picture { files, ..Picture::default() }
     }
 
-    /// The full current state; after that, changes are enough.
+    /// Returns the full current state. Afterwards only changes need to be sent.
     ///
     /// # Errors
-    /// As [`View::take`].
+    /// As [`StoreView::take`].
     pub(crate) fn hello(&mut self, db: &Db, feed: &EventFeed) -> Result<Vec<u8>> {
         (self.untold, self.is_behind) = (feed.untold(), false);
-        // The order matters: the tables of finished jobs exist by then, and so do all writes up to `last_seqno`.
+        // Read the jobs and statistics before the view, so that the view includes the SSTables of
+        // the finished jobs and all writes up to `last_seqno`.
         let (running, ended) = feed.jobs();
         let stats = db.stats();
         let view = View::take(&*self.files.vfs, &self.files.dir)?;
@@ -221,14 +227,15 @@ impl Picture {
         Ok(object(&fields!("hello", missed, state)))
     }
 
-    /// How the store was opened.
+    /// Returns a line that describes the store's recovery.
     pub(crate) fn opened(db: &Db) -> Vec<u8> {
         let found = db.recovery();
         let (clean, logs, replayed) = (found.clean, found.logs, found.replayed_bytes);
         object(&fields!("opened", clean, logs, replayed, dropped: found.dropped.len()))
     }
 
-    /// The lines for an event; none if it is already known, or there is nothing to show.
+    /// Returns the lines for an event. There are none if the event was already reported or has
+    /// nothing to show.
     pub(crate) fn change(&mut self, item: &FeedItem, db: &Db, now_us: u64) -> Vec<Vec<u8>> {
         let event = match item {
             FeedItem::Read(key, trace) => {
@@ -278,7 +285,7 @@ impl Picture {
                 let metas = metas(db, &numbers);
                 let from = format!("flush, job {job}");
                 let table = metas.first().map(|table| self.new_table(table, &from));
-                // A compaction may have removed the table already; its number is still known.
+                // A compaction may have removed the SSTable already, but its number is still known.
                 let n = numbers.first().map(|number| number.0);
                 vec![object(&fields!("flush_ended", job, table, n, us))]
             }
@@ -310,11 +317,12 @@ impl Picture {
         }
     }
 
-    /// The gauges, if they have changed since the last tick or the observer is new. They follow
-    /// the full state if the store has grown so much that positions on the axis are outdated.
+    /// Returns the gauges, if they have changed since the last tick or the observer is new. The
+    /// full state precedes them if the store has grown so much that the positions on the axis are
+    /// outdated.
     ///
     /// # Errors
-    /// As [`Picture::hello`].
+    /// As [`ObserverState::hello`].
     pub(crate) fn tick(&mut self, db: &Db, feed: &EventFeed, now_us: u64) -> Result<Vec<Vec<u8>>> {
         let stats = db.stats();
         let writes = stats.writes.saturating_sub(self.writes);
@@ -327,7 +335,8 @@ impl Picture {
         let has_changed = std::mem::replace(&mut self.done, done) != done;
         let was_writing = std::mem::replace(&mut self.was_writing, writes > 0 && !is_first);
         if writes == 0 && !was_writing && !has_changed && !is_first {
-            // An observer that saw the start of a burst gets the rest of it, if that is small.
+            // After a burst in which writes were skipped, resend the full state if the memtable is
+            // small.
             let is_over = self.is_behind && stats.memtable_entries <= LISTED_MAX;
             return is_over.then(|| self.hello(db, feed)).into_iter().collect();
         }
@@ -383,7 +392,7 @@ impl Picture {
         TableFields { table: self.axis.table(table), from, list: None }
     }
 
-    /// A table reported for the first time, with its entries if there are only a few.
+    /// Describes a new SSTable, with its entries if there are only a few.
     fn new_table<'t>(&self, table: &'t TableMeta, from: &str) -> TableFields<'t> {
         let is_small = table.entries <= LISTED_MAX && table.size <= LISTED_SIZE_MAX;
         let list = is_small.then(|| {
@@ -396,7 +405,8 @@ impl Picture {
     }
 }
 
-/// How a get proceeded, with its result if the observer may see it.
+/// Encodes the trace of a get as JSON. `answer` is the result of the get, if the observer may see
+/// it.
 pub(crate) fn traced(
     key: &[u8],
     place: Option<f64>,
@@ -445,7 +455,7 @@ pub(crate) fn traced(
     ))
 }
 
-/// What else `beach explain get` shows of a step.
+/// Returns the additional fields of a step that `beach explain get` shows.
 fn in_detail(step: &crate::TraceStep) -> impl Serialize {
     let (immutable, tables) = match step.place {
         TracePlace::Immutable(number) => (Some(number), None),
@@ -502,7 +512,7 @@ fn is_begun(event: &Event) -> bool {
     matches!(event, Event::FlushBegun { .. } | Event::CompactionBegun { .. })
 }
 
-/// The metadata of those tables that are still in the tree.
+/// Returns the metadata of the given SSTables, omitting any that are no longer live.
 fn metas(db: &Db, numbers: &[FileNumber]) -> Vec<TableMeta> {
     let tables = db.tables().into_iter().map(|(_, table)| table);
     tables.filter(|table| numbers.contains(&table.number)).collect()

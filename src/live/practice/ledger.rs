@@ -1,4 +1,5 @@
-//! The writes that the store has acknowledged, recorded where they survive it.
+//! A record of the writes that the store has acknowledged. It is kept outside the store, so that it
+//! survives a kill.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +18,14 @@ pub(crate) struct Ledger {
     unsure: Vec<AnsweredWrite>,
 }
 
-/// What was found of the writes after a kill.
+/// The result of comparing the ledger with the store after a kill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Verdict {
     /// Acknowledged writes.
     pub(crate) acked: u64,
-    /// Acknowledged writes that were there afterwards.
+    /// Acknowledged writes that survived.
     pub(crate) there: u64,
-    /// Other writes that were there although they had not been acknowledged.
+    /// Unacknowledged writes that survived.
     pub(crate) more: u64,
 }
 
@@ -45,7 +46,7 @@ impl Ledger {
         self.last.insert(key, value);
     }
 
-    /// Records a write whose outcome is unknown, because the store was gone before it answered.
+    /// Records a write whose outcome is unknown, because the store was killed before it replied.
     pub(crate) fn doubt(&mut self, written: AnsweredWrite) {
         self.unsure.push(written);
     }

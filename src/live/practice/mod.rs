@@ -1,4 +1,5 @@
-//! The practice store, wherever it lives: its shape, its first content, and the ledger of what it has promised.
+//! The parts of the practice store that the server and the browser share: its options, its initial
+//! content, and the ledger of acknowledged writes.
 
 mod ledger;
 mod shop;
@@ -15,22 +16,22 @@ pub(crate) const ENTRIES: u64 = crate::page::PRACTICE_ENTRIES;
 /// The largest value that the page may put.
 pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;
 
-/// The size in bytes at which a compaction starts the next table: about eight entries.
+/// The size in bytes at which a compaction starts the next SSTable: about eight entries.
 const TABLE_SIZE: u64 = 150;
 
-/// Two more tables in L0 trigger a compaction.
+/// The default content. Two more SSTables in L0 trigger a compaction.
 pub(crate) const SHOP: Beginning = Beginning::Shop(2);
 
 /// The initial content of a new store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Beginning {
     Empty,
-    /// The fruit shop, with this many tables in L0.
+    /// The fruit shop, with this many SSTables in L0.
     Shop(usize),
 }
 
 impl Beginning {
-    /// What the query of `/practice/begin` asks for.
+    /// Parses the query string of `/practice/begin`.
     pub(crate) fn asked(query: &str) -> Beginning {
         match query {
             "store=shop" => SHOP,
@@ -39,7 +40,7 @@ impl Beginning {
         }
     }
 
-    /// Creates such a store, and closes it.
+    /// Creates a store with this content, and closes it.
     pub(crate) fn create(self, options: Options, dir: &Path) -> Result<()> {
         let db = shaped(options).open(dir)?;
         if let Beginning::Shop(tables) = self {
@@ -55,7 +56,8 @@ pub(crate) fn shaped(options: Options) -> Options {
     options.strategy(Strategy::Leveled).table_size(TABLE_SIZE).compression(Compression::None)
 }
 
-/// The name of the store that has had so many before it. The page tells stores apart by their names.
+/// Returns the name of a practice store that follows `earlier` previous stores. The web UI
+/// distinguishes stores by name.
 pub(crate) fn name(earlier: u64) -> String {
     if earlier == 0 { "practice".to_owned() } else { format!("practice-{earlier}") }
 }

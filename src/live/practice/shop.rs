@@ -1,4 +1,5 @@
-//! The practice store's initial content: a bottom level, tables above it, and a half-full memtable.
+//! The practice store's initial content: a bottom level, SSTables above it, and a half-full
+//! memtable.
 
 use super::ENTRIES;
 use crate::{Db, Result};
@@ -10,10 +11,10 @@ const BOTTOM: &str = "apple=120 banana=48 cherry=95 date=30 fig=12 grape=64 kiwi
 const LATER: &str = "banana=45 melon=8 grape=60 peach apple=116 fig=9 orange=77 pear=50 kiwi=31 date plum=70 lemon=25 \
     cherry=91 mango=17";
 
-/// The number of tables that the later writes fill.
+/// The number of SSTables that the later writes fill.
 const TABLES: usize = 3;
 
-/// All writes, in order, for this many tables above the bottom level.
+/// Returns all writes, in order, for a store with this many SSTables above the bottom level.
 pub(super) fn writes(tables: usize) -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
     let left_out = TABLES.saturating_sub(tables) * ENTRIES as usize;
     BOTTOM.split(' ').chain(LATER.split(' ').skip(left_out)).map(|word| {
@@ -27,7 +28,7 @@ pub(super) fn writes(tables: usize) -> impl Iterator<Item = (&'static str, Optio
 pub(super) fn stock(db: &Db, tables: usize) -> Result<()> {
     let all: Vec<_> = writes(tables).collect();
     let (bottom, later) = all.split_at(BOTTOM.split(' ').count());
-    // Several tables, because a single one would be moved instead of merged.
+    // Flush two SSTables, because a compaction would move a single SSTable instead of rewriting it.
     for part in 0..2 {
         write(db, bottom.iter().skip(part).step_by(2))?;
         db.flush()?;
