@@ -1,10 +1,12 @@
-//! The page that shows a store at work, or replays a manifest: files for browsers, without a build step.
+//! The web UI, which shows a running store or replays a manifest. It consists of static files and
+//! has no build step.
 //!
 //! ```text
 //! events ── player ── state ── scene ── draw
 //! ```
 //!
-//! Invariant: the picture depends only on the events, whether they are live, recorded, or taken from a manifest.
+//! Invariant: the rendering depends only on the events, whether they are live, recorded, or taken
+//! from a manifest.
 
 /// The number of entries at which the memtable of a practice store is full.
 #[cfg(any(feature = "server", feature = "browser", feature = "site"))]
@@ -13,7 +15,7 @@ pub(crate) const PRACTICE_ENTRIES: u64 = 4;
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 
-/// The page of a cluster, which shares texts and styles with that of a store.
+/// The cluster page, which shares texts and styles with the store page.
 #[cfg(feature = "server")]
 const CLUSTER: &str = include_str!("cluster.html");
 #[cfg(feature = "server")]
@@ -26,7 +28,7 @@ macro_rules! modules {
 #[cfg(feature = "site")]
 pub mod site;
 
-/// The script's modules; each comes after those that it uses.
+/// The JavaScript modules, each listed after the modules that it imports.
 const MODULES: &[(&str, &str)] = modules!(
     "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts" "practice" "plug"
     "keyboard" "main"
@@ -36,7 +38,7 @@ const MODULES: &[(&str, &str)] = modules!(
 #[cfg(feature = "server")]
 const CLUSTER_MODULES: &[(&str, &str)] = modules!("news" "cluster");
 
-/// The content security policy for pages from a server: they may use that server, and nothing else.
+/// The content security policy for pages from a server: they may access only that server.
 #[cfg(feature = "server")]
 pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
@@ -49,13 +51,14 @@ pub(crate) enum PageMode {
     Watch,
     /// Put and delete keys as well.
     Write,
-    /// All that, and kill the store: one of its own, with this many entries per memtable.
+    /// Get, put and delete keys, and kill the store. This is a dedicated practice store with this
+    /// many entries per memtable.
     Practice(u64),
     /// Watch and control the servers of a cluster, instead of a store.
     Cluster,
 }
 
-/// The page of a store.
+/// Returns the HTML of the front page for this mode.
 #[cfg(feature = "server")]
 pub(crate) fn front(mode: PageMode) -> String {
     let mode = match mode {
@@ -67,11 +70,11 @@ pub(crate) fn front(mode: PageMode) -> String {
     PAGE.replacen("data-mode=\"watch\"", &mode, 1)
 }
 
-/// The film into which the page puts what it has recorded.
+/// An empty replay page, into which the web UI inserts the events that it has recorded.
 #[cfg(feature = "server")]
 static EMPTY_FILM: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| film("[]"));
 
-/// The content and type of a file that the page requests below `/page/`.
+/// Returns the content type and the content of a file below `/page/`.
 #[cfg(feature = "server")]
 pub(crate) fn file(name: &str) -> Option<(&'static str, &'static str)> {
     match name {
@@ -85,7 +88,7 @@ pub(crate) fn file(name: &str) -> Option<(&'static str, &'static str)> {
     Some(("text/javascript", source))
 }
 
-/// A single file that plays events, a JSON array, without a server.
+/// Returns a self-contained HTML page that replays `events`, a JSON array, without a server.
 pub(crate) fn film(events: &str) -> String {
     // `<` is escaped, so that no key can close the element.
     let events = events.replace('<', "\\u003c");
@@ -101,7 +104,7 @@ pub(crate) fn film(events: &str) -> String {
             ),
         ),
     ];
-    // Placeholders are searched only in the template, not in what replaces them.
+    // Search for placeholders only in the template, not in the inserted content.
     let (mut page, mut rest) = (String::new(), PAGE);
     for (mark, content) in parts {
         let (before, after) = rest.split_once(mark).unwrap_or((rest, ""));
@@ -115,7 +118,7 @@ pub(crate) fn film(events: &str) -> String {
 const FILM_POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
     style-src 'unsafe-inline'; script-src 'unsafe-inline'; img-src data:\">";
 
-/// All modules in one script: each becomes a function that returns its exports.
+/// Bundles modules into one script. Each module becomes a function that returns its exports.
 fn bundled(modules: &[(&str, &str)]) -> String {
     let mut script = String::new();
     for (name, source) in modules {
@@ -166,7 +169,7 @@ mod tests {
         assert_eq!(read, serde_json::from_str::<serde_json::Value>(keys).expect("JSON"));
     }
 
-    /// It contains no reference to another address.
+    /// A replay page contains no reference to an external resource.
     #[test]
     fn a_film_loads_nothing() {
         let page = film("[]");

@@ -1,24 +1,26 @@
-//! The pages that need no server: the practice store, and one that examines somebody's files. The engine and the command line
-//! run in a worker, as a module.
+//! The pages that need no server: the practice store, and a page that examines the user's files.
+//! The engine and the command line run as a WebAssembly module in a web worker.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::{MODULES, PAGE, PRACTICE_ENTRIES, STYLE, bundled, film};
 
-/// What comes before the modules of a store's page.
+/// The JavaScript modules that precede those of the store page.
 const NEARBY: &[(&str, &str)] = modules!("engine" "nearby");
 
-/// What follows `words` in the page that examines.
+/// The JavaScript modules that follow `words` in the examine page.
 const EXAMINE: &[(&str, &str)] =
     modules!("engine" "given" "views" "bytes" "saving" "stores" "value" "examine");
 
-/// With this, the browser itself sees to it that nothing leaves the computer: no script may open a connection.
+/// The content security policy. It forbids scripts to open connections, so the browser itself
+/// ensures that no data leaves the computer.
 const POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
     script-src 'self' file: 'wasm-unsafe-eval'; worker-src 'self' blob:; style-src 'self' file:; img-src data:; \
     base-uri 'none'; form-action 'none'\">";
 
-/// The names and contents of all files, around this module, which is compressed in zlib's format.
+/// Returns the names and contents of all files of the site. `module` is the zlib-compressed
+/// WebAssembly module.
 #[must_use]
 pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
     let charset = "<meta charset=\"utf-8\">";
@@ -34,11 +36,12 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
             "<script src=\"module.js\"></script>\n<script src=\"practice.js\"></script>",
             1,
         );
-    // As classic scripts: a page that is opened as a local file may load no others, and fetch nothing.
+    // Use classic scripts, because a page opened from a local file may not load ES modules or fetch
+    // anything.
     let script = |first: &str, parts: [&[(&str, &str)]; 2]| {
         format!("'use strict';\n{first}{}", bundled(&parts.concat()))
     };
-    // Rust's escapes are JavaScript's too.
+    // Rust's string escapes are also valid in JavaScript.
     let empty_film = format!("const EMPTY_FILM = {:?};\n", film("[]"));
     let packed = BASE64_STANDARD.encode(module);
     let worker = include_str!("worker.js");
