@@ -1,5 +1,6 @@
-//! The module for browsers. `page/site/worker.js` calls one of two functions: [`command`] is the command line itself, on the files
-//! that the page was given; [`request`] answers for a practice store what the server of `beach play` would.
+//! The WebAssembly module for browsers. `page/site/worker.js` calls one of two functions.
+//! [`command`] runs the command line on the files that the user gave to the page. [`request`]
+//! answers requests to a practice store, as the server of `beach play` would.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 #![expect(unsafe_code, reason = "calls of and by the script around the module")]
 
@@ -19,11 +20,11 @@ use practice::Rehearsal;
 
 #[link(wasm_import_module = "host")]
 unsafe extern "C" {
-    /// Writes the argument of the call, whose size the caller has told.
+    /// Copies the argument of the current call to `into`. JavaScript has already passed its size.
     fn argument(into: *mut u8);
 }
 
-/// Begins a call: returns its argument.
+/// Installs the panic hook and returns the argument of the current call.
 fn begin(size: usize) -> String {
     std::panic::set_hook(Box::new(|panic| drop(writeln!(stderr(), "error: {panic}"))));
     let mut bytes = vec![0; size];
@@ -50,7 +51,7 @@ extern "C" fn command(size: usize) -> u8 {
             Status::Usage.code().into()
         }
     };
-    // An `ExitCode` does not tell its number.
+    // `ExitCode` has no accessor for its number, so find it by comparison.
     (0..u8::MAX).find(|code| ExitCode::from(*code) == ended).unwrap_or(u8::MAX)
 }
 
@@ -58,7 +59,8 @@ thread_local! {
     static STORE: RefCell<Option<Rehearsal>> = const { RefCell::new(None) };
 }
 
-/// Answers `METHOD ADDRESS BODY`: the answer's body goes to standard output, and its HTTP status is returned.
+/// Handles the request `METHOD ADDRESS BODY`. Writes the response body to standard output and
+/// returns the HTTP status.
 #[unsafe(no_mangle)]
 extern "C" fn request(size: usize) -> u16 {
     let request = begin(size);
@@ -74,7 +76,7 @@ extern "C" fn request(size: usize) -> u16 {
         Err(Error::InvalidArgument(error)) => (400, line(&fields!(error))),
         Err(error) => (500, line(&fields!(error: error.to_string()))),
     };
-    // The page takes all of it.
+    // The page accepts all output, so the result can be ignored.
     let _ = stdout().write_all(&body);
     status
 }

@@ -1,4 +1,5 @@
-//! A power cut for people to look at: when it comes, what the disk keeps, and what recovery makes of that.
+//! A simulated power failure for the web UI: when it happens, which bytes the disk keeps, and how
+//! the store recovers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,12 +15,12 @@ use crate::{Error, Recovery, Result};
 /// How many of a file's unsynced bytes are shown.
 const SHOWN_MAX: usize = 1024;
 
-/// What the disk does with all that is not synced.
+/// A power failure, with the plan for unsynced data and names.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cut(CrashPlan);
 
 impl Cut {
-    /// By its name on the page.
+    /// Returns the power failure that the web UI calls `name`.
     pub(super) fn asked(name: &str, seed: u64) -> Result<Cut> {
         let (data, dir) = match name {
             "keeps" => (DataPlan::KeepAll, DirPlan::KeepAll),
@@ -35,25 +36,25 @@ impl Cut {
         Ok(Cut(CrashPlan { data, dir, seed }))
     }
 
-    /// What is left of a disk.
+    /// Returns the disk as it is after this power failure.
     pub(super) fn of(self, disk: &SimVfs) -> SimVfs {
         disk.crash(&self.0)
     }
 }
 
-/// The disk just before a sync, and the number of events until then.
+/// The disk just before an fsync, and the number of events up to that point.
 #[derive(Debug)]
 pub(super) struct SyncMoment {
     pub(super) disk: SimVfs,
     pub(super) events: usize,
 }
 
-/// The moments of a piece of work.
+/// The states of the disk before each fsync of an operation.
 #[derive(Debug)]
 pub(super) struct SyncMoments(Vec<SyncMoment>);
 
 impl SyncMoments {
-    /// Runs the work, and watches the disk.
+    /// Runs `work`, and captures the disk before each fsync.
     pub(super) fn during<T>(
         disk: &SimVfs,
         feed: &EventFeed,
@@ -62,7 +63,7 @@ impl SyncMoments {
         let (moments, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
         let (seen, mut done) = (Arc::clone(&moments), disk.op_count());
         disk.set_observer(Box::new(move |count, disk| {
-            // Only before a sync is it called without another operation done.
+            // The observer is called twice with the same count only just before an fsync.
             if std::mem::replace(&mut done, count) == count {
                 seen.lock().push(SyncMoment { disk: disk.kill(), events: events.len() });
             }
@@ -73,7 +74,7 @@ impl SyncMoments {
         (SyncMoments(moments), worked)
     }
 
-    /// One of them, by chance; none if nothing was synced.
+    /// Picks a random sync point. Returns `None` if nothing was synced.
     pub(super) fn choose(mut self, cut: Cut) -> Option<SyncMoment> {
         let index = cut.0.seed.checked_rem(self.0.len() as u64)?;
         Some(self.0.swap_remove(index as usize))
@@ -84,18 +85,20 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// All files of a disk, in hexadecimal by their names.
+/// Returns all files of a disk as a JSON object that maps each name to its content in hexadecimal.
 pub(super) fn files(disk: &SimVfs) -> Vec<u8> {
     let files = disk.dump().into_iter().map(|(path, bytes)| (name(&path), hex::encode(bytes)));
     object(&files.collect::<BTreeMap<_, _>>())
 }
 
-/// A file's bytes in a range. Those behind its end are missing.
+/// Returns a range of a file in hexadecimal, limited to `SHOWN_MAX` bytes and to the end of the
+/// file.
 fn within(bytes: &[u8], from: usize, to: usize) -> String {
     hex::encode(&bytes[from.min(bytes.len())..to.min(from + SHOWN_MAX).min(bytes.len())])
 }
 
-/// What was at stake in each file, what the disk has kept of it, and what recovery has done. `put`: whether that is there.
+/// Reports as JSON the unsynced bytes of each file, the bytes that the disk kept, and the actions
+/// of recovery. `put` is whether the interrupted put survived, if there was one.
 pub(super) fn report(
     cut: &SimVfs,
     kept: &SimVfs,

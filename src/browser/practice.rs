@@ -1,4 +1,5 @@
-//! The practice store on a simulated disk. Its events go to the page as lines of JSON, before the answer to what caused them.
+//! The practice store on a simulated disk. Its events are sent to the page as lines of JSON, before
+//! the response to the request that caused them.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -20,16 +21,16 @@ const KEYS: &str = "/v1/keys/";
 /// How often the page asks for gauges.
 const TICK_US: u64 = 250_000;
 
-/// The store, and what survives it.
+/// The practice store, and the state that outlives a simulated crash.
 #[derive(Debug)]
 pub(super) struct Rehearsal {
     life: Life,
     ledger: Ledger,
-    /// The number of stores before this one.
+    /// The number of practice stores that were created before this store.
     earlier: u64,
 }
 
-/// What a process would hold, from opening the store until it is killed.
+/// The state of a simulated process, from opening the store until the process is killed.
 #[derive(Debug)]
 struct Life {
     disk: SimVfs,
@@ -43,12 +44,12 @@ struct Life {
 }
 
 fn on(disk: &SimVfs) -> Options {
-    // Old logs would only fill the memory.
+    // Retained WALs would only use up memory.
     Options::new().vfs(Arc::new(disk.clone())).old_logs_size(0)
 }
 
 fn tell(line: &[u8]) {
-    // The page takes all of them.
+    // The page accepts all output, so the result can be ignored.
     let _ = HostStream(3).write_all(line);
 }
 
@@ -74,7 +75,7 @@ impl Life {
         Ok(Life { disk, files, runtime, db, opened_us, feed, events, picture })
     }
 
-    /// Tells the whole state.
+    /// Sends the full state to the page.
     fn greet(&mut self) -> Result<()> {
         (self.events, self.picture) = (self.feed.watch(), Picture::new(self.files.clone()));
         tell(&self.picture.hello(&self.db, &self.feed)?);
@@ -88,7 +89,7 @@ impl Life {
         Ok(())
     }
 
-    /// Tells the oldest of the events that have not been told.
+    /// Sends up to `count` pending events to the page, oldest first.
     fn tell_events(&mut self, count: usize) {
         for item in std::iter::from_fn(|| self.events.try_recv().ok()).take(count) {
             let lines = self.picture.change(&item, &self.db, self.runtime.monotonic_us());
@@ -96,7 +97,8 @@ impl Life {
         }
     }
 
-    /// Does the background work. Each step is told before the next one can remove its tables.
+    /// Runs the background jobs. The events of each step are sent before the next step can delete
+    /// the SSTables that they refer to.
     fn work(&mut self) -> Result<()> {
         self.tell_events(usize::MAX);
         if self.db.stats().memtable_entries >= ENTRIES {
@@ -120,7 +122,8 @@ impl Rehearsal {
         Ok(Rehearsal { life, ledger: Ledger::of(beginning), earlier })
     }
 
-    /// The body of the answer to a request; none for a key that is absent.
+    /// Handles a request and returns the response body, or `None` if the requested key does not
+    /// exist.
     pub(super) fn answer(
         &mut self,
         method: &str,
@@ -184,7 +187,8 @@ impl Rehearsal {
         self.life.work().map(|()| Some(Vec::new()))
     }
 
-    /// Begins a new life on what the last one has left of the disk, and tells whether every acknowledged write is there.
+    /// Reopens the store on the disk left by a crash, and reports whether every acknowledged write
+    /// survived.
     fn recover(&mut self, disk: SimVfs, power: Option<bool>) -> Result<()> {
         tell(&object(&fields!("killed", acked: self.ledger.acked(), power)));
         self.life = Life::begin(self.earlier, disk)?;
@@ -198,8 +202,9 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// Cuts the power just before a sync of a put, a flush or a compaction. The work runs to its end; then the disk is set back
-    /// to that moment, and only the events until then are told.
+    /// Simulates a power failure just before an fsync of a put, a flush or a compaction. The
+    /// operation runs to completion. Then the disk is reset to its state before that fsync, and
+    /// only the events up to that point are sent.
     fn pull_the_plug(
         &mut self,
         during: &str,
@@ -232,7 +237,7 @@ impl Rehearsal {
             self.ledger.doubt((path, Some(value.to_vec())));
         }
         let kept = cut.of(&disk);
-        // Recovery changes the disk that it gets.
+        // Recovery modifies the disk, so give it a copy.
         self.recover(kept.kill(), Some(true))?;
         let put = (during == "put").then(|| self.life.db.stats().last_seqno > before);
         Ok(super::plug::report(&disk, &kept, (&self.life.disk, self.life.db.recovery()), put))
