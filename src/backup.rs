@@ -1,15 +1,19 @@
 //! Backups: a directory of checkpoints of one store, each named by its time.
 //!
-//! A table that is also in the previous backup is hard-linked, so a backup only takes space for what is new.
+//! An SSTable that is also in the previous backup is hard-linked, so a backup only takes space for
+//! new SSTables.
 //!
 //! Invariants:
-//! - A backup gets its name only when it is complete, verified and durable, and loses it before any of its files are
-//!   removed. Until then, and after that, its directory is called `unfinished`, which the next backup removes. If it may not,
-//!   because that belongs to somebody else, it goes on beside it, as `unfinished-2`.
+//! - A backup gets its name only when it is complete, verified and durable, and loses the name
+//!   before any of its files are removed. Before and after that, its directory is called
+//!   `unfinished`, and the next backup removes it. If that is not permitted, because another user
+//!   owns the directory, the next backup uses `unfinished-2` instead.
 //! - Only the process that holds the lock changes the directory.
 //! - Names sort in the order in which the backups were made, even if the clock was changed.
-//! - A directory is removed only if it has no files other than those of a store, and the metadata of file managers.
-//! - Only the backups of the newest backup's store are rotated away; see `series`.
+//! - A directory is removed only if it contains nothing but store files and the metadata of file
+//!   managers.
+//! - Rotation removes only backups that come from the same store as the newest backup; see
+//!   `series`.
 #![allow(clippy::disallowed_methods, reason = "a backup that is removed is no open store")]
 
 mod series;
@@ -36,7 +40,7 @@ use series::Source;
 
 pub use crate::inspect::check::CheckOptions;
 
-/// The name of a backup that is being made or removed.
+/// The directory name of a backup that is being created or removed.
 const UNFINISHED: &str = "unfinished";
 
 /// A directory for the backups of one store, locked against other processes.
@@ -47,28 +51,30 @@ pub struct BackupDir {
     _lock: Box<dyn Lock>,
 }
 
-/// A backup that was made.
+/// A completed backup.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Backup {
-    /// Its directory.
+    /// The backup's directory.
     pub path: PathBuf,
     /// The backup as a checkpoint.
     pub checkpoint: Checkpoint,
-    /// Number of tables that the previous backup does not have.
+    /// The number of SSTables that are not in the previous backup.
     pub new_tables: u64,
-    /// Number of tables that are files of the store too, by hard links: what damages one damages both.
+    /// The number of SSTables that are hard links to the store's own files. Corruption in such a
+    /// file affects both the store and the backup.
     pub shared_tables: u64,
-    /// Why remains of earlier backups could not be removed. They only take space.
+    /// The errors from removing leftovers of earlier backups. The leftovers only waste space.
     pub remains: Vec<Error>,
 }
 
 impl BackupDir {
-    /// Locks the backup directory of the store in `store`, and creates it if it does not exist.
+    /// Locks `dir` as the backup directory for the store in `store`. Creates `dir` if it does not
+    /// exist.
     ///
     /// # Errors
-    /// [`Error::Locked`] while another backup is being made there; [`Error::InvalidArgument`] if the directory is a
-    /// store, is inside this one, or has backups of another store.
+    /// [`Error::Locked`] while another backup is being made there; [`Error::InvalidArgument`] if
+    /// the directory is a store, is inside `store`, or holds backups of another store.
     pub fn open(dir: &Path, store: &Path) -> Result<BackupDir> {
         let refused = |why: &str| {
             let what = format!("no backup can be made in {}: {why}", dir.display());
@@ -103,7 +109,8 @@ impl BackupDir {
         }
         let take = || OsVfs.lock(&path, format!("{}\n{own}", std::process::id()).as_bytes());
         let lock = match take() {
-            // The file is somebody else's, who holds no lock: that is on the directory.
+            // Another user owns the file. Removing it is safe, because the lock itself is taken on
+            // the directory.
             Err(error) if error.io_kind() == Some(io::ErrorKind::PermissionDenied) => {
                 OsVfs.remove(&path).and_then(|()| take()).map_err(|_| error)?
             }
@@ -112,10 +119,12 @@ impl BackupDir {
         Ok(BackupDir { dir: dir.to_owned(), store, _lock: lock })
     }
 
-    /// Makes a backup of the store. With `verify_by`, reads back everything that the previous backup does not have.
+    /// Makes a backup of the store. With `verify_by`, reads back and verifies everything that is
+    /// not in the previous backup.
     ///
     /// # Errors
-    /// [`Error::Corruption`] if that finds damage; otherwise as [`Db::checkpoint`]. No backup is then made.
+    /// [`Error::Corruption`] if the verification finds corruption; otherwise as [`Db::checkpoint`].
+    /// No backup is made in either case.
     pub fn make(&self, db: &Db, verify_by: Option<&CheckOptions<'_>>) -> Result<Backup> {
         let (unfinished, remains) = self.clear()?;
         let last = named(&self.dir)?.pop().map(|(name, _)| name);
@@ -138,23 +147,25 @@ impl BackupDir {
             Ok(Backup { path: path.clone(), checkpoint, new_tables, shared_tables, remains })
         })();
         if made.is_err() {
-            // If this fails, the next backup removes it.
+            // If the removal fails, the next backup removes the directory.
             let _ = remove(&unfinished);
         }
         made
     }
 
-    /// Removes the oldest backups, keeping `count`, and returns how many were removed. The backups of an earlier store
-    /// at the same path, and those with files that are no part of a store, are neither counted nor removed.
+    /// Removes the oldest backups, keeping `count`, and returns how many were removed. Backups of
+    /// an earlier store at the same path, and backups that contain foreign files, are neither
+    /// counted nor removed.
     ///
     /// # Errors
-    /// [`Error::Io`] if one cannot be removed; the others are.
+    /// [`Error::Io`] if a backup cannot be removed. The other old backups are still removed.
     pub fn keep(&self, count: usize) -> Result<usize> {
         let (removed, remains) = self.remove_old(count)?;
         remains.into_iter().find(|why| why.io_kind().is_some()).map_or(Ok(removed), Err)
     }
 
-    /// The same, but also returns why it has left some in place. Those are still complete.
+    /// Like [`BackupDir::keep`], but also returns the reasons why some old backups were left in
+    /// place. Those backups are still complete.
     ///
     /// # Errors
     /// [`Error::Io`] if the directory cannot be read or changed.
@@ -172,7 +183,7 @@ impl BackupDir {
         let (unfinished, _) = self.clear()?;
         let (mut removed, mut remains) = (0, Vec::from_iter(of_another_store(&others)));
         for backup in backups {
-            // Somebody else's stays whole.
+            // Check first, so that a backup that belongs to another user is not left half removed.
             if let Err(error) =
                 check_removable(&backup).and_then(|()| OsVfs::check_writable(&backup))
             {
@@ -186,7 +197,8 @@ impl BackupDir {
         Ok((removed, remains))
     }
 
-    /// Removes what is unfinished. Returns a name for the next unfinished backup, and why some remains are still there.
+    /// Removes unfinished backups. Returns a free path for the next unfinished backup, and the
+    /// errors of the removals that failed.
     fn clear(&self) -> Result<(PathBuf, Vec<Error>)> {
         let names = OsVfs.list(&self.dir)?;
         let unfinished = names.iter().filter(|name| is_unfinished(name));
@@ -203,7 +215,8 @@ impl BackupDir {
         OsVfs.sync_dir(&self.dir)
     }
 
-    /// Damage in a table that the store has too is reported there, since the copy is removed.
+    /// Reports corruption in a copied SSTable under the path of the store's own file, if that
+    /// exists, because the copy will be removed.
     fn at_source(&self, error: Error) -> Error {
         match error {
             Error::Corruption(damage) => {
@@ -217,7 +230,8 @@ impl BackupDir {
     }
 }
 
-/// Explains why these backups stay.
+/// Returns an error that explains why these backups of another store are kept, or `None` if there
+/// are none.
 fn of_another_store(backups: &[PathBuf]) -> Option<Error> {
     let (first, last) = (backups.first()?.display(), backups.last()?.display());
     let which = match backups.len() {
@@ -239,15 +253,16 @@ pub struct Restored {
     pub made_ms: u64,
 }
 
-/// The backup that a path refers to: this one, or the newest one in this directory.
+/// Returns `path` if it is a backup, or else the newest backup in the directory `path`.
 ///
 /// # Errors
-/// [`Error::NotOurs`] if there is none.
+/// [`Error::NotOurs`] if there is no backup.
 pub fn newest(path: &Path) -> Result<PathBuf> {
     Ok(all(path)?.pop().unwrap_or_default())
 }
 
-/// The backups that a path refers to, oldest first: this one, or those in this directory. Fails if there is none.
+/// Returns `path` if it is a backup, or else all backups in the directory `path`, oldest first.
+/// Fails if there is no backup.
 pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
     if path.join(names::CURRENT).exists() {
         return Ok(vec![path.to_owned()]);
@@ -259,14 +274,16 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
     })
 }
 
-/// The backups in a directory that are newer than this one, which was chosen because they are incomplete.
+/// Returns the backups in `dir` that are newer than `chosen`. They were skipped because they are
+/// incomplete.
 #[cfg(feature = "cli")]
 pub(crate) fn passed_over(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
     let all = named(dir)?.into_iter().map(|(_, path)| path);
     Ok(all.skip_while(|path| path != chosen).skip(1).collect())
 }
 
-/// The newest backup that is older than this one and does not share its damaged file.
+/// Returns the newest backup that is older than `backup` and has no hard link to the corrupt file
+/// `damaged`.
 #[must_use]
 pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
     let (name, file) = (backup.file_name()?, damaged.file_name()?);
@@ -276,11 +293,12 @@ pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
     backups[..at].iter().rfind(is_apart).cloned()
 }
 
-/// Verifies a backup and restores it to `target`, which must be missing or empty. The two share no files, so the
-/// backup is safe whatever happens to the store.
+/// Verifies a backup and restores it to `target`, which must be missing or empty. The restored
+/// store shares no files with the backup, so nothing that happens to the store affects the backup.
 ///
 /// # Errors
-/// [`Error::Corruption`] if the backup is damaged: then nothing is restored. Otherwise as [`Db::checkpoint`].
+/// [`Error::Corruption`] if the backup is corrupt, in which case nothing is restored. Otherwise as
+/// [`Db::checkpoint`].
 pub fn restore(backup: &Path, target: &Path, verify_by: &CheckOptions<'_>) -> Result<Restored> {
     if OsVfs.exists(target)? {
         check_vacant(&OsVfs, target)?;
@@ -293,7 +311,7 @@ pub fn restore(backup: &Path, target: &Path, verify_by: &CheckOptions<'_>) -> Re
     Ok(Restored { checkpoint: db.checkpoint_from(target, TableSource::Copies)?, made_ms })
 }
 
-/// Verifies a store, except for the known tables.
+/// Verifies a store, skipping the SSTables in `options.known`.
 fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
     let report = check(&OsVfs, dir, options, &mut |found| match found.is_damage() {
         true => Err(Error::corruption(&found.path, found.offset, found.detail())),
@@ -310,7 +328,7 @@ struct BackupName {
 }
 
 impl BackupName {
-    /// The name of a backup that is made now, after the `last` one.
+    /// Returns the name for a backup made at `now_ms`. It always sorts after `last`.
     fn after(last: Option<BackupName>, now_ms: u64) -> BackupName {
         let now = BackupName { second: utc(now_ms)[..19].replace(':', "-"), count: 1 };
         match last {
@@ -324,12 +342,12 @@ impl BackupName {
         let count = count.strip_prefix('-').map_or(Some(1), |count| count.parse().ok())?;
         let form = second.replace(|it: char| it.is_ascii_digit(), "0");
         let parsed = BackupName { second: second.to_owned(), count };
-        // Any other spelling is not one of our names.
+        // Accept only the canonical spelling.
         (form == "0000-00-00T00-00-00" && parsed.to_string() == name).then_some(parsed)
     }
 }
 
-/// `2026-12-19T21-40-05Z`, and `2026-12-19T21-40-05Z-2` for the next one of that second.
+/// Prints `2026-12-19T21-40-05Z`, or `2026-12-19T21-40-05Z-2` for the second backup in that second.
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}Z", self.second)?;
@@ -358,7 +376,7 @@ fn complete(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(paths.filter(|path| path.join(names::CURRENT).is_file()).collect())
 }
 
-/// The numbers of the tables that two backups share, ascending.
+/// Returns the numbers of the SSTables that two directories share through hard links, ascending.
 fn shared(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
     let names = OsVfs.list(dir)?;
     let tables = names.iter().filter_map(|name| match names::parse(name) {
@@ -423,7 +441,8 @@ pub(crate) fn remove(dir: &Path) -> Result<()> {
     }
 }
 
-/// Like [`remove`], for a store that must never be found half removed: it is renamed first.
+/// Like [`remove`], but renames the directory first, so that a crash never leaves a half-removed
+/// store under its name.
 #[cfg(feature = "server")]
 pub(crate) fn retire(dir: &Path) -> Result<()> {
     let mut gone = dir.as_os_str().to_owned();
@@ -436,7 +455,8 @@ pub(crate) fn retire(dir: &Path) -> Result<()> {
     }
 }
 
-/// When a directory was made, in nanoseconds since 1970, if its file system knows: a copy is another one, and a move is not.
+/// Returns a directory's creation time in nanoseconds since 1970, if the file system records it. A
+/// copy has a new creation time, while a move keeps it.
 #[cfg(feature = "server")]
 pub(crate) fn birth_of(dir: &Path) -> Option<u64> {
     let made = fs::metadata(dir).and_then(|found| found.created()).ok()?;
@@ -448,7 +468,8 @@ pub(crate) fn birth_of(dir: &Path) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Several in one second, a clock that was set back, and names that are almost valid.
+    /// Covers several backups in one second, a clock that was set back, and names that are almost
+    /// valid.
     #[test]
     fn names_of_backups_ascend() {
         let mut last = None;

@@ -1,4 +1,5 @@
-//! The error type. Variants follow from what the caller can do about it; messages say what failed, where and why.
+//! The error type. The variants are grouped by what the caller can do next. Messages say what
+//! failed, where and why.
 
 use std::fmt;
 use std::io;
@@ -29,17 +30,17 @@ pub enum Error {
         source: Arc<io::Error>,
     },
 
-    /// Bytes on disk are not what was written.
+    /// The bytes on disk differ from the bytes that were written.
     #[error("{0}")]
     Corruption(Corruption),
 
-    /// Another process has the store open for writing, or this one: a store that was closed stays locked until its last
-    /// iterator, cursor and snapshot are gone.
+    /// Another process, or this process, has the store open for writing. A closed store stays
+    /// locked until its last iterator, cursor and snapshot are dropped.
     #[error("{} is locked by {}", path.display(), holder(path, *pid))]
     Locked {
         /// The lock file.
         path: PathBuf,
-        /// The process that holds it, if the lock file says.
+        /// The process that holds the lock, if the lock file records it.
         pid: Option<u32>,
     },
 
@@ -50,7 +51,7 @@ pub enum Error {
     /// There is no store in this directory.
     #[error("{} is not a store: {detail}", path.display())]
     NoStore {
-        /// The directory asked for.
+        /// The directory that was requested.
         path: PathBuf,
         /// What was found instead.
         detail: String,
@@ -63,7 +64,7 @@ pub enum Error {
         path: PathBuf,
         /// The expected kind: `table`, `WAL`, `manifest`.
         expected: &'static str,
-        /// What it looks like instead.
+        /// What was found instead.
         detail: String,
     },
 
@@ -76,7 +77,8 @@ pub enum Error {
         what: String,
     },
 
-    /// The store dates from before keyspaces, and has keys that would be mistaken for those of one. It can still be read.
+    /// The store predates keyspaces, and has keys that would be mistaken for keyspace-prefixed
+    /// keys. It can still be read.
     #[error(
         "{path} has keys that begin with ff ff, from before keyspaces existed, and is read-only; run: beach --db {path} dump | beach --db NEW load -",
         path = path.display()
@@ -105,8 +107,9 @@ pub enum Error {
     #[error("the store was closed")]
     Closed,
 
-    /// The changes since a position cannot be told, and why. The follower has to drop what it has built from them, and start over
-    /// with [`Db::changes`](crate::Db::changes).
+    /// The change feed cannot continue from a position, for the given reason. The consumer must
+    /// discard the state that it has built from the feed, and resync with
+    /// [`Db::changes`](crate::Db::changes).
     #[error("{0}; begin again, without a position")]
     BeginAgain(&'static str),
 }
@@ -139,19 +142,19 @@ impl Error {
         }
     }
 
-    /// Whether this says that a file or directory does not exist.
+    /// Whether the error is that a file or directory does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         self.io_kind() == Some(io::ErrorKind::NotFound)
     }
 }
 
-/// Damage: the file, the place in it, what was found and what was expected.
+/// Describes corruption: the file, the offset, what was found and what was expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corruption {
-    /// The damaged (or missing) file.
+    /// The corrupt (or missing) file.
     pub path: PathBuf,
-    /// Offset of the damaged frame, block or field; `None` if the file as a whole is wrong.
+    /// The offset of the corrupt frame, block or field; `None` if the file as a whole is wrong.
     pub offset: Option<u64>,
     /// What was found and what was expected.
     pub detail: String,
@@ -169,16 +172,18 @@ impl fmt::Display for Corruption {
     }
 }
 
-/// What is left of a store that was closed, and keeps it locked.
+/// An object that outlives a closed store and keeps the store locked.
 pub(crate) trait LockHolder: Send + Sync {
-    /// Names it, if this is the store's lock file.
+    /// Describes this holder for an error message, if `lock` is its store's lock file.
     fn describe(self: Arc<Self>, lock: &Path) -> Option<String>;
 }
 
-/// Programs match on the fields of [`Error::Locked`], so what its text says beyond them is kept here.
+/// The holders that the message of [`Error::Locked`] may mention. They are kept here, not in the
+/// variant, because programs match on its fields.
 static HOLDERS: Mutex<Vec<Weak<dyn LockHolder>>> = Mutex::new(Vec::new());
 
-/// Has [`Error::Locked`] name this holder as long as it lives.
+/// Registers a holder, so that the message of [`Error::Locked`] mentions it for as long as it
+/// lives.
 pub(crate) fn note_holder(holder: Weak<dyn LockHolder>) {
     let mut holders = HOLDERS.lock();
     holders.retain(|it| it.strong_count() > 0);

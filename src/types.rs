@@ -48,7 +48,7 @@ impl fmt::Display for FileId {
     }
 }
 
-/// The random 64-bit id of a store, in the header of each of its logs and manifests.
+/// The random 64-bit id of a store, in the header of each of its WALs and manifests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct StoreId(#[serde(serialize_with = "digits")] pub u64);
 
@@ -100,10 +100,11 @@ pub enum ValueKind {
     /// A value.
     #[serde(rename = "put")]
     Put = 1,
-    /// A range tombstone: hides every older version of all keys from this one up to the one in its value.
+    /// A range tombstone: hides every older version of all keys from the entry's key up to the end
+    /// key stored in its value.
     #[serde(rename = "del_range")]
     DeleteRange = 2,
-    /// A value with attributes: a deadline, a tag.
+    /// A value with attributes: an expiry time, a tag.
     #[serde(rename = "put_with")]
     PutWith = 4,
 }

@@ -1,7 +1,8 @@
-//! Tells the backups of a store from those of an earlier store at the same path.
+//! Distinguishes the backups of a store from those of an earlier store at the same path.
 //!
-//! Each backup's `LOCK` file names its source in a second line. If a store is lost and a script creates an empty one in its
-//! place, the new backups must not rotate away the old ones. The same holds if an older copy of the directory is put back.
+//! The second line of each backup's `LOCK` file identifies the source store. If a store is lost and
+//! a script creates an empty store in its place, the new backups must not rotate out the old
+//! backups. The same applies if an older copy of the directory is restored.
 
 use std::path::Path;
 
@@ -16,13 +17,14 @@ use crate::{Db, Result, record};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
     store: StoreId,
-    /// How often that store was found to have gone back in its history.
+    /// How many times the store's sequence number was found to be lower than at the previous
+    /// backup.
     setbacks: u64,
     seqno: SeqNo,
 }
 
 impl Source {
-    /// Describes a store as it is now, given the backups that were made before, oldest first.
+    /// Describes the current state of `db`, given its earlier backups, oldest first.
     pub(super) fn of(db: &Db, earlier: &[impl AsRef<Path>]) -> Source {
         let (store, seqno) = (db.store_id(), db.snapshot().seqno());
         let mut sources = earlier.iter().rev().filter_map(|it| Source::read(it.as_ref()));
@@ -31,7 +33,8 @@ impl Source {
         Source { store, setbacks, seqno }
     }
 
-    /// Reads the source of a backup. Those of earlier versions have none, nor do those that were opened for writing.
+    /// Reads the source of a backup. Returns `None` for a backup that an earlier version made, or
+    /// that has been opened for writing.
     pub(super) fn read(backup: &Path) -> Option<Source> {
         let file = OsVfs.open(&backup.join(names::LOCK), Access::Read).ok()?;
         let text = String::from_utf8(read_all(&*file, 1 << 10).ok()?).ok()?;
@@ -50,7 +53,7 @@ impl Source {
         file.sync()
     }
 
-    /// Whether a backup shows an earlier state of this source, which is in the directory `store`.
+    /// Whether `backup` holds an earlier state of this source store, whose directory is `store`.
     pub(super) fn continues(self, backup: &Path, store: &Path) -> bool {
         if let Some(other) = Source::read(backup) {
             return (other.store, other.setbacks) == (self.store, self.setbacks);

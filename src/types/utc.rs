@@ -44,7 +44,7 @@ mod tests {
             assert_eq!(utc(seconds * 1000), text);
         }
         assert_eq!(utc(1_700_000_000_007), "2023-11-14T22:13:20.007Z");
-        // Garbage from a damaged file prints as a long year, without a panic.
+        // Garbage from a corrupt file prints as a long year, without a panic.
         assert!(utc(u64::MAX).ends_with('Z'));
     }
 

@@ -1,10 +1,13 @@
-//! The feed of changes: batches from the logs, live and old, and ingests from their tables, in the order of their sequence
-//! numbers.
+//! The change feed: batches from the live and retained WALs, and ingests from their SSTables, in
+//! sequence number order.
 //!
 //! Invariants:
-//! - Only what is `durable` is told, and in the writing process only once it can be read.
-//! - Each change begins where the last one ended. If it cannot, the follower has to begin again: nothing is skipped silently.
-//! - A follower only reads files. It takes no lock that a writer holds for long, and keeps nothing from being removed.
+//! - The feed emits only durable writes (see `durable`). In the writing process they must also be
+//!   visible to reads.
+//! - Each change starts where the previous change ended. If that is impossible, the consumer must
+//!   resync: nothing is skipped silently.
+//! - A consumer only reads files. It takes no lock that a writer holds for long, and it does not
+//!   prevent any file from being removed.
 
 mod durable;
 mod frames;
@@ -34,31 +37,34 @@ use frames::{FollowedDir, FrameTail, Trail};
 
 pub use position::ChangePosition;
 
-/// What is in tables is told in pieces of about this many bytes.
+/// Data from SSTables is emitted in chunks of about this many bytes.
 const PIECE_SIZE: usize = 1 << 20;
 
-/// The pause between two looks at what another process writes, in microseconds.
+/// The interval at which a consumer polls for another process's writes, in microseconds.
 const PAUSE_US: u64 = 10_000;
 
-/// How often [`Db::position`] starts again because a flush was faster.
+/// How many times [`Db::position`] retries because a flush removed the WAL that it was reading.
 const POSITION_ATTEMPTS_MAX: usize = 20;
 
-/// How the stored keys begin in which a cluster's server notes its own progress.
+/// The prefix of the stored keys in which a cluster server records its own progress.
 const CLUSTER_KEYS: &[u8] = b"\xff\xff\x01raft ";
 
-/// A batch or transaction as it was written, or a piece of an ingest.
+/// A batch or transaction as it was written, or a chunk of an ingest.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Change {
-    /// The operations, on stored keys, which [`Keyspace::split`](crate::Keyspace::split) takes apart. The store's own are
-    /// among them, with its time and the names of keyspaces: so writing all batches to an empty store makes an exact copy.
+    /// The operations, with stored keys; use [`Keyspace::split`](crate::Keyspace::split) to
+    /// separate keyspace and key. The store's internal writes (its time and the keyspace names) are
+    /// included, so writing all batches to an empty store makes an exact copy.
     pub batch: WriteBatch,
-    /// The position after it; `None` if more pieces of the same whole follow.
+    /// The position after this change; `None` if more chunks of the same ingest or initial copy
+    /// follow.
     pub position: Option<ChangePosition>,
 }
 
-/// Follows the durable writes of a store. As an iterator it ends when it has caught up, and goes on if it is asked again;
-/// [`Changes::wait`] waits for more. After an error it yields nothing more.
+/// The change feed: yields the durable writes of a store. The iterator returns `None` when it has
+/// caught up, and can be called again later; [`Changes::wait`] blocks until there is more. After an
+/// error it yields nothing more.
 ///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
@@ -78,45 +84,51 @@ pub struct Change {
 /// ```
 pub struct Changes {
     dir: FollowedDir,
-    /// The writer's, if it is in this process.
+    /// The writer's notifier, if the writer is in this process.
     bell: Option<Arc<Bell>>,
     past: DurablePast,
     log: FrameTail,
-    /// What was told so far, or will have been with the last of `pieces`.
+    /// The position after the last emitted change. While `chunks` is set, the position after the
+    /// last chunk.
     at: ChangePosition,
     pieces: Option<TablePieces>,
     failure: Option<Error>,
-    /// A batch of more bytes than this is not read; `wanted` then says how many it has.
+    /// A batch of more bytes than this is not read. Its size is stored in `oversized_batch_size`
+    /// instead.
     pub(crate) room: usize,
     pub(crate) wanted: usize,
-    /// Whether it has stopped before a batch that is not known to be durable.
+    /// Whether the feed has stopped at a batch that is not known to be durable yet.
     #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "the tools ask a server to sync"))]
     pub(crate) awaits_sync: bool,
 }
 
-/// What is being told from tables.
+/// SSTable data that is being emitted in chunks.
 enum TablePieces {
     Store(Box<Iter>),
-    /// The table being read, and the others, the next one last.
+    /// The iterator of the current SSTable, and the remaining SSTables in reverse order.
     Ingest(Option<Box<TableIter>>, Vec<TableMeta>),
 }
 
 impl Db {
-    /// Every durable write after `position`, ingests included, whole and in order. A buffered write is told once it has been
-    /// synced or flushed. Works on a read-only handle too, whatever that shows itself.
+    /// Returns a feed of every durable write after `position`, including ingests, complete and in
+    /// order. A buffered write appears once it has been synced or flushed. Also works on a
+    /// read-only handle, regardless of when that was last refreshed.
     ///
-    /// The changes come from the logs, so a follower costs writers nothing, and may fall behind by as much as is kept of
-    /// them: see [`Options::old_logs_size`](crate::Options::old_logs_size).
+    /// The changes are read from the WALs, so a consumer does not slow down writers. It may fall
+    /// behind as far as the retained WALs reach: see
+    /// [`Options::old_logs_size`](crate::Options::old_logs_size).
     ///
     /// # Errors
-    /// [`Error::BeginAgain`], here or from the iterator, if the position is too old, or is not in this store's history: start
-    /// over with [`Db::changes`]. [`Error::Io`] and [`Error::Corruption`].
+    /// [`Error::BeginAgain`], here or from the iterator, if the position is too old or is not in
+    /// this store's history: resync with [`Db::changes`]. Also [`Error::Io`] and
+    /// [`Error::Corruption`].
     pub fn changes_since(&self, position: ChangePosition) -> Result<Changes> {
         self.follow(position, Default::default())
     }
 
-    /// Everything that leads from an empty store to this one: first what is in tables, in pieces like an ingest, and from
-    /// there on as [`Db::changes_since`]. Until the last of those pieces it holds the store, like an iterator.
+    /// Returns a feed that rebuilds this store from an empty one. It first emits the contents of
+    /// the SSTables in chunks, like an ingest, and then continues like [`Db::changes_since`]. Until
+    /// the last chunk it keeps the store open, like an iterator.
     ///
     /// # Errors
     /// As [`Db::changes_since`].
@@ -129,30 +141,33 @@ impl Db {
             version: tables.version,
             frozen_at: Some(seqno),
         };
-        // With what has expired: the store's time is a write like any other, and may not be durable yet.
+        // Include expired values: the store's time is an ordinary write, and may not be durable
+        // yet.
         let at = ReadPoint { seqno, now_ms: 0 };
         let pairs = Iter::of(&self.reader, Arc::new(view), at, KeyBounds::everything());
         changes.pieces = Some(TablePieces::Store(Box::new(pairs)));
         Ok(changes)
     }
 
-    /// The position after the last durable write, for a follower that wants only what comes next. Reads the live logs.
+    /// Returns the position after the last durable write, for a consumer that wants only later
+    /// writes. Reads the live WALs.
     ///
     /// # Errors
     /// As [`Db::changes_since`].
     pub fn position(&self) -> Result<ChangePosition> {
         let read = || {
             let (mut changes, tables) = self.follow_tables()?;
-            // A writer may be faster for good.
+            // Stop at the last write that existed at the start: the feed may never catch up with a
+            // fast writer.
             while changes.at.seqno < tables.written && changes.step()?.is_some() {}
             Ok(changes.at)
         };
-        // A flush may remove the logs while they are read, if none are retained.
+        // If no WALs are retained, a flush may remove a WAL while it is being read.
         let mut attempts = std::iter::repeat_with(read).take(POSITION_ATTEMPTS_MAX);
         attempts.find(|it| !matches!(it, Err(Error::BeginAgain(_)))).unwrap_or_else(read)
     }
 
-    /// Follows from where the tables end.
+    /// Opens a feed that starts after the last write in the SSTables.
     fn follow_tables(&self) -> Result<(Changes, DurableTables)> {
         let tables = match &self.writer {
             Some(writer) => {
@@ -183,7 +198,8 @@ impl Db {
         Ok((changes, tables))
     }
 
-    /// The manifest is known to be durable up to `manifest`.
+    /// Opens a feed at position `at`. `manifest` is the file and offset up to which the manifest is
+    /// known to be durable.
     fn follow(&self, at: ChangePosition, manifest: (FileNumber, u64)) -> Result<Changes> {
         self.reader.check_process()?;
         if self.reader.has_plain_keys {
@@ -209,18 +225,21 @@ impl Db {
 }
 
 impl Changes {
-    /// The position after everything that it has yielded; `None` between the pieces of one whole, and after an error. It may
-    /// also move on without a change, and the later one is good for longer.
+    /// Returns the position after all changes yielded so far; `None` between the chunks of an
+    /// ingest or initial copy, and after an error. The position may also advance without a change,
+    /// and a later position stays valid for longer.
     #[must_use]
     pub fn reached(&self) -> Option<ChangePosition> {
         (self.pieces.is_none() && self.failure.is_none()).then_some(self.at)
     }
 
-    /// The next change, or `None` if there is none within `timeout`. The writing handle wakes its followers; those of a read-only
-    /// one look at the end of the log a hundred times a second. Async code awaits [`Db::next_write`] instead.
+    /// Returns the next change, or `None` if none arrives within `timeout`. A writing handle wakes
+    /// its consumers. Consumers of a read-only handle poll the end of the WAL a hundred times a
+    /// second. Async code awaits [`Db::next_write`] instead.
     ///
     /// # Errors
-    /// As [`Db::changes_since`], and [`Error::Closed`] when it has told everything of a handle that was closed.
+    /// As [`Db::changes_since`], and [`Error::Closed`] once the handle is closed and all its
+    /// changes have been emitted.
     pub fn wait(&mut self, timeout: Duration) -> Result<Option<Change>> {
         let runtime = Arc::clone(&self.dir.files.runtime);
         let began_us = runtime.monotonic_us();
@@ -250,7 +269,8 @@ impl Changes {
         self.bell.as_ref().is_some_and(|bell| bell.is_closed())
     }
 
-    /// Why the position is not in this store's history, by what is known of that so far. Otherwise the log is read from there.
+    /// Checks the position against the history read so far, and returns the error if it does not
+    /// match. If it matches, the WAL reader is left at that position.
     fn doubt_position(&mut self) -> Result<Option<Error>> {
         let ChangePosition { seqno, log, history, trail } = self.at;
         let Some(fate) = self.past.history.logs.get(&log) else {
@@ -268,7 +288,8 @@ impl Changes {
                 .any(|it| (it.id.seqno, it.id.checksum) == (seqno, checksum)),
             _ => self.log.find(trail)?,
         };
-        // The batch is gone with its log, or was never synced there: no matter if nothing came after it.
+        // The position's batch was removed with its WAL, or was never synced there. That is
+        // harmless if no write followed it in that WAL.
         let may_be_gone = trail.last > 0 && !is_found && fate.dropped_at.is_some();
         let is_gone = may_be_gone
             && (self.log.file.is_none()
@@ -293,7 +314,8 @@ impl Changes {
         };
     }
 
-    /// A writer in this process knows of syncs that have no mark yet.
+    /// Takes the synced offsets from a writer in this process. They include syncs that have no sync
+    /// mark yet.
     fn ask_writer(&mut self) -> Result<()> {
         if self.bell.is_none() {
             return Ok(());
@@ -303,7 +325,8 @@ impl Changes {
         self.past.promised(&self.dir, log, manifest)
     }
 
-    /// Moves past the next batch and returns it; an empty one for an ingest, whose pieces come next.
+    /// Reads the next batch and advances past it. Returns an empty batch for an ingest, whose
+    /// chunks follow.
     fn step(&mut self) -> Result<Option<WriteBatch>> {
         (self.awaits_sync, self.wanted) = (false, 0);
         self.ask_writer()?;
@@ -325,20 +348,20 @@ impl Changes {
                 if self.log.number == self.past.ahead.number {
                     self.log.file.clone_from(&self.past.ahead.file);
                 }
-                // A copy that has taken the file's place may have grown since.
+                // The file may have been replaced by a copy, which may have grown since.
                 if self.past.ahead.head()?.is_some() && self.past.look_ahead(&self.dir)? {
                     continue;
                 }
                 return Ok(None);
             }
-            // Unless the log has been flushed and removed just now.
+            // The WAL is gone. That is fine only if it has just been flushed and removed.
             if !self.past.look_ahead(&self.dir)? {
                 return Err(replaced());
             }
         }
     }
 
-    /// The same, as far as is known to be durable.
+    /// Like `next_batch`, but reads only as far as the WALs are already known to be durable.
     fn read_known(&mut self) -> Result<Option<WriteBatch>> {
         let visible = self.bell.as_ref().map_or(SeqNo::MAX, |bell| bell.visible());
         // A write can be durable a moment before it is visible.
@@ -381,7 +404,7 @@ impl Changes {
                         let end =
                             SeqNo(first.0.saturating_add(batch.len() as u64).saturating_sub(1));
                         self.log.pass(&head);
-                        // Recovery has written it a second time.
+                        // Skip a duplicate that recovery has rewritten.
                         if end <= seqno {
                             continue;
                         }
@@ -398,7 +421,7 @@ impl Changes {
                 }
                 _ => {}
             }
-            // The log has no more.
+            // This WAL has no more readable frames.
             let is_ended = is_over || head.is_some_and(|head| head.kind == FrameKind::End);
             let next = self.past.history.logs.keys().copied().find(|number| *number > log);
             match (next, &self.log.file) {
@@ -406,7 +429,7 @@ impl Changes {
                     self.switch_log(next)?
                 }
                 (_, Some(file)) if is_synced && !is_ended => {
-                    // It is corrupt only if the directory still has the same history.
+                    // This is corruption only if the directory still holds the same history.
                     self.dir.reopen(&self.log)?.ok_or_else(too_old)?;
                     return Err(Error::corruption(
                         file.path(),
@@ -421,7 +444,8 @@ impl Changes {
         Ok(None)
     }
 
-    /// Leaves a log that was read to its end. The next one is opened by its name, so it may belong to another history.
+    /// Moves from a fully read WAL to the WAL `number`. That file is opened by name, so it may
+    /// belong to another history.
     fn switch_log(&mut self, number: FileNumber) -> Result<()> {
         let (next, left, seqno) = (self.dir.log(number)?, self.log.number, self.at.seqno);
         let is_gone = self.bell.is_none() && self.dir.reopen(&self.log)?.is_none();
@@ -448,7 +472,7 @@ impl Changes {
         Ok(())
     }
 
-    /// The next piece of what is in tables.
+    /// Reads the next chunk of SSTable data.
     fn read_piece(&mut self) -> Result<WriteBatch> {
         let mut batch = WriteBatch::new();
         while let Some(pieces) = self.pieces.as_mut().filter(|_| batch.size_bytes() < PIECE_SIZE) {
@@ -513,7 +537,8 @@ fn batch_of(payload: &[u8]) -> Option<(SeqNo, WriteBatch)> {
     Some((first, WriteBatch::from_bytes(batch).ok()?))
 }
 
-/// A copy that had them would take itself for that server.
+/// Removes a cluster server's own keys from a batch. A copy that contained them would assume that
+/// server's identity.
 fn without_cluster_keys(batch: WriteBatch) -> WriteBatch {
     if !batch.ops().any(|op| op.key().starts_with(CLUSTER_KEYS)) {
         return batch;
@@ -525,7 +550,7 @@ fn without_cluster_keys(batch: WriteBatch) -> WriteBatch {
     rest
 }
 
-/// The entries of an ingested table, which is in the tree still, or was kept.
+/// Opens an iterator over an ingested SSTable, which is either still live or retained for the feed.
 fn ingested(dir: &FollowedDir, meta: &TableMeta) -> Result<TableIter> {
     for name in [names::table(meta.number), names::table_kept(meta.number)] {
         match Table::open(dir.vfs(), &dir.files.path(name), meta, None) {

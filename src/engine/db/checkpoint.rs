@@ -1,16 +1,17 @@
 //! Checkpoints: a consistent copy of the store as an independent store in another directory.
 //!
-//! Its tables are hard links to the original's (copies where the file system cannot link); memtables
-//! are written to tables in L0. The original does not change, and afterwards neither store needs the
-//! other: tables are immutable, and removing one link leaves the other.
+//! The checkpoint's SSTables are hard links to the original's, or copies if the file system cannot
+//! link. Memtables are written to SSTables in L0. The original does not change, and afterwards
+//! neither store needs the other: SSTables are immutable, and removing one link leaves the other.
 //!
 //! Invariants:
-//! - The view and its sequence number are taken under the writing lock and pinned. The rest holds
-//!   no lock, so writers do not wait for any I/O done here.
-//! - Sequence numbers are kept: the new store continues from the checkpoint's.
-//! - A marker file is created before the first table and removed after CURRENT is written, each step
-//!   durable before the next. A crash in between leaves no store, but a directory in which the
-//!   checkpoint can be made again; without the marker, tables without CURRENT would look like damage.
+//! - The superversion and its sequence number are taken under the write lock and pinned. The
+//!   remaining steps hold no lock, so writers do not wait for any I/O done here.
+//! - Sequence numbers are preserved: the new store continues from the checkpoint's last one.
+//! - A marker file is created before the first SSTable and removed after CURRENT is written. Each
+//!   step is durable before the next. A crash in between leaves no store, but a directory in which
+//!   the checkpoint can be retried. Without the marker, SSTables without CURRENT would look like
+//!   corruption.
 //! - CURRENT is written last: when it exists, so does everything else.
 
 use std::path::Path;
@@ -43,28 +44,28 @@ use crate::vfs::{self, Access, Advice, File, Fill, Lock, Vfs};
 /// Bytes copied with one read and one write.
 const COPY_SIZE: usize = 1 << 20;
 
-/// A checkpoint that was made.
+/// A completed checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Checkpoint {
-    /// Its store id.
+    /// The checkpoint's store id.
     pub store: StoreId,
-    /// The last sequence number in it.
+    /// The last sequence number in the checkpoint.
     pub last_seqno: SeqNo,
-    /// Number of tables.
+    /// The number of SSTables.
     pub tables: u64,
-    /// How many of them are hard links, which take no extra space.
+    /// The number of SSTables that are hard links, which take no extra space.
     pub linked: u64,
-    /// Total size of its tables, in bytes.
+    /// The total size of the SSTables, in bytes.
     pub table_bytes: u64,
 }
 
-/// How a checkpoint gets its tables.
+/// How a checkpoint gets its SSTables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TableSource<'a> {
-    /// Hard links to the store's own tables, or else to those of an `earlier` checkpoint; copies of the rest.
+    /// Hard-link the store's own SSTables, or else those of an `earlier` checkpoint. Copy the rest.
     Links { earlier: Option<&'a Path> },
-    /// Copies only, so that damage to one store's files does not affect the other.
+    /// Always copy, so that corruption in one store's files does not affect the other store.
     Copies,
 }
 
@@ -72,7 +73,7 @@ pub(crate) enum TableSource<'a> {
 struct CheckpointBuilder<'a> {
     reader: &'a StoreReader,
     source: TableSource<'a>,
-    /// The contents; entries newer than `seqno` do not count.
+    /// The contents to copy. Entries newer than `seqno` are left out.
     view: Arc<SuperVersion>,
     seqno: SeqNo,
     /// The new store's directory.
@@ -81,12 +82,12 @@ struct CheckpointBuilder<'a> {
 }
 
 impl Db {
-    /// Makes a checkpoint in `dir`, which must be missing or empty: an independent store, with its
-    /// own identity, that holds everything acknowledged so far, in whole batches. Durable when it
-    /// returns.
+    /// Creates a checkpoint in `dir`, which must be missing or empty. The checkpoint is an
+    /// independent store with its own identity. It holds every write acknowledged so far, in whole
+    /// batches, and is durable when this call returns.
     ///
-    /// Tables are hard-linked where the file system allows it, and copied otherwise; writers do not
-    /// wait for that. Also works on read-only and on poisoned handles.
+    /// SSTables are hard-linked where the file system allows it, and copied otherwise. Writers are
+    /// not blocked meanwhile. Also works on read-only and on poisoned handles.
     ///
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when `dir` holds anything else; [`crate::Error::Io`]. A
@@ -101,7 +102,7 @@ impl Db {
         self.reader.files.store
     }
 
-    /// Like [`Db::checkpoint`], with a choice of where the tables come from.
+    /// Like [`Db::checkpoint`], with a choice of where the SSTables come from.
     pub(crate) fn checkpoint_from(
         &self,
         dir: &Path,
@@ -114,10 +115,11 @@ impl Db {
         let private = own.vfs.with_permissions_of(&own.path(names::CURRENT));
         // A hard link has the permissions of its original, so the directory must be as private as the store's.
         private.iter().try_for_each(|vfs| vfs.create_dir_all(dir).map(drop))?;
-        // Held together with the store's own directory, to link from one into the other.
+        // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
         let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
         let _lock = claim(&*vfs, dir)?;
-        // Before the view is taken: a time that is written in between is then in the view.
+        // Check this before taking the superversion, so that a time written in between is in the
+        // superversion.
         let time = self.reader.unwritten_time();
         let (view, seqno, _pin) = self.moment();
         let store = StoreId(self.reader.files.runtime.random_u64());
@@ -127,15 +129,17 @@ impl Db {
         let made =
             CheckpointBuilder { reader: &self.reader, source, view, seqno, files, made }.run(time);
         if made.is_err() {
-            // Whatever cannot be removed is still covered by the marker.
+            // The marker file still covers any files that cannot be removed.
             let _ = abandon(&*vfs, dir);
         }
         made
     }
 
-    /// The current view, its sequence number and the pin that keeps the range tombstones up to it, under the writing
-    /// lock: during a write, the view may be ahead of the visible sequence number (an ingest publishes them one after
-    /// the other) or behind it.
+    /// Returns the current superversion, its sequence number, and the pin that keeps the range
+    /// tombstones up to that number.
+    ///
+    /// Takes the write lock, because during a write the superversion may be behind the visible
+    /// sequence number, or ahead of it (an ingest publishes one after the other).
     fn moment(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&StoreReader>>) {
         let _writing = self.writer.as_ref().map(|writer| writer.writing.lock());
         let view = self.reader.superversion.load_full();
@@ -145,7 +149,8 @@ impl Db {
 }
 
 impl CheckpointBuilder<'_> {
-    /// `time` is the store's time, if reads have relied on it and the view may not have it yet.
+    /// Writes the checkpoint. `time` is a batch that sets the store's time. It is given if reads
+    /// have relied on a time that the superversion may not contain yet.
     fn run(mut self, time: Option<WriteBatch>) -> Result<Checkpoint> {
         mark(&*self.files.vfs, &self.files.dir)?;
         let mut tables = self.share_tables()?;
@@ -172,12 +177,12 @@ impl CheckpointBuilder<'_> {
         Ok(tables)
     }
 
-    /// Links or copies a table into the new store, and returns whether it was linked.
+    /// Links or copies an SSTable into the new store, and returns whether it was linked.
     fn share(&self, table: &TableFile) -> Result<bool> {
         let vfs = &*self.files.vfs;
         let number = table.meta.number;
         let to = self.files.table_path(number);
-        // If a compaction has ended in the meantime, it has its other name.
+        // A compaction that has finished in the meantime has renamed the file to its obsolete name.
         let names = [names::table(number), names::table_obsolete(number)];
         let own = names.map(|name| self.reader.files.path(name));
         let linkable = match self.source {
@@ -200,10 +205,10 @@ impl CheckpointBuilder<'_> {
         copy(&*table.open_file()?, vfs, &to).map(|()| false)
     }
 
-    /// Writes the memtables to tables, oldest first.
+    /// Writes the memtables to SSTables, oldest first.
     fn write_memtables(&self) -> Result<Vec<(Level, TableMeta)>> {
         let immutables = self.view.immutables.iter().rev().map(|immutable| &immutable.memtable);
-        // Rule 17: a checkpoint includes what was only in memory and in the log.
+        // Rule 17: a checkpoint includes the writes that were only in the memtables and the WAL.
         let memtables = immutables.chain([&self.view.memtable]);
         let compression = self.reader.options.compression;
         let write = |it| self.files.write_memtable(it, &[self.seqno], (0, &[]), compression);
@@ -211,7 +216,7 @@ impl CheckpointBuilder<'_> {
         tables.map(|table| table.map(|table| (Level(0), table))).collect()
     }
 
-    /// Writes a batch to an SSTable of its own, as the next write after the view.
+    /// Writes a batch to an SSTable of its own, with the sequence numbers that follow `seqno`.
     fn write_last_batch(&mut self, batch: &WriteBatch) -> Result<Option<TableMeta>> {
         let (memtable, mut writer) = Memtable::new();
         let count = writer.insert_batch(self.seqno.plus(1), batch.as_bytes());
@@ -220,7 +225,8 @@ impl CheckpointBuilder<'_> {
         self.files.write_memtable(&memtable, &[self.made.last_seqno], (0, &[]), compression)
     }
 
-    /// Writes an empty log, a manifest with everything, and CURRENT, as for a new store, and closes it at once.
+    /// Creates the remaining files of a new store: an empty WAL, a manifest that lists all
+    /// SSTables, and CURRENT. Then closes the WAL.
     fn begin_store(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
         let files = &self.files;
         let log = files.create_log(Fill::Zeros, 0, 0)?;
@@ -242,7 +248,8 @@ impl CheckpointBuilder<'_> {
             tables_added: tables,
             ..Edit::default()
         };
-        // The directory syncs in here make the table names durable before CURRENT.
+        // Creating the manifest syncs the directory, so the SSTable names are durable before
+        // CURRENT.
         Manifest::create(files, first, self.reader.options.manifest_size)
             .map_err(Failure::into_error)?;
         let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log);
@@ -251,8 +258,8 @@ impl CheckpointBuilder<'_> {
         wal.sync_written()
     }
 
-    /// The store is complete. If the marker stays, or a crash brings it back, it means nothing beside
-    /// CURRENT, and is removed when the store is first opened for writing.
+    /// Removes the marker file once the store is complete. If the marker stays, or a crash brings
+    /// it back, it is ignored because CURRENT exists. The first open for writing removes it.
     fn unmark(&self) {
         let _ = self.files.vfs.remove(&self.files.path(names::CHECKPOINT_TEMP));
         let _ = self.files.sync_dir();
@@ -264,11 +271,11 @@ fn make_room(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     if vfs.exists(dir)? { check_vacant(vfs, dir) } else { open::create_dir(vfs, dir) }
 }
 
-/// Locks the directory against others.
+/// Locks the directory against other processes.
 fn claim(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
     let pid = format!("{}\n", std::process::id());
     let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
-    // Another process may have been faster.
+    // Another process may have created a store here before the lock was taken.
     check_vacant(vfs, dir)?;
     Ok(lock)
 }
@@ -291,7 +298,7 @@ pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     }
 }
 
-/// Creates the marker durably, then removes what an interrupted attempt left.
+/// Creates the marker file durably, then removes the files of an interrupted attempt.
 fn mark(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     let mark = dir.join(names::CHECKPOINT_TEMP);
     if !vfs.exists(&mark)? {
@@ -316,8 +323,8 @@ fn clear(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes what a failed attempt made. CURRENT goes first, durably, so that no crash leaves it
-/// without the files that it refers to; the marker goes last.
+/// Removes the files of a failed attempt. CURRENT is removed first, durably, so that no crash
+/// leaves it without the files that it refers to. The marker file is removed last.
 fn abandon(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     let current = dir.join(names::CURRENT);
     if vfs.exists(&current)? {

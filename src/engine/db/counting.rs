@@ -1,7 +1,8 @@
-//! Numbers that transactions keep: sums, and the keys of logs.
+//! Counters that transactions maintain: `increment`, and the keys of append logs.
 //!
-//! The last number of each log is a pair in the store's own keyspace, written in the same batch as its entry. So it outlives the
-//! entries, and goes wherever they go: through crashes, into checkpoints, to the other servers of a cluster.
+//! The last number of each append log is stored in the system keyspace, in the same batch as the
+//! log's entry. The counter therefore outlives the entries, and stays consistent with them after a
+//! crash, in checkpoints, and on the other servers of a cluster.
 
 use crate::engine::read::value::Value;
 use crate::engine::write::transaction::Transaction;
@@ -9,20 +10,22 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, Keyspace, StoredKey};
 
-/// The prefix of the keys that hold the last numbers; the stored form of the log's prefix follows.
+/// The key prefix of the append log counters. It is followed by the stored form of the log's
+/// prefix.
 const LAST: &[u8] = b"appended ";
 
-/// No log comes this far, so keys from here on belong to something else: `log:2026`, say.
+/// No append log reaches this number, so keys from here on are unrelated keys such as `log:2026`.
 const NUMBER_END: u64 = 10_000_000_000_000_000;
 
 impl Transaction {
     /// The number of digits that [`Transaction::append`] adds to a prefix.
     pub(crate) const DIGITS: usize = 20;
 
-    /// Stores a value under the next key of a log, and returns that key: `prefix` and a number of 20 digits, from 1 on.
+    /// Stores a value under the next key of an append log, and returns that key: `prefix` followed
+    /// by a 20-digit number that starts at 1.
     ///
-    /// Entries become visible in the order of their keys, so whoever reads on after the last key seen misses none. No key
-    /// is used twice, even if entries were deleted or have expired.
+    /// Entries become visible in key order, so a reader that resumes after the last key it saw
+    /// misses no entry. No key is used twice, even if entries were deleted or have expired.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -46,7 +49,7 @@ impl Transaction {
         let key = |number: u64| [prefix, format!("{number:020}").as_bytes()].concat();
         let counter = counter_key(&stored);
         let mut last = self.get(&counter)?.and_then(|it| number_in(&it)).unwrap_or(0);
-        // Entries may also have come another way, as from a dump.
+        // Entries may also have been written without `append`, for example by loading a dump.
         for pair in self.range(keyspace.key(key(last + 1))..keyspace.key(key(NUMBER_END))).rev() {
             if let Some(number) = pair?.0[prefix.len()..].get(..Self::DIGITS).and_then(number_in) {
                 last = number;
@@ -59,7 +62,8 @@ impl Transaction {
         Ok(next)
     }
 
-    /// Makes an append log skip all numbers up to `last`, because the store that this one copies has given them out.
+    /// Makes an append log skip all numbers up to `last`, because the store that is being copied
+    /// has already used them.
     #[cfg(feature = "cli")]
     pub(crate) fn raise_append_counter(&mut self, prefix: impl Key, last: u64) -> Result<()> {
         if last >= NUMBER_END {
@@ -91,7 +95,7 @@ impl Transaction {
         Ok(sum)
     }
 
-    /// Adds to the integer that is the old value of a user key; an absent key counts as 0.
+    /// Adds `by` to `old`, the integer stored under the user key `key`. An absent key counts as 0.
     pub(crate) fn sum(key: &[u8], old: Option<&[u8]>, by: i64) -> Result<i64> {
         // Canonical form only: `007` is an identifier, or a mistake.
         let number = |old: &[u8]| {

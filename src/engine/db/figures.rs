@@ -18,11 +18,12 @@ use crate::format::ranges::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// Deleted ranges that an estimate looks at, per table of ranges.
+/// The maximum number of deleted ranges that an estimate examines in each set of range tombstones.
 const SPANS_MAX: usize = 100;
 
 impl Db {
-    /// Statistics: levels, memory, logs, syncs. In a forked child, where nothing can be read, all are 0.
+    /// Returns statistics on levels, memory, WALs and syncs. In a forked child, where nothing can
+    /// be read, all values are 0.
     #[must_use]
     pub fn stats(&self) -> Stats {
         if self.reader.is_in_forked_child() {
@@ -33,18 +34,19 @@ impl Db {
         stats
     }
 
-    /// Approximately how many bytes the keys in `range` take in tables; `..` is the whole store. Counts
-    /// whole blocks, with old versions and tombstones, but no memtables.
+    /// Returns the approximate size in bytes of the keys in `range` in the SSTables; `..` is the
+    /// whole store. Counts whole blocks, including old versions and tombstones, but not the
+    /// memtables.
     ///
     /// # Errors
-    /// As [`Db::get`], when the index of a table at the edge of the range cannot be read.
+    /// As [`Db::get`], when the index of an SSTable at the edge of the range cannot be read.
     pub fn approximate_size<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<u64> {
         let (from, to) = KeyBounds::range_or_everything(range).outer();
         let view = self.reader.superversion.load_full();
         size_between(view.version.tables(), from.as_deref(), to.as_deref())
     }
 
-    /// The tables of the tree: L0 newest first, then level by level in key order.
+    /// Returns the live SSTables: L0 newest first, then level by level in key order.
     #[must_use]
     pub fn tables(&self) -> Vec<(Level, TableMeta)> {
         let view = self.reader.superversion.load();
@@ -62,8 +64,9 @@ impl Db {
         self.reader.files.vfs.space(&self.reader.files.dir)
     }
 
-    /// A histogram of log sync times: the number of syncs in each bucket, given the buckets' inclusive upper bounds in
-    /// microseconds. The last count is for those beyond all bounds.
+    /// Returns a histogram of WAL sync times: the number of syncs in each bucket. `bounds_us` are
+    /// the buckets' inclusive upper bounds in microseconds. The last count is for syncs that
+    /// exceeded all bounds.
     #[must_use]
     pub fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
         self.reader.counters.sync_counts(bounds_us)
@@ -126,7 +129,8 @@ impl StoreReader {
         let entries = largest.iter().map(|file| file.meta.entries).sum::<u64>().max(1);
         let tombstones = version.tables().map(|file| file.meta.tombstones).sum::<u64>();
         let kept = entries.saturating_sub(tombstones) as f64 / entries as f64;
-        // Copied first: a writer waits for a memtable's lock, and the size may need the index of a table that is not open yet.
+        // Copy the ranges, so that the memtable's lock is not held while an SSTable's index is
+        // read. Writers wait for that lock.
         let copied = |ranges: &RangeTombstones| {
             let spans = ranges.spans().take(SPANS_MAX);
             spans.map(|it| (it.from.to_vec(), it.to.to_vec(), it.seqno)).collect::<Vec<_>>()
@@ -139,7 +143,7 @@ impl StoreReader {
         for (from, to, seqno) in &spans {
             let to = (!to.is_empty()).then_some(&to[..]);
             let older = largest.iter().filter(|file| file.meta.max_seqno < *seqno);
-            // An unreadable table fails where it is read.
+            // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
             deleted += size_between(older, Some(from), to).unwrap_or(0);
         }
         let kept = size(largest).saturating_sub(deleted) as f64 * kept;

@@ -1,15 +1,17 @@
-//! The names of keyspaces: ordinary pairs in the store's own keyspace, so that logs, snapshots and checkpoints
-//! include them like everything else.
+//! Keyspace names. They are ordinary key-value pairs in the system keyspace, so WALs, snapshots and
+//! checkpoints include them like any other data.
 //!
 //! A name keeps its number forever, and a keyspace exists as long as it has a key. So a handle to a keyspace that was
 //! emptied still refers to the same keyspace as its name.
 //!
-//! A new name gets the number after the highest one. The writing handle reads all names for its first new one, and
-//! remembers the highest number from then on: only transactions assign numbers, one transaction at a time. If one of them
-//! fails, its number is left out. The exception is a cluster, where names that another server assigned arrive as plain
+//! A new name gets the number after the highest assigned number. The writing handle reads all names
+//! when it first assigns one, and caches the highest number from then on. That is safe because only
+//! transactions assign numbers, and they run one at a time. If such a transaction fails, its number
+//! is skipped. The exception is a cluster, where names that another server assigned arrive as plain
 //! pairs: a new leader reads all names ([`Snapshot::keyspace_names`]) before it assigns any.
 //!
-//! A copy gets names in the batches of a change feed. Such a batch is refused if it contradicts a name in the copy.
+//! A copy of a store receives names in the batches of a change feed. Such a batch is rejected if it
+//! contradicts a name in the copy.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -29,11 +31,12 @@ use crate::types::SeqNo;
 const NAME: &str = "keyspace ";
 
 impl Db {
-    /// Returns the keyspace with this name: 1 to 255 bytes, no control characters. An unknown name is assigned a
-    /// number now, and is listed once it has a key. On a read-only handle, an unknown keyspace is empty,
-    /// and stays so: ask for it again after a [`Db::refresh`].
+    /// Returns the keyspace with this name: 1 to 255 bytes, no control characters. An unknown name
+    /// is assigned a number now, and is listed once it has a key. On a read-only handle, an unknown
+    /// name returns a keyspace that stays empty: call this again after a [`Db::refresh`].
     ///
-    /// `default` is the keyspace of plain keys, and `#7` the one with this number, whatever its name.
+    /// `default` is the keyspace of plain keys. `#7` is the keyspace with the number 7, whatever
+    /// its name.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid name, and for a number that no keyspace has; otherwise as [`Db::get`]
@@ -44,11 +47,13 @@ impl Db {
             return Ok(found);
         }
         let name = name.to_owned();
-        // Anything written there comes later in the log, so it cannot survive without the name.
+        // No sync is needed: writes to the keyspace come later in the WAL, so they cannot survive a
+        // crash without the name.
         self.transact_with(Durability::Buffered, move |tx| number_of(tx, &name))
     }
 
-    /// Writes a batch with names that another store has assigned, unless this store uses them or their numbers differently.
+    /// Writes a batch that contains keyspace names from another store. Fails if this store uses
+    /// those names or their numbers differently.
     pub(super) fn write_with_names(
         &self,
         batch: WriteBatch,
@@ -67,7 +72,7 @@ impl Db {
         })
     }
 
-    /// The keyspace that an operation gives a name to, if it does.
+    /// If `op` assigns a keyspace name, returns the keyspace and the name.
     pub(crate) fn keyspace_named(op: crate::Op<'_>) -> Option<(Keyspace, String)> {
         let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };
         let name = String::from_utf8_lossy(key.strip_prefix(NAME.as_bytes())?).into_owned();
@@ -84,7 +89,8 @@ impl Db {
 }
 
 impl Transaction {
-    /// Returns the keyspace with this name; see [`Db::keyspace`]. A new one exists only if the transaction commits.
+    /// Returns the keyspace with this name; see [`Db::keyspace`]. A new name is stored only if the
+    /// transaction commits.
     ///
     /// # Errors
     /// As [`Db::keyspace`].
@@ -95,7 +101,8 @@ impl Transaction {
 }
 
 impl Snapshot {
-    /// Returns the keyspace with this name; see [`Db::keyspace`]. One that did not exist yet is empty.
+    /// Returns the keyspace with this name; see [`Db::keyspace`]. A keyspace that did not exist at
+    /// this snapshot is empty.
     ///
     /// # Errors
     /// As [`Db::keyspace`].
@@ -113,7 +120,8 @@ impl Snapshot {
         number.map_or(Ok(Keyspace::NOWHERE), |number| read_number(name, &number))
     }
 
-    /// The keyspaces that have a key, with their names, the default one first; `#7` if the name is lost.
+    /// Returns the non-empty keyspaces with their names, the default keyspace first. A keyspace
+    /// whose name was lost is listed by number, like `#7`.
     ///
     /// # Errors
     /// As [`Db::get`].
@@ -152,7 +160,8 @@ impl Snapshot {
         let mut names = names_in(self.prefix(name_key("")))?;
         names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
-        // Until the first new name, a snapshot may be too old to tell.
+        // Only raise the cached number, never initialize it: this snapshot may be too old to hold
+        // the highest number.
         if self.reader.last_keyspace.load(Ordering::Relaxed) > 0 {
             self.reader.last_keyspace.fetch_max(last, Ordering::Relaxed);
         }
@@ -164,13 +173,13 @@ fn name_key(name: &str) -> StoredKey {
     Keyspace::SYSTEM.key(format!("{NAME}{name}"))
 }
 
-/// The number of a name, assigned now if it has none.
+/// Returns the keyspace with this name, and assigns a number if the name is new.
 fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if let Some(number) = tx.get(name_key(name))? {
         return read_number(name, &number);
     }
     let mut next = Keyspace(last_number(tx)?.0 + 1);
-    // A number whose name was lost to damage is not reused.
+    // Do not reuse the number of a keyspace whose name was lost to corruption.
     while next < Keyspace::NOWHERE && tx.prefix(next).next().transpose()?.is_some() {
         next.0 += 1;
     }
@@ -184,7 +193,7 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     Ok(next)
 }
 
-/// The highest number that was assigned.
+/// Returns the highest keyspace number assigned so far.
 fn last_number(tx: &mut Transaction) -> Result<Keyspace> {
     match Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed)) {
         Keyspace::DEFAULT => {
@@ -204,8 +213,8 @@ fn names_in(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
     pairs.map(read).collect()
 }
 
-/// Checks that this store can give a name the number that it has in another store, and reserves that number. `known` caches
-/// all names for the rest of the transaction.
+/// Checks that this store can give `name` the number that it has in another store, and reserves
+/// that number. `known` caches all names for the rest of the transaction.
 fn adopt_name(
     tx: &mut Transaction,
     keyspace: Keyspace,

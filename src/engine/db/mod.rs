@@ -1,4 +1,4 @@
-//! The handle that programs hold: everything public, in terms of a reader and a writer.
+//! [`Db`], the public handle. It is implemented on top of a `StoreReader` and a `StoreWriter`.
 
 pub(super) mod changes;
 pub(super) mod checkpoint;
@@ -36,25 +36,28 @@ use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::table::Unwatched;
 
-/// An open store. Clones are cheap and are the same store, for any thread or task.
+/// An open store. Clones are cheap, refer to the same store, and can be used from any thread or
+/// task.
 ///
-/// Dropping the last one closes the store without a sync: durable writes stay durable, and buffered ones stay
-/// buffered. [`Db::close`] syncs and reports errors.
+/// Dropping the last clone closes the store without a sync: durable writes stay durable, and
+/// buffered writes stay buffered. [`Db::close`] syncs and reports errors.
 #[derive(Clone)]
 pub struct Db {
     /// Present only on writing handles.
     pub(super) writer: Option<Arc<StoreWriter>>,
     pub(super) reader: Arc<StoreReader>,
-    /// Last, so that it counts the references to the reader when those above are gone.
+    /// Declared last, so that the fields above are already dropped when `DbClones::drop` counts the
+    /// references to the reader.
     clones: Arc<DbClones>,
 }
 
-/// What the clones of a handle share. The store is closed with it.
+/// The state that all clones of a handle share. Dropping it closes the store.
 struct DbClones {
     writer: Option<Arc<StoreWriter>>,
-    /// What a read-only handle has read, to continue from there. Held while it is refreshed.
+    /// The state that a read-only handle last loaded, from which the next refresh continues. Locked
+    /// during a refresh.
     last_image: Mutex<Option<Image>>,
-    /// How closing ended. Held meanwhile.
+    /// The result of `close`. Locked while the store is being closed.
     closed: Mutex<Option<Result<()>>>,
 }
 
@@ -64,8 +67,8 @@ impl Options {
     ///
     /// # Errors
     /// [`crate::Error::Locked`] while another handle has it open for writing,
-    /// [`crate::Error::NoStore`] if there is none (and none may be created),
-    /// [`crate::Error::Corruption`] if a file is damaged in a way that no crash explains. In all
+    /// [`crate::Error::NoStore`] if there is no store and none may be created,
+    /// [`crate::Error::Corruption`] if a file is corrupt in a way that no crash explains. In all
     /// these cases nothing has been changed.
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Db> {
         let writer = open::open(dir.as_ref(), self)?;
@@ -113,9 +116,9 @@ impl Db {
         Options::new().open_read_only(dir)
     }
 
-    /// Moves a read-only handle to the current state of the store; its snapshots and iterators do
-    /// not move. Does nothing on a writing handle, which always shows the latest state. With nothing new it costs next to
-    /// nothing.
+    /// Moves a read-only handle to the current state of the store. Its existing snapshots and
+    /// iterators do not move. Does nothing on a writing handle, which always shows the latest
+    /// state. A refresh is very cheap if nothing has changed.
     ///
     /// # Errors
     /// As [`Db::open_read_only`]; the handle then keeps its old state.
@@ -129,9 +132,9 @@ impl Db {
     /// Returns the value of `key`, or `None` if the key is absent. The value is pinned, not copied.
     ///
     /// # Errors
-    /// [`crate::Error::Corruption`] or [`crate::Error::Io`] when a table that may hold the key
-    /// cannot be read: `None` always means that the key is absent. [`crate::Error::InvalidArgument`]
-    /// for a key of more than 65,535 bytes.
+    /// [`crate::Error::Corruption`] or [`crate::Error::Io`] when an SSTable that may hold the key
+    /// cannot be read: `None` always means that the key is absent.
+    /// [`crate::Error::InvalidArgument`] for a key of more than 65,535 bytes.
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
         Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(Found::into_value))
     }
@@ -145,7 +148,7 @@ impl Db {
         Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(|found| read(found.bytes())))
     }
 
-    /// Like [`Db::get`], with a trace: every memtable and table that was searched or skipped, and
+    /// Like [`Db::get`], with a trace: every memtable and SSTable that was searched or skipped, and
     /// why. If the read fails, the trace ends where it failed.
     ///
     /// # Errors
@@ -157,7 +160,7 @@ impl Db {
 
     /// Returns the values of `keys`, in the same order, all from one snapshot.
     ///
-    /// Those that take the disk are read at the same time.
+    /// Keys that need a disk read are read concurrently.
     ///
     /// # Errors
     /// As [`Db::get`].
@@ -168,10 +171,10 @@ impl Db {
         self.snapshot().multi_get(keys)
     }
 
-    /// Returns the value of `key`, or `None`, if that takes no disk read.
+    /// Like [`Db::get`], but never reads from disk.
     ///
     /// # Errors
-    /// [`crate::Error::NotInMemory`] if it takes one; otherwise as [`Db::get`].
+    /// [`crate::Error::NotInMemory`] if a disk read is needed; otherwise as [`Db::get`].
     pub fn get_in_memory(&self, key: impl Key) -> Result<Option<Value>> {
         crate::table::from_memory(|| self.get(key)).0
     }
@@ -200,8 +203,9 @@ impl Db {
         Iter::new(&self.reader, KeyBounds::prefix(prefix))
     }
 
-    /// Every pair of the store as of now, in all keyspaces including its own, under stored keys
-    /// ([`StoredKey::from_stored`](crate::StoredKey::from_stored)). Meant for comparing or copying stores.
+    /// Every pair of the store as of now, in all keyspaces including the system keyspace, with
+    /// stored keys ([`StoredKey::from_stored`](crate::StoredKey::from_stored)). Meant for comparing
+    /// or copying stores.
     #[must_use]
     pub fn everything(&self) -> Iter {
         Iter::new(&self.reader, KeyBounds::everything())
@@ -220,19 +224,21 @@ impl Db {
         Cursor::new(&self.reader, KeyBounds::range(range))
     }
 
-    /// The store's time in milliseconds since 1970: values whose deadline is at or before it have expired.
+    /// The store's time in milliseconds since 1970. A value has expired if its expiry time is at or
+    /// before this time.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.reader.now_ms()
     }
 
-    /// How many milliseconds [`Db::now_ms`] is ahead of the system clock, if that was set back; 0 otherwise.
+    /// How many milliseconds [`Db::now_ms`] is ahead of the system clock. This is 0 unless the
+    /// system clock was set back.
     #[must_use]
     pub fn ahead_ms(&self) -> u64 {
         self.reader.ahead_ms()
     }
 
-    /// Attributes of a value that expires after this time: [`Db::now_ms`] plus `lifetime`.
+    /// Returns the attributes for a value with a TTL of `lifetime`, counted from [`Db::now_ms`].
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -255,11 +261,13 @@ impl Db {
     }
 
     /// Closes the store: flushes if the next open would have much to replay, syncs buffered writes,
-    /// and marks the log as closed. It stays locked while a clone, an iterator, a cursor or a snapshot of it is left.
+    /// and marks the WAL as closed. The store stays locked until all its clones, iterators, cursors
+    /// and snapshots are dropped.
     ///
-    /// It is closed for all clones. Writes that they have queued are committed first; later ones fail with
-    /// [`crate::Error::Closed`] and change nothing. Their reads go on, and see the store as it was closed. Closing another one
-    /// returns what this call did. Clones of a read-only handle are not affected.
+    /// This closes the store for all clones. Writes that are already queued are committed first.
+    /// Later writes fail with [`crate::Error::Closed`] and change nothing. Reads keep working, and
+    /// see the store as it was when it was closed. Calling `close` on another clone returns the
+    /// same result as this call. Clones of a read-only handle are not affected.
     ///
     /// # Errors
     /// As [`Db::write`]. The store is closed even then, and the next open recovers it.
@@ -269,7 +277,8 @@ impl Db {
         if Arc::strong_count(&self.clones) > 1 {
             error::note_holder(Arc::<DbClones>::downgrade(&self.clones));
         }
-        // Whoever is closing it already may be waiting for this callback.
+        // Do not block in a callback: another thread that is already closing the store may be
+        // waiting for that callback.
         let closed = &self.clones.closed;
         let closed = if is_in_callback() { closed.try_lock() } else { Some(closed.lock()) };
         closed.ok_or(error::Error::Closed)?.get_or_insert_with(|| writer.close()).clone()
@@ -292,7 +301,7 @@ impl Drop for DbClones {
             return;
         }
         writer.close_quietly();
-        // The writer has one.
+        // The writer itself holds one reference.
         if Arc::strong_count(&writer.reader) > 1 {
             error::note_holder(Arc::<StoreReader>::downgrade(&writer.reader));
         }

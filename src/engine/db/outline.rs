@@ -1,21 +1,22 @@
-//! What the live page shows of memtables.
+//! Summaries of the memtables, for the web UI.
 
 use std::sync::Arc;
 
 use super::Db;
 use crate::engine::memtable::Memtable;
 
-/// What a memtable holds, in a size that does not depend on it.
+/// A summary of a memtable. Its size does not depend on the size of the memtable.
 #[derive(Clone, Debug)]
 pub(crate) struct MemtableOutline {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
-    /// Stored keys in their order: the first, the last and, unless there are very many, three that divide it into quarters.
+    /// A sorted sample of stored keys: the first, the last and, unless the memtable is very large,
+    /// the three quartiles.
     pub(crate) keys: Vec<Vec<u8>>,
 }
 
 impl MemtableOutline {
-    /// The most entries that are walked over to find the quarters.
+    /// The quartiles are computed only for memtables with at most this many entries.
     const WALKED_MAX: u64 = 20_000;
 
     fn of(memtable: &Arc<Memtable>) -> MemtableOutline {
@@ -34,7 +35,7 @@ impl MemtableOutline {
 }
 
 impl Db {
-    /// The memtables, newest first.
+    /// Returns a summary of each memtable, newest first.
     pub(crate) fn memtable_outlines(&self) -> Vec<MemtableOutline> {
         self.reader.superversion.load_full().memtables().map(MemtableOutline::of).collect()
     }

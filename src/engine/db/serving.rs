@@ -1,4 +1,4 @@
-//! What the server needs beyond the public face.
+//! Crate-private methods that the server needs in addition to the public API.
 
 use super::Db;
 use crate::engine::read::clock::ReadPoint;
@@ -10,10 +10,11 @@ use crate::error::Result;
 use crate::types::SeqNo;
 
 impl Db {
-    /// For how many keys the disk is asked at a time.
+    /// The maximum number of keys with outstanding disk reads.
     pub(crate) const READS_AHEAD: usize = crate::engine::read::snapshot::READS_AHEAD;
 
-    /// Makes the gets of these stored keys that follow soon faster, by letting their cache misses overlap.
+    /// Prefetches these stored keys in the memtables, so that the CPU cache misses of the following
+    /// gets overlap.
     pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
         self.reader.superversion.load().memtables().for_each(|memtable| memtable.prefetch(keys));
     }
@@ -23,24 +24,26 @@ impl Db {
         self.writer()?.write(batch, crate::Durability::Buffered)
     }
 
-    /// Runs a transaction outside the queue and drops its writes: what it has read from disk is then in memory. It sees what
-    /// others write meanwhile, even half of a batch, so nothing may depend on what it finds.
+    /// Runs a transaction outside the commit queue and discards its writes, to load the blocks that
+    /// it reads into memory. The transaction sees concurrent writes, even partial batches, so
+    /// nothing may depend on its result.
     pub(crate) fn rehearse<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> T {
         let (view, at, _pin) = self.reader.present();
-        // Its own writes have numbers that nobody else's get.
+        // Give the transaction's writes sequence numbers that no real write uses.
         let at = ReadPoint { seqno: SeqNo(SeqNo::MAX.0 - u64::from(u32::MAX)), ..at };
         let mut transaction = Transaction::new(&self.reader, &view, at);
         transaction.is_rehearsal = true;
         work(&mut transaction)
     }
 
-    /// Runs `read`, in which whatever needs the disk fails with [`Error::NotInMemory`](crate::Error::NotInMemory).
+    /// Runs `read` with disk reads disabled. A read that needs the disk fails with
+    /// [`Error::NotInMemory`](crate::Error::NotInMemory).
     pub(crate) fn from_memory<T>(read: impl FnOnce() -> T) -> T {
         crate::table::from_memory(read).0
     }
 
-    /// Runs `read`, which may read no block from a table that is larger than this. If it needs one, the block's size is returned
-    /// instead of its error.
+    /// Runs `read` without letting it read SSTable blocks larger than `size_max`. If it needs such
+    /// a block, returns the block's size instead of the result of `read`.
     pub(crate) fn sparing<T>(
         size_max: u64,
         read: impl FnOnce() -> Result<T>,
@@ -51,7 +54,7 @@ impl Db {
         }
     }
 
-    /// How many expired values the merges of this handle have removed.
+    /// The number of expired values that this handle's compactions have removed.
     pub(crate) fn expired_count(&self) -> u64 {
         self.reader.counters.expired.get()
     }
@@ -67,7 +70,8 @@ impl Db {
         writer.throttle.is_slowing() || is_full()
     }
 
-    /// Like [`Db::get`], with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
+    /// Like [`Db::get`], but also returns a trace if `wants_trace` returns true for the read's
+    /// duration in nanoseconds.
     pub(crate) fn get_watched(
         &self,
         key: impl crate::Key,
@@ -76,12 +80,13 @@ impl Db {
         self.reader.get_traced(&key.stored(), false, is_wanted)
     }
 
-    /// Frees the space of the old logs, and returns whether there were any.
+    /// Deletes the retained WALs to free space, and returns whether there were any.
     pub(crate) fn remove_old_logs(&self) -> bool {
         self.writer().is_ok_and(|writer| writer.old_logs.remove_all(&writer.files))
     }
 
-    /// Starts compactions that an earlier process left due; otherwise they wait for the next flush.
+    /// Starts the compactions that an earlier process left pending. Otherwise they wait for the
+    /// next flush.
     pub(crate) fn begin_compactions(&self) {
         if let Ok(writer) = self.writer() {
             writer.wake_compactor();

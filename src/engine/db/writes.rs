@@ -1,4 +1,4 @@
-//! What only a writing handle can do.
+//! The methods of [`Db`] that need a writing handle.
 
 use std::ops::RangeBounds;
 use std::path::Path;
@@ -16,7 +16,8 @@ use crate::format::keyspace::{Key, KeyBounds, StoredKey};
 use crate::types::SeqNo;
 
 impl Db {
-    /// The only way to the writer for a call that may wait for other writers.
+    /// Returns the writer. Every call that may wait for other writers must get the writer through
+    /// this method.
     pub(super) fn writer(&self) -> Result<&StoreWriter> {
         self.reader.check_turn()?;
         self.writer.as_deref().ok_or(Error::ReadOnly)
@@ -30,10 +31,10 @@ impl Db {
         self.write_one(|batch| batch.put(key, value))
     }
 
-    /// Stores a key-value pair with attributes (a deadline, a tag); durable when it returns.
+    /// Stores a key-value pair with attributes (an expiry time, a tag); durable when it returns.
     ///
-    /// For every read that begins at or after the deadline the key is absent. The store's clock decides, and
-    /// never goes back. [`crate::Value::attributes`] returns the attributes.
+    /// The key is absent for every read that begins at or after the expiry time. Expiry uses the
+    /// store's clock, which never goes back. [`crate::Value::attributes`] returns the attributes.
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -56,7 +57,8 @@ impl Db {
 
     /// Deletes all keys in a range with a single operation, however many there are; durable when it returns.
     ///
-    /// Compaction reclaims the space; tables in which everything is deleted are dropped without a merge.
+    /// Compaction reclaims the space. SSTables whose entries are all deleted are dropped without
+    /// being rewritten.
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -83,9 +85,9 @@ impl Db {
     ///
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when a limit is exceeded, and [`crate::Error::Io`] when
-    /// the log cannot grow (a full disk): nothing was written, and later writes may succeed. If the
+    /// the WAL cannot grow (a full disk): nothing was written, and later writes may succeed. If the
     /// append or the sync itself fails, the outcome is unknown: this write fails, and every later
-    /// one fails with [`crate::Error::Poisoned`] until the store is reopened. A failed background
+    /// write fails with [`crate::Error::Poisoned`] until the store is reopened. A failed background
     /// flush is reported by the next write, which then writes nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
         if batch.names_keyspace() {
@@ -98,9 +100,10 @@ impl Db {
     /// returns an error, nothing changes. Transactions are serializable: each sees the result of all earlier
     /// writes, and no other write comes in between.
     ///
-    /// `work` runs when its turn comes, possibly on another writer's thread, while all other writers wait: keep it
-    /// short. It may run more than once: a read that needs the disk fails, the next writer gets the turn, and `work`
-    /// runs again once the data is in memory. It may read the store directly, but must write only through the
+    /// `work` runs when it reaches the front of the commit queue, possibly on another writer's
+    /// thread. All other writers wait meanwhile, so keep it short. It may run more than once: a
+    /// read that needs the disk fails, the next writer proceeds, and `work` runs again once the
+    /// data is in memory. It may read the store directly, but must write only through the
     /// transaction.
     ///
     /// ```
@@ -119,7 +122,7 @@ impl Db {
     /// ```
     ///
     /// # Errors
-    /// That of `work`, and as [`Db::write`].
+    /// The error that `work` returns, and as [`Db::write`].
     pub fn transact<T, E, F>(&self, work: F) -> Result<T, E>
     where
         F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
@@ -129,8 +132,8 @@ impl Db {
         self.transact_with(Durability::Sync, work)
     }
 
-    /// Like [`Db::transact`], with a choice of durability: with [`Durability::Buffered`], neither what it
-    /// wrote nor what it read need be on stable storage when it returns.
+    /// Like [`Db::transact`], with a choice of durability. With [`Durability::Buffered`], the data
+    /// that the transaction wrote or read may not be on stable storage when this call returns.
     ///
     /// # Errors
     /// As [`Db::transact`].
@@ -147,10 +150,12 @@ impl Db {
     /// calls `done` with the result, on another thread, once everything is durable. `done` may submit more
     /// transactions; a blocking write in it fails.
     ///
-    /// Everything it reads must be in memory: otherwise `done` gets [`Error::NotInMemory`] and nothing has
-    /// changed. Then read the keys on a thread that may block, and submit the transaction again.
+    /// All data that the transaction reads must be in memory. Otherwise `done` gets
+    /// [`Error::NotInMemory`] and nothing has changed. In that case, read the keys on a thread that
+    /// may block, and submit the transaction again.
     ///
-    /// Nothing limits how many are waiting, and each takes some memory until its turn: that is up to the caller.
+    /// The number of queued transactions is not limited, and each uses some memory until it runs.
+    /// The caller must apply backpressure.
     ///
     /// # Errors
     /// As [`Db::write`], when the transaction was not accepted; `done` is then never called.
@@ -168,8 +173,9 @@ impl Db {
         self.writer()?.submit_transaction(durability, work, done)
     }
 
-    /// Sets `key` to `new` (`None` deletes it) if its value is `old` (`None`: if it is absent), and returns
-    /// whether it was. As with [`Db::put`], the new value has no deadline.
+    /// Compare-and-swap: sets `key` to `new` if its current value is `old`, and returns whether the
+    /// value matched. `None` as `old` means that the key is absent, and `None` as `new` deletes the
+    /// key. As with [`Db::put`], the new value has no expiry time.
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -192,7 +198,7 @@ impl Db {
         })
     }
 
-    /// Stores a key-value pair if the key is absent, and returns whether it was.
+    /// Stores a key-value pair if the key is absent, and returns whether the pair was stored.
     ///
     /// # Errors
     /// As [`Db::write`].
@@ -200,8 +206,8 @@ impl Db {
         self.compare_and_set(key, None, Some(value.as_ref()))
     }
 
-    /// Adds `by` to the decimal number stored under `key` (0 if absent) and returns the sum. The deadline and tag are
-    /// kept.
+    /// Adds `by` to the decimal number stored under `key` (0 if absent) and returns the sum. The
+    /// expiry time and tag are kept.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] when the value is not an integer from −2⁶³ to 2⁶³ − 1 in canonical form, or the sum is
@@ -211,11 +217,12 @@ impl Db {
         self.transact(move |tx| tx.increment(&key, by))
     }
 
-    /// Something to wait for the next write with, which costs writers nothing while nobody waits. Take it first, then read,
-    /// and wait if that found nothing: no write can slip in between.
+    /// Returns a handle for waiting until the next write. Writers pay no cost while there is no
+    /// waiter. To avoid missing a write, get the handle first, then read, and wait only if the read
+    /// found nothing.
     ///
-    /// The wait ends once a write or an ingest can be read (a durable one is durable by then), and also after a sync, a
-    /// flush, and when the store is closed.
+    /// The wait ends once a write or an ingest is visible to reads; a synced write is durable by
+    /// then. It also ends after a sync or a flush, and when the store is closed.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -248,31 +255,31 @@ impl Db {
         self.writer()?.sync()
     }
 
-    /// Flushes everything in memory to tables, and returns when that is done.
+    /// Flushes all memtables to SSTables, and returns when that is done.
     ///
     /// # Errors
-    /// As [`Db::write`]. When it fails, everything is still in the logs.
+    /// As [`Db::write`]. After a failure, all data is still in the WALs.
     pub fn flush(&self) -> Result<()> {
         self.writer()?.flush()
     }
 
-    /// Merges everything in `range` into one sorted run, dropping the tombstones and old versions that no
-    /// snapshot needs, and returns when that is done; [`Db::compact_all`] does it for all keyspaces. Memtables
-    /// are flushed first; data written meanwhile may stay where it is.
+    /// Compacts everything in `range` into one sorted run, dropping the tombstones and old versions
+    /// that no snapshot needs, and returns when that is done. [`Db::compact_all`] does this for all
+    /// keyspaces. Memtables are flushed first. Data written during the call may not be compacted.
     ///
-    /// Takes as long as reading and rewriting the range, and needs as much free space as the tables
-    /// being merged. After a crash, each merge has taken effect completely or not at all.
+    /// Takes as long as reading and rewriting the range, and needs as much free space as the input
+    /// SSTables. After a crash, each compaction job has taken effect completely or not at all.
     ///
     /// # Errors
-    /// As [`Db::flush`], and [`crate::Error::Corruption`] when a table in the range is damaged:
-    /// that table is then left as it is.
+    /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable in the range is corrupt.
+    /// That SSTable is left unchanged.
     pub fn compact<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<()> {
         let (from, to) = KeyBounds::range_or_everything(range).outer();
         self.writer()?.compact(from, to)
     }
 
-    /// Merges the whole store, as [`Db::compact`] does with a range. It also removes the retained WALs, and the old manifests
-    /// if they hold a deleted key.
+    /// Compacts the whole store, as [`Db::compact`] does for a range. Also removes the retained
+    /// WALs, and the old manifests if they contain a deleted key.
     ///
     /// # Errors
     /// As [`Db::compact`].
@@ -280,7 +287,7 @@ impl Db {
         self.compact::<&str, _>(..)
     }
 
-    /// Waits until all background work that is due is done: memtables flushed, the tree in shape.
+    /// Waits until all pending flushes and compactions are done.
     ///
     /// # Errors
     /// As [`Db::compact`].
@@ -288,8 +295,8 @@ impl Db {
         self.writer()?.wait_for_compactions()
     }
 
-    /// Cancels the running compaction, which leaves the tree as it was before that job, and starts no
-    /// more of them on this handle. Reads, writes and flushes continue.
+    /// Cancels the running compaction, which leaves the tree as it was before that job. This handle
+    /// starts no further compactions. Reads, writes and flushes continue.
     ///
     /// For a program that has to exit while another of its threads is in [`Db::compact`] or
     /// [`Db::wait_for_compactions`]: those calls return [`crate::Error::Poisoned`], and the store can
@@ -298,7 +305,7 @@ impl Db {
         self.writer.iter().for_each(|writer| writer.stop_compactions());
     }
 
-    /// Begins an ingest: ascending keys are written directly to tables, bypassing the log, and
+    /// Begins an ingest: ascending keys are written directly to SSTables, bypassing the WAL, and
     /// become part of the store atomically.
     ///
     /// # Errors
@@ -307,15 +314,15 @@ impl Db {
         IngestWriter::new(self.writer()?)
     }
 
-    /// Adds tables built with [`crate::TableBuilder`] to the store, atomically and durably, and returns their
-    /// sequence number. They may come in any order. If a key already exists, the table's entry
-    /// replaces it.
+    /// Adds SSTables built with [`crate::TableBuilder`] to the store, atomically and durably, and
+    /// returns their sequence number. The files may be given in any order. An ingested entry
+    /// replaces an existing value of its key.
     ///
     /// The files are read, verified and copied; they are not needed afterwards.
     ///
     /// # Errors
-    /// [`crate::Error::InvalidArgument`] when two tables overlap; [`crate::Error::NotOurs`] and
-    /// [`crate::Error::Corruption`] for the files; otherwise as [`IngestWriter::commit`].
+    /// [`crate::Error::InvalidArgument`] when two SSTables overlap; [`crate::Error::NotOurs`] and
+    /// [`crate::Error::Corruption`] for invalid files; otherwise as [`IngestWriter::commit`].
     pub fn ingest<P: AsRef<Path>>(&self, files: impl IntoIterator<Item = P>) -> Result<SeqNo> {
         let files: Vec<_> = files.into_iter().map(|path| path.as_ref().to_owned()).collect();
         self.writer()?.ingest(&files)

@@ -1,5 +1,5 @@
-//! Reads CURRENT, manifest and logs, and judges them, without changing anything. Shared by writing
-//! and read-only handles.
+//! Loads and validates CURRENT, the manifest and the WALs, without changing any file. Used by both
+//! writing and read-only handles.
 
 mod catch_up;
 
@@ -27,7 +27,7 @@ use crate::vfs::{Access, File, Vfs, open_if_there};
 
 pub(super) use catch_up::CaughtUp;
 
-/// A store as its files describe it, found to be undamaged.
+/// The manifest state and the replayed WALs of a store whose files passed validation.
 pub(crate) struct Image {
     pub(super) store: StoreInfo,
     pub(super) state: State,
@@ -35,7 +35,7 @@ pub(crate) struct Image {
     pub(super) manifest_file: Arc<dyn File>,
     /// Where the manifest's valid content ends.
     pub(super) manifest_end: u64,
-    /// How far it is known to be on stable storage.
+    /// The offset up to which the manifest is known to be on stable storage.
     pub(super) manifest_promised: u64,
     pub(super) manifest_tail: Option<DroppedTail>,
     pub(super) logs: Vec<OpenLog>,
@@ -43,24 +43,26 @@ pub(crate) struct Image {
     pub(super) memtable: Arc<Memtable>,
     pub(super) memtable_writer: MemtableWriter,
     pub(super) last_seqno: SeqNo,
-    /// Log bytes replayed into the memtable.
+    /// WAL bytes replayed into the memtable.
     pub(super) replayed_bytes: u64,
-    /// The latest mark of the time in the last log.
+    /// The time in the last time mark of the last WAL.
     pub(super) timed_ms: Option<u64>,
     /// The directory listing.
     pub(super) names: Vec<String>,
-    /// What identifies the files and what was read of them; empty until [`Image::remembered`].
+    /// Checksums that identify the files and the bytes read from them; empty until
+    /// [`LoadedStore::with_fingerprints`].
     traces: Vec<u32>,
-    /// The views of a read-only handle that share this memtable, oldest first. Nobody else reads it.
+    /// The superversions of a read-only handle that share this memtable, oldest first. They are the
+    /// memtable's only readers.
     pub(super) shown: Vec<Weak<SuperVersion>>,
 }
 
-/// A log the manifest names.
+/// A WAL that the manifest lists.
 pub(super) struct OpenLog {
     pub(super) meta: LogMeta,
     pub(super) file: Arc<dyn File>,
     pub(super) facts: LogFacts,
-    /// The end of its last replayed record; 0 if it has none.
+    /// The end offset of the last replayed record; 0 if there is none.
     pub(super) records_end: u64,
 }
 
@@ -84,13 +86,15 @@ impl Image {
         self.is_older() || self.manifest_header.version < FORMAT_VERSION
     }
 
-    /// Whether its last log can be continued: it was closed, and is of the version that is written now.
+    /// Whether writing can continue in the last WAL: it was closed cleanly and has the current
+    /// format version.
     pub(super) fn can_continue(&self) -> bool {
         self.is_clean()
             && self.logs.last().is_some_and(|log| log.facts.scan.header.version == FORMAT_VERSION)
     }
 
-    /// Whether it is from before keyspaces, and has keys that would be mistaken for those of a keyspace.
+    /// Whether the store predates keyspaces and has keys that would be mistaken for
+    /// keyspace-prefixed keys.
     pub(super) fn has_plain_keys(&self) -> bool {
         let mut entries = self.memtable.iter();
         entries.last();
@@ -104,10 +108,10 @@ impl Image {
         self.verdict.dropped.iter().chain(&self.manifest_tail).cloned().collect()
     }
 
-    /// The first file number above all that were seen.
+    /// Returns the first file number above all numbers in the manifest and the directory.
     pub(super) fn next_number(&self) -> FileNumber {
         let above = names::number_above(&self.names).0;
-        // Rule 10: new numbers are above every one seen on disk.
+        // Rule 10: new file numbers are above every number seen on disk.
         FileNumber(self.state.next_file.0.max(above))
     }
 }
@@ -115,31 +119,32 @@ impl Image {
 /// The state of a directory without CURRENT.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Vacancy {
-    /// Empty, or a store whose creation was interrupted: one may be created here.
+    /// The directory is empty, or the creation of a store was interrupted. A store may be created
+    /// here.
     Free,
-    /// An interrupted checkpoint: it may be made again here.
+    /// A checkpoint was interrupted. It may be retried here.
     Unfinished,
-    /// Other files.
+    /// The directory holds foreign files, such as the one named.
     Taken(String),
 }
 
 /// Examines a directory without CURRENT.
 ///
 /// # Errors
-/// [`Error::Corruption`] if CURRENT must have existed: there is a table, or a log with a frame.
+/// [`Error::Corruption`] if CURRENT must have existed: there is an SSTable, or a WAL with a frame.
 pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
     let missing = |name: &str| {
         Error::corruption(dir.join(names::CURRENT), None, format!("it is missing beside {name}"))
     };
     let mut taken = None;
     let names = vfs.list(dir)?;
-    // In a checkpoint, tables are created before CURRENT.
+    // In a checkpoint, SSTables are created before CURRENT.
     let unfinished = names.iter().any(|name| name == names::CHECKPOINT_TEMP);
     for name in names {
         match names::parse(&name) {
             FileName::Table(_) | FileName::TableAside(_) | FileName::Log(_) if unfinished => {}
-            // Rule 9: next to these files, a missing CURRENT is damage. A store whose creation was
-            // interrupted can be created again.
+            // Rule 9: if these files exist, a missing CURRENT is corruption. A store whose creation
+            // was interrupted can be created again.
             FileName::Table(_) | FileName::TableAside(_) | FileName::OldLog(_) => {
                 return Err(missing(&name));
             }
@@ -167,8 +172,9 @@ fn is_used_log(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
     }
 }
 
-/// Whether an unnamed log belongs to this store and can be removed: it was dropped, or created and
-/// never used. Logs of other stores, or with unreadable headers, are left alone.
+/// Whether a WAL that the manifest does not list belongs to this store and can be removed: it was
+/// dropped, or created and never used. WALs of other stores, or with unreadable headers, are left
+/// alone.
 pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Result<bool> {
     let file = vfs.open(path, Access::Read)?;
     match record::readable(record::read_header(&*file, FileKind::Wal))? {
@@ -179,8 +185,8 @@ pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Re
     }
 }
 
-/// Whether a file with an incomplete header can be a log that was being created: it begins with
-/// zeros, or with a prefix of the magic.
+/// Whether a file with an incomplete header could be a WAL that was being created: it starts with
+/// zeros, or with a prefix of the magic number.
 fn begins_as_ours(file: &dyn File) -> Result<bool> {
     let magic = FileKind::Wal.magic();
     let mut start = [0; 8];
@@ -188,7 +194,7 @@ fn begins_as_ours(file: &dyn File) -> Result<bool> {
     Ok(start == [0; 8] || start[..read] == magic[..read])
 }
 
-/// Reads and judges the store whose CURRENT names manifest `number`.
+/// Loads and validates the store whose CURRENT points to manifest `number`.
 pub(crate) fn load(vfs: &dyn Vfs, dir: &Path, number: FileNumber, access: Access) -> Result<Image> {
     let manifest = read_manifest(vfs, dir, number, access)?;
     load_state(vfs, dir, access, &manifest).map_err(|error| match error {
@@ -197,8 +203,9 @@ pub(crate) fn load(vfs: &dyn Vfs, dir: &Path, number: FileNumber, access: Access
     })
 }
 
-/// When files do not match the manifest, checks whether the manifest itself has lost its end. Any
-/// log of the store may prove that, even one that this manifest does not name.
+/// Checks whether the manifest has lost its last edits, and returns that error if so. Called when
+/// the files do not match the manifest. A sync mark in any WAL of the store can prove the loss,
+/// even in a WAL that this manifest does not list.
 fn older_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Option<Error> {
     let mut marks = None;
     for name in vfs.list(dir).ok()? {
@@ -214,7 +221,7 @@ fn older_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Optio
     manifest.judge(marks).err()
 }
 
-/// Reads and judges the files that a manifest names, and then the manifest's own tail.
+/// Loads and validates the files that a manifest lists, and then validates the manifest's own tail.
 fn load_state(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -270,7 +277,7 @@ fn load_state(
     })
 }
 
-/// A manifest that was read up to the first bad frame, and the state that its edits add up to.
+/// A manifest that was read up to the first bad frame, and the state that results from its edits.
 struct LoadedManifest {
     path: PathBuf,
     file: Arc<dyn File>,
@@ -286,7 +293,7 @@ impl LoadedManifest {
     }
 }
 
-/// Opens a file that another one names: if it is missing, that is damage.
+/// Opens a file that the file `by` refers to. A missing file is reported as corruption.
 fn open_named(vfs: &dyn Vfs, path: &Path, access: Access, by: &str) -> Result<Arc<dyn File>> {
     vfs.open(path, access).map_err(|error| {
         if error.is_not_found() {
@@ -315,7 +322,8 @@ fn read_manifest(
         apply_edit(&mut state, kind, payload)
             .map_err(|reason| Error::corruption(&path, offset, reason))
     })?;
-    // First judge it by its own promises: half a manifest names the wrong tables and logs.
+    // First validate the manifest against its own promises: a truncated manifest lists the wrong
+    // SSTables and WALs.
     judge::judge_manifest(&path, number, &scan, None)?;
     let store = check_store(&path, &header, &state)?;
     Ok(LoadedManifest { path, file, header, scan, state, store })
@@ -330,7 +338,7 @@ fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), 
     state.apply(&edit)
 }
 
-/// A file that has the expected name but not our format is damaged.
+/// Turns `NotOurs` into corruption: a file with the expected name but a foreign format is corrupt.
 fn ours_by_name(error: Error) -> Error {
     match error {
         Error::NotOurs { path, detail, .. } => Error::corruption(path, 0, detail),
@@ -376,12 +384,12 @@ fn open_log(
     let path = dir.join(names::log(meta.number));
     let file = open_named(vfs, &path, access, "the manifest")?;
     let size = file.size()?;
-    // Rule 3: a log is at least as large as the manifest says.
+    // Rule 3: a WAL is at least as large as the manifest records.
     if let Some(detail) = named::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
     let header = record::read_header(&*file, FileKind::Wal).map_err(ours_by_name)?;
-    // Rule 3: the log is the one that the manifest names.
+    // Rule 3: this file is the WAL that the manifest refers to.
     let other = named::other_file(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));
@@ -391,8 +399,8 @@ fn open_log(
     Ok(OpenLog { meta, file, facts, records_end: 0 })
 }
 
-/// Checks for a log of this store that has a frame but that no edit ever named or dropped: then
-/// this is not the store's latest manifest.
+/// Fails if a WAL of this store contains a frame although no edit ever added or dropped it. In that
+/// case the manifest is not the store's latest.
 fn check_unnamed_logs(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -406,7 +414,7 @@ fn check_unnamed_logs(
             continue;
         }
         let path = dir.join(name);
-        // With an active writer, it may have been created and dropped since the manifest was read.
+        // An active writer may have created and dropped this WAL since the manifest was read.
         let Some(file) = open_if_there(vfs, &path)? else { continue };
         if let Some(header) = record::readable(record::read_header(&*file, FileKind::Wal))?
             && header.store == store
@@ -419,19 +427,20 @@ fn check_unnamed_logs(
     Ok(())
 }
 
-/// Replays logs into a memtable.
+/// Replays WALs into a memtable.
 struct Replay {
     memtable_writer: MemtableWriter,
     last_seqno: SeqNo,
     bytes: u64,
-    /// The end of the last record in the log being read.
+    /// The end offset of the last record in the current WAL.
     records_end: u64,
-    /// Its latest mark of the time.
+    /// The time in the last time mark of the current WAL.
     timed_ms: Option<u64>,
 }
 
 impl Replay {
-    /// Scans a log; replays it up to the first bad frame if all logs before it were complete.
+    /// Scans a WAL. If all earlier WALs were complete (`gapless`), also replays it up to the first
+    /// bad frame.
     fn log(
         &mut self,
         file: &dyn File,
@@ -468,20 +477,20 @@ impl Replay {
 
     fn batch(&mut self, payload: &[u8]) -> Result<(), String> {
         replay_batch(&mut self.memtable_writer, &mut self.last_seqno, payload)?;
-        // Nobody reads the memtable before it is complete.
+        // The memtable has no readers until the replay is complete.
         self.memtable_writer.publish_ranges(Some(&|_| None));
         Ok(())
     }
 }
 
-/// Notes a mark of the time, and returns the time.
+/// Adds a time mark to the memtable's timeline, and returns the time.
 fn replay_time(writer: &MemtableWriter, payload: &[u8]) -> Result<u64, String> {
     let TimePayload { first, time_ms } = TimePayload::decode(payload)?;
     writer.memtable().times.lock().mark(first, time_ms);
     Ok(time_ms)
 }
 
-/// Inserts the batch of a record, which must follow the last sequence number so far.
+/// Inserts a record's batch into the memtable. The batch must directly follow `last_seqno`.
 fn replay_batch(
     writer: &mut MemtableWriter,
     last_seqno: &mut SeqNo,

@@ -1,12 +1,13 @@
-//! Tells torn tails from damage, by what logs and manifest say was synced.
+//! Distinguishes torn tails from corruption, using the sync promises in the WALs and the manifest.
 //!
-//! Pure. A crash can only destroy bytes that were never promised to be durable. So bytes that do not verify are damage
+//! This module does no I/O. A crash can only destroy bytes that were never promised to be durable.
+//! So bytes that fail verification are corruption
 //! 1. if any frame promises that they were on stable storage,
 //! 2. if a single flipped bit explains them, and a lost or lone sector does not: a power loss
 //!    leaves old, torn or missing sectors, but does not flip bits,
-//! 3. if they lie after the end of a log that recovery or rotation has recorded.
+//! 3. if they lie after the end of a WAL that recovery or rotation has recorded.
 //!
-//! Everything else is an unsynced tail: the log ends before it.
+//! Anything else is an unsynced tail, and the WAL ends before it.
 
 use std::path::PathBuf;
 
@@ -16,12 +17,12 @@ use crate::error::Error;
 use crate::record::{self, Bad, LogEnding, LogScan, LogStanding};
 use crate::types::FileNumber;
 
-/// What is known about a log before it is judged.
+/// The scan result and manifest data from which a WAL is validated.
 #[derive(Clone, Debug)]
 pub(super) struct LogFacts {
     pub(super) path: PathBuf,
     pub(super) number: FileNumber,
-    /// Its end, if an earlier recovery has recorded it.
+    /// The WAL's end offset, if an earlier recovery has recorded it.
     pub(super) recorded_end: Option<u64>,
     pub(super) scan: LogScan,
 }
@@ -38,18 +39,19 @@ impl LogFacts {
     }
 }
 
-/// The verdict on a set of logs without damage.
+/// The result of validating WALs in which no corruption was found.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LogVerdict {
-    /// How many logs count, from the oldest on; the last of these may end early.
+    /// The number of live WALs, counted from the oldest. The last of them may have a torn tail.
     pub(super) live: usize,
-    /// Whether the last log was closed cleanly and nothing was dropped.
+    /// Whether the last WAL was closed cleanly and nothing was dropped.
     pub(super) closed: bool,
     /// Tails that were dropped after a crash.
     pub(super) dropped: Vec<DroppedTail>,
 }
 
-/// Judges the logs, oldest first; `promised` is how far one of them is synced according to the manifest.
+/// Validates the WALs, given oldest first. `promised` is the WAL and offset that the manifest
+/// records as synced.
 pub(super) fn judge_logs(
     logs: &[LogFacts],
     promised: Option<(FileNumber, u64)>,
@@ -80,8 +82,8 @@ pub(super) fn judge_logs(
             );
             return Err(log.damage(log.scan.valid_end, detail));
         }
-        // This is the last log that counts: whatever follows, in this log or later ones, was never
-        // promised.
+        // This is the last live WAL. No promise covers any later data, in this WAL or in later
+        // WALs.
         verdict.live = index + 1;
         verdict.closed = later.is_empty() && log.scan.closed.is_some();
         verdict.dropped.extend(dropped_tail(log));
@@ -94,7 +96,7 @@ pub(super) fn judge_logs(
     Ok(verdict)
 }
 
-/// A log with a recorded end must be valid up to exactly that byte.
+/// Checks that a WAL with a recorded end is valid up to exactly that offset.
 fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
     match &log.scan.first_bad {
         Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
@@ -107,7 +109,7 @@ fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
 }
 
 fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
-    // Rule 1: the log is valid at least as far as any frame promises.
+    // Rule 1: the WAL is valid at least as far as any frame promises.
     if promised <= log.scan.valid_end {
         return Ok(());
     }
@@ -141,8 +143,8 @@ fn whole_log(log: &LogFacts) -> DroppedTail {
     DroppedTail { path: log.path.clone(), offset, bytes, reason }
 }
 
-/// How far a manifest is known to be on stable storage, by its own promises and by the `marks` in
-/// the logs.
+/// Returns the offset up to which a manifest is known to be on stable storage, from its own
+/// promises and from the sync `marks` in the WALs.
 pub(super) fn manifest_promised(
     number: FileNumber,
     scan: &LogScan,
@@ -152,14 +154,15 @@ pub(super) fn manifest_promised(
     scan.promised.max(marked.map_or(0, |(_, upto)| upto))
 }
 
-/// Judges the manifest's tail by its own promises and by the `marks` in the logs.
+/// Validates the manifest's tail against its own promises and the sync `marks` in the WALs. Returns
+/// the torn tail, if there is one.
 pub(super) fn judge_manifest(
     path: &std::path::Path,
     number: FileNumber,
     scan: &LogScan,
     marks: Option<(FileNumber, u64)>,
 ) -> Result<Option<DroppedTail>, Error> {
-    // Rule 2: marks in the logs promise how far the manifest was synced.
+    // Rule 2: sync marks in the WALs promise how far the manifest was synced.
     if let Some((marked, _)) = marks.filter(|(marked, _)| *marked > number) {
         let detail = format!("it is older than the store: a log knows of manifest {marked}");
         return Err(Error::corruption(path, None, detail));

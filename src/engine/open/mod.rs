@@ -1,11 +1,12 @@
-//! Opening: creating a store, resuming a closed one, recovering an unclosed one.
+//! Opens a store: creates it, resumes it after a clean close, or recovers it after a crash.
 //!
 //! Invariants:
-//! - Nothing is written before the lock is held and the directory is known to be a BeachDB store or free for one.
+//! - Nothing is written before the lock is held and the directory is known to be a BeachDB store or
+//!   free for one.
 //! - Reopening after a clean close writes only the pid in LOCK.
-//! - After a crash, everything replayed is made durable (`recover`), and the ends of the logs are
+//! - After a crash, everything replayed is made durable (`recover`), and the ends of the WALs are
 //!   recorded in the manifest, before the store can be used. Nothing is appended after a torn tail.
-//! - Orphans are removed only after all of that has succeeded.
+//! - Orphan files are removed only after all of that has succeeded.
 
 pub(super) mod image;
 mod judge;
@@ -51,7 +52,8 @@ use crate::vfs::{Access, Fill, Lock, Vfs};
 use image::{Image, Vacancy};
 use orphans::remove_left_over;
 
-/// How often a writer tries to lock a directory that other processes create and remove meanwhile.
+/// How many times a writer tries to lock a directory that other processes are creating and removing
+/// concurrently.
 const LOCK_ATTEMPTS_MAX: usize = 10;
 
 /// Opens for reading and writing.
@@ -69,7 +71,7 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
 
 fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let (vfs, lock) = lock_dir(dir, &options)?;
-    // Only under the lock can CURRENT be relied on.
+    // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
             let image = image::load(&*vfs, dir, number, Access::ReadWrite)?;
@@ -129,7 +131,7 @@ fn prepare_dir(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
         return Ok(());
     }
     match check_creatable(vfs, dir, create) {
-        // Another process was creating the store, which looked damaged until it had its CURRENT.
+        // Another process was creating the store, which looked corrupt until CURRENT was written.
         Err(_) if record::read_current(vfs, dir)?.is_some() => Ok(()),
         checked => checked,
     }
@@ -177,10 +179,10 @@ pub(super) type StoreDir<'a> = (&'a Arc<dyn Vfs>, &'a Path);
 fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<StoreWriter> {
     let store = StoreId(options.runtime.random_u64());
     let names = held.0.list(held.1)?;
-    // Its numbers are above those of a partly created store.
+    // Start the file numbers above those of any partly created store.
     let files = Arc::new(Files::new(&options, held, store, names::number_above(&names)));
     let counters = Arc::new(HandleCounters::default());
-    // It will either be synced often or stay small, so filling it with zeros pays off.
+    // The first WAL will either be synced often or stay small, so filling it with zeros pays off.
     let log = files.create_log(Fill::Zeros, 0, 0)?;
     let first = Edit {
         reason: Reason::Create,
@@ -240,8 +242,8 @@ fn resume(
         options.manifest_size,
     );
     if image.is_of_older_format() {
-        // Older versions of this program would read its manifest, but not what is written from now on. The new one, which
-        // is started before that, they refuse.
+        // Older versions of this program would accept the existing manifest, but cannot read the
+        // data written from now on. Start a new manifest first, which they reject.
         manifest.distrust_tail();
     }
     // Rule 7: nothing is appended after a torn tail.
@@ -266,14 +268,14 @@ fn resume(
     Ok(StoreWriter::new(reader, manifest, writing))
 }
 
-/// Continues the log that was closed cleanly.
+/// Continues writing in a WAL that was closed cleanly.
 fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Image) -> Result<Wal> {
     let Some((live, older)) = image.logs.split_last() else {
-        // Cannot happen: `is_clean` has checked the last log.
+        // Cannot happen: `is_clean` has checked the last WAL.
         return Err(Error::corruption(&files.dir, None, "a closed store without a log"));
     };
     let scan = &live.facts.scan;
-    // A promise in the live log covers the older ones too.
+    // A promise in the live WAL also covers the older WALs.
     let unsynced: Vec<_> = older
         .iter()
         .filter(|log| log.facts.recorded_end.is_none() && scan.promised == 0)
@@ -289,7 +291,8 @@ fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Imag
     Ok(Wal::resume(files, counters, (live.meta, Arc::clone(&live.file)), at))
 }
 
-/// A writing handle brings its lock, and its log.
+/// Creates the read side of a handle. For a writing handle, `writer` holds the store's lock and the
+/// live WAL.
 pub(super) fn new_reader(
     options: Options,
     files: Arc<Files>,
@@ -357,9 +360,9 @@ fn start_workers(writer: &Arc<StoreWriter>) {
     );
     start(&writer.queue.worker, "beachdb-commit", Priority::Normal, StoreWriter::commit_step);
     start(&writer.clock.worker, "beachdb-clock", Priority::Normal, StoreWriter::clock_step);
-    // It is set only here.
+    // This cannot fail, because the cell is set only here.
     let _ = writer.tables.collector.set(compactor);
-    // Even without writes there is work to do when values expire, and where ranges were deleted.
+    // Even without new writes, expiring values and range tombstones can make a compaction due.
     let has_work =
         |table: &TableMeta| table.expiry.half_ms < u64::MAX || !table.ranges.tombstones.is_empty();
     if writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
@@ -371,7 +374,8 @@ fn start_workers(writer: &Arc<StoreWriter>) {
 }
 
 impl StoreWriter {
-    /// Flushes after many crashes in a row: perhaps no process ever gets to close the store.
+    /// Starts a flush if many crashes in a row have left many WALs. The flush at close is not
+    /// enough, because no process may ever close the store.
     fn flush_if_many_logs(&self) {
         let mut writing = self.writing.lock();
         if self.recovery.clean || writing.memtable_logs.len() <= LIVE_LOGS_MAX {

@@ -1,4 +1,4 @@
-//! Removing what an interrupted job or a crash has left behind.
+//! Removes the files that an interrupted job or a crash has left behind.
 
 use super::image;
 use crate::engine::tree::files::Files;
@@ -11,11 +11,12 @@ use crate::format::table::TableMeta;
 use crate::table::Table;
 use crate::types::FileNumber;
 
-/// Removes BeachDB files that no edit names: tables and manifests of interrupted jobs, dropped logs,
-/// a half-written CURRENT. Older manifests are kept as history, and foreign files are left alone.
+/// Removes BeachDB files that the manifest does not refer to: SSTables and manifests of interrupted
+/// jobs, dropped WALs, and a half-written CURRENT. Older manifests are kept as history, and foreign
+/// files are left alone.
 ///
-/// `names` are the directory's from before this handle created any. Logs up to `flushed` become old ones, as a flush would
-/// have had it.
+/// `names` is the directory listing from before this handle created any file. Dropped WALs numbered
+/// up to `flushed` become retained WALs, as they would have after a flush.
 pub(super) fn remove_left_over(
     files: &Files,
     manifest: &Manifest,
@@ -33,7 +34,7 @@ pub(super) fn remove_left_over(
                 !state.logs.contains_key(&number)
                     && image::log_is_left_over(&*files.vfs, &files.path(&name), files.store)?
             }
-            // Older ones are history, but a store that was just created has none.
+            // Older manifests are kept as history, but a newly created store has no history.
             FileName::Manifest(number) => {
                 number > manifest || number < manifest && state.lineage.is_none()
             }
@@ -52,7 +53,7 @@ pub(super) fn remove_left_over(
             _ => files.vfs.remove(&path),
         };
         match removed {
-            // A new CURRENT has replaced it.
+            // The temporary file has been renamed to CURRENT since the listing.
             Err(error) if error.is_not_found() => {}
             removed => removed?,
         }
@@ -60,12 +61,12 @@ pub(super) fn remove_left_over(
     Ok(())
 }
 
-/// Renames the orphans of an interrupted job: the inputs of a merge, or uncommitted tables.
+/// Renames the orphan SSTables of an interrupted job: compaction inputs, or uncommitted outputs.
 /// Returns whether there were any.
 fn set_left_over_aside(files: &Files, state: &State, names: &[String]) -> Result<bool> {
     let mut tables = Vec::new();
     for name in names {
-        // A table that cannot be read hides nothing.
+        // Skip unreadable SSTables: they cannot hide any other entries.
         if let FileName::Table(number) = names::parse(name)
             && state.tree.table(number).is_none()
             && let Ok((table, _)) = Table::open_file(&*files.vfs, &files.path(name))

@@ -1,4 +1,5 @@
-//! Opening without a lock, beside a writer, and following what it writes.
+//! Read-only handles: opens a store without the lock, possibly alongside a writer, and refreshes
+//! it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,11 +22,11 @@ use crate::runtime::Runtime;
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::{Access, Vfs};
 
-/// How often a reader retries because a writer changed the files in the meantime.
+/// How many times a reader retries because a writer changed the files in the meantime.
 const READ_ATTEMPTS_MAX: usize = 100;
 
-/// Microseconds between a reader's checks of something that looks damaged: the writer may have been
-/// preempted in the middle of a record.
+/// The delays, in microseconds, between a reader's rechecks of apparent corruption. The writer may
+/// have been preempted in the middle of a record.
 const LOOKS_APART_US: [u64; 3] = [1_000, 10_000, 40_000];
 
 /// Opens for reading: no lock, nothing written.
@@ -43,12 +44,12 @@ pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Arc<StoreRe
     read_until_sound(&*vfs, &*options.runtime, dir, make).map(Arc::new)
 }
 
-/// The tables at some moment, all durable, and where the logs go on from them.
+/// A durable set of SSTables, and the WAL that continues after them.
 pub(crate) struct DurableTables {
     pub(crate) version: Arc<Version>,
     pub(crate) seqno: SeqNo,
     pub(crate) log: LogMeta,
-    /// Where the manifest ended, and the logs.
+    /// The end of the manifest. `written` is the last sequence number in the WALs.
     pub(crate) manifest: (FileNumber, u64),
     pub(crate) written: SeqNo,
 }
@@ -66,10 +67,11 @@ impl DurableTables {
 }
 
 impl StoreReader {
-    /// Reads which tables the store has now, without moving the handle there.
+    /// Reads the store's current set of SSTables, without refreshing the handle.
     pub(crate) fn durable_tables(&self) -> Result<DurableTables> {
         read_until_sound(&*self.files.vfs, &*self.files.runtime, &self.files.dir, |image| {
-            // The writer is just syncing its last edit, or was killed before it could say that it had.
+            // The writer is still syncing its last edit, or was killed before it could record the
+            // sync.
             if image.manifest_promised < image.manifest_end && image.state.edits > 1 {
                 image.manifest_file.sync()?;
             }
@@ -81,7 +83,9 @@ impl StoreReader {
     }
 
     /// Moves a read-only handle to the current state of the store.
-    /// The first time, everything is read again: most handles never look twice, and remember nothing for it.
+    ///
+    /// The first refresh reloads everything. Most handles are never refreshed, so opening keeps no
+    /// state for an incremental refresh.
     pub(crate) fn refresh(&self, last: &mut Option<Image>) -> Result<()> {
         let dir = &self.files.dir;
         *last = last.take().and_then(|image| self.catch_up(image));
@@ -99,7 +103,8 @@ impl StoreReader {
         Ok(())
     }
 
-    /// Reads only what is new since the last refresh, and shows it; `None` if the whole store has to be read.
+    /// Reads and publishes only the data that is new since the last refresh. Returns `None` if the
+    /// whole store must be reloaded.
     fn catch_up(&self, mut image: Image) -> Option<Image> {
         let shown = image.read_upto();
         for us in [0].into_iter().chain(LOOKS_APART_US) {
@@ -118,11 +123,11 @@ impl StoreReader {
         None
     }
 
-    /// Replaces the view of a read-only handle by what was read.
+    /// Replaces the superversion of a read-only handle with the loaded state.
     fn show(&self, image: &mut Image) -> Result<()> {
         let previous = Arc::clone(&self.superversion.load().version);
         let version = Arc::new(Version::from_state(&image.state, &previous, &self.tables)?);
-        // A checkpoint of this handle needs numbers above those of its tables.
+        // A checkpoint of this handle needs file numbers above those of its SSTables.
         self.files.raise_next(image.next_number());
         *self.lifetime.lock() = image.state.counters;
         let (memtable, frozen_at) = (Arc::clone(&image.memtable), Some(image.last_seqno));
@@ -135,14 +140,14 @@ impl StoreReader {
     }
 }
 
-/// What looks wrong to a reader, but may just be a write in progress.
+/// A torn tail or corruption that a reader has found, but that may only be a write in progress.
 #[derive(PartialEq)]
 enum Wrong {
     Tails(Vec<DroppedTail>),
     Damage(Corruption),
 }
 
-/// Rechecks what looks wrong before a reader believes it.
+/// Rechecks suspected corruption before a reader accepts it as real.
 struct Recheck<'a> {
     runtime: &'a dyn Runtime,
     wrong: Option<Wrong>,
@@ -150,7 +155,8 @@ struct Recheck<'a> {
 }
 
 impl Recheck<'_> {
-    /// Whether every check has found exactly this. If more checks are needed, waits until the next one is due.
+    /// Returns true once all checks have found the same `suspected` result. Otherwise sleeps until
+    /// the next check is due, and returns false.
     fn confirm(&mut self, wrong: Wrong) -> bool {
         if self.wrong.as_ref() != Some(&wrong) {
             (self.wrong, self.looks) = (Some(wrong), 0);
@@ -162,9 +168,9 @@ impl Recheck<'_> {
     }
 }
 
-/// Reads a store next to an active writer, and passes the result to `make`. Damage or a torn tail
-/// counts only if several reads find exactly the same, since it may be a write in progress. If a file
-/// disappears before it is opened, everything is read again.
+/// Loads a store that may have an active writer, and passes the result to `make`. Corruption or a
+/// torn tail is accepted only if several loads find exactly the same, since it may be a write in
+/// progress. If a file disappears before it is opened, the store is loaded again.
 fn read_until_sound<T>(
     vfs: &dyn Vfs,
     runtime: &dyn Runtime,

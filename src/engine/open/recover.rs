@@ -2,13 +2,17 @@
 //!
 //! Records that no promise covers may exist only in the page cache. Worse, if a sync by an earlier
 //! process failed, the kernel may have marked the pages clean: they can still be read, but another
-//! sync would succeed without writing them. So such records are not synced in place, but written again
-//! to the new log, and a manifest with such a tail is replaced by a new one.
+//! sync would succeed without writing them. So such records are not synced in place, but rewritten
+//! to the new WAL. Likewise, a manifest with such a tail is replaced by a new manifest.
 //!
-//! Order: add the new log to the manifest; write and sync the records in it, without a promise, since
-//! that would cover the old logs too; append the edit that ends the old logs where they are durable;
-//! then write the mark. After a crash before that edit, the old logs are as they were, and the new log
-//! after them does not count.
+//! The steps, in order:
+//! 1. Add the new WAL to the manifest.
+//! 2. Write and sync the records in the new WAL. Make no promise yet, since it would also cover the
+//!    old WALs.
+//! 3. Append the edit that ends each old WAL at its durable offset.
+//! 4. Write the sync mark.
+//!
+//! After a crash before step 3, the old WALs are unchanged, and the new WAL is ignored.
 
 use std::sync::Arc;
 
@@ -27,10 +31,10 @@ use crate::vfs::Fill;
 /// Bytes of records that are rewritten with one write.
 const CHUNK_SIZE: usize = 4 << 20;
 
-/// With more records than this, in bytes, filling their log with zeros first does not pay off.
+/// With more bytes of records to rewrite than this, zero-filling the new WAL does not pay off.
 const ZEROS_SIZE_MAX: u64 = 1 << 20;
 
-/// Makes replayed writes durable and starts a new log.
+/// Makes replayed writes durable and starts a new WAL.
 pub(super) fn recover(
     files: &Arc<Files>,
     counters: &Arc<HandleCounters>,
@@ -42,7 +46,7 @@ pub(super) fn recover(
     }
     let doubtful: u64 = image.logs.iter().map(|log| doubtful_size(image, log)).sum();
     let fill = if doubtful > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
-    // What is taken from the middle of a log gets its mark of the time again.
+    // Records copied from the middle of a WAL need their time mark repeated.
     let log = files.create_log(fill, doubtful + TIME_SIZE * image.logs.len() as u64, 0)?;
     let added = vec![log.0];
     let mut wal = Wal::fresh(files, counters, log);
@@ -56,7 +60,7 @@ pub(super) fn recover(
     } else {
         edit.logs_added = added;
     }
-    // Rule 4: the edit that adds the next log records where the old ones end.
+    // Rule 4: the edit that adds the next WAL records where the old WALs end.
     end_logs(&mut edit, image);
     manifest.append(edit).map_err(Failure::into_error)?;
     if doubtful > 0 {
@@ -66,11 +70,11 @@ pub(super) fn recover(
     Ok(wal)
 }
 
-/// How far a log is known to be on stable storage.
+/// Returns the offset up to which a WAL is known to be on stable storage.
 fn durable_end(image: &Image, log: &OpenLog) -> u64 {
     let scan = &log.facts.scan;
     let number = log.meta.number;
-    // A promise about a later log covers the older ones too.
+    // A promise about a later WAL also covers the older WALs.
     let mut later = image.logs.iter().filter(|later| later.meta.number > number);
     let by_manifest = image.state.log_synced;
     if by_manifest.is_some_and(|(promised, _)| promised > number)
@@ -82,7 +86,7 @@ fn durable_end(image: &Image, log: &OpenLog) -> u64 {
     scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto)).max(FIRST_FRAME)
 }
 
-/// Size of the part of a log with replayed records that no promise covers.
+/// Returns the size of a WAL's replayed records that no promise covers.
 fn doubtful_size(image: &Image, log: &OpenLog) -> u64 {
     match log.facts.recorded_end {
         Some(_) => 0,
@@ -90,22 +94,22 @@ fn doubtful_size(image: &Image, log: &OpenLog) -> u64 {
     }
 }
 
-/// Records the end of each log in the edit.
+/// Records the end of each WAL in the edit.
 fn end_logs(edit: &mut Edit, image: &Image) {
     for (index, log) in image.logs.iter().enumerate() {
         let number = log.meta.number;
         match (log.facts.recorded_end, index < image.verdict.live) {
             (Some(_), _) => {}
-            // It has no records: the handle that created it wrote nothing.
+            // This WAL has no records: the handle that created it wrote nothing.
             (None, true) if log.records_end == 0 => edit.logs_dropped.push(number),
             (None, true) => edit.logs_ended.push((number, durable_end(image, log))),
-            // After the first hole nothing counts, but the file stays until the flush.
+            // WALs after the first hole are ignored, but their files stay until the next flush.
             (None, false) => edit.logs_ended.push((number, FIRST_FRAME)),
         }
     }
 }
 
-/// Copies the records that no promise covers to the new log.
+/// Copies the records that no promise covers to the new WAL.
 fn write_again(wal: &mut Wal, image: &Image) -> Result<()> {
     for log in image.logs.iter().filter(|log| doubtful_size(image, log) > 0) {
         let end = durable_end(image, log);

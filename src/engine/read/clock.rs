@@ -1,17 +1,22 @@
-//! The store's clock, which decides what has expired.
+//! The store's clock, which decides whether a value has expired.
 //!
-//! A value that a read has found expired stays expired, even if the system clock is set back. The read only remembers the
-//! time. The next group of writes is preceded by it, as an ordinary pair in the store's own keyspace: whatever survives a
-//! crash was written after everything that its writers had read. If nobody writes, a worker does, a second later.
+//! Once a read has found a value expired, the value stays expired, even if the system clock is set
+//! back. The read only records the time in memory. That time is written before the next commit
+//! group, as an ordinary pair in the system keyspace. So any write that survives a crash comes
+//! after the times that its writer's reads relied on. If no write arrives, a worker writes the time
+//! a second later.
 //!
-//! After the system clock was set back, the store's time goes on from where it was, ahead of it. So that it also does between
-//! short processes, how far it is ahead is written with it, and counts until the machine is restarted or its clock is set again.
+//! After the system clock is set back, the store's time continues from its last value and runs
+//! ahead of the system clock. To preserve this across short-lived processes, the offset is written
+//! together with the time. The offset stays valid until the machine is restarted or its clock is
+//! set again.
 //!
-//! A read uses a consistent view, sequence number and time: a value that is renewed before its deadline is never
-//! absent.
+//! A read uses a consistent superversion, sequence number and time, so a value that is renewed
+//! before its expiry time is never absent.
 //!
-//! A replica must not use its own clock. With [`Clock::Written`], the time is the one last written, and only the caller
-//! advances it: what reads return and merges drop then depends on the log alone.
+//! A replica must not use its own clock. With [`Clock::Written`], the store's time is the last
+//! written time, and only the caller advances it. The results of reads and compactions then depend
+//! only on the replicated writes.
 
 use std::cell::Cell;
 use std::ptr;
@@ -36,19 +41,21 @@ use crate::types::SeqNo;
 /// The time of a read that began while the store's written time could not be read.
 pub(super) const UNKNOWN_MS: u64 = u64::MAX;
 
-/// How long a time that a read has relied on waits for somebody to write, in microseconds.
+/// How long the worker waits for a write before it persists a time that a read relied on, in
+/// microseconds.
 const WAIT_US: u64 = 1_000_000;
 
-/// Beside the written time: that time, how far it was ahead of the system clock, and when by that clock the machine had started.
+/// The key that is written together with the store's time. Its value holds that time, its offset
+/// from the system clock, and the machine's boot time by the system clock.
 const AHEAD_KEY: &[u8] = b"\xff\xff\x01ahead";
 
-/// Starts of a machine that differ by no more than this are the same, in milliseconds.
+/// Boot times that differ by at most this many milliseconds are treated as the same boot.
 const START_SLACK_MS: u64 = 1000;
 
-/// A point in the store's history at which a read looks.
+/// The sequence number and time at which a read sees the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReadPoint {
-    /// The last sequence number that it sees.
+    /// The last sequence number that the read sees.
     pub(crate) seqno: SeqNo,
     /// Milliseconds since 1970: values that expire by then are absent.
     pub(crate) now_ms: u64,
@@ -58,19 +65,22 @@ pub(crate) struct ReadPoint {
 pub(crate) struct StoreClock {
     /// The last time written to the store.
     pub(crate) written_ms: AtomicU64,
-    /// The last one in its tables, which no crash can undo.
+    /// The last written time that is in an SSTable, where no crash can undo it.
     in_tables_ms: AtomicU64,
-    /// The latest time that a read or merge has relied on.
+    /// The latest time that a read or compaction has relied on.
     seen_ms: AtomicU64,
-    /// The latest deadline that a read has found passed: the time written must be at least this.
+    /// The latest expiry time that a read has found to be in the past. The written time must reach
+    /// at least this value.
     pub(crate) relied_ms: AtomicU64,
-    /// The same, but without the effect of a clock that was set back, and also on a read-only handle.
+    /// Like `relied_ms`, but not raised when the system clock is set back, and also maintained on a
+    /// read-only handle.
     expired_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
     behind_ms: AtomicU64,
-    /// For values that expired by then no time has to be written: one is on stable storage, or the store is closed.
+    /// Values that expired by this time need no write of the time: a time at least this late is
+    /// durable, or the store is closed.
     pub(crate) settled_ms: AtomicU64,
-    /// When the worker is to look, by the monotonic clock; 0 if it sleeps.
+    /// When the worker must next run, by the monotonic clock; 0 if it is idle.
     pub(crate) due_us: AtomicU64,
     pub(crate) worker: OnceLock<Arc<dyn Worker>>,
     /// Whether the written time could not be read yet.
@@ -80,7 +90,8 @@ pub(crate) struct StoreClock {
 }
 
 impl StoreClock {
-    /// Loads the written time of a store that was just opened or refreshed. If that fails, reads that need it retry.
+    /// Loads the written time of a store that was just opened or refreshed. If that fails, reads
+    /// that need the time try again.
     ///
     /// # Errors
     /// Only [`Error::Moved`], after which the whole store is read again.
@@ -91,7 +102,7 @@ impl StoreClock {
             version: Arc::clone(&view.version),
             frozen_at: None,
         };
-        // While it is damaged, merges treat nothing as expired.
+        // If the stored time is unreadable, compactions treat nothing as expired.
         let in_tables = time_of(&tables, SeqNo::MAX).unwrap_or_default();
         self.in_tables_ms.store(in_tables, Ordering::Release);
         match time_of(view, seqno) {
@@ -112,10 +123,12 @@ impl StoreClock {
         self.changing.lock()
     }
 
-    /// Sets the time of the writes that are about to become visible. The clock must be held.
+    /// Sets the written time for the writes that are about to become visible. The caller must hold
+    /// the guard from `lock`.
     pub(crate) fn set(&self, time_ms: u64, is_durable: bool) {
         if time_ms < self.written_ms.swap(time_ms, Ordering::AcqRel) {
-            // Only a caller who corrects a clock that ran ahead goes back; reads never do.
+            // The time goes back only if a caller corrects a clock that ran ahead. Reads never move
+            // it back.
             self.seen_ms.store(time_ms, Ordering::Release);
             self.relied_ms.store(time_ms, Ordering::Release);
             self.expired_ms.store(time_ms, Ordering::Release);
@@ -126,7 +139,7 @@ impl StoreClock {
         }
     }
 
-    /// Notes that this memtable has become a table.
+    /// Records that this memtable has been flushed to an SSTable.
     pub(crate) fn flushed(&self, memtable: &Arc<Memtable>) {
         let time_ms = memtable.get(&TIME_KEY, SeqNo::MAX).and_then(|(_, value)| read_time(&value));
         time_ms.into_iter().for_each(|time_ms| self.in_tables_ms.store(time_ms, Ordering::Release));
@@ -167,22 +180,22 @@ impl StoreReader {
         }
     }
 
-    /// The time after the system clock was set back: it continues from the last time relied on, until the system clock
-    /// has caught up.
+    /// Returns the store's time after the system clock was set back. It continues from `floor_ms`,
+    /// the last time relied on, until the system clock has caught up.
     #[cold]
     fn go_on_from(&self, floor_ms: u64) -> u64 {
         let ticks_ms = self.files.runtime.monotonic_us() / 1000;
         let behind_ms = &self.clock.behind_ms;
         if behind_ms.load(Ordering::Acquire) + ticks_ms < floor_ms {
             behind_ms.fetch_max(floor_ms - ticks_ms, Ordering::AcqRel);
-            // New deadlines are given by this time from now on, so the next write is preceded by it, and by how far it is ahead:
-            // also if it is the written one.
+            // New expiry times are based on this time from now on. Force the next write to persist
+            // the time and its offset, even if `floor_ms` is already the written time.
             self.clock.relied_ms.fetch_max(floor_ms.saturating_add(1), Ordering::SeqCst);
         }
         behind_ms.load(Ordering::Acquire) + ticks_ms
     }
 
-    /// Adds the store's time to a batch, and how far it is ahead.
+    /// Adds the store's time to a batch, and its offset from the system clock if it is ahead.
     pub(crate) fn note_time(&self, batch: &mut WriteBatch, now_ms: u64) {
         batch.set_time(now_ms);
         if let ahead_ms @ 1.. = self.ahead_ms()
@@ -195,7 +208,8 @@ impl StoreReader {
         }
     }
 
-    /// The write that a copy of the store needs so that expired keys stay expired; `None` if the store has it already.
+    /// Returns the batch that a copy of the store needs so that expired keys stay expired; `None`
+    /// if the written time is already late enough.
     pub(crate) fn unwritten_time(&self) -> Option<WriteBatch> {
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
         (self.clock.expired_ms.load(Ordering::Acquire) > written_ms).then(|| {
@@ -205,14 +219,15 @@ impl StoreReader {
         })
     }
 
-    /// Keeps the store's time as far ahead as it was when it was written, if the system clock has run evenly since.
+    /// Restores the written offset between the store's time and the system clock, unless the
+    /// machine was restarted or its clock was set since.
     pub(crate) fn stay_ahead(&self) {
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
         if written_ms == 0 || self.options.clock == Clock::Written {
             return;
         }
         let view = self.superversion.load();
-        // If it cannot be read, the time goes on from the written one.
+        // If the offset cannot be read, the time continues from the written time.
         let found = get::get(&view, AHEAD_KEY, self.seqno_of(&view), &mut Unwatched);
         let Ok(Some(found)) = found else { return };
         let numbers: Vec<_> = found.bytes().split(|byte| *byte == b' ').map(read_time).collect();
@@ -228,7 +243,7 @@ impl StoreReader {
 
     /// How far the store's time is ahead of the system clock.
     pub(crate) fn ahead_ms(&self) -> u64 {
-        // This notices whether the system clock was set back.
+        // Call this first: it detects whether the system clock was set back.
         let now_ms = self.now_ms();
         match self.clock.behind_ms.load(Ordering::Acquire) {
             0 => 0,
@@ -253,9 +268,10 @@ impl StoreReader {
     /// The time by which a value must have expired to be absent for all current and future reads, even after a crash.
     pub(crate) fn horizon_ms(&self) -> u64 {
         self.snapshots.horizon_ms(|| match self.options.clock {
-            // A power loss must not undo the time that a merge has relied on.
+            // A power loss must not undo the time that a compaction has relied on.
             Clock::Written => self.clock.in_tables_ms.load(Ordering::Acquire),
-            // Here it may: a merge turns what has expired into tombstones, which hide older versions for good.
+            // Here a power loss may undo the time: a compaction turns expired values into
+            // tombstones, which hide older versions permanently.
             Clock::System => {
                 let now_ms = self.now_ms();
                 self.clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
@@ -264,36 +280,41 @@ impl StoreReader {
         })
     }
 
-    /// A consistent view, sequence number and time, for a read that may meet deadlines.
+    /// Returns a consistent superversion, sequence number and time, for a read that may find values
+    /// with a TTL.
     pub(crate) fn present(&self) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&StoreReader>>) {
         loop {
             let view = self.superversion.load_full();
             if self.is_in_forked_child() {
-                // The read will be refused, and a thread that does not exist here may hold the locks below.
+                // The read will be rejected. Avoid the locks below: a thread that did not survive
+                // the fork may hold them.
                 let at = ReadPoint { seqno: self.visible_seqno(), now_ms: 0 };
                 return (view, at, None);
             }
             let (is_known, _held) = self.hold_time();
-            // The time comes first, so that a value renewed by then is seen.
+            // Take the time before the sequence number, so that a value renewed by that time is
+            // visible.
             let now_ms = self.ms_if(is_known);
             let (seqno, pin) = self.latest(&view);
-            // The view is still current: what merges have dropped from it had expired before `now_ms`, and it has every write.
+            // If the superversion is still current, it contains every write, and the values that
+            // compactions dropped from it had expired before `now_ms`.
             if Arc::ptr_eq(&view, &self.superversion.load()) {
                 return (view, ReadPoint { seqno, now_ms }, pin);
             }
         }
     }
 
-    /// Whether the time is known. With [`Clock::Written`], the guard keeps the time and the visible sequence number in step.
+    /// Returns whether the store's time is known. With [`Clock::Written`], also returns a guard
+    /// that keeps the time consistent with the visible sequence number.
     pub(super) fn hold_time(&self) -> (bool, Option<MutexGuard<'_, ()>>) {
         let is_known = self.knows_time();
         (is_known, (self.options.clock == Clock::Written).then(|| self.clock.hold()))
     }
 
-    /// Whether a value is present for a read that began at this time.
+    /// Whether a value with these attributes is still unexpired for a read that began at `now_ms`.
     ///
     /// # Errors
-    /// That of reading the store's time, if that fails.
+    /// Fails if the store's time is needed and cannot be read.
     #[inline]
     pub(super) fn is_there(&self, attributes: Attributes, now_ms: u64) -> Result<bool> {
         let Some(expires_ms) = attributes.expires_ms else { return Ok(true) };
@@ -315,13 +336,13 @@ impl StoreReader {
             let view = self.superversion.load_full();
             let seqno = self.seqno_of(&view);
             self.clock.read(&view, seqno, false)?;
-            // If it still cannot be read, this returns the reason.
+            // If the time still cannot be read, this returns the error.
             time_of(&view, seqno)?;
         }
         Ok(self.now_ms())
     }
 
-    /// Makes sure that a deadline that has passed stays passed.
+    /// Records that a read found `expires_ms` in the past, so that the value stays expired.
     fn rely_on(&self, expires_ms: u64, now_ms: u64) {
         let clock = &self.clock;
         let is_settled = expires_ms <= clock.settled_ms.load(Ordering::Acquire);
@@ -332,9 +353,10 @@ impl StoreReader {
         clock.expired_ms.fetch_max(expires_ms, Ordering::AcqRel);
         // A transaction commits the time with its own writes.
         rely_in_transaction(self, now_ms);
-        // A read-only handle has no worker: there it holds for this handle only.
+        // A read-only handle has no worker, so the expiry holds only for this handle.
         let Some(worker) = clock.worker.get() else { return };
-        // In this order, and in the worker the other way round, so that it misses no deadline.
+        // Store `relied_ms` before loading `due_us`. The worker accesses them in the opposite
+        // order, so it misses no expiry.
         clock.relied_ms.fetch_max(expires_ms, Ordering::SeqCst);
         if clock.due_us.load(Ordering::SeqCst) == 0 {
             clock.due_us.store(self.files.runtime.monotonic_us() + WAIT_US, Ordering::SeqCst);
@@ -346,11 +368,12 @@ impl StoreReader {
 thread_local! {
     /// The store whose transaction this thread is running; null if there is none.
     static RUNNING_IN: Cell<*const StoreReader> = const { Cell::new(ptr::null()) };
-    /// The latest time at which that transaction found something expired; 0 if it did not.
+    /// The latest time at which the running transaction found an expired value; 0 if it found none.
     static RELIED_ON_MS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Records that something had expired by `now_ms`, if this thread is running a transaction of this store.
+/// Records that a value had expired by `now_ms`, if this thread is running a transaction of this
+/// store.
 fn rely_in_transaction(reader: &StoreReader, now_ms: u64) {
     if ptr::eq(RUNNING_IN.get(), reader) {
         RELIED_ON_MS.set(RELIED_ON_MS.get().max(now_ms));
@@ -367,7 +390,8 @@ pub(super) fn is_in_transaction() -> bool {
 pub(crate) struct WithinTransaction;
 
 impl WithinTransaction {
-    /// The latest time at which this thread's last transaction found something expired; 0 if it did not.
+    /// The latest time at which this thread's last transaction found an expired value; 0 if it
+    /// found none.
     pub(crate) fn relied_on_ms() -> u64 {
         RELIED_ON_MS.get()
     }

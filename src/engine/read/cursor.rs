@@ -1,8 +1,9 @@
-//! A cursor: a position among the visible pairs that lends key and value without copying.
+//! Cursors: a position among the visible pairs, with borrowed access to the key and value.
 //!
-//! Invariants: a cursor pins its superversion and its sequence number when it is made; it never
-//! visits a key twice in one direction, and never a tombstone; after an error it has no position
-//! until the next seek.
+//! Invariants:
+//! - A cursor pins its superversion and its sequence number when it is created.
+//! - It never visits a key twice in one direction, and never stops on a tombstone.
+//! - After an error it has no position until the next seek.
 
 use std::fmt;
 use std::sync::Arc;
@@ -40,7 +41,8 @@ use crate::types::{SeqNo, ValueKind};
 /// ```
 pub struct Cursor {
     merge: MergeIter,
-    /// Keeps the store locked, and so its files in place, while the cursor may still open them.
+    /// Keeps the store locked, so that its files stay in place while the cursor may still open
+    /// them.
     reader: Arc<StoreReader>,
     read_point: ReadPoint,
     bounds: KeyBounds,
@@ -49,34 +51,34 @@ pub struct Cursor {
     at: At,
     /// The current key, as it is stored.
     key: Vec<u8>,
-    /// Size of its keyspace prefix.
+    /// The size of the current key's keyspace prefix.
     prefix_size: usize,
-    /// Its value, when the merge has moved past it.
+    /// The current value, if the merging iterator has already moved past it.
     value: Option<Value>,
-    /// Whether the merge's current value is preceded by attributes.
+    /// Whether the merging iterator's current value starts with attributes.
     has_attributes: bool,
     ranges: Option<Box<RangeWalk>>,
     streak: Option<Box<DeletedStreak>>,
     _pin: Option<ReadPin<Arc<StoreReader>>>,
 }
 
-/// Skips what range tombstones delete.
+/// Skips the entries that range tombstones delete.
 struct RangeWalk {
     view: Arc<SuperVersion>,
-    /// The last tombstone met.
+    /// The last range tombstone that deleted an entry.
     last: RangeTombstone,
-    /// Consecutive versions that it deleted.
+    /// The number of consecutive versions that `last` has deleted.
     met: u32,
 }
 
 /// After this many deleted versions in a row, seeking to the end of the range pays off.
 const MET_MAX: u32 = 4;
 
-/// After this many versions of one key, seeking to the wanted one pays off.
+/// After this many versions of one key, seeking is cheaper than stepping.
 const PASSED_MAX: u32 = 8;
 
 impl RangeWalk {
-    /// Whether a tombstone that `seqno` sees deletes this version.
+    /// Whether a range tombstone that is visible at `seqno` deletes this version.
     fn deletes(&mut self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
         let RangeTombstone { seqno: newest, .. } = self.last;
         if self.last.touches(key, key) && newest > version.seqno() {
@@ -94,7 +96,7 @@ impl RangeWalk {
         true
     }
 
-    /// The tombstone, if it is worth seeking to the end of its range.
+    /// Returns the last range tombstone if it is worth seeking to the end of its range.
     fn long(&mut self) -> Option<&RangeTombstone> {
         (self.met >= MET_MAX).then(|| {
             self.met = 0;
@@ -106,9 +108,10 @@ impl RangeWalk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum At {
     Nowhere,
-    /// The merge is on the pair itself.
+    /// The merging iterator is on the current pair.
     Forward,
-    /// The merge is before all versions of the key, since going back it meets the newest last.
+    /// The merging iterator is before all versions of the current key, because in reverse it
+    /// reaches the newest version last.
     Backward,
 }
 
@@ -118,7 +121,7 @@ impl Cursor {
         Cursor::of(reader, &view, at, bounds)
     }
 
-    /// A cursor over a view that holds everything up to the read point.
+    /// Creates a cursor over a superversion that holds all writes up to the read point.
     pub(crate) fn of(
         reader: &Arc<StoreReader>,
         view: &Arc<SuperVersion>,
@@ -186,8 +189,8 @@ impl Cursor {
     /// Moves to the first pair, if there is one.
     ///
     /// # Errors
-    /// [`crate::Error::Corruption`] or [`crate::Error::Io`], here and below, when a table cannot be
-    /// read. The cursor then has no position; a new seek tries again.
+    /// [`crate::Error::Corruption`] or [`crate::Error::Io`] when an SSTable cannot be read. The
+    /// cursor then has no position; a new seek tries again.
     pub fn first(&mut self) -> Result<()> {
         self.reader.check_process()?;
         self.at = At::Nowhere;
@@ -274,7 +277,8 @@ impl Cursor {
         self.skip_back_to_visible()
     }
 
-    /// A seek past a key's versions still finds one that has the very last trailer.
+    /// Skips the key of an exclusive lower bound. Seeking to [`Trailer::LAST`] still finds a
+    /// version that has exactly that trailer.
     fn skip_lower_bound(&mut self) -> Result<()> {
         let Some((from, false)) = self.bounds.from() else { return Ok(()) };
         while self.merge.key().is_some_and(|(user, _)| user == from) {
@@ -283,8 +287,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Moves from the merge's current entry to the first visible pair; `done` means that versions
-    /// of `key` are to be skipped.
+    /// Moves from the merging iterator's current entry to the first visible pair. If `skip_key` is
+    /// set, the remaining versions of `self.key` are skipped.
     #[inline]
     fn skip_to_visible(&mut self, done: bool) -> Result<()> {
         let found = self.find_visible(done);
@@ -299,8 +303,8 @@ impl Cursor {
         }
     }
 
-    /// Passes the current key, which has no value, together with the keys after it that are known to be deleted. Returns
-    /// false if none are, and then the merge has not moved.
+    /// Skips the current key, which has no value, together with the following keys that are known
+    /// to be deleted. If there are no such keys, returns false without moving.
     fn skip_deleted(&mut self, newest: Trailer) -> Result<bool> {
         if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.long()) {
             self.merge.skip(range)?;
@@ -363,7 +367,7 @@ impl Cursor {
             return self.merge.next();
         }
         match self.merge.pass_expired(now_ms)? {
-            // They stay expired, as if they had been looked at.
+            // Record the expiry, so that the skipped entries stay expired as if they had been read.
             Some(latest_ms) => {
                 self.reader.is_there(Attributes::expiring(latest_ms), now_ms).map(drop)
             }
@@ -371,7 +375,7 @@ impl Cursor {
         }
     }
 
-    /// Whether the merge's current entry is a value that is neither deleted nor expired.
+    /// Whether the merging iterator's current entry is a value that is neither deleted nor expired.
     #[inline(never)]
     fn has_value(&mut self, trailer: Trailer) -> Result<bool> {
         let kind = known_kind(trailer)?;
@@ -388,8 +392,8 @@ impl Cursor {
         self.reader.is_there(attributes, self.read_point.now_ms)
     }
 
-    /// Moves from the merge's current entry, the oldest version of its key, back to the last pair
-    /// whose newest visible version is not a tombstone.
+    /// Moves back from the merging iterator's current entry, the oldest version of its key, to the
+    /// last pair whose newest visible version is not a tombstone.
     fn skip_back_to_visible(&mut self) -> Result<()> {
         let found = self.find_visible_back();
         self.end_streak();
@@ -414,7 +418,7 @@ impl Cursor {
         }
     }
 
-    /// The merge's current value; `None` if it is a tombstone.
+    /// Returns the merging iterator's current value; `None` if the entry is a tombstone.
     fn value_if_put(&self, trailer: Trailer) -> Result<Option<Value>> {
         Ok(match known_kind(trailer)? {
             ValueKind::Delete | ValueKind::DeleteRange => None,
@@ -422,8 +426,8 @@ impl Cursor {
         })
     }
 
-    /// Goes back over the versions of `key`, oldest first, and keeps the value of the newest
-    /// visible one. Returns that version, or [`Trailer::LAST`] if there is none.
+    /// Steps back over the versions of `self.key`, oldest first, and keeps the value of the newest
+    /// visible version. Returns that version's trailer, or [`Trailer::LAST`] if there is none.
     fn take_newest(&mut self) -> Result<Trailer> {
         self.value = None;
         let mut newest = Trailer::LAST;

@@ -1,4 +1,5 @@
-//! Point reads: memtables, newest first, then tables; the first version found is the newest.
+//! Point reads. A get searches the memtables, newest first, and then the SSTables. The first
+//! version found is the newest.
 
 use super::clock::ReadPoint;
 use super::reader::StoreReader;
@@ -14,7 +15,7 @@ use crate::format::keyspace::Keyspace;
 use crate::table::{BlockEntry, Unwatched, Watch};
 use crate::types::{SeqNo, ValueKind};
 
-/// A value that was found, pinned in its place.
+/// A value that a get has found, pinned in its memtable or block.
 pub(crate) struct Found {
     place: FoundPlace,
     kind: ValueKind,
@@ -49,17 +50,17 @@ impl Found {
     }
 }
 
-/// Observes the steps of a read; see [`Watch`].
+/// Observes the steps of a get; see [`TableObserver`].
 pub(crate) trait Follow: Watch {
     /// A memtable was searched, with this result.
     #[inline(always)]
     fn memtable(&mut self, _found: Option<&(Trailer, MemValue)>) {}
 
-    /// A table comes next; it is skipped if everything in it is too new.
+    /// Called before an SSTable is searched. The SSTable is skipped if all its entries are too new.
     #[inline(always)]
     fn table(&mut self, _file: &TableFile, _is_too_new: bool) {}
 
-    /// The read of a key in this view, at this sequence number, has ended.
+    /// Called when the get has ended.
     #[inline(always)]
     fn end(&mut self, _view: &SuperVersion, _key: &[u8], _seqno: SeqNo) {}
 }
@@ -88,7 +89,8 @@ impl StoreReader {
         self.unless_expired_at(key, found?, snapshot)
     }
 
-    /// The slow path, for a store from before keyspaces, and where a range tombstone may be dropped during the read.
+    /// The slow path of `get`. It is used if the store predates keyspaces, or if a range tombstone
+    /// may be dropped during the read.
     #[inline(never)]
     fn get_with_care(
         &self,
@@ -107,7 +109,8 @@ impl StoreReader {
         self.unless_expired_at(key, found, snapshot)
     }
 
-    /// The value that was found at the snapshot, or as the latest one, unless it has expired.
+    /// Returns `found` unless it has expired at the snapshot's time, or at the current time if
+    /// there is no snapshot.
     #[inline(never)]
     fn unless_expired_at(
         &self,
@@ -123,12 +126,12 @@ impl StoreReader {
         if found.is_some() || !had_value {
             return Ok(found);
         }
-        // It may have been renewed after it was found but before it expired.
+        // The value may have been renewed between the lookup and its expiry, so read it again.
         let (view, at, _pin) = self.present();
         self.unless_expired(get(&view, key, at.seqno, &mut Unwatched)?, at.now_ms)
     }
 
-    /// The value that was found, unless it has expired by `now_ms`.
+    /// Returns `found` unless it has expired by `now_ms`.
     #[inline]
     pub(crate) fn unless_expired(
         &self,
@@ -144,7 +147,8 @@ impl StoreReader {
         }
     }
 
-    /// The key as this store has it: a store from before keyspaces has no prefixes, and only the default keyspace.
+    /// Converts a key to the form that this store uses. A store that predates keyspaces has no key
+    /// prefixes and only the default keyspace; other keyspaces give `None`.
     #[inline]
     pub(super) fn as_stored<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         match self.has_plain_keys {
@@ -156,7 +160,7 @@ impl StoreReader {
     }
 }
 
-/// The value of `key` in a view at a sequence number, expired or not.
+/// Returns the value of `key` in a superversion at `seqno`, without checking for expiry.
 #[inline]
 pub(crate) fn get(
     view: &SuperVersion,

@@ -1,8 +1,9 @@
 //! Iterators: the visible pairs of a key range, from either end.
 //!
-//! Invariants: an iterator pins its superversion and its sequence number when it is made; it never
-//! yields a tombstone, and each key at most once unless a seek goes back; after an error it yields
-//! nothing more.
+//! Invariants:
+//! - An iterator pins its superversion and its sequence number when it is created.
+//! - It never yields a tombstone, and yields each key at most once unless a seek goes back.
+//! - After an error it yields nothing more.
 
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
@@ -18,29 +19,33 @@ use crate::format::keyspace::{Key, KeyBounds};
 /// The visible pairs of a range in key order; [`DoubleEndedIterator`], so `.rev()` goes backwards
 /// and both ends can be used in turn.
 ///
-/// It reads the store as of its creation, unaffected by later writes. It still has to yield whatever
-/// lies between its two ends: taking a pair moves one of them, and [`Iter::seek`] moves the front. A
-/// read error is yielded once, as an `Err`, and ends the iterator.
+/// The iterator reads the store as of its creation, unaffected by later writes. The pairs that
+/// remain are those between its front and its back. Taking a pair moves one of these ends, and
+/// [`Iter::seek`] moves the front. A read error is yielded once, as an `Err`, and ends the
+/// iterator.
 pub struct Iter {
     _pin: Option<ReadPin<Arc<StoreReader>>>,
     view: Arc<SuperVersion>,
     reader: Arc<StoreReader>,
     at: ReadPoint,
     bounds: KeyBounds,
-    /// Stays on the last pair taken: moving on at once could fail, and that pair would be lost.
+    /// Stays on the last pair yielded from the front. Advancing right away could fail, and that
+    /// pair would be lost.
     front: Option<Cursor>,
-    /// Whether the pair it is on has not been taken yet, because [`Iter::seek`] moved the front there.
+    /// Whether the front cursor's pair has not been yielded yet, because [`Iter::seek`] moved the
+    /// cursor there.
     front_waits: bool,
-    /// Where the back has to stop: at the key passed to `seek`, or after the last one taken from
-    /// the front. Kept up to date only once there is a back.
+    /// The lower bound for the back cursor: the key passed to `seek`, or just after the last key
+    /// yielded from the front. Kept up to date only once the back cursor exists.
     from: Bound<Vec<u8>>,
     /// Whether the front has reached the end of the range.
     front_ended: bool,
-    /// Stays on the last pair taken from the back.
+    /// Stays on the last pair yielded from the back.
     back: Option<Cursor>,
-    /// Whether its pair has not been taken yet, because the front had passed it: a seek may return it to the back.
+    /// Whether the back cursor's pair has not been yielded, because the front had passed it. A seek
+    /// can make that pair available again.
     back_waits: bool,
-    /// The last key taken from the back: everything from there on has been yielded.
+    /// The last key yielded from the back. All keys from there on have been yielded.
     back_key: Option<Vec<u8>>,
     failed: bool,
 }
@@ -51,7 +56,7 @@ impl Iter {
         Iter::of(reader, view, at, bounds)
     }
 
-    /// An iterator over a view, as of a read point.
+    /// Creates an iterator over a superversion, as of a read point.
     pub(crate) fn of(
         reader: &Arc<StoreReader>,
         view: Arc<SuperVersion>,
@@ -75,15 +80,15 @@ impl Iter {
         }
     }
 
-    /// Moves the front to the first key at or after `key`, forwards or backwards, and leaves the back
-    /// where it is. `key` is one of the iterator's keyspace, without that being named.
+    /// Moves the front to the first key at or after `key`, forwards or backwards, and leaves the
+    /// back where it is. `key` is in the iterator's keyspace, which need not be specified.
     ///
     /// The iterator then yields everything from `key` on, within its range, that was not taken from the
     /// back. Pairs that were skipped or already taken from the front are yielded again, from either end.
     ///
     /// # Errors
-    /// As for reads; the iterator then yields nothing more. [`Error::InvalidArgument`] for a key of another keyspace; plain bytes
-    /// are a key of the iterator's own.
+    /// As for reads; the iterator then yields nothing more. [`Error::InvalidArgument`] for a key of
+    /// another keyspace. Plain bytes are treated as a key in the iterator's keyspace.
     pub fn seek(&mut self, key: impl Key) -> Result<()> {
         let stored = key.stored();
         let key = self.bounds.user_key(&stored).map_err(Error::InvalidArgument)?;
@@ -119,7 +124,7 @@ impl Iter {
         let taken = self.back_key.as_ref().is_some_and(|back| front.key() >= back.as_slice());
         let Some(value) = front.value_pinned().filter(|_| !taken) else { return Ok(None) };
         let key = front.key().to_vec();
-        // Only the back needs it.
+        // Only the back cursor needs this bound.
         if self.back.is_some() {
             self.from = Bound::Excluded(key.clone());
         }
@@ -154,7 +159,8 @@ impl Iter {
         Ok(Some((key, value)))
     }
 
-    /// Sets `from` to what the front has taken so far, when the back is first used.
+    /// Sets `from` to just after the last key yielded from the front. Called when the back is first
+    /// used.
     fn note_front(&mut self) {
         let front = self.front.as_ref().filter(|front| front.valid() && !self.front_waits);
         if let Some(front) = front {

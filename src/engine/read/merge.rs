@@ -1,8 +1,11 @@
-//! Merges several sorted sources into one, in either direction.
+//! The merging iterator: combines several sorted sources into one, in either direction.
 //!
-//! Invariants: a merge yields every entry that was in its superversion when it was created, in order and each
-//! once; it pins that superversion. Moving from entry to entry allocates nothing and touches no reference counts.
-//! Only the source that comes first holds a huge value, so that memory does not grow with the number of sources.
+//! Invariants:
+//! - The iterator pins its superversion, and yields every entry that was in it at creation, once
+//!   and in order.
+//! - Moving from entry to entry allocates nothing and touches no reference counts.
+//! - Only the source of the current entry keeps a huge value in memory, so memory use does not grow
+//!   with the number of sources.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -31,12 +34,12 @@ enum SourceIter {
     RunIter(RunIter),
 }
 
-/// An iterator over a sorted run, whose tables are opened one after the other.
+/// An iterator over a sorted run. It opens the run's SSTables one after the other.
 struct RunIter {
     view: Arc<SuperVersion>,
-    /// Which run of the version.
+    /// The index of the run in the version.
     run: usize,
-    /// Which table of the run, and where in it.
+    /// The index of the current SSTable in the run. `table` is the iterator over that SSTable.
     index: usize,
     table: Option<TableIter>,
 }
@@ -74,20 +77,22 @@ impl RunIter {
                 let begun = tables.partition_point(|table| {
                     key::compare(table.meta.smallest.as_pair(), (user, trailer)).is_lt()
                 });
-                // No table begins before the key, so there is nothing before it.
+                // If no SSTable starts before the key, the run has no entry before it.
                 begun.checked_sub(1).unwrap_or(count)
             }
         };
         self.open(index, target)
     }
 
-    /// Moves to a position in table `index`; there is none after the last table.
+    /// Seeks to `target` in the SSTable at `index`. An index past the last SSTable leaves the
+    /// iterator unpositioned.
     fn open(&mut self, index: usize, target: SeekTarget<'_>) -> Result<()> {
         let Some(file) = self.tables().get(index).cloned() else {
             self.table = None;
             return Ok(());
         };
-        // Taken out first, so that no position is left after an error. The same table's iterator is reused.
+        // Take the iterator out first, so that an error leaves no position. Reuse it if the SSTable
+        // is the same.
         let mut table = match self.table.take() {
             Some(table) if self.index == index => table,
             _ => TableIter::new(file.table()?),
@@ -123,7 +128,8 @@ impl RunIter {
         }
     }
 
-    /// Skips what the tombstone deletes, table by table; does not skip within a table that has newer entries.
+    /// Skips the entries that a range tombstone deletes, one SSTable at a time. Does not skip
+    /// within an SSTable that has entries newer than the tombstone.
     fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
         let RangeTombstone { from, to, seqno } = range;
         let tables = self.tables();
@@ -199,7 +205,8 @@ impl SortedSource {
         }
     }
 
-    /// Skips what the tombstone deletes, if the source is in its range and that is cheap.
+    /// Skips the entries that a range tombstone deletes, if the source is inside its range and
+    /// skipping is cheap.
     fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
         let RangeTombstone { from, to, .. } = range;
         if !self.key().is_some_and(|(user, _)| range.touches(user, user)) {
@@ -267,18 +274,18 @@ impl Contender for SortedSource {
     }
 }
 
-/// A merge of sources: internal keys in order, each once.
+/// A merging iterator: yields the internal keys of all sources in order, each once.
 pub(crate) struct MergeIter {
     sources: Vec<SortedSource>,
     tournament: Tournament,
     forward: bool,
-    /// Whether any source has come to a huge value so far.
+    /// Whether any source has reached a huge value so far.
     has_huge: bool,
 }
 
 impl MergeIter {
-    /// Merges everything in a superversion. An empty memtable is left out: it has nothing visible
-    /// yet.
+    /// Creates an iterator over all sources of a superversion. Empty memtables are left out, since
+    /// they hold nothing visible yet.
     pub(crate) fn of(view: &Arc<SuperVersion>) -> MergeIter {
         let memtables = view.memtables().filter(|memtable| !memtable.is_empty());
         let mut sources: Vec<_> = memtables
@@ -325,7 +332,7 @@ impl MergeIter {
         self.tournament.winner().map_or(&[], |winner| self.sources[winner].value())
     }
 
-    /// The current value, pinned, as one of this kind.
+    /// Returns the current value, pinned. `kind` is the entry's kind.
     pub(super) fn value_pinned(&self, kind: ValueKind) -> Option<Value> {
         self.sources[self.tournament.winner()?].value_pinned(kind)
     }
@@ -339,14 +346,15 @@ impl MergeIter {
         self.replay(winner, moved)
     }
 
-    /// Moves forward past entries that have expired, if that is cheap, and returns their latest deadline. Only after
-    /// [`MergeIter::first`] or [`MergeIter::seek`].
+    /// Moves forward past expired entries, if that is cheap, and returns their latest expiry time.
+    /// Only after [`MergeIter::first`] or [`MergeIter::seek`].
     ///
-    /// An expired entry hides older versions of its key. So all tables move together, and only as far as none of them has
-    /// anything else. Memtables are newer, and stay.
+    /// An expired entry hides older versions of its key. So all SSTables advance together, and only
+    /// over a key range in which they all hold nothing but expired entries. Memtables are newer,
+    /// and do not move.
     pub(super) fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
         let Some(winner) = self.tournament.winner() else { return Ok(None) };
-        // Once for each block is enough.
+        // Checking once per block is enough.
         let Some(first) = self.sources[winner].table().filter(|it| it.begins_block()) else {
             return Ok(None);
         };
@@ -372,7 +380,8 @@ impl MergeIter {
         Ok(Some(latest_ms))
     }
 
-    /// Moves forward too: seeks only in the source of the current entry. The other sources may still be before the target.
+    /// Seeks forward, but only in the source of the current entry. The other sources may still be
+    /// before the target.
     pub(crate) fn advance(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
         debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
@@ -389,14 +398,15 @@ impl MergeIter {
         self.replay(winner, moved)
     }
 
-    /// Moves on in the current direction, past what a range tombstone deletes, as far as that is cheap.
+    /// Skips the entries that a range tombstone deletes, in the current direction and as far as
+    /// that is cheap.
     pub(super) fn skip(&mut self, range: &RangeTombstone) -> Result<()> {
         let forward = self.forward;
         self.move_all(|_, source| source.skip(range, forward))
     }
 
-    /// Moves this memtable and all older sources out of a run of deleted keys that the merge has reached. Newer memtables
-    /// stay, since the run says nothing about them.
+    /// Moves `memtable` and all older sources past `run`, a range of deleted keys that the iterator
+    /// has reached. Newer memtables do not move, since they may hold live keys in that range.
     pub(super) fn skip_dead(
         &mut self,
         memtable: &Arc<Memtable>,
@@ -418,7 +428,7 @@ impl MergeIter {
 
     fn go(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
         self.forward = forward;
-        // The disk is asked for the blocks of all runs before the first is waited for.
+        // Start the disk reads of all runs before waiting for the first of them.
         let mut late = Vec::new();
         table::from_memory(|| {
             let sources = self.sources.iter_mut().enumerate();

@@ -1,4 +1,5 @@
-//! Reading: a get, or a merge of all sources, in one superversion at one sequence number and time. Nothing here writes.
+//! The read path: gets and iterators. Each reads one superversion at one sequence number and time.
+//! Nothing here writes.
 
 pub(super) mod clock;
 pub(super) mod cursor;

@@ -1,4 +1,5 @@
-//! What every handle has, and all that snapshots, iterators and transactions hold: nothing here can write.
+//! `StoreReader`, the read side of a store. Every handle has one, and snapshots, iterators and
+//! transactions hold nothing else. It cannot write.
 //!
 //! Readers take no lock: they load `superversion`, then `visible`.
 
@@ -33,9 +34,11 @@ pub(crate) struct StoreReader {
     pub(crate) tables: Arc<TableSpace>,
     pub(crate) counters: Arc<HandleCounters>,
     pub(crate) recovery: Recovery,
-    /// The store dates from before keyspaces, and has keys that would be mistaken for those of one.
+    /// Whether the store predates keyspaces and has keys that would be mistaken for
+    /// keyspace-prefixed keys.
     pub(crate) has_plain_keys: bool,
-    /// The store's lifetime totals when it was read; a writing handle's manifest has newer ones.
+    /// The store's lifetime counters as of the last load. On a writing handle, the manifest has
+    /// newer values.
     pub(crate) lifetime: Mutex<edit::Counters>,
 
     // Replaced as a whole, under `tree`.
@@ -44,12 +47,13 @@ pub(crate) struct StoreReader {
     pub(crate) tree: Mutex<()>,
     pub(crate) tree_changed: Condvar,
 
-    /// The last sequence number that reads see. It and all before it are in the memtable and, if
-    /// asked for, durable.
+    /// The last sequence number that reads see. All writes up to it are in the memtable, and are
+    /// durable if they requested a sync.
     pub(crate) visible: Arc<AtomicU64>,
     pub(crate) clock: StoreClock,
     pub(crate) snapshots: SnapshotList,
-    /// The highest number of a keyspace so far; 0 until a transaction has read all names. See `keyspaces`.
+    /// The highest keyspace number so far; 0 until a transaction has read all names. See
+    /// `keyspaces`.
     pub(crate) last_keyspace: AtomicU32,
 
     /// Present only on writing handles, and held until the last handle and the last snapshot are gone.
@@ -60,7 +64,8 @@ pub(crate) struct StoreReader {
 pub(crate) struct ReadPin<C: Deref<Target = StoreReader>>(C, SeqNo);
 
 impl ReadPin<Arc<StoreReader>> {
-    /// Pins it for an iterator over a view. The caller must keep the number valid during this call.
+    /// Pins `seqno` for an iterator over a superversion, if a pin is needed. The caller must keep
+    /// the number valid during this call.
     pub(crate) fn of(reader: &Arc<StoreReader>, view: &SuperVersion, seqno: SeqNo) -> Option<Self> {
         let has_ranges = view.memtables().any(|memtable| memtable.ranges().is_some());
         (has_ranges && reader.has_pins()).then(|| {
@@ -83,17 +88,19 @@ impl StoreReader {
         SeqNo(self.visible.load(Ordering::Acquire))
     }
 
-    /// The last sequence number that a read of this view sees. The view is loaded first: it then
-    /// holds everything up to that number, or ends at a rotation in between, which is a consistent
-    /// state too.
+    /// Returns the last sequence number that a read of this superversion sees. The superversion
+    /// must be loaded first. It then holds all writes up to that number, or ends at a memtable
+    /// rotation in between, which is also a consistent state.
     pub(crate) fn seqno_of(&self, view: &SuperVersion) -> SeqNo {
         view.frozen_at.unwrap_or_else(|| self.visible_seqno())
     }
 
-    /// The last sequence number that a read of this view sees, and the pin that keeps the range tombstones up to it.
+    /// Returns the last sequence number that a read of this superversion sees, and the pin that
+    /// keeps the range tombstones up to that number.
     ///
-    /// A memtable keeps a range tombstone only while a known reader needs it. The sequence number is read before
-    /// checking for tombstones: any added later are newer.
+    /// A memtable keeps a range tombstone only while a known reader needs it. The sequence number
+    /// is read before checking for range tombstones, so any that are added later are too new for
+    /// this read.
     #[inline]
     pub(crate) fn latest(&self, view: &SuperVersion) -> (SeqNo, Option<ReadPin<&StoreReader>>) {
         let seqno = self.seqno_of(view);
@@ -104,20 +111,24 @@ impl StoreReader {
         (seqno, Some(ReadPin(self, seqno)))
     }
 
-    /// Whether reads pin their sequence numbers: not on a read-only handle, whose views do not change, and not in a forked
-    /// child, where nothing can be read and a thread that does not exist may hold the lock of the list.
+    /// Whether reads pin their sequence numbers. They do not on a read-only handle, whose
+    /// superversions never change. They do not in a forked child either: nothing can be read there,
+    /// and a thread that did not survive the fork may hold the snapshot list's lock.
     fn has_pins(&self) -> bool {
         self.lock.as_ref().is_some_and(|lock| lock.is_held())
     }
 
-    /// The last of all current and possible reads that does not see `newer`.
+    /// The highest sequence number below `newer` that a snapshot or a new read can use.
     pub(crate) fn reader_before(&self, newer: SeqNo) -> Option<SeqNo> {
         let visible = self.visible_seqno();
         if visible < newer { Some(visible) } else { self.snapshots.last_before(newer) }
     }
 
+    /// Checks that this thread may wait for other writers.
+    ///
     /// # Errors
-    /// In a forked child, and inside a transaction: this thread has the turn, so waiting for the writers would never end.
+    /// Fails in a forked child. Also fails inside a transaction, where this thread leads the commit
+    /// queue and waiting would deadlock.
     pub(crate) fn check_turn(&self) -> Result<()> {
         self.check_process()?;
         match clock::is_in_transaction() && self.lock.is_some() {
@@ -126,15 +137,16 @@ impl StoreReader {
         }
     }
 
-    /// Whether this is a forked child of the process that has the store open for writing. The worker threads do not
-    /// exist here, locks may be held by threads that do not either, and the files belong to the parent.
+    /// Whether this is a forked child of the process that has the store open for writing. In the
+    /// child, the worker threads do not exist, threads that did not survive the fork may hold
+    /// locks, and the files belong to the parent.
     #[inline]
     pub(crate) fn is_in_forked_child(&self) -> bool {
         self.lock.as_ref().is_some_and(|lock| !lock.is_held())
     }
 
     /// # Errors
-    /// In a forked child, where this handle must not do anything.
+    /// Fails in a forked child, where this handle must not be used.
     #[inline]
     pub(crate) fn check_process(&self) -> Result<()> {
         if self.is_in_forked_child() { Err(opened_by_parent()) } else { Ok(()) }
@@ -151,7 +163,7 @@ impl StoreReader {
 
     /// The compaction debt of a version.
     pub(crate) fn debt(&self, version: &Version) -> Debt {
-        // Cached, since it depends only on the shape and the options.
+        // The debt can be cached, since it depends only on the tree's shape and the options.
         let debt = || pick::debt(self.options.strategy, &version.shape(), &self.limits(false));
         *version.debt.get_or_init(debt)
     }
@@ -178,7 +190,7 @@ impl LockHolder for StoreReader {
             return None;
         }
         let snapshots = self.snapshots.held();
-        // Each snapshot has one reference, and so has this call.
+        // Each snapshot holds one reference, and this call holds one more.
         let has_iterator = Arc::strong_count(&self) > snapshots.len() + 1;
         let snapshots = match snapshots[..] {
             [] => None,

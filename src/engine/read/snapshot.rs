@@ -18,41 +18,45 @@ use crate::format::keyspace::{Key, KeyBounds};
 use crate::table::{self, TablePart, Unwatched};
 use crate::types::SeqNo;
 
-/// For how many keys the disk is asked before the first is waited for.
+/// The maximum number of keys for which `multi_get` starts disk reads before it waits for the
+/// first.
 pub(crate) const READS_AHEAD: usize = 128;
 
 /// The pinned read points.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotList {
-    /// How often each is pinned. Many may have the same sequence number, each with its own time.
+    /// The pin count of each read point. Several read points may have the same sequence number but
+    /// different times.
     pinned: Mutex<BTreeMap<ReadPoint, usize>>,
 }
 
-/// The time of a pin that does not look at the tree again, and so does not care what has expired.
+/// The time stored in a pin that protects only a sequence number. Such a read already holds its
+/// superversion, so compactions may drop expired values.
 const NO_TIME_MS: u64 = u64::MAX;
 
 impl SnapshotList {
-    /// Pins the current read point. It is taken with the list locked, so that whoever reads the list
-    /// afterwards sees either the pin, or a visible sequence number and a time at or below it.
+    /// Pins the current read point. `current` runs with the list locked, so a later reader of the
+    /// list either sees the pin, or saw a visible sequence number and time at or below it.
     pub(crate) fn pin(&self, present: impl FnOnce() -> ReadPoint) -> ReadPoint {
         let mut pinned = self.pinned.lock();
         let moment = present();
-        // Rule 13: whatever drops versions knows of every snapshot.
+        // Rule 13: every flush and compaction that drops versions takes all snapshots into account.
         *pinned.entry(moment).or_default() += 1;
         moment
     }
 
-    /// Like `pin`, for a read that does not look at the tree again.
+    /// Like `pin`, for a read that already holds its superversion and needs no time pinned.
     pub(super) fn pin_seqno(&self, visible: impl FnOnce() -> SeqNo) -> SeqNo {
         self.pin(|| ReadPoint { seqno: visible(), now_ms: NO_TIME_MS }).seqno
     }
 
-    /// Like `pin_seqno`, for one that is already pinned, or past which nobody can write in the meantime.
+    /// Like `pin_seqno`, for a sequence number that is already pinned, or that no write can pass
+    /// during this call.
     pub(super) fn pin_again(&self, seqno: SeqNo) {
         self.pin_seqno(|| seqno);
     }
 
-    /// The earliest time at which any live snapshot or later read looks.
+    /// Returns the earliest time that any live snapshot or future read can use.
     pub(crate) fn horizon_ms(&self, now_ms: impl FnOnce() -> u64) -> u64 {
         let pinned = self.pinned.lock();
         pinned.keys().map(|at| at.now_ms).fold(now_ms(), u64::min)
@@ -80,7 +84,7 @@ impl SnapshotList {
         seqnos
     }
 
-    /// The last pinned sequence number before this one.
+    /// Returns the highest pinned sequence number below `seqno`.
     pub(crate) fn last_before(&self, seqno: SeqNo) -> Option<SeqNo> {
         let pinned = self.pinned.lock();
         pinned.range(..ReadPoint { seqno, now_ms: 0 }).next_back().map(|(at, _)| at.seqno)
@@ -93,7 +97,8 @@ impl SnapshotList {
         snapshots.flat_map(|(at, count)| std::iter::repeat_n(at.seqno, *count)).collect()
     }
 
-    /// The number of live snapshots, and the oldest.
+    /// Returns the number of pins, including those of other reads, and the oldest pinned sequence
+    /// number.
     pub(crate) fn summary(&self) -> (usize, Option<SeqNo>) {
         let pinned = self.pinned.lock();
         (pinned.values().sum(), pinned.keys().next().map(|at| at.seqno))
@@ -102,19 +107,22 @@ impl SnapshotList {
 
 /// A consistent, read-only view of the store at one point in time, unaffected by later writes.
 ///
-/// It sees whole batches only, and values that had not expired by then. Compaction keeps every version that it can see.
+/// A snapshot sees only whole batches, and only values that had not expired when it was taken.
+/// Compaction keeps every version that it can see.
 #[derive(Debug)]
 pub struct Snapshot {
     pub(crate) reader: Arc<StoreReader>,
     at: ReadPoint,
-    /// On a read-only handle, the view it reads: the writer's compactions do not know of this pin.
+    /// The superversion to read, on a read-only handle. The writer's compactions cannot see this
+    /// snapshot's pin.
     view: Option<Arc<SuperVersion>>,
 }
 
 impl Snapshot {
     pub(crate) fn new(reader: &Arc<StoreReader>) -> Snapshot {
         if reader.is_in_forked_child() {
-            // Every read will be refused, and a thread that does not exist here may hold the locks below.
+            // Every read will be rejected. Avoid the locks below: a thread that did not survive the
+            // fork may hold them.
             let at = ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 };
             return Snapshot { reader: Arc::clone(reader), at, view: None };
         }
@@ -122,13 +130,14 @@ impl Snapshot {
         let (is_known, _held) = reader.hold_time();
         let at = reader.snapshots.pin(|| match &frozen {
             Some((_, at, _)) => *at,
-            // The time comes first, so that a value renewed by then is seen.
+            // Take the time before the sequence number, so that a value renewed by that time is
+            // visible.
             None => ReadPoint { now_ms: reader.ms_if(is_known), seqno: reader.visible_seqno() },
         });
         Snapshot { reader: Arc::clone(reader), at, view: frozen.map(|(view, ..)| view) }
     }
 
-    /// The last sequence number it sees.
+    /// The last sequence number that this snapshot sees.
     #[must_use]
     pub fn seqno(&self) -> SeqNo {
         self.at.seqno
@@ -150,7 +159,7 @@ impl Snapshot {
         Ok(self.find(&key.stored())?.map(|found| read(found.bytes())))
     }
 
-    /// Returns the value of `key` at this snapshot, or `None`, if that takes no disk read.
+    /// Like [`Snapshot::get`], but never reads from disk.
     ///
     /// # Errors
     /// As [`crate::Db::get_in_memory`].
@@ -168,7 +177,8 @@ impl Snapshot {
         self.reader.unless_expired(found, self.at.now_ms)
     }
 
-    /// Returns the values of `keys` at this snapshot, in the same order. Those that take the disk are read at the same time.
+    /// Returns the values of `keys` at this snapshot, in the same order. Keys that need a disk read
+    /// are read concurrently.
     ///
     /// # Errors
     /// As [`crate::Db::get`].
@@ -179,7 +189,8 @@ impl Snapshot {
         let (mut values, mut late) = (Vec::new(), VecDeque::new());
         for key in keys {
             match table::from_memory(|| self.find(&key.stored())) {
-                // Until a table is open, the disk cannot be asked for the keys in it.
+                // The SSTable is not open yet, so no block read can be started. Do a blocking get
+                // instead.
                 (_, missing) if missing.iter().any(|it| it.part == TablePart::Root) => {
                     values.push(self.get(key)?);
                 }

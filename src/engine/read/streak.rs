@@ -1,4 +1,5 @@
-//! Follows a cursor through consecutive deleted keys, to use and extend the memtable's [`DeadRuns`].
+//! Tracks a cursor's path through consecutive deleted keys, to use and extend the memtable's
+//! [`DeadRuns`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,29 +11,32 @@ use crate::error::Result;
 use crate::format::key::Trailer;
 use crate::types::{SeqNo, ValueKind};
 
-/// After each so many deleted keys, the cursor checks whether it is in a known run.
+/// The cursor checks whether it is in a known run of deleted keys once per this many deleted keys.
 const LOOKUP_INTERVAL: u32 = 8;
 
 /// A streak is recorded if it took at least this many steps.
 const RECORDED_MIN: u32 = 32;
 
-/// A long streak is recorded in parts of this many steps, since the writer waits for each.
+/// A long streak is recorded in parts of this many steps, because recording a part blocks the
+/// writer.
 const RECORDED_MAX: u32 = 1024;
 
-/// The deleted keys that a cursor has passed since its last live one.
+/// The deleted keys that a cursor has passed since its last live key.
 pub(super) struct DeletedStreak {
     memtable: Arc<Memtable>,
-    /// The memtables above that one. Their deletes may belong to a transaction that will not commit.
+    /// The memtables that are newer than `memtable`. Their deletes may belong to a transaction that
+    /// will not commit.
     newer: Vec<Arc<Memtable>>,
     seqno: SeqNo,
     /// The number of keys that were passed one by one since the streak began or was last recorded.
     steps: u32,
-    /// The keys from the first lookup on; empty before that.
+    /// The key range of the streak since the first lookup; empty before that lookup.
     keys: Range<Vec<u8>>,
 }
 
 impl DeletedStreak {
-    /// Returns `None` unless the view has a memtable with runs that a read at `seqno` can use.
+    /// Returns `None` unless the superversion has a memtable with dead runs that a read at `seqno`
+    /// can use.
     #[inline]
     pub(super) fn of(view: &SuperVersion, seqno: SeqNo) -> Option<Box<DeletedStreak>> {
         let has_runs =
@@ -43,7 +47,8 @@ impl DeletedStreak {
         Some(Box::new(DeletedStreak { memtable, newer, seqno, steps: 0, keys: Range::default() }))
     }
 
-    /// Notes a key without a value, whose newest visible version is `newest`. Returns whether the merge has jumped past it.
+    /// Records a key that has no value and whose newest visible version is `newest`. Returns
+    /// whether the merging iterator has skipped past the key.
     pub(super) fn pass(
         &mut self,
         key: &[u8],

@@ -1,7 +1,7 @@
-//! Tracing a read: every memtable and table that it searches or skips, and why.
+//! Read tracing: records every memtable and SSTable that a get searches or skips, and why.
 //!
-//! A traced read runs the same code as any other, compiled with a watcher that records each step;
-//! for ordinary reads the watcher does nothing.
+//! A traced read runs the same code as any other read, compiled with an observer that records each
+//! step. For ordinary reads the observer does nothing.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -28,7 +28,7 @@ use crate::types::{FileNumber, Level, SeqNo, ValueKind};
 pub struct Trace {
     /// The last sequence number that the read sees.
     pub seqno: SeqNo,
-    /// The memtables and tables that it searched or skipped.
+    /// The memtables and SSTables that the read searched or skipped.
     pub steps: Vec<TraceStep>,
     /// The sequence number of the range tombstone that hides the version found.
     pub deleted_by: Option<SeqNo>,
@@ -36,42 +36,43 @@ pub struct Trace {
     pub ns: u64,
 }
 
-/// One memtable or table that a get searched or skipped.
+/// One memtable or SSTable that a get searched or skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TraceStep {
-    /// The memtable or table.
+    /// The memtable or SSTable.
     pub place: TracePlace,
     /// The outcome.
     pub outcome: TraceOutcome,
     /// The data block that was searched, if any.
     pub block: Option<TraceBlock>,
-    /// Bytes read from the file: the block, and what opening the table took if it was closed.
+    /// Bytes read from the file: the block, plus the bytes needed to open the SSTable if it was
+    /// closed.
     pub bytes_read: u64,
-    /// Whether the table had to be opened: footer, filter and index were read.
+    /// Whether the SSTable had to be opened: footer, Bloom filter and index were read.
     pub was_opened: bool,
-    /// Time in nanoseconds; 0 for tables skipped by their key range.
+    /// Time in nanoseconds; 0 for SSTables skipped by their key range.
     pub ns: u64,
 }
 
-/// Where a read looks.
+/// The memtable, SSTable or level that a step refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TracePlace {
-    /// The memtable that takes writes.
+    /// The active memtable.
     Memtable,
     /// An immutable memtable; 0 is the newest.
     Immutable(usize),
-    /// A table.
+    /// An SSTable.
     Table {
         /// Its level.
         level: Level,
-        /// The number in its name.
+        /// Its file number.
         number: FileNumber,
         /// Its path.
         path: PathBuf,
     },
-    /// All tables of a level below L0, none of which can hold the key.
+    /// A level below L0 in which no SSTable can hold the key, and its number of SSTables.
     Level(Level, usize),
 }
 
@@ -80,15 +81,15 @@ pub enum TracePlace {
 #[serde(tag = "outcome", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum TraceOutcome {
-    /// The key is outside the table's key range; nothing was read.
+    /// The key is outside the SSTable's key range; nothing was read.
     OutOfRange,
-    /// Everything in the table is newer than the read.
+    /// All entries in the SSTable are newer than the read.
     TooNew,
-    /// The filter ruled the key out.
+    /// The Bloom filter ruled the key out.
     FilterNegative,
-    /// The filter let the key pass, but the key is not there.
+    /// The Bloom filter matched, but the key is not in the SSTable.
     FalsePositive,
-    /// It was searched, and has no version of the key that the read sees.
+    /// The search found no version of the key that is visible to the read.
     Absent,
     /// A version was found, and the read ended.
     Found {
@@ -100,7 +101,7 @@ pub enum TraceOutcome {
         /// Size of the value in bytes.
         value_size: u64,
     },
-    /// It could not be read, and the read ended with an error.
+    /// The SSTable could not be read, and the get ended with an error.
     Failed,
 }
 
@@ -124,27 +125,31 @@ thread_local! {
     static SPARE: Cell<Steps> = const { Cell::new(Vec::new()) };
 }
 
-/// The steps of a read; steps into a table come with its number.
+/// The steps of a read. A step in an SSTable comes with the file number.
 type Steps = Vec<(Option<FileNumber>, TraceStep)>;
 
-/// Records the steps of a read. They become a trace only if `is_wanted` says so, given the read's duration in nanoseconds.
+/// Records the steps of a read. They become a trace only if `wants_trace` returns true for the
+/// read's duration in nanoseconds.
 struct Tracer<'r, W> {
     runtime: &'r dyn Runtime,
     began: u64,
     /// When the previous step ended.
     last: u64,
     memtables: usize,
-    /// Steps into tables get their places at the end of the read, and only if a trace is wanted.
+    /// The `place` of an SSTable step is filled in at the end of the read, and only if a trace is
+    /// wanted.
     steps: Steps,
     has_filter: bool,
-    /// Also time the steps that cannot have taken long. Reading the clock is most of the cost of tracing.
+    /// Whether to also time the steps that cannot have taken long. Reading the clock is most of the
+    /// cost of tracing.
     is_exact: bool,
     is_wanted: W,
     trace: Option<Trace>,
 }
 
 impl StoreReader {
-    /// Like [`StoreReader::get`], with a trace if `is_wanted` says so, given the read's duration in nanoseconds.
+    /// Like [`StoreReader::get`], but also returns a trace if `wants_trace` returns true for the
+    /// read's duration in nanoseconds.
     pub(crate) fn get_traced(
         &self,
         key: &[u8],
@@ -191,7 +196,7 @@ impl<W> Tracer<'_, W> {
         }
     }
 
-    /// All steps, with the skipped tables filled in.
+    /// Returns all steps, including those for the SSTables that were skipped.
     fn all_steps(&mut self, view: &SuperVersion) -> Vec<TraceStep> {
         let is_over = self.steps.last().is_some_and(|(_, step)| {
             matches!(step.outcome, TraceOutcome::Found { .. } | TraceOutcome::Failed)
@@ -255,7 +260,8 @@ impl<W: Fn(u64) -> bool> Follow for Tracer<'_, W> {
     }
 
     fn table(&mut self, file: &TableFile, is_too_new: bool) {
-        // `Failed` until a later call says otherwise: errors are not reported to the watcher.
+        // Errors are not reported to the observer, so assume `Failed` until a later call sets the
+        // outcome.
         let outcome = if is_too_new { TraceOutcome::TooNew } else { TraceOutcome::Failed };
         let was_opened = !is_too_new && !file.is_open();
         let root = file.meta.root().unwrap_or(file.meta.index);

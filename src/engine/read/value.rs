@@ -30,7 +30,7 @@ impl Value {
         Value(ValueSource::Block(value), kind)
     }
 
-    /// The value's deadline and tag.
+    /// The value's expiry time and tag.
     #[must_use]
     pub fn attributes(&self) -> Attributes {
         Attributes::of(self.1, self.stored()).0
@@ -90,7 +90,8 @@ impl fmt::Debug for Value {
     }
 }
 
-/// Tables and logs are checked for unknown kinds when they are read; this is a second line of defence.
+/// Returns the kind of an entry, or an error if it is unknown. SSTables and WALs are already
+/// checked for unknown kinds when they are read; this is a second line of defence.
 pub(super) fn known_kind(trailer: Trailer) -> Result<ValueKind> {
     trailer.kind().ok_or_else(|| Error::Unsupported {
         path: "the store".into(),

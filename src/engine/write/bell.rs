@@ -1,7 +1,8 @@
-//! Waiting for the next write without polling.
+//! Wakes the threads and tasks that wait for the next write, so that they need not poll.
 //!
-//! Invariant: no write goes unnoticed. A writer makes it visible and then looks for listeners; a listener signs up and then looks
-//! at the store. Both in sequentially consistent order, so at least one sees the other.
+//! Invariant: no write goes unnoticed. A writer makes its write visible and then checks for
+//! waiters. A waiter registers and then reads the store. Both use sequentially consistent ordering,
+//! so at least one of them sees the other.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -14,13 +15,14 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::types::SeqNo;
 
-/// Wakes those who wait for the next write.
+/// Wakes the threads and tasks that wait for the next write.
 #[derive(Debug, Default)]
 pub(crate) struct Bell {
-    /// The reader's own, for followers, which do not hold the store.
+    /// The visible sequence number, shared with `StoreReader`. Change feed consumers read it here,
+    /// because they do not keep the store open.
     visible: Arc<AtomicU64>,
     is_closed: AtomicBool,
-    /// Whether anybody has signed up since it last rang.
+    /// Whether any waiter has registered since the last notification.
     is_awaited: AtomicBool,
     listeners: Mutex<BellListeners>,
     rung: Condvar,
@@ -28,7 +30,7 @@ pub(crate) struct Bell {
 
 #[derive(Debug, Default)]
 struct BellListeners {
-    /// Those who wait, by number; a task has its waker here.
+    /// The registered waiters by id. An async task stores its waker here.
     waiting: BTreeMap<u64, Option<Waker>>,
     count: u64,
 }
@@ -63,13 +65,14 @@ impl Bell {
         self.is_closed.load(Ordering::SeqCst)
     }
 
-    /// Rings for the last time.
+    /// Marks the store as closed, and wakes all waiters for the last time.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
         self.ring();
     }
 
-    /// Rings for a sequence number that was just set. If nobody waits, this is one load.
+    /// Wakes the waiters after the visible sequence number was set. Without waiters, this costs one
+    /// atomic load.
     #[inline]
     pub(super) fn ring_if_awaited(&self) {
         if self.is_awaited.load(Ordering::SeqCst) {
@@ -88,8 +91,9 @@ impl Bell {
     }
 }
 
-/// The next write to a store, to wait for: a thread calls [`NextWrite::wait`], a task of any runtime awaits it.
-/// Made by [`Db::next_write`](crate::Db::next_write); it does not keep the store open.
+/// A handle for waiting until the next write to a store. A thread calls [`NextWrite::wait`], and a
+/// task of any async runtime awaits the handle. Created by
+/// [`Db::next_write`](crate::Db::next_write); it does not keep the store open.
 #[derive(Debug)]
 #[must_use = "it only waits when asked to"]
 pub struct NextWrite {
@@ -98,7 +102,7 @@ pub struct NextWrite {
 }
 
 impl NextWrite {
-    /// Blocks until it has happened, but for at most `timeout`; returns whether it has.
+    /// Blocks until the next write, but for at most `timeout`. Returns false if it timed out.
     pub fn wait(&self, timeout: Duration) -> bool {
         let waits = |listeners: &mut BellListeners| listeners.waiting.contains_key(&self.number);
         let mut listeners = self.bell.listeners.lock();
@@ -120,7 +124,7 @@ impl Future for NextWrite {
 
 impl Drop for NextWrite {
     fn drop(&mut self) {
-        // Dropped after the lock.
+        // Keep the waker in a variable, so that it is dropped after the lock is released.
         let _waker = self.bell.listeners.lock().waiting.remove(&self.number);
     }
 }

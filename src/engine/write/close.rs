@@ -1,4 +1,5 @@
-//! Closing: flush and compact what the next open should not have to, sync, and write the log's last frames.
+//! Closes a store: flushes and compacts if that saves the next open much work, syncs, and writes
+//! the WAL's close frames.
 
 use super::writer::StoreWriter;
 use crate::error::Result;
@@ -8,14 +9,15 @@ use crate::runtime::Step;
 /// row do not replay ever more.
 const REPLAY_BYTES_MAX: u64 = 384 << 10;
 
-/// A handle that flushes when it closes also runs the compactions that are due, if they read at most this many
-/// bytes. Otherwise it merges at least the new tables with each other.
+/// A handle that flushes at close also runs the pending compactions, if they read at most this many
+/// bytes. Otherwise it at least compacts the new SSTables with each other.
 const CLOSING_COMPACTION_MAX: u64 = 16 << 20;
 
 impl StoreWriter {
     /// Flushes if the next open would have much to replay, syncs, and closes.
     pub(crate) fn close(&self) -> Result<()> {
-        // Other handles may be writing: what they have queued is committed, and nothing after that.
+        // Other handles may be writing. Commit the writes that are already queued, and reject later
+        // writes.
         while !self.queue.shut() {
             if self.commit_step() != Step::Worked {
                 self.files.runtime.sleep_us(100);
@@ -32,49 +34,52 @@ impl StoreWriter {
 
     fn close_flushed(&self) -> Result<()> {
         let tidied = self.tidy();
-        // The log is still good, so buffered writes are made durable even if the rest failed.
+        // The WAL is still usable, so make buffered writes durable even if the flush or compaction
+        // failed.
         self.sync()?;
         tidied?;
         self.finish()
     }
 
-    /// Flushes and compacts what the next open should not have to: otherwise many short-lived processes in a
-    /// row would replay ever more, and leave ever more tables.
+    /// Flushes and compacts if needed. Without this, a series of short-lived processes would replay
+    /// more and more WAL data, and leave more and more SSTables.
     fn tidy(&self) -> Result<()> {
         let flushes = self.should_flush() || self.leaves_deleted_space();
         let is_limited = flushes && self.is_far_behind();
         if is_limited {
-            // Before the flush, after which the next compaction begins.
+            // Set the limit before the flush, because the flush triggers the next compaction.
             self.compactions.limit(CLOSING_COMPACTION_MAX);
         }
         if flushes {
             self.flush()?;
         }
-        // After an error, leave it to the next handle rather than wait for the retry.
+        // After a background error, leave the compactions to the next handle instead of waiting for
+        // the retry.
         let is_well = self.counters.background_errors.get() == 0 && !self.compactions.is_closing();
         let has_flushed = flushes || self.counters.flushes.get() > 0;
         if has_flushed && is_well && (is_limited || !self.is_far_behind()) {
-            // The flusher may not have come to that yet.
+            // The flush worker may not have signalled the change yet.
             self.compactions.tree_changed();
-            // Only what is due: optional work runs only for callers that wait for all compactions.
+            // Wait only for required compactions. Optional ones run only for callers that wait for
+            // all compactions.
             self.wake_compactor();
             self.wait_for_compactor(|| self.compactions.is_up_to_date())?;
         }
         Ok(())
     }
 
-    /// Whether more compactions are due than closing should take.
+    /// Whether the compaction debt is too large to work off while closing.
     fn is_far_behind(&self) -> bool {
         self.debt(&self.superversion.load().version).bytes > CLOSING_COMPACTION_MAX
     }
 
     /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered.
     pub(crate) fn close_quietly(&self) {
-        // After an error the log is left as it is, and the next open recovers.
+        // After an error the WAL is left as it is, and the next open recovers.
         let _ = self.finish();
     }
 
-    /// Stops the workers and marks the log as closed.
+    /// Stops the workers and marks the WAL as closed.
     fn finish(&self) -> Result<()> {
         self.stop_clock();
         if let Some(worker) = self.queue.worker.get() {
@@ -83,7 +88,8 @@ impl StoreWriter {
             while self.commit_step() == Step::Worked {}
         }
         self.compactions.close();
-        // Before the workers stop: another handle may hold this lock, and wait for a flush.
+        // Take this lock before stopping the workers: another handle may hold it while it waits for
+        // a flush.
         let writing = self.writing.lock();
         if !self.poison.close() {
             return Ok(());
@@ -102,7 +108,7 @@ impl StoreWriter {
         if let Some(error) = self.background_error.lock().clone() {
             return Err(error);
         }
-        // After a failed job, leave the log unclosed, so that the next open runs recovery.
+        // After a failed job, leave the WAL unclosed, so that the next open runs recovery.
         if !writing.wal.touched() || self.counters.background_errors.get() > 0 {
             return Ok(());
         }
@@ -116,5 +122,6 @@ impl StoreWriter {
     }
 }
 
-/// With this many logs, a writing handle flushes, so that many short-lived processes in a row do not replay ever more.
+/// With this many live WALs, a writing handle flushes, so that the replay time does not keep
+/// growing over a series of short-lived processes.
 pub(crate) const LIVE_LOGS_MAX: usize = 4;

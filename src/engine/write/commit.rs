@@ -1,13 +1,17 @@
-//! The write path: a queue of waiting writers, one leader, one log append, one sync.
+//! Group commit: writers wait in a queue, and one leader commits a group of them with one WAL
+//! append and one sync.
 //!
 //! Invariants:
-//! - Batches are committed in order of arrival; a group is whatever was waiting when its leader
-//!   started. While one group syncs, the next one forms; there is no artificial delay.
-//! - For each group: log first, sync if any writer asked for it, then memtable, then the visible
-//!   sequence number, then the results. If the leader fails, the whole group fails.
-//! - A failure before the log is touched rejects the group and leaves the store writable. A failed
+//! - Batches are committed in order of arrival. A group consists of the writers that were waiting
+//!   when its leader started. While one group syncs, the next group forms; there is no artificial
+//!   delay.
+//! - The steps for each group are: append to the WAL, sync if any writer requested it, insert into
+//!   the memtable, advance the visible sequence number, deliver the results. If the leader fails,
+//!   the whole group fails.
+//! - A failure before the WAL is touched rejects the group and leaves the store writable. A failed
 //!   append or sync poisons the store.
-//! - However a commit ends, its leader hands the lead on or gives it up. A panic poisons the store and fails the group.
+//! - However a commit ends, its leader passes leadership on or releases it. A panic poisons the
+//!   store and fails the group.
 
 use std::sync::Arc;
 
@@ -26,13 +30,13 @@ use crate::format::frame::TimePayload;
 use crate::runtime::Step;
 use crate::types::{FileNumber, SeqNo};
 
-/// How often a sync writes back dirty data before it blocks writers.
+/// The maximum number of write-back rounds that a sync does before it blocks writers.
 const WRITE_BACKS: u32 = 3;
 
-/// A batch of this size is written to the log from where it is.
+/// A batch of at least this size is written to the WAL from its own buffer, without a copy.
 const APART_SIZE: usize = 64 << 10;
 
-/// The memory of a transaction's batch is kept for the next one up to this size.
+/// A transaction's batch buffer is reused for the next transaction if it is at most this large.
 const SPARE_SIZE_MAX: usize = 8 << 20;
 
 impl StoreWriter {
@@ -46,7 +50,8 @@ impl StoreWriter {
         self.line_up(Request { batch, durability, evaluate: None })
     }
 
-    /// Commits a batch or runs a transaction when its turn comes, alone or in a group.
+    /// Joins the commit queue, and returns when the batch or transaction has been committed, alone
+    /// or in a group.
     pub(super) fn line_up(&self, request: Request) -> Result<SeqNo> {
         if is_in_callback() {
             let detail =
@@ -63,14 +68,15 @@ impl StoreWriter {
         self.commit(lead, request)
     }
 
-    /// One step of the commit worker: leads one group for a caller that does not wait.
+    /// One step of the commit worker: leads one group on behalf of a non-blocking caller.
     pub(crate) fn commit_step(&self) -> Step {
         let Some(ticket) = self.queue.take_handed() else { return Step::Idle };
         let mut lead = Lead::with_followers(self);
         lead.followers.insert(0, ticket);
         let nothing =
             Request { batch: WriteBatch::new(), durability: Durability::Buffered, evaluate: None };
-        // Every follower gets its result, this one first.
+        // The submitted request is the first follower, and gets its result like the other
+        // followers.
         let _ = self.commit(lead, nothing);
         Step::Worked
     }
@@ -86,7 +92,8 @@ impl StoreWriter {
 
     /// Makes everything written so far durable.
     pub(crate) fn sync(&self) -> Result<()> {
-        // Write back while writers continue. Each round leaves less for the final sync, which blocks them.
+        // Write back dirty pages while writers continue. Each round leaves less data for the final
+        // sync, which blocks writers.
         for _ in 0..WRITE_BACKS {
             let behind = self.writing.lock().wal.behind();
             if behind.is_empty() {
@@ -139,16 +146,18 @@ impl StoreWriter {
         Ok(own_last)
     }
 
-    /// Returns the first sequence number of the group.
+    /// Commits a group of requests, and returns the group's first sequence number.
     pub(super) fn commit_group(&self, group: &mut [&mut Request]) -> Result<SeqNo> {
         let size = group.iter().map(|request| request.batch.size_bytes() as u64).sum();
-        // Without a lock, so that a throttled writer delays only the writers behind it.
+        // Sleep before taking the lock, so that a throttled writer delays only the writers behind
+        // it.
         self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
         let mut writing = self.writing.lock();
         self.poison.check()?;
         self.report_background_error()?;
         if writing.memtable.memtable().size_bytes() >= self.options.memtable_size {
-            // Growing a log syncs it, buffered writes included. So the new log starts with the size that the last one needed.
+            // Growing a WAL syncs it, including buffered writes. To avoid that, the new WAL starts
+            // with the size that the previous WAL needed.
             let expected = writing.wal.size_bytes() / 8 * 9;
             self.rotate(&mut writing, expected)?;
         }
@@ -189,7 +198,7 @@ impl StoreWriter {
         Ok(first)
     }
 
-    /// Reports a sync, and returns whether there was one.
+    /// Emits the event for the last WAL sync, and returns whether there was an unreported sync.
     fn report_sync(&self, writing: &mut Writing) -> bool {
         let Some((upto, us)) = writing.wal.take_last_sync() else { return false };
         let (log, seqno) = (writing.wal.number(), writing.last_seqno);
@@ -197,7 +206,7 @@ impl StoreWriter {
         true
     }
 
-    /// Reports each record of a group, the first of which is at `offset`.
+    /// Emits an event for each WAL record of a group. The first record is at `offset`.
     fn report_logged(
         &self,
         log: FileNumber,
@@ -248,11 +257,12 @@ impl StoreWriter {
         Ok(())
     }
 
-    /// Switches memtable and log together: the full memtable becomes immutable, and a new memtable gets a new log, with
-    /// room for `expected` bytes. Waits while the maximum number of immutable memtables is reached.
+    /// Switches to a new memtable and a new WAL with room for `expected` bytes. The old memtable
+    /// becomes immutable. Waits while the maximum number of immutable memtables is reached.
     pub(crate) fn rotate(&self, writing: &mut Writing, expected: u64) -> Result<()> {
         self.wait_for_memory()?;
-        // Logs of flushed memtables need no sync any more; the flush worker cannot drop them while this lock is held.
+        // The WALs of flushed memtables no longer need a sync. The flush worker cannot forget them
+        // while the write lock is held, so do it here.
         let view = self.superversion.load_full();
         let logs = view.immutables.last().map_or(&writing.memtable_logs, |oldest| &oldest.logs);
         if let Some(oldest) = logs.first() {
@@ -281,8 +291,8 @@ impl StoreWriter {
     }
 }
 
-/// Appends a group to the log, and does nothing else: if this fails, nothing else has happened. Returns where its first
-/// record is.
+/// Appends a group to the WAL, and returns the offset of its first record. Has no other effect, so
+/// a failure leaves nothing else to undo.
 fn append(
     writer: &StoreWriter,
     Writing { wal, memtable, .. }: &mut Writing,
@@ -318,8 +328,9 @@ fn last_of(first: SeqNo, request: &Request) -> SeqNo {
     SeqNo(first.0 + request.batch.len() as u64 - 1)
 }
 
-/// The lead in the queue. It is dropped without [`Lead::finish`] only by a panic. Then it poisons
-/// the store, because the outcome of the commit is unknown, and fails the waiting followers.
+/// Leadership of the commit queue. Only a panic drops the guard without [`LeaderGuard::finish`].
+/// The drop then poisons the store, because the outcome of the commit is unknown, and fails the
+/// waiting followers.
 struct Lead<'c> {
     writer: &'c StoreWriter,
     followers: Vec<Arc<Ticket>>,
@@ -331,14 +342,15 @@ impl<'c> Lead<'c> {
         Lead { writer, followers: Vec::new(), finished: false }
     }
 
-    /// The lead, with the writers that are waiting as followers.
+    /// Takes leadership, with the currently waiting writers as followers.
     fn with_followers(writer: &'c StoreWriter) -> Lead<'c> {
         let mut lead = Lead::alone(writer);
         lead.followers = writer.queue.gather();
         lead
     }
 
-    /// Hands the lead to the next in line; returns the followers, which wait for their results.
+    /// Passes leadership to the next writer in the queue. Returns the followers, which still wait
+    /// for their results.
     fn finish(mut self) -> Vec<Arc<Ticket>> {
         self.finished = true;
         self.writer.queue.leave();

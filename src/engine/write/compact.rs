@@ -1,9 +1,10 @@
 //! Runs compaction jobs of an open store and installs their results.
 //!
-//! Order, each step durable before the next: the new tables, the directory, the manifest edit, the
-//! new view; then the inputs can be removed, once nobody reads them any more. A job that fails
-//! before its edit removes its outputs and leaves the tree as it was. A failed edit has an unknown
-//! outcome: then neither inputs nor outputs are removed, and the next open cleans up.
+//! The steps, each durable before the next, are: write the new SSTables, sync the directory, append
+//! the manifest edit, publish the new superversion. The inputs can then be removed once they have
+//! no readers. A job that fails before its edit removes its outputs and leaves the tree unchanged.
+//! A failed edit has an unknown outcome, so neither inputs nor outputs are removed, and the next
+//! open cleans up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,14 +27,14 @@ use crate::runtime::Step;
 use crate::table::{Table, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo};
 
-/// An output table is synced each time after this many bytes: one large sync at the end would delay
-/// log syncs.
+/// An output SSTable is synced after every this many bytes. One large sync at the end would delay
+/// WAL syncs.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// With this many tables in L0, ingests wait.
+/// With this many SSTables in L0, ingests stall.
 const TOP_TABLES_MAX: usize = 128;
 
-/// Maximum time to sleep until a deadline, in case the system clock is changed.
+/// The maximum time to sleep until an expiry time, in case the system clock is changed.
 const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
 const EXPIRY_WAIT_MIN_MS: u64 = 1000;
 
@@ -53,7 +54,7 @@ impl StoreWriter {
             Pick::Job(job) => self.run_job(job, &version).map(|()| Step::Worked),
             Pick::LookInto(tables) => self.look_into(&version, tables).map_err(Failure::Refused),
         };
-        // This may be the last version that names the inputs.
+        // This may be the last version that refers to the inputs.
         drop(version);
         self.tables.collect_garbage();
         let step = self.job_ended(done);
@@ -61,8 +62,9 @@ impl StoreWriter {
         step
     }
 
-    /// What is due next and the version that it applies to, or, if nothing is, the worker's next step.
-    /// The state stays locked meanwhile, so no change of the tree is missed.
+    /// Picks the next job, and returns it with the version that it applies to. If no job is due,
+    /// returns the worker's next step as the error. The compaction state stays locked meanwhile, so
+    /// no change of the tree is missed.
     fn next_job(&self) -> Result<(Pick, Arc<Version>), Step> {
         let mut state = self.compactions.state.lock();
         if state.held > 0 || state.stopped {
@@ -89,10 +91,11 @@ impl StoreWriter {
         if !std::mem::replace(&mut state.up_to_date, true) {
             drop(state);
             self.notify_waiting();
-            // Now to what can wait.
+            // No required compaction is left. Run again to pick optional compactions.
             return Err(Step::Worked);
         }
-        // Nobody tells the worker when a snapshot is gone.
+        // The worker is not woken when a snapshot is released. Poll if a snapshot is holding a job
+        // back.
         let later = Limits { oldest_snapshot: SeqNo::MAX, ..limits };
         let is_held = limits.oldest_snapshot < SeqNo::MAX
             && self.pick_next(&mut state, &shape, &later).is_some();
@@ -112,7 +115,7 @@ impl StoreWriter {
     ) -> Option<Pick> {
         let strategy = self.options.strategy;
         if matches!(strategy, Strategy::Fifo { .. }) {
-            // With FIFO, tables are never merged, only dropped.
+            // The FIFO strategy only drops SSTables, and never rewrites them.
             state.manual.drain(..).for_each(|manual| manual.done.store(true, Ordering::Release));
         }
         while let Some(manual) = state.manual.front() {
@@ -130,8 +133,9 @@ impl StoreWriter {
         if let Some(job) = pick::pick(strategy, shape, limits) {
             return Some(Pick::Job(job));
         }
-        // What can wait is done when nobody waits for the worker, or somebody for all of it. But a handle that is
-        // closed waits for one job: otherwise many short-lived ones would never get it done.
+        // Run optional compactions when none was due at the last check, the store is idle, or a
+        // caller waits for all compactions. A handle that is being closed still waits for one
+        // optional job. Otherwise a series of short-lived handles would never run any.
         let is_time = state.up_to_date || limits.idle;
         if !is_time && state.has_tidied {
             return None;
@@ -141,7 +145,8 @@ impl StoreWriter {
             .inspect(|_| state.has_tidied |= !is_time)
     }
 
-    /// Microseconds until half of a table has expired. Values that expired after the horizon wait for a snapshot to be dropped.
+    /// Returns the microseconds until half of some SSTable has expired. Values that expired after
+    /// `horizon_ms` can be removed only once a snapshot is released.
     fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Option<u64> {
         let deadlines = version.tables().map(|it| it.meta.expiry.half_ms);
         match deadlines.filter(|it| *it > horizon_ms && *it < u64::MAX).min() {
@@ -177,7 +182,8 @@ impl StoreWriter {
         state.retry_at_us = self.files.runtime.monotonic_us().saturating_add(wait);
         drop(state);
         self.background_failed(failure);
-        // Only now, so that waiting threads get the actual error first.
+        // Set `stopped` only after the error is recorded, so that waiting threads get the actual
+        // error first.
         self.compactions.state.lock().stopped |= damaged;
         Step::After(wait)
     }
@@ -197,12 +203,13 @@ impl StoreWriter {
         });
         let merged = match job.action {
             Action::Merge => {
-                // Before creating files that an edit will name.
+                // Replace a broken manifest before creating files that an edit will refer to.
                 self.manifest.lock().mend()?;
                 Some(self.merge(id, job, version).map_err(Failure::Refused)?)
             }
             Action::Drop => {
-                // Tables renamed earlier must not come back once the tombstones that deleted them are gone.
+                // Sync earlier renames first. A crash must not bring obsolete SSTables back once
+                // the tombstones that deleted their entries are gone.
                 self.files.sync_dir().map_err(Failure::Refused)?;
                 None
             }
@@ -249,11 +256,11 @@ impl StoreWriter {
         self.leave_mark()
     }
 
-    /// Merges the inputs into new tables, and makes them and their names durable.
+    /// Merges the inputs into new SSTables, and makes the files and their names durable.
     fn merge(&self, id: u64, job: &Job, version: &Version) -> Result<Merged> {
         let mut made = Vec::new();
         let merged = self.merge_into(id, job, version, &mut made);
-        // Rule 8: tables have their names before an edit names them.
+        // Rule 8: SSTables have their final names before an edit refers to them.
         let merged = merged.and_then(|merged| {
             merged.tables.iter().try_for_each(|table| self.files.name_table(table.number))?;
             self.files.sync_dir().map(|()| merged)
@@ -278,7 +285,7 @@ impl StoreWriter {
         let (loose, levels) = older_than(job, version);
         let older = Older::new(loose, levels.iter().map(Vec::as_slice).collect());
         let below = usize::from(job.output.0) + 1;
-        // A single table needs no boundaries.
+        // A job with a single output SSTable needs no split boundaries.
         let is_one = job.output == Level(0) || job.cause == Cause::SmallTables;
         let below = version.levels.get(below).filter(|_| !is_one);
         let cuts: Vec<&TableMeta> =
@@ -311,7 +318,7 @@ impl StoreWriter {
             }
         };
         let table_size = if is_one { u64::MAX } else { self.options.table_size };
-        // Includes those that have nothing left to delete.
+        // This includes the range tombstones that have nothing left to delete.
         let applied = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
         let applied = applied.map(|tombstone| tombstone.seqno);
         let oldest = snapshots.first().copied().unwrap_or(SeqNo::MAX);
@@ -329,14 +336,15 @@ impl StoreWriter {
         run::run(plan, &mut create, &mut pause)
     }
 
-    /// Merges everything in the range that was written before the call into one run, dropping
-    /// unneeded tombstones and versions.
+    /// Compacts all data in the range that was written before the call into one sorted run,
+    /// dropping unneeded tombstones and versions.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         self.flush()?;
         let (is_full, flushed) =
             (from.is_none() && to.is_none(), self.manifest.lock().state().last_seqno);
         if is_full {
-            // They have what this is to remove from the disk.
+            // The retained WALs still hold the deleted data that a full compaction must remove from
+            // the disk.
             self.old_logs.remove_all(&self.files);
         }
         let upto = self.visible_seqno();
@@ -375,8 +383,8 @@ impl StoreWriter {
         waited
     }
 
-    /// Waits while L0 has very many tables and merges are reducing them. Delays by the byte do not slow down whoever ingests
-    /// tiny tables.
+    /// Waits while L0 has too many SSTables and compactions are reducing their number. The per-byte
+    /// write delay does not slow down a caller that ingests tiny SSTables.
     pub(super) fn wait_for_room_on_top(&self) {
         let count = || self.superversion.load().version.levels[0].len();
         if count() < TOP_TABLES_MAX {
@@ -419,7 +427,7 @@ impl StoreWriter {
 }
 
 impl Version {
-    /// The input tables of a job, in the version's order.
+    /// Returns the job's input SSTables in `level`, in the version's order.
     fn files<'a>(&'a self, job: &'a Job, level: usize) -> impl Iterator<Item = &'a Arc<TableFile>> {
         let numbers: BTreeSet<FileNumber> = (job.inputs.iter())
             .filter(|(of, _)| usize::from(of.0) == level)
@@ -433,7 +441,8 @@ fn inputs_of(job: &Job, version: &Version) -> Vec<Arc<TableFile>> {
     (0..Level::COUNT).flat_map(|level| version.files(job, level)).cloned().collect()
 }
 
-/// The inputs as sorted runs, newest first: each table of L0 by itself, each other level as one.
+/// Returns the inputs as sorted runs, newest first: one run for each L0 SSTable, and one for each
+/// other level.
 fn runs_of(job: &Job, version: &Version) -> Result<Vec<Vec<Arc<Table>>>> {
     let mut runs = Vec::new();
     for file in version.files(job, 0) {
@@ -449,12 +458,12 @@ fn runs_of(job: &Job, version: &Version) -> Result<Vec<Vec<Arc<Table>>>> {
     Ok(runs)
 }
 
-/// The tables outside the job that may hold older versions of its keys: first those of L0, which may
-/// overlap each other, then the others by level.
+/// Returns the SSTables outside the job that may hold older versions of its keys: first those in
+/// L0, which may overlap each other, then the others by level.
 ///
-/// As for a read, a table above or before every input holds nothing older. If only sequence numbers
-/// counted, newer entries above could make a bottom table keep a tombstone, and it would be rewritten
-/// again and again in vain.
+/// An SSTable that a read searches before all inputs holds nothing older, so it is left out. If
+/// only sequence numbers were compared, newer entries in higher levels could make a bottom SSTable
+/// keep a tombstone, and that SSTable would be rewritten again and again in vain.
 fn older_than<'a>(
     job: &Job,
     version: &'a Version,
@@ -491,7 +500,7 @@ fn stopped() -> Error {
 }
 
 fn count_merge(counters: &mut Counters, merged: &Merged) {
-    // Saturating, since a damaged manifest may contain any numbers.
+    // Saturating, since a corrupt manifest may contain any numbers.
     let add = |total: &mut u64, more| *total = total.saturating_add(more);
     add(&mut counters.compactions, 1);
     add(&mut counters.compacted_bytes_in, merged.bytes_in);

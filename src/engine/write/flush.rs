@@ -1,7 +1,8 @@
-//! Flushing: writes the oldest immutable memtable to an L0 table.
+//! Flushing: writes the oldest immutable memtable to an L0 SSTable.
 //!
-//! Order, each step durable before the next: table, directory, manifest edit, new view; then the
-//! logs become old ones. A crash in between leaves an orphan table or obsolete logs, never a gap.
+//! The steps, each durable before the next, are: write the SSTable, sync the directory, append the
+//! manifest edit, publish the new superversion. The memtable's WALs then become retained WALs. A
+//! crash in between leaves an orphan SSTable or obsolete WALs, but never a gap in the data.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,16 +26,16 @@ use crate::types::{FileNumber, Level, SeqNo};
 /// Maximum number of immutable memtables.
 const IMMUTABLES_MAX: usize = 2;
 
-/// Values of this size on average cost the disk more than compressing them costs the processor.
+/// From this average value size on, compression saves more disk time than it costs CPU time.
 const LARGE_SIZE: u64 = 1 << 10;
 
-/// A store is at rest this long after a flush.
+/// A store counts as idle this many microseconds after its last flush.
 const REST_US: u64 = 60_000_000;
 
-/// The pause between two attempts to write the mark after a flush.
+/// The delay between two attempts to write the sync mark after a flush.
 const MARK_RETRY_US: u64 = 2000;
 
-/// The edit of a flush tells this many times apart.
+/// The maximum number of distinct write times in the timeline of a flush's edit.
 const STRETCHES_MAX: usize = 128;
 
 impl StoreWriter {
@@ -69,7 +70,8 @@ impl StoreWriter {
     pub(super) fn background_failed(&self, failure: Failure) {
         if let Err(error) = self.refused_or_poisoned::<()>(Err(failure)) {
             self.record_failed_job(&error);
-            // With the space of the old logs the next try may succeed, and then no write has to fail.
+            // Deleting the retained WALs may free enough space for the retry, and then no write has
+            // to fail.
             if self.poison.is_set() || !self.old_logs.give_way(&self.files, &error) {
                 *self.background_error.lock() = Some(error);
             }
@@ -89,7 +91,7 @@ impl StoreWriter {
         self.report(&Event::FlushBegun { job, entries });
         let mut table = None;
         if entries > 0 {
-            // Before creating a file that an edit will name.
+            // Replace a broken manifest before creating a file that an edit will refer to.
             self.manifest.lock().mend()?;
             table = self.write_table(job, immutable).map_err(Failure::Refused)?;
         }
@@ -123,7 +125,7 @@ impl StoreWriter {
         self.after_flush(immutable)
     }
 
-    /// Writes the table and makes it and its name durable.
+    /// Writes the SSTable, and makes the file and its name durable.
     fn write_table(&self, job: u64, immutable: &Immutable) -> Result<Option<TableMeta>> {
         let (source, compression) = ((job, &*immutable.logs), self.flush_compression(immutable));
         // Rule 13: versions that a snapshot sees are kept. Later snapshots see everything in the memtable.
@@ -134,13 +136,14 @@ impl StoreWriter {
         let table = self.files.write_memtable(memtable, &readers, source, compression)?;
         let kept = table.as_ref().map_or(0, |table| table.entries);
         self.counters.dropped_shadowed.add(memtable.entries().saturating_sub(kept));
-        // Rule 8: a table has its name before an edit names it.
+        // Rule 8: an SSTable has its final name before an edit refers to it.
         self.files.sync_dir()?;
         Ok(table)
     }
 
-    /// An L0 table is merged soon and not worth compressing, unless it overlaps nothing and will move
-    /// down without being rewritten, or its values are large: merges copy their blocks as they are.
+    /// Chooses the compression for a flush. An L0 SSTable is compacted soon, so it is usually not
+    /// worth compressing. The exceptions are an SSTable that overlaps nothing and will move down
+    /// without a rewrite, and one with large values, whose blocks compactions copy unchanged.
     fn flush_compression(&self, immutable: &Immutable) -> Compression {
         let memtable = &immutable.memtable;
         if memtable.raw_value_bytes() >= memtable.entries() * LARGE_SIZE {
@@ -161,10 +164,10 @@ impl StoreWriter {
         }
     }
 
-    /// Counts a flush, and writes the mark that records the edit in the log.
+    /// Counts a flush, and writes the sync mark that records the flush's edit in the WAL.
     fn after_flush(&self, immutable: &Immutable) -> Result<(), Failure> {
         self.counters.flushes.add(1);
-        // A writer that holds `writing` may be waiting for this very flush.
+        // Do not block: a writer that holds the write lock may be waiting for this very flush.
         let Some(mut writing) = self.writing.try_lock() else {
             self.owes_mark.store(true, Ordering::Relaxed);
             return Ok(());
@@ -178,8 +181,9 @@ impl StoreWriter {
         writing.wal.mark().map_err(Failure::Poison)
     }
 
-    /// Writes the mark that a flush had to leave to a writer, if that writer has appended nothing. Consumers of the change
-    /// feed in other processes wait for it. Returns `None` if no mark is owed.
+    /// Writes the sync mark that a flush had to leave to a writer, if that writer has appended
+    /// nothing. Change feed consumers in other processes wait for this mark. Returns `None` if no
+    /// mark is pending.
     fn owed_mark_step(&self) -> Option<Step> {
         let is_due = self.files.promises.mark_due.load(Ordering::Acquire);
         if !(self.owes_mark.swap(false, Ordering::Relaxed) && is_due) {
@@ -195,7 +199,7 @@ impl StoreWriter {
         Some(Step::Worked)
     }
 
-    /// Flushes everything written so far, and returns when it is in tables.
+    /// Flushes everything written so far, and returns when it is in SSTables.
     pub(crate) fn flush(&self) -> Result<()> {
         self.poison.check()?;
         {
@@ -218,8 +222,9 @@ impl StoreWriter {
         self.stop_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
     }
 
-    /// Before a huge write, which takes a memtable far beyond its size: waits until it fits into what all memtables may take,
-    /// or until no other is left, and has the block cache make room.
+    /// Makes room for a huge write, which takes a memtable far beyond its size limit. Waits until
+    /// the write fits into the total memtable budget, or until no immutable memtable is left. Then
+    /// shrinks the block cache accordingly.
     #[inline]
     pub(crate) fn make_room(&self, size: usize) -> Result<()> {
         if size < HUGE_SIZE {
@@ -273,17 +278,20 @@ fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
     table.into_iter().for_each(|table| count_new_table(counters, table));
 }
 
-/// Counts a table that a flush or an ingest has made.
+/// Adds an SSTable from a flush or an ingest to the counters.
 pub(super) fn count_new_table(counters: &mut Counters, table: &TableMeta) {
-    // Saturating, since a damaged manifest may contain any numbers.
+    // Saturating, since a corrupt manifest may contain any numbers.
     counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
     counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
 }
 
 impl Files {
-    /// Writes a memtable to an L0 table and names it; returns `None` if the memtable is empty. Old versions, and what
-    /// its range tombstones delete, are left out unless one of the `readers` (ascending) sees them. Entries newer than
-    /// the last reader are left out too.
+    /// Writes a memtable to an L0 SSTable and gives the file its final name. Returns `None` if the
+    /// memtable is empty.
+    ///
+    /// `readers` are sequence numbers in ascending order. Old versions, and entries that the
+    /// memtable's range tombstones delete, are left out unless one of the readers sees them.
+    /// Entries newer than the last reader are left out too.
     pub(crate) fn write_memtable(
         &self,
         memtable: &Arc<Memtable>,
@@ -293,7 +301,7 @@ impl Files {
     ) -> Result<Option<TableMeta>> {
         let options = WriterOptions { compression, ..WriterOptions::default() };
         let upto = readers.last().copied().unwrap_or(SeqNo::MAX);
-        // Without the lock, for which the next range delete would wait.
+        // Clone the `Arc` and release the lock, which would block the next range delete.
         let ranges = memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
         let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
         let (mut table, mut number) = (None, None);
@@ -331,7 +339,7 @@ impl Files {
                 }
                 let Some((user, trailer)) = entry else { break };
                 let seqno = trailer.seqno();
-                // Rule 13: a version is kept if some reader sees it and nothing newer.
+                // Rule 13: a version is kept if it is the newest version that some reader sees.
                 let newer_version = newer.filter(|newer| newer_user == user && *newer <= upto);
                 let is_hidden = newer_version.is_some_and(|newer| {
                     let first = readers.partition_point(|reader| *reader < seqno);

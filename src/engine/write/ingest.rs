@@ -1,20 +1,22 @@
-//! Ingesting sorted data: tables are built outside the tree, bypassing log and memtable, and then
-//! become part of it atomically.
+//! Ingests sorted data: SSTables are built outside the tree, bypassing the WAL and the memtable,
+//! and then added to the tree atomically.
 //!
 //! Invariants:
-//! - All entries of an ingest share one sequence number: newer than everything visible before it,
-//!   older than every write after it.
-//! - Sequence numbers are stored in the blocks, so the number is guessed before the first table is
-//!   written. If other writes have overtaken it, the tables are rewritten with a number far enough
-//!   ahead, and the numbers in between are skipped.
-//! - When the edit is appended, every memtable has been flushed and the live log holds no record:
-//!   whether or not the edit survives a crash, the log continues where the tables end.
-//! - For the same reason an edit of unknown outcome is resolved at once: by a new manifest without it,
-//!   or by poisoning the store.
-//! - Order, each step durable before the next: the tables, the directory, the edit; then the new view,
-//!   and last the sequence number becomes visible. The view has a new memtable, so that a reader with the
-//!   previous view never sees a later write without the ingest. No compaction starts in between.
-//! - Writers wait for a flush of the most recent writes and for the edit, but not for the tables.
+//! - All entries of an ingest share one sequence number. It is newer than everything visible before
+//!   the ingest, and older than every write after it.
+//! - Sequence numbers are stored in the blocks, so the number is guessed before the first SSTable
+//!   is written. If other writes have overtaken it, the SSTables are rewritten with a number far
+//!   enough ahead, and the numbers in between are skipped.
+//! - When the edit is appended, every memtable has been flushed and the live WAL holds no record.
+//!   So the WAL continues where the SSTables end, whether or not the edit survives a crash.
+//! - For the same reason, an edit with an unknown outcome is resolved at once: by starting a new
+//!   manifest without the edit, or by poisoning the store.
+//! - The SSTables, the directory and the edit are made durable in that order. Then the new
+//!   superversion is published, and last the sequence number becomes visible. No compaction starts
+//!   in between. The superversion has a new memtable, so that a reader of the previous superversion
+//!   never sees a later write without the ingest.
+//! - Writers wait for a flush of the most recent writes and for the edit, but not while the
+//!   SSTables are written.
 
 mod builder;
 mod place;
@@ -47,17 +49,18 @@ use builder::Ascending;
 
 pub use builder::TableBuilder;
 
-/// Table size, in bytes, for strategies where each table counts as a run.
+/// The SSTable size, in bytes, for strategies in which each SSTable is a sorted run of its own.
 const RUN_SIZE: u64 = 1 << 30;
 
 /// Minimum number of sequence numbers to skip, when some have to be skipped.
 const MARGIN_MIN: u64 = 1000;
 
-/// Writes ascending keys directly to tables, and adds them to the store atomically.
+/// Writes ascending keys directly to SSTables, and adds them to the store atomically.
 ///
-/// Every entry is written once, bypassing log and memtable: much faster than writing batches, and as
-/// durable. Nothing is visible before [`IngestWriter::commit`], and dropping the writer without it
-/// discards everything. Made by [`Db::ingest_writer`](crate::Db::ingest_writer).
+/// Every entry is written once, bypassing the WAL and the memtable. That is much faster than
+/// writing batches, and just as durable. Nothing is visible before [`IngestWriter::commit`], and
+/// dropping the writer without a commit discards everything. Created by
+/// [`Db::ingest_writer`](crate::Db::ingest_writer).
 ///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
@@ -79,12 +82,14 @@ pub struct IngestWriter<'a> {
     /// The sequence number of every entry.
     seqno: SeqNo,
     order: Ascending,
-    /// It is throttled like any writer, since its data has to be merged too.
+    /// The outstanding write delay. An ingest is throttled like any writer, since its data must be
+    /// compacted too.
     owed: Owed,
     open: Option<(FileNumber, TableWriter)>,
-    /// Finished and synced tables. They and `open` are removed on drop, unless an edit may name them.
+    /// The finished and synced SSTables. They and `open` are removed on drop, unless an edit may
+    /// refer to them.
     made: Vec<TableMeta>,
-    /// The first I/O error: the entry that hit it is missing from the tables.
+    /// The first I/O error. The entry that caused it is missing from the SSTables.
     failed: Option<Error>,
 }
 
@@ -135,7 +140,7 @@ impl<'a> IngestWriter<'a> {
         self.add(&key.stored(), ValueKind::Delete, &[])
     }
 
-    /// Also accepts the store's own keyspace, for copying a whole store.
+    /// Makes the writer also accept keys in the system keyspace, for copying a whole store.
     #[cfg(feature = "server")]
     pub(crate) fn with_own(mut self) -> IngestWriter<'a> {
         self.order.takes_own = true;
@@ -217,9 +222,11 @@ impl<'a> IngestWriter<'a> {
         Ok(())
     }
 
-    /// Rewrites the tables with a sequence number that concurrent writes should not reach in the meantime.
+    /// Rewrites the SSTables with a sequence number that concurrent writes should not reach in the
+    /// meantime.
     fn renumber(&mut self, last: SeqNo) -> Result<()> {
-        // Twice as many as were written since the number was chosen, so that this terminates.
+        // Skip twice as many numbers as were used since the last guess, so that the retries
+        // terminate.
         let passed = last.0.saturating_sub(self.seqno.0).saturating_add(1);
         self.seqno = ahead(last, passed.saturating_mul(2).max(MARGIN_MIN))?;
         for index in 0..self.made.len() {
@@ -234,7 +241,7 @@ impl<'a> IngestWriter<'a> {
     fn create_table(&self) -> Result<(FileNumber, TableWriter)> {
         let compression = self.store.options.compression;
         let options = WriterOptions { compression, ..WriterOptions::default() };
-        // Its level is chosen only at the end.
+        // The SSTable's real level is chosen only at commit.
         self.store.files.create_table((Origin::Ingest, self.job), Level(0), &[], options)
     }
 
@@ -252,11 +259,11 @@ impl<'a> IngestWriter<'a> {
         self.store.files.remove_table(number);
     }
 
-    /// Adds the tables to the tree. All memtables are empty, and no writer is active.
+    /// Adds the SSTables to the tree. All memtables must be empty, and no writer may be active.
     fn install(mut self, writing: &mut Writing) -> Result<SeqNo> {
         let store = self.store;
         let (tables, bytes) = (self.made.len() as u64, self.made.iter().map(|it| it.size).sum());
-        // A mark follows, and must not fail for lack of space once the edit is durable.
+        // Reserve space now: the sync mark must not fail on a full disk once the edit is durable.
         store.with_space(|| writing.wal.reserve(0, &store.manifest))?;
         store.refused_or_poisoned(self.publish(writing))?;
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
@@ -270,8 +277,8 @@ impl<'a> IngestWriter<'a> {
         Ok(self.seqno)
     }
 
-    /// Gives the tables their final names. Only now, when everything older is in tables: a repair
-    /// without a manifest takes a named table as committed.
+    /// Gives the SSTables their final names. This must wait until all older writes are in SSTables,
+    /// because a repair without a manifest treats any SSTable with a final name as committed.
     fn name_tables(&self) -> Result<()> {
         self.made.iter().try_for_each(|table| self.store.files.name_table(table.number))?;
         self.store.files.sync_dir()
@@ -279,13 +286,14 @@ impl<'a> IngestWriter<'a> {
 
     fn publish(&mut self, writing: &mut Writing) -> Result<(), Failure> {
         let store = self.store;
-        // Rule 10: a table has its name when everything older is in tables, not before.
+        // Rule 10: an SSTable gets its final name only when all older writes are in SSTables.
         self.name_tables().map_err(Failure::Refused)?;
         let _installing = store.installing.lock();
         let mut manifest = store.manifest.lock();
         manifest.mend()?;
-        // Until the view is published, the next job would be picked without the tables. Until the number is
-        // visible, a job that merges them would drop versions that are still being read.
+        // Pause compactions. Before the superversion is published, a job would be picked without
+        // the new SSTables. Before the sequence number is visible, a job that compacts them would
+        // drop versions that are still being read.
         let _held = store.compactions.hold();
         let edit = self.edit(&manifest);
         let edit = match manifest.append(edit) {
@@ -318,7 +326,7 @@ impl<'a> IngestWriter<'a> {
         let mut counters = state.counters;
         self.made.iter().for_each(|table| count_new_table(&mut counters, table));
         let (mut timeline, now_ms) = (Timeline::default(), self.store.files.runtime.now_ms());
-        // With the numbers that it has skipped.
+        // The time mark also covers the sequence numbers that the ingest has skipped.
         timeline.mark(state.last_seqno.plus(1), now_ms);
         timeline.end_at(self.seqno);
         Edit {
@@ -332,8 +340,8 @@ impl<'a> IngestWriter<'a> {
         }
     }
 
-    /// Resolves the unknown outcome of a failed append. If that fails, the tables stay, since an
-    /// edit may name them.
+    /// Resolves the unknown outcome of a failed manifest append. If that fails, the SSTables are
+    /// kept, since the edit may be durable.
     fn resolve_append(&mut self, manifest: &mut Manifest, failure: Failure) -> Failure {
         match failure {
             Failure::Refused(error) if manifest.mend().is_ok() => Failure::Refused(error),
@@ -363,14 +371,15 @@ impl Drop for IngestWriter<'_> {
         let numbers: Vec<FileNumber> = numbers.collect();
         if !numbers.is_empty() {
             numbers.into_iter().for_each(|number| self.remove(number));
-            // Their sequence number will be reused, so no crash may bring them back.
+            // The sequence number of these SSTables will be reused, so a crash must not bring them
+            // back.
             let _ = self.store.files.sync_dir();
         }
     }
 }
 
 impl StoreWriter {
-    /// Ingests tables that were built elsewhere, all or none.
+    /// Ingests SSTables that were built elsewhere, all or none.
     pub(crate) fn ingest(&self, paths: &[PathBuf]) -> Result<SeqNo> {
         let mut writer = IngestWriter::new(self)?;
         let tables = paths.iter().map(|path| self.open_foreign(path));
@@ -411,12 +420,12 @@ impl StoreWriter {
         Ok((Arc::new(table), properties))
     }
 
-    /// Flushes until all memtables are empty. Then only the live log is needed, and it holds no
-    /// record.
+    /// Flushes until all memtables are empty. Afterwards only the live WAL is needed, and it holds
+    /// no record.
     fn empty_memory(&self, writing: &mut Writing) -> Result<()> {
         self.begin_flush(writing)?;
         self.wait_for_flushes()?;
-        // The flush worker cannot do this while this lock is held.
+        // The flush worker cannot forget the flushed WALs while the write lock is held.
         if let Some(oldest) = writing.memtable_logs.first() {
             writing.wal.forget_before(*oldest);
         }
@@ -436,7 +445,7 @@ fn ahead(last: SeqNo, margin: u64) -> Result<SeqNo> {
 /// Called for each entry: key, kind, value.
 type EachEntry<'a> = dyn FnMut(&[u8], ValueKind, &[u8]) -> Result<()> + 'a;
 
-/// Reads a table from end to end.
+/// Calls `visit` for every entry of an SSTable, in order.
 fn each_entry(table: Arc<Table>, visit: &mut EachEntry<'_>) -> Result<()> {
     let mut iter = TableIter::new(table).without_caching();
     iter.first()?;

@@ -1,4 +1,4 @@
-//! Looks into tables to find out what merging them would free.
+//! Garbage scans: estimate how much space a compaction of an SSTable would free.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::runtime::Step;
 use crate::table::read_block;
 use crate::types::{FileNumber, SeqNo};
 
-/// If nobody waits for them, looks take at most one part in this many of the time.
+/// Garbage scans use at most 1/N of the time, unless a caller is waiting.
 const TIME_SHARE: u64 = 10;
 
 impl StoreWriter {
-    /// Looks into tables, and returns the compaction worker's next step.
+    /// Estimates the garbage in the given SSTables, and returns the compaction worker's next step.
     pub(super) fn look_into(
         &self,
         version: &Version,
@@ -47,7 +47,8 @@ impl StoreWriter {
     }
 }
 
-/// A damaged table is not worth a merge, which would stop all of them; whoever reads what is damaged is told.
+/// Treats a corrupt SSTable as having no garbage, because compacting it would fail and stop all
+/// compactions. Reads of the corrupt data report the error.
 fn unless_damaged(waste: Result<u64>) -> Result<u64> {
     match waste {
         Err(Error::Corruption(_)) => Ok(0),
@@ -55,18 +56,19 @@ fn unless_damaged(waste: Result<u64>) -> Result<u64> {
     }
 }
 
-/// Number of entries that are hidden by a newer version of the same key, at least.
+/// Returns a lower bound on the number of entries that a newer version of the same key hides.
 fn older_versions(file: &TableFile) -> Result<u64> {
     let meta = &file.meta;
     let content = read_block(&*file.open_file()?, meta.id, BlockKind::Properties, meta.properties)?;
     let properties = Properties::decode(&content)
         .map_err(|reason| Error::corruption(file.path(), meta.properties.offset, reason))?;
-    // Only versions of single keys hide each other.
+    // Range tombstones are not versions of a key, so leave them out.
     let versions = meta.entries.saturating_sub(meta.ranges.tombstones.len() as u64);
     Ok(versions.saturating_sub(properties.distinct_keys))
 }
 
-/// Size of the data blocks in which range tombstones delete everything that was there before them.
+/// Returns the size of the data blocks whose whole key range is covered by range tombstones, which
+/// delete all older entries there.
 pub(super) fn deleted_bytes(
     file: &Arc<TableFile>,
     ranges: &RangeTombstones,

@@ -3,11 +3,11 @@
 //!
 //! Invariants:
 //! - `state` reflects the durable edits; an edit is applied only after its sync.
-//! - A failed append has an unknown outcome. Nothing is appended after it: the next edit first
-//!   starts a new manifest from `state`, and CURRENT decides which of the two counts. So the files
-//!   that the failed edit named are not removed.
-//! - From the rename of CURRENT until the directory is synced either manifest may be the one a
-//!   crash leaves, so a failure in between poisons the store, and neither takes another edit.
+//! - A failed append has an unknown outcome, and nothing is appended after it. The next edit first
+//!   starts a new manifest from `state`, and CURRENT decides which of the two manifests is live. So
+//!   the files that the failed edit refers to are not removed.
+//! - Between the rename of CURRENT and the directory sync, a crash may leave either manifest live.
+//!   So a failure in between poisons the store, and neither manifest accepts another edit.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,11 +33,11 @@ pub(crate) struct Manifest {
     writer: Writer,
     synced_upto: u64,
     size_max: u64,
-    /// The length at which to check again whether it is mostly obsolete.
+    /// The file size at which to check again whether the manifest is mostly obsolete.
     roll_over_from: u64,
-    /// An append failed: what is after `synced_upto` is unknown.
+    /// Whether an append has failed, so that the contents after `synced_upto` are unknown.
     broken: bool,
-    /// Why CURRENT may already name another manifest.
+    /// The error of a failed rollover, after which CURRENT may already point to another manifest.
     succeeded: Option<Error>,
     state: State,
 }
@@ -85,7 +85,7 @@ impl Manifest {
         &self.state
     }
 
-    /// Number of the file and its synced length in bytes.
+    /// Returns the manifest's file number and its synced length in bytes.
     pub(crate) fn position(&self) -> (FileNumber, u64) {
         (self.number, self.synced_upto)
     }
@@ -96,18 +96,19 @@ impl Manifest {
         self.broken = true;
     }
 
-    /// Appends an edit, makes it durable and returns it. Fills in the time, the next file number, and
-    /// how far the live log is synced.
+    /// Appends an edit, makes it durable and returns it. Fills in the time, the next file number,
+    /// and how far the live WAL is synced.
     pub(crate) fn append(&mut self, edit: Edit) -> Result<Edit, Failure> {
         self.mend()?;
         if self.writer.end() > self.roll_over_from && self.is_mostly_past() {
-            // It is merely long: if there is no space for a new one, this one still takes the edit.
+            // This rollover is optional: if there is no space for a new manifest, append to the
+            // current one.
             match self.roll_over() {
                 Ok(()) | Err(Failure::Refused(_)) => {}
                 Err(poison) => return Err(poison),
             }
         }
-        // Only now, since rolling over takes a file number.
+        // Stamp the edit only now, since a rollover uses a file number.
         let edit = stamped(&self.files, edit);
         let contradicted = |reason: String| Failure::Poison(contradiction(&self.files, &reason));
         self.state.check(&edit).map_err(contradicted)?;
@@ -125,9 +126,8 @@ impl Manifest {
         Ok(edit)
     }
 
-    /// After a failed append, starts the new manifest that the next edit needs. Called before
-    /// creating a file that an edit will name, so that retries on a full disk do not each leave
-    /// such a file behind.
+    /// Starts a new manifest if an append has failed. Call this before creating a file that an edit
+    /// will refer to, so that retries on a full disk do not each leave such a file behind.
     pub(crate) fn mend(&mut self) -> Result<(), Failure> {
         if let Some(error) = &self.succeeded {
             return Err(Failure::Poison(error.clone()));
@@ -135,9 +135,9 @@ impl Manifest {
         if self.broken { self.roll_over() } else { Ok(()) }
     }
 
-    /// Whether the state alone would take less than half of the file. Without this check, a state
-    /// larger than the limit would be rewritten with every edit. The check encodes the whole state, so
-    /// it runs again only when the file has grown to twice that size.
+    /// Whether the encoded state alone would take less than half of the file. Without this check, a
+    /// state larger than the limit would be rewritten with every edit. The check encodes the whole
+    /// state, so it runs again only when the file has grown to twice the state's size.
     fn is_mostly_past(&mut self) -> bool {
         let size = 2 * self.state.to_edit().encode().len() as u64;
         self.roll_over_from = self.size_max.max(size);
@@ -156,7 +156,7 @@ impl Manifest {
     pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), Failure> {
         self.mend()?;
         self.start_next(hints)?;
-        // The oldest goes first, so that those that are left after a crash follow each other.
+        // Remove the oldest first, so that a crash leaves no gap between the remaining manifests.
         let older = manifests_before(&self.files, self.number).map_err(Failure::Refused)?;
         let remove = |number| self.files.vfs.remove(&self.files.path(names::manifest(number)));
         older.into_iter().try_for_each(remove).map_err(Failure::Refused)
@@ -164,7 +164,7 @@ impl Manifest {
 
     /// Continues in a new manifest, whose first edit has the whole state and these encoded hints.
     fn start_next(&mut self, hints: &[u8]) -> Result<(), Failure> {
-        // If the manifest was replaced under us, CURRENT is not ours to change either.
+        // If another process has replaced the manifest, this handle must not change CURRENT either.
         check_in_place(&*self.file, None).map_err(Failure::Poison)?;
         let mut state = self.state.clone();
         state.lineage = Some(Lineage {
@@ -186,7 +186,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// Makes CURRENT name this manifest.
+    /// Points CURRENT to this manifest.
     fn install(&mut self) -> Result<(), Failure> {
         self.files.set_current(self.number)?;
         self.promise();
@@ -200,7 +200,7 @@ impl Manifest {
     }
 }
 
-/// Writes a manifest with one edit, durable but not named by CURRENT.
+/// Writes a durable manifest with one edit. CURRENT does not point to it yet.
 fn begin(files: &Arc<Files>, (first, hints): (&Edit, &[u8]), size_max: u64) -> Result<Manifest> {
     let mut state = State::default();
     state.apply(first).map_err(|reason| contradiction(files, &reason))?;
@@ -226,7 +226,7 @@ fn begin(files: &Arc<Files>, (first, hints): (&Edit, &[u8]), size_max: u64) -> R
     })
 }
 
-/// Removes a manifest that CURRENT never named. If that fails, the next open removes it.
+/// Removes a manifest that CURRENT never pointed to. If that fails, the next open removes it.
 fn remove_unnamed(files: &Files, number: FileNumber) {
     let _ = files.vfs.remove(&files.path(names::manifest(number)));
 }
@@ -243,7 +243,7 @@ fn write_first(
     state.next_file = files.next_number();
     let mut writer = Writer::new(Arc::clone(file), id, FIRST_FRAME);
     write_edit(&mut writer, 0, &first, hints)?;
-    // Rule 8: a manifest is whole and durable before CURRENT names it.
+    // Rule 8: a manifest is complete and durable before CURRENT points to it.
     file.sync()?;
     files.sync_dir()?;
     Ok((writer, state))
@@ -258,8 +258,8 @@ fn stamped(files: &Files, edit: Edit) -> Edit {
     Edit {
         time_ms: files.runtime.now_ms(),
         next_file: Some(files.next_number()),
-        // While nothing in the live log was synced, a new manifest's first edit repeats the old
-        // promise.
+        // If nothing in the live WAL is synced yet, a new manifest's first edit repeats the
+        // previous promise.
         log_synced: files.promises.log.lock().or(edit.log_synced),
         ..edit
     }
@@ -281,7 +281,7 @@ pub(super) fn manifests_before(files: &Files, current: FileNumber) -> Result<Vec
     Ok(older)
 }
 
-/// Removes the oldest manifests before `current` while they exceed their size limit.
+/// Removes the oldest manifests before `current` until the rest fit into `HISTORY_SIZE_MAX`.
 fn trim_history(files: &Files, current: FileNumber) -> Result<()> {
     let mut kept = 0;
     for number in manifests_before(files, current)?.into_iter().rev() {

@@ -1,5 +1,6 @@
-//! Writing: through the `queue` and a `commit` into the `wal` and the memtable; from there by `flush` and `compact` into
-//! tables, each change an edit of the `manifest`.
+//! The write path. A write passes through the `queue` and a group `commit` into the `wal` and the
+//! memtable. Flushes and compactions then move it into SSTables, and record each change as an edit
+//! in the `manifest`.
 
 pub(super) mod bell;
 pub(super) mod close;

@@ -1,7 +1,8 @@
 //! Removes the old manifests after a full compaction, if they contain a deleted key.
 //!
-//! A manifest has the first and last key of every SSTable that it ever named, and the bounds of their range tombstones.
-//! Manifests without a deleted key stay, since they are the store's history.
+//! A manifest contains the first and last key of every SSTable that it ever listed, and the bounds
+//! of their range tombstones. Manifests without a deleted key stay, since they are the store's
+//! history.
 
 use super::manifest::manifests_before;
 use super::writer::StoreWriter;
@@ -19,14 +20,16 @@ use crate::table::Unwatched;
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::open_if_there;
 
-/// So many of the latest trees are remembered, so that `rewind` still recognises the backups that were made from them.
+/// The number of most recent trees to remember, so that `rewind` still recognises the backups that
+/// were made from them.
 const TREES_MAX: usize = 10_000;
 
-/// The trees that a sequence of edits leads through.
+/// The successive trees that a sequence of edits produces.
 #[derive(Default)]
 struct TreeHistory {
     past: Vec<PastTree>,
-    /// The state and its [`PastTree::tables`]; `None` after an edit that does not fit, until the next manifest begins.
+    /// The current state and its [`PastTree::tables`]. `None` after an edit that cannot be applied,
+    /// until the next manifest begins.
     state: Option<(State, u64)>,
 }
 
@@ -35,7 +38,7 @@ impl TreeHistory {
         if let Some(earlier) = earlier {
             self.past = earlier;
         }
-        // Only the first edit of a manifest names the store.
+        // Only the first edit of a manifest has the store info.
         let before =
             if edit.store.is_some() { Some(Default::default()) } else { self.state.take() };
         self.state = before.and_then(|(mut state, tables): (State, u64)| {
@@ -54,7 +57,9 @@ impl TreeHistory {
 }
 
 impl StoreWriter {
-    /// `flushed` is the last sequence number in SSTables when the compaction began. Feed positions from there on stay valid.
+    /// Removes the old manifests if any manifest contains a deleted key. `flushed` is the last
+    /// sequence number in SSTables when the compaction began. Change feed positions from there on
+    /// stay valid.
     pub(super) fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
         // Reading keys takes time, so the first pass does not hold the lock.
         let (current, mut has_deleted_key) = (self.manifest.lock().position(), false);
@@ -81,7 +86,8 @@ impl StoreWriter {
         self.refused_or_poisoned(self.leave_mark())
     }
 
-    /// Whether the manifest's description of this SSTable has a key that is not in the store. An unreadable key counts too.
+    /// Whether the manifest's metadata for this SSTable contains a key that is not in the store. A
+    /// key that cannot be read counts as deleted.
     fn names_deleted_key(&self, table: &TableMeta) -> bool {
         let view = self.superversion.load_full();
         let (seqno, _pin) = self.latest(&view);
@@ -92,7 +98,8 @@ impl StoreWriter {
             || is_deleted(&table.largest.user)
     }
 
-    /// Visits the readable edits of all manifests, each also in its encoded form, oldest first, up to this offset in the current one.
+    /// Calls `visit` with each readable edit of all manifests and its encoded form, oldest first.
+    /// Stops at offset `end` of the manifest `current`.
     fn for_each_edit(
         &self,
         (current, end): (FileNumber, u64),

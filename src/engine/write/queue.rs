@@ -1,4 +1,4 @@
-//! The commit queue: writers wait in order of arrival, and the first leads.
+//! The commit queue: writers wait in order of arrival, and the first writer becomes the leader.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -19,12 +19,12 @@ use crate::types::SeqNo;
 /// How durable a write is when it returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Its log record is on stable storage: the write survives a power loss.
+    /// The WAL record is on stable storage: the write survives a power loss.
     #[default]
     Sync,
-    /// Its log record has been handed to the kernel: the write survives the end of the process,
-    /// however it ends. A power loss may take writes since the last sync: always a suffix of them,
-    /// in whole batches.
+    /// The WAL record has been handed to the kernel: the write survives any exit or crash of the
+    /// process. A power loss may lose writes made since the last sync. The lost writes are always
+    /// the most recent ones, in whole batches.
     Buffered,
 }
 
@@ -34,28 +34,30 @@ const GROUP_SIZE_MAX: usize = 4 << 20;
 /// Maximum number of followers in a group. The size of a transaction is known only when it has run.
 const FOLLOWERS_MAX: usize = 4096;
 
-/// How often a writer checks for its turn before it sleeps. This takes a few microseconds, like
-/// committing a group without a sync; sleeping and waking up would take longer.
+/// How many times a writer spins before it sleeps. Spinning takes a few microseconds, about as long
+/// as committing a group without a sync. Sleeping and waking up would take longer.
 const LOOKS_MAX: u32 = 100;
 
-/// Runs a transaction on a view that ends at this read point, and returns its writes in the empty batch that it is given.
+/// Runs a transaction on a superversion that ends at the given read point. Takes an empty batch,
+/// and returns it filled with the transaction's writes.
 pub(crate) type Evaluate =
     Box<dyn FnOnce(&Arc<SuperVersion>, ReadPoint, WriteBatch) -> WriteBatch + Send>;
 
 /// A queued batch or transaction.
 pub(crate) struct Request {
-    /// For a transaction, empty until its turn comes.
+    /// For a transaction, this is empty until the transaction has run.
     pub(crate) batch: WriteBatch,
     pub(crate) durability: Durability,
     /// For a transaction, the function that produces the batch.
     pub(super) evaluate: Option<Evaluate>,
 }
 
-/// Callback for the result of a request whose thread does not wait.
+/// Receives the result of a non-blocking request.
 pub(crate) type Callback = Box<dyn FnOnce(Result<SeqNo>) + Send>;
 
 thread_local! {
-    /// Whether this thread is running such a callback. It may be the thread that leads the queue next.
+    /// Whether this thread is running a [`Callback`]. Such a thread must not block on a write,
+    /// because it may have to lead the next group.
     static IS_IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -63,12 +65,13 @@ pub(crate) fn is_in_callback() -> bool {
     IS_IN_CALLBACK.get()
 }
 
-/// A writer waiting for another to commit its batch or to hand it the lead.
+/// A writer that waits until a leader commits its batch, or until it becomes the leader itself.
 pub(crate) struct Ticket {
     state: Mutex<TicketState>,
-    /// If set, no thread is waiting: this callback gets the result, and the commit worker leads.
+    /// Set for a non-blocking request. The callback gets the result, and the commit worker leads on
+    /// the request's behalf.
     callback: Mutex<Option<Callback>>,
-    /// The state is `Leading` or `Done`. A hint that can be read without the lock.
+    /// Whether the state is `Leading` or `Done`. A hint that can be read without the lock.
     called: AtomicBool,
     changed: Condvar,
 }
@@ -84,7 +87,7 @@ enum TicketState {
 #[derive(Default)]
 pub(crate) struct CommitQueue {
     state: Mutex<QueueState>,
-    /// Leads on behalf of requests whose threads do not wait.
+    /// The worker that leads on behalf of non-blocking requests.
     pub(crate) worker: OnceLock<Arc<dyn Worker>>,
 }
 
@@ -92,10 +95,11 @@ pub(crate) struct CommitQueue {
 struct QueueState {
     /// Whether a group is being committed.
     led: bool,
-    /// Whether the store is being closed, so that nobody may join.
+    /// Whether the store is being closed, so that no writer may join.
     is_shut: bool,
     waiting: VecDeque<Arc<Ticket>>,
-    /// Has the lead, which the worker takes over.
+    /// A non-blocking request that has become the leader, and that the commit worker has yet to
+    /// pick up.
     handed: Option<Arc<Ticket>>,
 }
 
@@ -110,7 +114,7 @@ pub(crate) enum Turn {
 }
 
 impl CommitQueue {
-    /// Takes the lead if it is free, else joins the queue.
+    /// Makes the caller the leader if there is none. Otherwise adds the request to the queue.
     pub(super) fn enter(&self, request: Request) -> Result<Entered> {
         let mut state = self.state.lock();
         if state.is_shut {
@@ -125,7 +129,8 @@ impl CommitQueue {
         Ok(Entered::Wait(ticket))
     }
 
-    /// Joins the queue for a caller that does not wait: the leader's thread calls `callback` with the result.
+    /// Adds a non-blocking request to the queue. The leader's thread calls `callback` with the
+    /// result.
     pub(crate) fn submit(&self, request: Request, callback: Callback) -> Result<()> {
         let ticket = Ticket::new(request, Some(callback));
         let mut state = self.state.lock();
@@ -140,7 +145,7 @@ impl CommitQueue {
         Ok(())
     }
 
-    /// Lets nobody join any more; returns whether all who had are through.
+    /// Rejects all further writers. Returns whether all queued writers have finished.
     pub(super) fn shut(&self) -> bool {
         let mut state = self.state.lock();
         state.is_shut = true;
@@ -152,12 +157,12 @@ impl CommitQueue {
         self.state.lock().is_shut
     }
 
-    /// The request whose lead the worker takes over, if there is one.
+    /// Takes the request for which the commit worker must lead, if there is one.
     pub(super) fn take_handed(&self) -> Option<Arc<Ticket>> {
         self.state.lock().handed.take()
     }
 
-    /// The waiting writers, in order, up to the size limit of a group.
+    /// Removes and returns the waiting writers, in order, up to the size limit of a group.
     pub(super) fn gather(&self) -> Vec<Arc<Ticket>> {
         let mut state = self.state.lock();
         let mut size = 0;
@@ -172,7 +177,7 @@ impl CommitQueue {
         group
     }
 
-    /// Hands the lead to the next in line, or releases it.
+    /// Passes leadership to the next writer in the queue, or releases it if the queue is empty.
     pub(crate) fn leave(&self) {
         let mut state = self.state.lock();
         match state.waiting.pop_front() {
@@ -239,7 +244,7 @@ impl Ticket {
     }
 
     pub(super) fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>) -> Turn {
-        // An inline worker that has the lead has to run here.
+        // If an inline worker is the leader, it has to run on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
         let mut looks = 0;
         while looks < LOOKS_MAX && !self.called.load(Ordering::Acquire) {
@@ -251,7 +256,8 @@ impl Ticket {
             match &mut *state {
                 TicketState::Waiting(_) => self.changed.wait(&mut state),
                 TicketState::Leading(request) => {
-                    // A ticket is created with a request and leads only once.
+                    // The request is always present: a queued writer is created with one, and leads
+                    // only once.
                     if let Some(request) = request.take() {
                         return Turn::Lead(request);
                     }

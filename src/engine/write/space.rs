@@ -1,5 +1,5 @@
-//! Flushes a memtable whose range deletes would free much space: merges know only of those that are in tables, and on an idle
-//! store nothing else would flush it.
+//! Flushes a memtable whose range deletes would free much space. Compactions see only the range
+//! tombstones in SSTables, and on an idle store nothing else would flush the memtable.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,23 +12,24 @@ use crate::format::ranges::RangeTombstones;
 use crate::runtime::Step;
 use crate::types::SeqNo;
 
-/// How long after the last range delete the worker looks, in microseconds.
+/// The delay between the last range delete and the worker's check, in microseconds.
 const QUIET_US: u64 = 1_000_000;
 
-/// Fewer bytes are not worth a flush.
+/// Range deletes that free fewer bytes than this are not worth a flush.
 const FREED_MIN: u64 = 1 << 20;
 
-/// The range deletes in the memtable that the worker has yet to look at.
+/// Tracks the range deletes in the memtable that the worker has not checked yet.
 #[derive(Debug, Default)]
 pub(super) struct NewRanges {
-    /// When it is to look, by the monotonic clock; 0 if there are none.
+    /// When the check is due, by the monotonic clock; 0 if there are no unchecked range deletes.
     due_us: AtomicU64,
-    /// Whether this handle has written any, and not only replayed them.
+    /// Whether this handle has written a range delete itself, as opposed to only replaying some.
     are_own: AtomicBool,
 }
 
 impl StoreWriter {
-    /// Has the clock's worker look at the memtable's range deletes once no more have come for a while.
+    /// Schedules the clock worker to check the memtable's range deletes, once no new ones have
+    /// arrived for a while.
     pub(crate) fn look_at_ranges_soon(&self, are_own: bool) {
         self.new_ranges.are_own.fetch_or(are_own, Ordering::Relaxed);
         let due_us = self.files.runtime.monotonic_us() + QUIET_US;
@@ -37,7 +38,8 @@ impl StoreWriter {
         }
     }
 
-    /// That look, if it is due.
+    /// If the check is due, starts a flush when the memtable's range deletes would free enough
+    /// space.
     pub(super) fn ranges_step(&self) -> Step {
         let due_us = self.new_ranges.due_us.load(Ordering::SeqCst);
         if due_us == 0 {
@@ -54,7 +56,8 @@ impl StoreWriter {
         if self.poison.is_set() || writing.memtable.memtable().ranges().is_none() {
             return Step::Idle;
         }
-        // Never waits for the flush worker. On a disk that has no room for another log, it is tried again.
+        // Never wait for the flush worker. Retry later if it is busy, or if the disk has no room
+        // for another WAL.
         let is_flushing = !self.superversion.load().immutables.is_empty();
         if is_flushing || self.rotate(&mut writing, 0).is_err() {
             self.look_at_ranges_soon(false);
@@ -62,12 +65,13 @@ impl StoreWriter {
         Step::Worked
     }
 
-    /// Whether closing should flush for the range deletes of this handle.
+    /// Whether closing should flush because this handle's range deletes would free much space.
     pub(super) fn leaves_deleted_space(&self) -> bool {
         self.new_ranges.are_own.load(Ordering::Relaxed) && self.ranges_free_much()
     }
 
-    /// Whether the memtable's range deletes hide at least a quarter as much as there is to flush.
+    /// Whether the memtable's range deletes hide at least `FREED_MIN` bytes, and at least a quarter
+    /// of the memtable's size.
     fn ranges_free_much(&self) -> bool {
         let view = self.superversion.load_full();
         let Some(ranges) = view.memtable.ranges() else { return false };
@@ -76,12 +80,12 @@ impl StoreWriter {
         if size + view.version.tables().map(|file| file.meta.size).sum::<u64>() < wanted {
             return false;
         }
-        // Without the lock, for which the next range delete would wait.
+        // Clone the `Arc` and release the lock, which would block the next range delete.
         let ranges = Arc::clone(&ranges.read());
         let mut freed = deleted_in_memory(&view.memtable, &ranges);
         for file in view.version.tables() {
             if freed < wanted && ranges.touch(&file.meta.smallest.user, &file.meta.largest.user) {
-                // An unreadable table fails where it is read.
+                // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
                 freed += deleted_bytes(file, &ranges, SeqNo::MAX).unwrap_or(0);
             }
         }

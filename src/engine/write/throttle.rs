@@ -1,10 +1,11 @@
 //! Write throttling: slows writers down before compaction falls too far behind.
 //!
-//! The *pressure* is 0 while the compaction debt is up to half of its limit, rises to 1 at the limit,
-//! and is at most [`PRESSURE_MAX`]. Each byte written costs a delay proportional to its square, in
-//! sleeps of less than a millisecond. So the write rate settles where compaction keeps up, does not
-//! swing with each job that ends, and never drops to zero. Only memory can stop writers: when the
-//! maximum number of immutable memtables is reached, a writer waits for a flush.
+//! The *pressure* is 0 while the compaction debt is at most half of its limit. It rises to 1 at the
+//! limit, and is capped at [`PRESSURE_MAX`]. Each byte written causes a delay proportional to the
+//! square of the pressure, in sleeps of less than a millisecond. So the write rate settles where
+//! compaction keeps up, does not swing with each finished job, and never drops to zero. Only memory
+//! can stop writers: when the maximum number of immutable memtables is reached, a writer waits for
+//! a flush.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -17,14 +18,16 @@ use crate::runtime::Runtime;
 /// The fixed-point representation of a pressure of one.
 const ONE: u64 = 1000;
 
-/// Beyond the limit the price keeps rising, up to a pressure of four, which is a megabyte per second.
+/// Beyond the limit the delay keeps rising, up to a pressure of four, which allows one megabyte per
+/// second.
 const PRESSURE_MAX: u64 = 4 * ONE;
 
-/// Delay per byte at a pressure of one, in picoseconds: sixteen megabytes per second. A higher price
-/// makes the write rate swing, since each flush and each job changes the debt by a tenth of the limit.
+/// The delay per byte at a pressure of one, in picoseconds. This allows sixteen megabytes per
+/// second. A longer delay makes the write rate swing, since each flush and each job changes the
+/// debt by a tenth of the limit.
 const PS_PER_BYTE: u64 = 60_000;
 
-/// Delays add up until they are worth a sleep, and long ones are split.
+/// Short delays accumulate until they are worth a sleep, and long delays are split.
 const SLEEP_US_MIN: u64 = 200;
 const SLEEP_US_MAX: u64 = 900;
 
@@ -34,7 +37,7 @@ pub(crate) struct Throttle {
     /// The pressure from compaction debt and from immutable memtables, in units of 1/[`ONE`].
     debt: AtomicU64,
     memory: AtomicU64,
-    /// The outstanding delay of the writers, of which one is active at a time.
+    /// The outstanding delay that all writers share. Only one writer is active at a time.
     pub(super) writers: Owed,
     debt_stalls: Stalls,
     memory_stalls: Stalls,
@@ -65,12 +68,13 @@ impl Stalls {
 }
 
 impl Throttle {
-    /// Sets the compaction debt to `part` of `limit`; up to half of it costs nothing.
+    /// Sets the pressure for a compaction debt of `part`. There is no delay up to half of `limit`.
     pub(super) fn set_debt(&self, part: u64, limit: u64) {
         self.debt.store(pressure(part, limit), Ordering::Relaxed);
     }
 
-    /// Sets the size of the immutable memtables to `part` of `limit` bytes; up to half of it costs nothing.
+    /// Sets the pressure for `part` bytes of immutable memtables. There is no delay up to half of
+    /// `limit`.
     pub(super) fn set_memory(&self, part: u64, limit: u64) {
         self.memory.store(pressure(part, limit), Ordering::Relaxed);
     }
@@ -103,8 +107,8 @@ impl Throttle {
         let started = runtime.monotonic_us();
         runtime.sleep_us(us);
         let slept = runtime.monotonic_us().saturating_sub(started).max(us);
-        // Sleeps take longer than requested; the excess counts towards the next one. What a huge
-        // batch owes beyond one sleep is forgotten, so that delays stay short.
+        // Sleeps take longer than requested, and the excess counts towards the next delay. The
+        // remaining delay of a huge batch is capped at one sleep, so that delays stay short.
         let left = owed.saturating_sub_unsigned(slept.saturating_mul(1000));
         let most = SLEEP_US_MAX as i64 * 1000;
         owed_ns.store(left.clamp(-most, most), Ordering::Relaxed);
@@ -152,8 +156,8 @@ mod tests {
         assert_eq!(pressure(u64::MAX, 1), PRESSURE_MAX);
     }
 
-    /// Ten thousand writes at half the pressure: the delays add up to the price of the bytes, each is
-    /// counted under its reason, and none reaches a millisecond.
+    /// Makes ten thousand writes at a pressure of one half. The delays add up to the per-byte delay
+    /// times the bytes written, each is counted under its cause, and none reaches a millisecond.
     #[test]
     fn delays_are_short_and_add_up_to_the_price() {
         let runtime = InlineRuntime::new(1);
@@ -164,8 +168,8 @@ mod tests {
         for _ in 0..10_000 {
             throttle.delay(&runtime, &throttle.writers, 1000);
         }
-        // 15 nanoseconds per byte. The test's clock ticks in milliseconds, and the excess of a sleep
-        // counts as paid.
+        // The delay is 15 nanoseconds per byte. The test's clock ticks in milliseconds, and
+        // oversleeping counts towards later delays.
         let (count, us) = throttle.debt_stalls.get();
         assert!(count > 0 && (145_000..300_000).contains(&us), "{count} delays, {us} us");
         assert_eq!(throttle.memory_stalls.count.get(), 0);

@@ -1,4 +1,5 @@
-//! Writes the time that reads have relied on: before the next group, or a second later. The store's clock says why.
+//! Persists the time that reads have relied on, before the next commit group or a second later. See
+//! `read::clock` for the reasons.
 
 use std::sync::atomic::Ordering;
 
@@ -11,10 +12,11 @@ use crate::runtime::Step;
 use crate::vfs;
 
 impl StoreWriter {
-    /// Writes the time if reads have found deadlines passed since it was last written. The leader of a group calls it first.
+    /// Writes the store's time if reads have found values expired since it was last written. A
+    /// group's leader calls this before it commits the group.
     pub(super) fn write_due_time(&self) {
         if let Err(error) = self.write_time() {
-            // The group itself comes next, and reports it.
+            // The group is committed next, and reports this error.
             self.background_error.lock().get_or_insert(error);
         }
     }
@@ -30,7 +32,8 @@ impl StoreWriter {
         self.commit_group(&mut [&mut time]).map(drop)
     }
 
-    /// One step of the worker that does what has waited for a second.
+    /// One step of the clock worker: persists the time and checks range deletes, each after its
+    /// delay of one second.
     pub(crate) fn clock_step(&self) -> Step {
         let alarm = PoisonOnPanic(self);
         let step = match (self.time_step(), self.ranges_step()) {
@@ -54,7 +57,8 @@ impl StoreWriter {
         if self.check_turn().is_err() {
             return Step::Idle;
         }
-        // On a full disk, what has expired stays so for this handle only. The next write tries again, when there may be room.
+        // On a full disk, expired values are only guaranteed to stay expired for this handle. The
+        // next write tries again, when there may be room.
         if let Err(error) = self.settle_time()
             && !self.poison.is_set()
             && !vfs::is_refusal(&error)
@@ -64,11 +68,11 @@ impl StoreWriter {
         Step::Idle
     }
 
-    /// Makes the time that reads have relied on durable, unless it is.
+    /// Makes the time that reads have relied on durable, if it is not durable yet.
     fn settle_time(&self) -> Result<()> {
         let settled_ms = self.clock.settled_ms.load(Ordering::Acquire);
         let is_settled = self.clock.relied_ms.load(Ordering::SeqCst) <= settled_ms;
-        // An error that nobody was told yet is for the next write, which also has the time written.
+        // Leave an unreported background error to the next write, which also writes the time.
         if is_settled || self.has_background_error() {
             return Ok(());
         }
@@ -79,12 +83,13 @@ impl StoreWriter {
         Ok(())
     }
 
-    /// The store is being closed: writes the time if it is still due, and never again.
+    /// Stops the clock worker when the store is closed. Writes the time one last time if that is
+    /// still due.
     pub(super) fn stop_clock(&self) {
         if let Some(worker) = self.clock.worker.get() {
             worker.stop();
         }
-        // On a full disk, closing does not fail because of it.
+        // Ignore errors, so that a full disk does not make closing fail here.
         let _ = self.settle_time();
         self.clock.settled_ms.store(u64::MAX, Ordering::Release);
     }

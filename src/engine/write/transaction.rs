@@ -1,16 +1,18 @@
-//! Transactions: reads and writes in one turn of the commit queue.
+//! Transactions: reads and writes that run while other writers wait in the commit queue.
 //!
-//! A transaction is a closure. The leader of a commit group runs the group's transactions one after the other, in
-//! order of arrival, before it writes the group. Each reads the latest state, the writes queued before it, and
-//! its own writes. So they are serializable without conflicts, and the writes of each are one batch of the group.
+//! A transaction is a closure. The leader of a commit group runs the group's transactions one after
+//! the other, in order of arrival, before it writes the group. Each transaction reads the latest
+//! state, the writes queued before it, and its own writes. So transactions are serializable without
+//! conflicts, and the writes of each form one batch of the group.
 //!
-//! Writes that are not in the store yet are put into extra memtables on top of the view, under the sequence
-//! numbers that they will get, so that all read paths work unchanged. A memtable cannot forget, so an undo drops
-//! the top one; what it keeps of that moves to a second one below, which later undos leave alone.
+//! Uncommitted writes are put into extra memtables on top of the superversion, with the sequence
+//! numbers that they will get, so that all read paths work unchanged. Entries cannot be removed
+//! from a memtable, so an undo drops the top memtable. The writes that survive the undo move to a
+//! second memtable below it, which later undos leave alone.
 //!
-//! No writer waits for another's disk reads: in its turn, a transaction reads from memory only. If a block is
-//! missing, it gives up its turn, fetches the block, and queues again. Only a block that is too large for the cache is read
-//! within the turn.
+//! No writer waits for another writer's disk reads: a running transaction reads only from memory.
+//! If a block is missing, the transaction leaves the queue, fetches the block, and queues again.
+//! Only a block that is too large for the cache is read while other writers wait.
 
 use std::any::Any;
 use std::ops::RangeBounds;
@@ -37,7 +39,8 @@ use crate::format::ranges;
 use crate::table::{self, MissingPart, Unwatched};
 use crate::types::{SeqNo, ValueKind};
 
-/// After this many turns, a transaction that still misses blocks reads from disk within its turn.
+/// After this many attempts, a transaction that still misses blocks reads from disk while other
+/// writers wait.
 const TURNS_MAX: u32 = 16;
 
 /// The handle through which a transaction reads and writes; see [`crate::Db::transact`].
@@ -46,31 +49,33 @@ const TURNS_MAX: u32 = 16;
 /// transaction returns `Ok`.
 pub struct Transaction {
     pub(crate) reader: Arc<StoreReader>,
-    /// The view without its own writes.
+    /// The superversion without the transaction's own writes.
     below: Arc<SuperVersion>,
-    /// The last sequence number before its own.
+    /// The last sequence number before the transaction's first write.
     before: SeqNo,
     now_ms: u64,
     batch: WriteBatch,
-    /// Where the last mark is, and where it was at the last undo.
+    /// The batch position of the last undo mark. `settled` is the position that this mark had at
+    /// the last undo.
     marked: BatchPlace,
     settled: BatchPlace,
-    /// Its own writes before `settled`, and those since, as far as reads have needed them. An undo drops the newer ones, so a
-    /// write is inserted twice at most.
+    /// The memtables for the writes before `settled` (`older`) and since then (`newer`), filled
+    /// only when a read needs them. An undo drops `newer`, so a write is inserted at most twice.
     older: Option<OwnWrites>,
     newer: Option<OwnWrites>,
-    /// It runs outside the queue, and nothing that it writes is committed.
+    /// Whether this is a dry run: the transaction runs outside the queue, and its writes are not
+    /// committed.
     pub(crate) is_rehearsal: bool,
 }
 
-/// A moment in a transaction, to which [`Transaction::undo_to`] goes back.
+/// A savepoint in a transaction, to which [`Transaction::undo_to`] rolls back.
 #[derive(Clone, Copy, Debug)]
 pub struct UndoMark {
     count: u32,
     is_refused: bool,
 }
 
-/// A part of a transaction's batch, in the memtable on top of a view.
+/// A part of a transaction's batch, held in a memtable on top of a superversion.
 struct OwnWrites {
     view: Arc<SuperVersion>,
     writer: MemtableWriter,
@@ -78,7 +83,7 @@ struct OwnWrites {
 }
 
 impl OwnWrites {
-    /// A part that begins at this place, and is still empty.
+    /// Creates an empty part that starts at the batch position `end`.
     fn over(below: &Arc<SuperVersion>, end: BatchPlace) -> OwnWrites {
         let mut view = Arc::clone(below);
         OwnWrites { writer: on_top_of(&mut view), view, end }
@@ -118,25 +123,25 @@ impl Transaction {
     /// Returns the value of `key`, or `None`.
     ///
     /// # Errors
-    /// [`Error::NotInMemory`] if it takes a disk read: return it, and the transaction runs again once the value is in
-    /// memory. Otherwise as [`crate::Db::get`].
+    /// [`Error::NotInMemory`] if a disk read is needed. Return that error from the closure, and the
+    /// transaction runs again once the value is in memory. Otherwise as [`crate::Db::get`].
     pub fn get(&mut self, key: impl Key) -> Result<Option<Value>> {
         let seqno = self.last_seqno();
         let found = get(self.view(), &key.stored(), seqno, &mut Unwatched)?;
         Ok(self.reader.unless_expired(found, self.now_ms)?.map(Found::into_value))
     }
 
-    /// Returns the value of `key`, or `None`, if that takes no disk read. If it takes one, the transaction may go on
-    /// without the value.
+    /// Like [`Transaction::get`], but the transaction may continue without the value if a disk read
+    /// would be needed.
     ///
     /// # Errors
-    /// [`Error::NotInMemory`] if it takes one; otherwise as [`crate::Db::get`].
+    /// [`Error::NotInMemory`] if a disk read is needed; otherwise as [`crate::Db::get`].
     pub fn get_in_memory(&mut self, key: impl Key) -> Result<Option<Value>> {
         table::from_memory(|| self.get(key)).0
     }
 
-    /// Lets `work` read from disk while all other writers wait: the transaction keeps its turn, and does not run
-    /// again.
+    /// Lets `work` read from disk while all other writers wait. The transaction keeps its place in
+    /// the commit queue, and is not retried.
     pub fn without_giving_way<T>(&mut self, work: impl FnOnce(&mut Transaction) -> T) -> T {
         table::from_disk(|| work(self))
     }
@@ -195,7 +200,7 @@ impl Transaction {
         }
     }
 
-    /// Marks this moment, so that what is written from now on can be undone.
+    /// Creates a savepoint, so that later writes can be undone.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -216,21 +221,24 @@ impl Transaction {
         self.inner_mark()
     }
 
-    /// A mark that does not count as the last one: going back to it costs what was written since that.
+    /// Creates a savepoint that does not replace the last `mark`. Rolling back to it costs as much
+    /// as the writes made since that last mark.
     #[inline]
     pub(crate) fn inner_mark(&self) -> UndoMark {
         UndoMark { count: self.batch.end().count, is_refused: self.batch.check().is_err() }
     }
 
-    /// Forgets what was written since a mark, and the marks made since. Going back to the last mark is cheap, however often; after
-    /// going back to an earlier one, the next read costs as much as all of the transaction's writes.
+    /// Discards the writes and the marks made since `mark`. Rolling back to the last mark is cheap,
+    /// however often it is done. After rolling back to an earlier mark, the next read costs as much
+    /// as all of the transaction's writes.
     pub fn undo_to(&mut self, mark: UndoMark) -> &mut Transaction {
         if mark.count < self.marked.count {
             (self.older, self.marked) = (None, BatchPlace::default());
         }
         if mark.count < self.batch.end().count {
             if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.view) > 1) {
-                // An iterator is still using both memtables, and must not find more under the same sequence numbers.
+                // An iterator is still using both memtables. It must not see new entries that reuse
+                // its sequence numbers.
                 self.older = None;
             }
             self.settled = self.marked;
@@ -248,25 +256,27 @@ impl Transaction {
         std::mem::take(&mut self.batch)
     }
 
-    /// Attributes of a value that expires after this time, like [`Db::expiring_in`](crate::Db::expiring_in).
+    /// Returns the attributes for a value with a TTL of `lifetime`, like
+    /// [`Db::expiring_in`](crate::Db::expiring_in).
     #[must_use]
     pub fn expiring_in(&self, lifetime: std::time::Duration) -> Attributes {
         Attributes::expiring_after(self.now_ms, lifetime.as_millis())
     }
 
-    /// The sequence number of its last write so far, or of the last write before it if it has none.
+    /// The sequence number of the transaction's last write so far. If it has no writes, that of the
+    /// last write before the transaction.
     #[must_use]
     pub fn last_seqno(&self) -> SeqNo {
         self.before.plus(self.batch.len() as u64)
     }
 
-    /// Adds an operation. After one that exceeds a limit, the batch is refused.
+    /// Adds an operation. If an operation exceeds a limit, the whole batch is rejected at commit.
     pub(crate) fn write(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> &mut Transaction {
         self.batch.push(kind, key, value);
         self
     }
 
-    /// The view with the writes so far.
+    /// Returns a superversion that includes the transaction's writes so far.
     fn view(&mut self) -> &Arc<SuperVersion> {
         let (mut view, mut from) = (&self.below, BatchPlace::default());
         for (own, to) in [(&mut self.older, self.settled), (&mut self.newer, self.batch.end())] {
@@ -286,22 +296,23 @@ impl std::fmt::Debug for Transaction {
     }
 }
 
-/// Puts an empty memtable on top of a view.
+/// Puts an empty memtable on top of a superversion, and returns its writer.
 fn on_top_of(view: &mut Arc<SuperVersion>) -> MemtableWriter {
     let (memtable, writer) = Memtable::new();
     *view = Arc::new(view.under(memtable));
     writer
 }
 
-/// Inserts a batch that was built here, or that was checked. Its readers are iterators, which are pinned, and reads that
-/// are still to come.
+/// Inserts a batch that is known to be valid. The memtable's only readers are iterators, which are
+/// pinned, and future reads.
 fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
     let inserted = writer.insert_batch(first, batch.as_bytes());
     writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
     debug_assert!(inserted.is_ok(), "{inserted:?}");
 }
 
-/// Runs the transactions of a group and replaces them by their batches. The group comes right after the view's read point.
+/// Runs the transactions of a group, and replaces each with the batch that it wrote. The group
+/// directly follows the read point `before`.
 pub(super) fn evaluate_group(
     reader: &StoreReader,
     mut view: Arc<SuperVersion>,
@@ -316,7 +327,7 @@ pub(super) fn evaluate_group(
         if let Some(evaluate) = request.evaluate.take() {
             request.batch = evaluate(&view, before, spare.take().unwrap_or_default());
         }
-        // Nothing after the last transaction needs to be visible to one.
+        // Only later transactions read these writes, so skip them from the last transaction on.
         if index + 1 < count && !request.batch.is_empty() {
             let queued = queued.get_or_insert_with(|| on_top_of(&mut view));
             insert(reader, queued, before.seqno.plus(1), &request.batch);
@@ -328,20 +339,21 @@ pub(super) fn evaluate_group(
 
 type Panic = Box<dyn Any + Send>;
 
-/// The outcome of a transaction's turn.
+/// The outcome of one attempt to run a transaction.
 enum TurnEnd<T, E> {
-    /// It finished, with its result and the number of bytes it wrote.
+    /// The transaction finished. Holds its result and the number of bytes that it wrote.
     Done(Result<Result<T, E>, Panic>, u64),
-    /// It needs these blocks first, and wrote nothing.
+    /// The transaction needs these blocks first, and wrote nothing.
     Missing(Vec<MissingPart>),
 }
 
-/// Where the outcome of a turn is left, with the closure: it may hold the last handle of the store, which cannot be
-/// closed during the turn.
+/// Receives the outcome of an attempt, together with the closure. The closure must not be dropped
+/// by the leader: it may hold the store's last handle, and the store cannot be closed during a
+/// commit.
 type TurnSlot<T, E, F> = Arc<Mutex<Option<(TurnEnd<T, E>, F)>>>;
 
 impl StoreWriter {
-    /// Runs `work` in its turn and commits what it wrote; see [`crate::Db::transact`].
+    /// Runs `work` in the commit queue and commits its writes; see [`crate::Db::transact`].
     pub(crate) fn transact<T, E, F>(&self, durability: Durability, mut work: F) -> Result<T, E>
     where
         F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
@@ -355,12 +367,14 @@ impl StoreWriter {
             let end = slot.lock().take();
             match end {
                 Some((TurnEnd::Done(done, size), _)) => {
-                    // It is throttled by its size like any writer, but the size is known only now.
+                    // A transaction is throttled by its size like any writer, but the size is known
+                    // only now.
                     self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
                     return done.unwrap_or_else(|panic| resume_unwind(panic));
                 }
                 Some((TurnEnd::Missing(missing), again)) => {
-                    // A get needs one block; a transaction that comes back is scanning a range, and needs as many again.
+                    // A get needs one block. A transaction that keeps missing is scanning a range,
+                    // so double the readahead with each attempt.
                     self.fetch(&missing, 1 << (turn - 1))?;
                     work = again;
                 }
@@ -398,7 +412,7 @@ impl StoreWriter {
         self.queue.submit(request, Box::new(callback))
     }
 
-    /// Makes a request that runs `work` when its turn comes, and the slot for the outcome.
+    /// Creates a request that runs `work` in the commit queue, and the slot for its outcome.
     fn request<T, E, F>(
         &self,
         durability: Durability,
@@ -410,7 +424,8 @@ impl StoreWriter {
         T: Send + 'static,
         E: From<Error> + Send + 'static,
     {
-        // Weak, so that closing the store does not wait for another writer to drop this.
+        // Use a weak reference, so that closing the store does not wait for another writer to drop
+        // this request.
         let (reader, slot) = (Arc::downgrade(&self.reader), Arc::new(Mutex::new(None)));
         let end = Arc::clone(&slot);
         let evaluate: Evaluate = Box::new(move |view, before, batch| {
@@ -431,14 +446,15 @@ impl StoreWriter {
                 (run(), Vec::new())
             };
             if !missing.is_empty() {
-                // Its result does not count, whatever it is.
+                // Discard the result, even if the closure succeeded.
                 *end.lock() = Some((TurnEnd::Missing(missing), work));
                 return WriteBatch::new();
             }
             let writes = matches!(done, Ok(Ok(_)));
             let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
             if let now_ms @ 1.. = WithinTransaction::relied_on_ms() {
-                // The caller may learn of the expiry even from an error.
+                // Write the time even if the transaction failed: its error may reveal the expiry to
+                // the caller.
                 transaction.reader.note_time(&mut batch, now_ms);
             }
             *end.lock() = Some((TurnEnd::Done(done, batch.size_bytes() as u64), work));
@@ -447,7 +463,8 @@ impl StoreWriter {
         (Request { batch: WriteBatch::new(), durability, evaluate: Some(evaluate) }, slot)
     }
 
-    /// Reads what is missing into memory; from data blocks on, `count` of them.
+    /// Reads the missing parts into memory. For a missing data block, reads `count` consecutive
+    /// blocks.
     fn fetch(&self, missing: &[MissingPart], count: usize) -> Result<()> {
         let view = self.superversion.load_full();
         for missing in missing {

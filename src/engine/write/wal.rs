@@ -1,13 +1,14 @@
-//! The write-ahead log: the live log, and older ones that may not be fully synced yet.
+//! The write-ahead log: the live WAL, and older WALs that may not be fully synced yet.
 //!
 //! Invariants:
-//! - Every acknowledged record lies within the log size recorded in the durable manifest.
-//! - `synced_upto` is a promise: everything before it in this log, and everything in all older
-//!   logs, is on stable storage. It is 0 until the first sync.
-//! - After a sync a mark is appended before anything is acknowledged. It is not synced itself: a
-//!   kill keeps it, and after a power loss the records speak for themselves.
-//! - A failed write or sync is never retried: the caller poisons the store. But a write that there is
-//!   no space for ([`vfs::is_refusal`]) has changed nothing, and the next one takes its place.
+//! - Every acknowledged record lies within the WAL size recorded in the durable manifest.
+//! - `synced_upto` is a promise: everything before that offset in this WAL, and everything in all
+//!   older WALs, is on stable storage. It is 0 until the first sync.
+//! - After a sync, a sync mark is appended before any write is acknowledged. The mark itself is not
+//!   synced. It survives a kill, and after a power loss the synced records are replayed without it.
+//! - A failed write or sync is never retried: the caller poisons the store. The exception is a
+//!   write that fails for lack of space ([`vfs::is_refusal`]). It has changed nothing, and the next
+//!   write takes its place.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,22 +26,24 @@ use crate::record::{Writer, WrittenFrame};
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::{self, File, Fill};
 
-/// Syncs count as frequent if there is at least one per this many bytes of log.
+/// Syncs count as frequent if there is at least one per this many bytes of WAL.
 const BYTES_PER_SYNC: u64 = 64 << 10;
 
-/// After this many bytes of unsynced records, check that the log file is still in place.
+/// After this many bytes of unsynced records, check that the WAL file has not been removed or
+/// replaced.
 const LOOK_BYTES: u64 = 64 << 10;
 
 /// With more dirty bytes than this, write back before a sync that blocks writers.
 const WRITE_BACK_SIZE: u64 = 1 << 20;
 
-/// Growing a log by more than this at once would make a writer wait for the zeros.
+/// The maximum growth step of a zero-filled WAL. A larger step would make a writer wait for the
+/// zeros.
 const ZEROS_STEP_MAX: u64 = 1 << 20;
 
-/// How far [`crate::runtime::Runtime::rough_ms`] is taken to be behind at most.
+/// The assumed maximum lag of [`crate::runtime::Runtime::rough_ms`] behind the exact clock.
 const ROUGH_MS: u64 = 50;
 
-/// Size in the log of a mark of the time.
+/// The size of a time mark in the WAL.
 pub(crate) const TIME_SIZE: u64 = frame::frame_size(16) as u64;
 
 #[derive(Debug)]
@@ -51,42 +54,44 @@ pub(crate) struct Wal {
     file: Arc<dyn File>,
     writer: Writer,
     synced_upto: u64,
-    /// Where the log ended at the last check that it is in place, and its last frame then.
+    /// The WAL's end offset at the last `check_in_place`. `checked_frame` was its last frame then.
     seen_upto: u64,
     seen: Option<WrittenFrame>,
-    /// Number of syncs of this log, which decides whether zero-filling pays off.
+    /// The number of syncs of this WAL, which decides whether zero-filling pays off.
     syncs: u64,
-    /// The end of the log at its last sync, and how long that took in microseconds; `None` once reported.
+    /// The WAL's end offset at its last sync, and the sync's duration in microseconds; `None` once
+    /// reported.
     last_sync: Option<(u64, u64)>,
-    /// Older logs whose bytes may not be on stable storage, oldest first.
+    /// Older WALs whose bytes may not be on stable storage, oldest first.
     unsynced: Vec<(FileNumber, Arc<dyn File>)>,
-    /// The next log, if the manifest has it but there was no space to end this one.
+    /// The next WAL, if it is already in the manifest but there was no space to end the current
+    /// WAL.
     next: Option<(LogMeta, Arc<dyn File>)>,
-    /// The latest mark of the time in this log.
+    /// The time in this WAL's last time mark.
     timed_ms: Option<u64>,
-    /// Whether frames were written since the log was opened.
+    /// Whether frames were written since the WAL was opened.
     touched: bool,
-    /// Whether something acknowledged may not be on stable storage.
+    /// Whether an acknowledged write may not be on stable storage.
     dirty: bool,
 }
 
-/// The state of a log that was read.
+/// The state of an existing WAL, from which writing resumes.
 #[derive(Debug, Default)]
 pub(crate) struct Resumed {
     /// Where the next frame goes.
     pub(crate) end: u64,
-    /// How far it is synced, according to its frames.
+    /// The offset up to which the WAL is synced, according to its frames.
     pub(crate) synced_upto: u64,
-    /// Its latest mark of the time.
+    /// The time in the WAL's last time mark.
     pub(crate) timed_ms: Option<u64>,
-    /// Whether it or an older log has records that no promise covers.
+    /// Whether this WAL or an older WAL has records that no promise covers.
     pub(crate) dirty: bool,
-    /// Older logs whose bytes may not be on stable storage, oldest first.
+    /// Older WALs whose bytes may not be on stable storage, oldest first.
     pub(crate) unsynced: Vec<(FileNumber, Arc<dyn File>)>,
 }
 
 impl Wal {
-    /// A log that was just created.
+    /// Starts writing in a newly created WAL file.
     pub(crate) fn fresh(
         files: &Arc<Files>,
         counters: &Arc<HandleCounters>,
@@ -96,7 +101,7 @@ impl Wal {
         Wal::resume(files, counters, (meta, file), at)
     }
 
-    /// Continues a log that was read.
+    /// Continues writing in an existing WAL file.
     pub(crate) fn resume(
         files: &Arc<Files>,
         counters: &Arc<HandleCounters>,
@@ -115,8 +120,8 @@ impl Wal {
             synced_upto: at.synced_upto,
             seen_upto: at.end,
             seen: None,
-            // A log that was synced before is assumed to be synced often: most likely many
-            // short-lived processes use it in turn.
+            // A WAL that was synced before is assumed to be synced often: most likely a series of
+            // short-lived processes uses it.
             syncs: if at.synced_upto > 0 { at.end / BYTES_PER_SYNC + 1 } else { 0 },
             last_sync: None,
             unsynced: at.unsynced,
@@ -140,7 +145,7 @@ impl Wal {
         self.touched
     }
 
-    /// Whether something acknowledged may not be on stable storage.
+    /// Whether an acknowledged write may not be on stable storage.
     pub(crate) fn is_dirty(&self) -> bool {
         self.dirty
     }
@@ -164,7 +169,7 @@ impl Wal {
         let wanted = needed.max(self.meta.size + step).next_multiple_of(4096);
         let grown = match self.file.allocate(wanted, fill) {
             Ok(()) => wanted,
-            // The disk is nearly full: what this write needs may still fit.
+            // The disk is nearly full, but the space that this write needs may still be available.
             Err(error) if vfs::is_refusal(&error) => {
                 let least = needed.next_multiple_of(4096);
                 self.file.allocate(least, fill).map_err(Failure::Refused)?;
@@ -172,8 +177,7 @@ impl Wal {
             }
             Err(error) => return Err(Failure::Refused(error)),
         };
-        // The size must be durable before the manifest relies on it. Rule 3: the manifest does rely
-        // on it.
+        // Rule 3: the manifest relies on the file size, so the size must be durable first.
         if let Err(error) = self.file.sync() {
             self.revoke_close();
             return Err(Failure::Poison(error));
@@ -196,34 +200,37 @@ impl Wal {
         if frequent { Fill::Zeros } else { Fill::Reserve }
     }
 
-    /// The time, if the next batch needs a mark of it: the last one is a second old, or the clock has gone back.
+    /// Returns the current time if the next batch needs a time mark: the last mark is a second old,
+    /// or the clock has gone back.
     #[inline]
     pub(super) fn time_due(&self) -> Option<u64> {
         let is_marked = |now_ms: u64, margin_ms: u64| {
             self.timed_ms
                 .is_some_and(|at| now_ms.wrapping_add(margin_ms).wrapping_sub(at) < MARK_MS)
         };
-        // The exact clock would cost a buffered write several hundredths of its time.
+        // Check the coarse clock first. The exact clock would slow a buffered write by several
+        // percent.
         if is_marked(self.files.runtime.rough_ms(), ROUGH_MS) {
             return None;
         }
         Some(self.files.runtime.now_ms()).filter(|now_ms| !is_marked(*now_ms, 0))
     }
 
-    /// Adds a mark of the time, unless it is the latest one.
+    /// Adds a time mark, unless the last time mark has the same time.
     pub(crate) fn push_time(&mut self, time: TimePayload) {
         if self.timed_ms.replace(time.time_ms) != Some(time.time_ms) {
             self.writer.push(FrameKind::Time, self.synced_upto, &[&time.encode()]);
         }
     }
 
-    /// Adds a batch's record to what [`Wal::write`] will write. If it has at least `apart` bytes, it is not copied.
+    /// Buffers a batch's record for the next [`Wal::write`]. A batch of at least `zero_copy_size`
+    /// bytes is not copied.
     pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8], apart: usize) {
         let payload: [&[u8]; 2] = [&first.0.to_le_bytes(), batch];
         self.writer.push_but(FrameKind::Batch, self.synced_upto, &payload, apart);
     }
 
-    /// Size in the log of a batch of `size` encoded bytes.
+    /// Returns the size of the WAL record for a batch of `size` encoded bytes.
     pub(crate) fn record_size(size: u64) -> u64 {
         frame::frame_size(8 + size as usize) as u64
     }
@@ -238,7 +245,8 @@ impl Wal {
         older.chain([&self.file]).map(Arc::clone).collect()
     }
 
-    /// Hands everything pushed to the kernel with one write, and a mark with it if one is due. `apart` are the batches that were not copied.
+    /// Passes all buffered frames to the kernel in one write, with a sync mark if one is due.
+    /// `uncopied` holds the batches that `push_batch` did not copy.
     pub(crate) fn write(&mut self, apart: &[&[u8]]) -> Result<()> {
         // Load first: a swap on every write would cost more.
         let due = &self.files.promises.mark_due;
@@ -253,7 +261,8 @@ impl Wal {
     fn write_pushed(&mut self, apart: &[&[u8]]) -> Result<()> {
         let size = self.writer.pending_size() as u64;
         if let Err(error) = self.writer.write_with(apart) {
-            // It may have been for a mark that there was no space.
+            // The failed write may have contained a sync mark or a time mark, so make both due
+            // again.
             self.files.promises.mark_due.store(true, Ordering::Release);
             self.timed_ms = None;
             return Err(error);
@@ -263,7 +272,8 @@ impl Wal {
         if self.writer.end() - self.seen_upto > LOOK_BYTES { self.check_in_place() } else { Ok(()) }
     }
 
-    /// Nothing may be acknowledged that is in a file that the next open would not find.
+    /// Checks that the WAL file has not been removed or replaced. A write must not be acknowledged
+    /// if the next open would not find its file.
     fn check_in_place(&mut self) -> Result<()> {
         self.seen_upto = self.writer.end();
         let before = std::mem::replace(&mut self.seen, self.writer.trace());
@@ -275,7 +285,7 @@ impl Wal {
         self.writer.pending_size()
     }
 
-    /// Makes everything written durable, older logs first, and leaves a mark that says so.
+    /// Makes everything written durable, older WALs first, and appends a sync mark.
     pub(crate) fn sync(&mut self) -> Result<()> {
         if let Err(error) = self.sync_written() {
             // Rule 6: a failed sync is not retried, since the kernel may have dropped the data.
@@ -287,19 +297,19 @@ impl Wal {
         self.mark()
     }
 
-    /// Called after a failed sync. If the log still ends with the close frames of the previous
-    /// handle, a mark after them, which promises nothing new, keeps the log from counting as closed:
-    /// the next open must not rely on data that the kernel may have dropped. Best effort.
+    /// Keeps the WAL from counting as cleanly closed after a failed sync, because the next open
+    /// must not rely on data that the kernel may have dropped. If the WAL still ends with the
+    /// previous handle's close frames, appends a sync mark that promises nothing new. Best effort.
     fn revoke_close(&mut self) {
         if !self.touched {
             let _ = self.mark();
         }
     }
 
-    /// Makes everything written durable, older logs first, without recording it anywhere.
+    /// Makes everything written durable, older WALs first, without recording a promise.
     pub(crate) fn sync_written(&mut self) -> Result<()> {
         let started = self.files.runtime.monotonic_us();
-        // Rule 4: a durable record in a new log waits until the old one is synced.
+        // Rule 4: a record in a new WAL is durable only once the older WALs are synced.
         for (_, file) in &self.unsynced {
             file.sync()?;
         }
@@ -313,15 +323,15 @@ impl Wal {
         self.check_in_place()
     }
 
-    /// Records that everything written so far, here and in the older logs, is durable.
+    /// Records that everything written so far, in this WAL and in the older WALs, is durable.
     pub(crate) fn promise(&mut self) {
         self.dirty = false;
         self.synced_upto = self.writer.end();
         *self.files.promises.log.lock() = Some((self.meta.number, self.synced_upto));
     }
 
-    /// Appends a mark, which says how far this log and the manifest are synced. If there is no space for it, the next write
-    /// brings it: what it says is true all the same.
+    /// Appends a sync mark, which records how far this WAL and the manifest are synced. If there is
+    /// no space for the mark, the next write appends it. The data is durable either way.
     pub(crate) fn mark(&mut self) -> Result<()> {
         self.files.promises.mark_due.store(false, Ordering::Release);
         self.push_mark();
@@ -335,7 +345,7 @@ impl Wal {
         }
     }
 
-    /// Whether a mark still leaves enough room for the end or close frames.
+    /// Whether a sync mark still leaves enough room for the end or close frames.
     pub(super) fn has_room_to_mark(&self) -> bool {
         self.writer.end() + TAIL_ROOM / 2 <= self.meta.size
     }
@@ -346,12 +356,13 @@ impl Wal {
         self.writer.push(FrameKind::Mark, self.synced_upto, &[&mark.encode()]);
     }
 
-    /// Size of the log so far, in bytes.
+    /// The size of the WAL so far, in bytes.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.writer.end()
     }
 
-    /// Ends this log and continues in a new one, with room for `expected` bytes if that costs nothing.
+    /// Ends this WAL and continues in a new one. The new WAL gets room for `expected` bytes, unless
+    /// it is zero-filled.
     pub(crate) fn rotate(
         &mut self,
         manifest: &Mutex<Manifest>,
@@ -374,7 +385,7 @@ impl Wal {
         self.mark().map_err(Failure::Poison)
     }
 
-    /// Creates the next log, and adds it to the manifest.
+    /// Creates the next WAL, and adds it to the manifest.
     fn create_next(
         &self,
         manifest: &Mutex<Manifest>,
@@ -385,7 +396,7 @@ impl Wal {
         let expected = if fill == Fill::Reserve { expected } else { 0 };
         let next = self.files.create_log(fill, 0, expected).map_err(Failure::Refused)?;
         let edit = Edit { reason: Reason::Rotate, logs_added: vec![next.0], ..Edit::default() };
-        // If this fails the new file stays: the edit may be durable all the same.
+        // If the append fails, keep the new file: the edit may be durable anyway.
         manifest.lock().append(edit)?;
         Ok(next)
     }
@@ -393,24 +404,24 @@ impl Wal {
     fn end(&mut self) -> Result<()> {
         let end = EndPayload { log_end: self.writer.end() };
         self.writer.push(FrameKind::End, self.synced_upto, &[&end.encode()]);
-        // Nothing may follow the end frame, so a pending mark goes into the next log.
+        // Nothing may follow the end frame, so a pending sync mark goes into the next WAL.
         self.write_pushed(&[])
     }
 
-    /// Forgets the logs before `number`, whose contents are in durable tables, and closes their
-    /// files.
+    /// Closes the files of the WALs before `number`. Their contents are in durable SSTables, so
+    /// they need no sync.
     pub(super) fn forget_before(&mut self, number: FileNumber) {
         self.unsynced.retain(|(log, _)| *log >= number);
     }
 
-    /// Writes the close frame, which records the end of the log and the length of the manifest, twice. Without space for
-    /// that, the log stays as a kill would leave it.
+    /// Writes two copies of the close frame, which records the end of the WAL and the length of the
+    /// manifest. If there is no space, the WAL stays as a kill would leave it.
     pub(crate) fn close(&mut self) -> Result<()> {
         let (manifest, manifest_synced) = *self.files.promises.manifest.lock();
         let close = ClosePayload { log_end: self.writer.end(), manifest, manifest_synced };
         self.files.promises.mark_due.store(false, Ordering::Release);
         self.writer.push(FrameKind::Close, self.synced_upto, &[&close.encode()]);
-        // Rule 2: each copy exposes damage to the other.
+        // Rule 2: each copy makes corruption of the other copy detectable.
         self.writer.push(FrameKind::Close, self.synced_upto, &[&close.encode()]);
         self.write_if_there_is_space()
     }

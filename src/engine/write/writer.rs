@@ -1,8 +1,10 @@
 //! The state that the writers and the workers of an open store share.
 //!
-//! Lock order, for code that takes more than one: `queue` (inside [`super::queue`]), `writing`, the `keeping` of old logs,
-//! `installing`, `manifest`, `tree`, the state of `compactions`, the list of `snapshots`. The locks of the promises that marks carry
-//! are taken last, one at a time. Readers take none of these: they load `superversion`, then `visible`.
+//! Lock order, for code that takes more than one lock: `queue` (inside [`super::queue`]),
+//! `write_state` (the write lock), the lock of the retained WALs in `old_logs`, `installing`,
+//! `manifest`, `tree`, the state of `compactions`, the list of `snapshots`. The locks of the synced
+//! offsets, which sync marks record, are taken last, one at a time. Readers take none of these
+//! locks: they load `superversion`, then `visible`.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -29,12 +31,13 @@ use crate::format::edit::{self, Edit};
 use crate::runtime::Worker;
 use crate::types::{FileNumber, SeqNo};
 
-/// What a writing handle has beyond its [`StoreReader`], whose fields and methods it uses as its own.
+/// The write side of a store. It dereferences to its [`StoreReader`], and uses the reader's fields
+/// and methods as its own.
 pub(crate) struct StoreWriter {
     pub(crate) queue: CommitQueue,
-    /// Held by the current writer.
+    /// The write lock, held by the current writer.
     pub(crate) writing: Mutex<Writing>,
-    /// Held by whoever makes the next version, until it is published.
+    /// Held while the next version is built, until it is published.
     pub(super) installing: Mutex<()>,
     pub(crate) manifest: Mutex<Manifest>,
     pub(super) poison: Poison,
@@ -42,7 +45,7 @@ pub(crate) struct StoreWriter {
     pub(crate) background_error: Mutex<Option<Error>>,
     /// Consecutive failed flushes.
     pub(super) failed_flushes: AtomicU32,
-    /// Whether the last flush found the WAL busy, and could not write its mark.
+    /// Whether the last flush found the WAL busy, and could not write its sync mark.
     pub(super) owes_mark: AtomicBool,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
     pub(crate) old_logs: OldLogs,
@@ -52,7 +55,7 @@ pub(crate) struct StoreWriter {
     pub(super) new_ranges: NewRanges,
     pub(crate) bell: Arc<Bell>,
     pub(super) next_job: AtomicU64,
-    /// Last, so that the store stays locked until the files above are closed.
+    /// Declared last, so that the store stays locked until the files above are closed.
     pub(crate) reader: Arc<StoreReader>,
 }
 
@@ -65,15 +68,15 @@ impl Deref for StoreWriter {
     }
 }
 
-/// What the current writer works on.
+/// The live WAL and the active memtable, guarded by the write lock.
 pub(crate) struct Writing {
     pub(crate) wal: Wal,
     pub(crate) memtable: MemtableWriter,
-    /// The logs that feed the memtable, oldest first; the last is the live one.
+    /// The WALs that hold the memtable's writes, oldest first. The last is the live WAL.
     pub(crate) memtable_logs: Vec<FileNumber>,
     /// The last sequence number assigned.
     pub(crate) last_seqno: SeqNo,
-    /// An empty batch for the next transaction, whose memory the system has provided already.
+    /// An empty batch for the next transaction, whose buffer is already allocated.
     pub(crate) spare: Option<WriteBatch>,
 }
 
@@ -91,7 +94,8 @@ impl Poison {
         self.set.store(true, Ordering::Release);
     }
 
-    /// Stops writing without a failure; returns whether it had not been stopped like this before.
+    /// Stops writing because the store is closed, not because of a failure. Returns false if it was
+    /// already closed.
     pub(super) fn close(&self) -> bool {
         self.set.store(true, Ordering::Release);
         !self.is_closed.swap(true, Ordering::AcqRel)
@@ -108,7 +112,8 @@ impl Poison {
         self.check_failure().and(Err(Error::Closed))
     }
 
-    /// A worker that finishes its step while the store is being closed still leaves its mark, unless this is so.
+    /// Whether writing has stopped because of a failure. If it has stopped only because the store
+    /// is being closed, a worker that finishes its step still writes its sync mark.
     pub(super) fn has_failed(&self) -> bool {
         self.is_set() && self.check_failure().is_err()
     }
@@ -193,7 +198,8 @@ impl StoreWriter {
         without: Option<&Arc<Immutable>>,
     ) -> Result<(), Failure> {
         let installing = self.installing.lock();
-        // With many range tombstones this takes long, and a writer whose log grows needs the manifest.
+        // Build the version before locking the manifest. With many range tombstones this is slow,
+        // and a writer that grows the WAL needs the manifest.
         let version = self.version_after(&edit)?;
         let mut manifest = self.manifest.lock();
         let mut counters = manifest.state().counters;
@@ -216,16 +222,16 @@ impl StoreWriter {
         Ok(())
     }
 
-    /// The version after an edit; `installing` is held.
+    /// Builds the version that results from an edit. The caller must hold `installing`.
     pub(super) fn version_after(&self, edit: &Edit) -> Result<Arc<Version>, Failure> {
         let version = self.superversion.load().version.after(edit, &self.tables);
         let version = version.map_err(Failure::Poison)?;
-        // Now, so that no reader has to wait for it.
+        // Build the range tombstone index now, so that no reader has to wait for it.
         version.ranges();
         Ok(Arc::new(version))
     }
 
-    /// Checks that a version is the one after the manifest's last edit.
+    /// Checks that a version has as many SSTables as the manifest's current state.
     pub(super) fn check_version(
         &self,
         manifest: &Manifest,
@@ -239,8 +245,9 @@ impl StoreWriter {
         Err(Failure::Poison(contradiction(&self.files, &reason)))
     }
 
-    /// Writes a mark for the edit to the log, unless a writer is active, which then writes it itself. If
-    /// the room for marks is used up, the next writer does: a full disk must not fail a cleanup.
+    /// Writes a sync mark for the last edit to the WAL. If a writer is active, or the WAL has no
+    /// room left for marks, leaves the mark to the next write: a full disk must not make a cleanup
+    /// fail.
     pub(super) fn leave_mark(&self) -> Result<(), Failure> {
         match self.writing.try_lock() {
             Some(mut writing) if !self.poison.has_failed() && writing.wal.has_room_to_mark() => {
@@ -263,7 +270,8 @@ impl StoreWriter {
         }
     }
 
-    /// Does the same with the result of a step; if the disk is full, the old logs go, and it is tried again.
+    /// Runs `step`. On a full disk, deletes the retained WALs and retries. Poisons the store if the
+    /// outcome is unknown.
     #[inline]
     pub(super) fn with_space<T>(&self, mut step: impl FnMut() -> Result<T, Failure>) -> Result<T> {
         loop {
@@ -274,7 +282,7 @@ impl StoreWriter {
         }
     }
 
-    /// Passes on the result of a sync or log write; a failure poisons the store.
+    /// Returns the result of a WAL sync or write, and poisons the store if it failed.
     pub(crate) fn synced(&self, result: Result<()>) -> Result<()> {
         self.refused_or_poisoned(result.map_err(Failure::Poison))
     }

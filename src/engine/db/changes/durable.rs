@@ -1,5 +1,8 @@
-//! What a follower knows to be durable. It reads ahead in the logs for their marks, and in the manifests as far as those
-//! promise: so it knows the store as it was at some mark, and nothing that a power loss could take back.
+//! Tracks which writes a change feed consumer may treat as durable.
+//!
+//! The tracker reads ahead in the WALs for sync marks, and reads the manifests up to the offset
+//! that each mark promises. It therefore holds the state of the store as of some mark, and nothing
+//! that a power loss could undo.
 
 use std::collections::VecDeque;
 
@@ -13,10 +16,11 @@ use crate::format::table::TableMeta;
 use crate::record;
 use crate::types::{FileNumber, SeqNo};
 
-/// With more files than this in the directory, an idle consumer lists them only when the manifest has changed.
+/// With more files than this in the directory, an idle consumer lists them only when the manifest
+/// has changed.
 const NAMES_MANY: usize = 256;
 
-/// An edit, and where it is in which manifest.
+/// A manifest edit and its position.
 struct PlacedEdit {
     end: (FileNumber, u64),
     trail: Trail,
@@ -27,7 +31,8 @@ struct PlacedEdit {
 #[derive(Debug)]
 pub(super) struct PastIngest {
     pub(super) id: IngestId,
-    /// The sequence number that it follows; `None` if a full compaction has removed its edit and its SSTables.
+    /// The sequence number before the ingest; `None` if a full compaction has removed its edit and
+    /// its SSTables.
     pub(super) after: Option<SeqNo>,
     pub(super) tables: Vec<TableMeta>,
 }
@@ -36,25 +41,29 @@ pub(super) struct PastIngest {
 pub(super) struct DurablePast {
     pub(super) history: LogHistory,
     pub(super) ingests: VecDeque<PastIngest>,
-    /// Everything in logs before this place is on stable storage.
+    /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
-    /// How far the manifests were read, and how many edits that was in the store's life.
+    /// The position up to which the manifests were read. `edits` counts the store's edits up to
+    /// there.
     manifest: (FileNumber, u64),
     edits: u64,
     last_edits: Trail,
-    /// Where the next mark is looked for, and whether the frame before that ended the log.
+    /// The reader that searches for the next sync mark. `is_ended` is set if its last frame was an
+    /// end frame.
     pub(super) ahead: FrameTail,
     is_ended: bool,
-    /// Whether the directory once had no later log.
+    /// Whether a directory listing has ever found no later WAL.
     was_newest: bool,
-    /// The manifest and its size when a large directory last had no later log, not even an empty one.
+    /// The current manifest and its size when a large directory last had no later WAL, not even an
+    /// empty one.
     listed_at: Option<(FileNumber, u64)>,
     /// Whether the last poll found nothing. The files may have been overwritten since.
     has_paused: bool,
 }
 
 impl DurablePast {
-    /// Begins with the manifest under which a log was made, and at an offset in that log.
+    /// Starts at `offset` in the WAL `log`, with the manifest that was current when that WAL was
+    /// created.
     pub(super) fn from(dir: &FollowedDir, log: FileNumber, offset: u64) -> Result<DurablePast> {
         let current = current_manifest(dir)?;
         let mut oldest = first_edit(dir, current)?.ok_or_else(replaced)?;
@@ -69,7 +78,8 @@ impl DurablePast {
         Ok(past)
     }
 
-    /// Takes note of promises about a log and a manifest, which were made in this order.
+    /// Records how far a WAL and a manifest are synced, and reads the manifest up to there. The
+    /// WAL's promise was made first.
     pub(super) fn promised(
         &mut self,
         dir: &FollowedDir,
@@ -81,7 +91,8 @@ impl DurablePast {
         Ok(())
     }
 
-    /// Reads on to the edit that dropped a WAL whose file is gone. That edit was durable before the file was removed.
+    /// Reads up to the edit that dropped a WAL whose file is gone. That edit was durable before the
+    /// file was removed.
     pub(super) fn read_until_dropped(&mut self, dir: &FollowedDir, log: FileNumber) -> Result<()> {
         let is_live =
             |past: &Self| past.history.logs.get(&log).is_some_and(|it| it.dropped_at.is_none());
@@ -89,7 +100,8 @@ impl DurablePast {
         self.read_manifests(dir, current, is_live)
     }
 
-    /// Reads on to the start of this manifest, and then as long as `goes_on`.
+    /// Reads up to the start of `manifest`, and then reads edits while `should_continue` returns
+    /// true.
     fn read_manifests(
         &mut self,
         dir: &FollowedDir,
@@ -114,20 +126,21 @@ impl DurablePast {
             number = lineage.previous;
         }
         for (first, edits) in later.into_iter().rev() {
-            // A manifest may end with an edit that failed, and that its successor does not count.
+            // A manifest may end with a failed edit, which the next manifest does not include.
             self.read_edits(dir, |past| past.edits < edits)?;
             self.take(first);
         }
         Ok(())
     }
 
-    /// Continues after the manifests that a full compaction has removed. Returns false if none has done that.
+    /// Skips the manifests that a full compaction has removed. Returns false if no full compaction
+    /// removed any.
     fn skip_removed_manifests(&mut self, dir: &FollowedDir) -> Result<bool> {
         let current = current_manifest(dir)?;
         let mut next = first_edit(dir, current)?;
         while let Some(first) = next.filter(|it| it.end.0 > self.manifest.0) {
             if DroppedLog::decode_all(&first.encoded).is_some() {
-                // Of the other WALs, the hint says nothing: what came after them is gone.
+                // Forget the WALs that the hint does not list: the history after them is gone.
                 self.history.logs.clear();
                 self.take(first);
                 return Ok(true);
@@ -167,13 +180,13 @@ impl DurablePast {
         }
     }
 
-    /// Reads on to the next mark; returns whether there was one.
+    /// Reads up to the next sync mark, and returns whether there was one.
     pub(super) fn look_ahead(&mut self, dir: &FollowedDir) -> Result<bool> {
         loop {
             let (log, offset) = (self.ahead.number, self.ahead.offset);
             let Some(head) = self.ahead.head()? else {
                 let Some(next) = self.next_log(dir)? else { return Ok(false) };
-                // This one may have got its last frames meanwhile.
+                // The current WAL may have received its last frames in the meantime.
                 if self.ahead.head()?.is_none() {
                     if dir.by_path.is_some() {
                         dir.reopen(&self.ahead)?;
@@ -191,7 +204,7 @@ impl DurablePast {
                 let record =
                     self.ahead.payload(&head)?.map(|it| LogRecord::decode(head.kind, offset, it));
                 promise = record.and_then(|record| record.ok()?.manifest_promise());
-                // It is just being written, unless a crash has torn it.
+                // The mark is still being written, unless a later WAL shows that a crash tore it.
                 if promise.is_none() && self.next_log(dir)?.is_none() {
                     return Ok(false);
                 }
@@ -211,7 +224,8 @@ impl DurablePast {
         }
     }
 
-    /// Fails unless the directory still has the edits that were read last, or has moved on to a later manifest.
+    /// Fails unless the manifest still contains the edits that were read last, or has been replaced
+    /// by a later manifest.
     fn check_manifest(&self, dir: &FollowedDir) -> Result<()> {
         let mut tail = dir.manifest(self.manifest.0)?;
         let is_same = match tail.file {
@@ -221,9 +235,11 @@ impl DurablePast {
         if is_same { Ok(()) } else { Err(replaced()) }
     }
 
-    /// The next log that has a frame: then this one is no longer written.
+    /// Returns the next WAL that contains a frame. If there is one, the current WAL is no longer
+    /// being written.
     fn next_log(&mut self, dir: &FollowedDir) -> Result<Option<FrameTail>> {
-        // A writer in this process ends each of its logs, and the directory may be large.
+        // Avoid listing a large directory: a writer in this process ends each WAL with an end
+        // frame.
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
             return Ok(None);
         }
@@ -231,7 +247,7 @@ impl DurablePast {
             FileName::Log(it) | FileName::OldLog(it) if it > self.ahead.number => Some(it),
             _ => None,
         };
-        // The manifest names each new log.
+        // Each new WAL is recorded in the manifest, so an unchanged manifest means no new WAL.
         let manifest = self.listed_at.map(|_| manifest_end(dir)).transpose()?;
         if manifest.is_some() && manifest == self.listed_at {
             return Ok(None);
@@ -251,13 +267,14 @@ impl DurablePast {
         Ok(None)
     }
 
-    /// Opens the newest log again by its name, before a pause. Returns false if it is gone.
+    /// Reopens the newest WAL by name before the consumer goes idle. Returns false if the file is
+    /// gone.
     ///
     /// # Errors
     /// As [`FollowedDir::reopen`].
     pub(super) fn open_again(&mut self, dir: &FollowedDir) -> Result<bool> {
         let file = dir.reopen(&self.ahead)?;
-        // A log that was gone from the start has no frames to wait for.
+        // A WAL that was already gone at the start has no frames to wait for.
         if file.is_some() != self.ahead.file.is_some() {
             return Ok(false);
         }
@@ -281,7 +298,8 @@ fn first_edit(dir: &FollowedDir, number: FileNumber) -> Result<Option<PlacedEdit
     next_edit(&mut dir.manifest(number)?)
 }
 
-/// The first edit of the manifest before the one that starts with `first`, if that is still there.
+/// Returns the first edit of the manifest that precedes the manifest starting with `first`, if that
+/// file still exists.
 fn previous(dir: &FollowedDir, first: &PlacedEdit) -> Result<Option<PlacedEdit>> {
     let lineage = first.edit.lineage.filter(|it| it.previous < first.end.0);
     lineage.map_or(Ok(None), |lineage| first_edit(dir, lineage.previous))

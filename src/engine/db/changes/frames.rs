@@ -1,7 +1,7 @@
-//! Reads the frames of a file that is still being written, and goes on later where it stopped.
+//! Reads the frames of a file that is still being written, and can resume where it stopped.
 //!
-//! Unlike [`crate::record::Scanner`] it never looks beyond the first place that is not a frame: in a live log that would be
-//! megabytes of zeros at every look.
+//! Unlike [`crate::record::Scanner`], this reader never searches past the first bytes that are not
+//! a frame. In a live WAL, that would scan megabytes of zeros on every poll.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -17,27 +17,30 @@ use crate::record;
 use crate::types::{FileId, FileNumber};
 use crate::vfs::{File, Vfs, open_if_there};
 
-/// Bytes read at once.
+/// The minimum size of a read, in bytes.
 const READ_SIZE: usize = 16 << 10;
 
-/// A [`Trail`] covers the frames that start at most this many bytes before its last one.
+/// A [`Trail`] covers the frames that start at most this many bytes before its last frame.
 pub(super) const TRAIL_SIZE: u64 = 32 << 10;
 
-/// Identifies the last frames that were read in a file, so that another history in the same file is noticed.
+/// A fingerprint of the last frames read from a file. It detects that the file now holds a
+/// different history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trail {
     /// The offsets of the first and the last frame; 0 if there is none.
     pub(super) first: u64,
     pub(super) last: u64,
-    /// The sum of their header checksums, each of which covers a frame's payload, its offset and its file.
+    /// The sum of the frames' header checksums. Each checksum covers a frame's payload, offset and
+    /// file id.
     pub(super) checksum: u32,
 }
 
-/// The files of a store that is followed.
+/// The directory that a change feed reads.
 #[derive(Debug)]
 pub(super) struct FollowedDir {
     pub(super) files: Arc<Files>,
-    /// Without the store's lock another directory may take the place of the one that is held: this finds it.
+    /// Accesses the directory by path. Set if the store's lock is not held, because another
+    /// directory may then replace the open one.
     pub(super) by_path: Option<Arc<dyn Vfs>>,
 }
 
@@ -47,7 +50,7 @@ impl FollowedDir {
         self.by_path.as_deref().filter(is_there).unwrap_or(&*self.files.vfs)
     }
 
-    /// A log, live or old; it has no frames if it is gone.
+    /// Opens a live or retained WAL. If the file is gone, the reader yields no frames.
     pub(super) fn log(&self, number: FileNumber) -> Result<FrameTail> {
         let live = self.open(number, &self.files.log_path(number), FileKind::Wal)?;
         match live.file {
@@ -84,14 +87,14 @@ impl FollowedDir {
     }
 }
 
-/// A place in a log or manifest.
+/// A read position in a WAL or manifest that may still be growing.
 #[derive(Debug, Default)]
 pub(super) struct FrameTail {
     pub(super) number: FileNumber,
     pub(super) file: Option<Arc<dyn File>>,
     pub(super) id: FileId,
     pub(super) offset: u64,
-    /// Bytes from `start` on, as they were when they were read.
+    /// A cached copy of the file's bytes from offset `start` on.
     buffer: Vec<u8>,
     start: u64,
     /// The offsets and checksums of the frames in the trail, and the sum of those checksums.
@@ -100,7 +103,7 @@ pub(super) struct FrameTail {
 }
 
 impl FrameTail {
-    /// The header of the frame here, if there is one by now.
+    /// Returns the header of the current frame, if it has been written yet.
     pub(super) fn head(&mut self) -> Result<Option<Head>> {
         if frame::head(self.rest(), self.id, self.offset).is_none() {
             self.read(FRAME_HEADER_SIZE)?;
@@ -108,7 +111,7 @@ impl FrameTail {
         Ok(frame::head(self.rest(), self.id, self.offset))
     }
 
-    /// The payload of that frame, if it is whole by now.
+    /// Returns the payload of the current frame, if it has been written completely.
     pub(super) fn payload(&mut self, head: &Head) -> Result<Option<&[u8]>> {
         let is_whole = |tail: &FrameTail| {
             matches!(frame::decode(tail.rest(), tail.id, tail.offset), Decoded::Frame { .. })
@@ -122,7 +125,7 @@ impl FrameTail {
         Ok(self.rest().get(FRAME_HEADER_SIZE..FRAME_HEADER_SIZE + head.payload_size))
     }
 
-    /// The frames that were passed last.
+    /// Returns the fingerprint of the most recently read frames.
     pub(super) fn trail(&self) -> Trail {
         let offset = |frame: Option<&(u64, u32)>| frame.map_or(0, |(offset, _)| *offset);
         Trail {
@@ -132,7 +135,8 @@ impl FrameTail {
         }
     }
 
-    /// Moves past the frames of a trail, if the file has them. Otherwise it moves to the offset of the trail's last frame.
+    /// Moves past the frames of `trail` and returns true if the file contains them. Otherwise moves
+    /// to the offset of the trail's last frame and returns false.
     pub(super) fn find(&mut self, trail: Trail) -> Result<bool> {
         if trail.last == 0 {
             return Ok(true);
@@ -150,7 +154,7 @@ impl FrameTail {
         Ok(is_found)
     }
 
-    /// Whether the frames of this WAL stop at this offset or earlier, without the frame that ends a WAL.
+    /// Whether this WAL's frames stop at or before `offset`, without an end frame.
     pub(super) fn breaks_off_by(mut self, offset: u64) -> Result<bool> {
         while self.offset <= offset {
             match self.head()? {
@@ -162,7 +166,7 @@ impl FrameTail {
         Ok(false)
     }
 
-    /// Moves past the frame here.
+    /// Moves past the current frame.
     pub(super) fn pass(&mut self, head: &Head) {
         let bytes = self.rest().get(FRAME_HEADER_SIZE - 4..).and_then(<[u8]>::first_chunk);
         let (offset, checksum) = (self.offset, bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes)));

@@ -1,4 +1,4 @@
-//! Positions in the change feed, and their form as text.
+//! Positions in the change feed, and their text format.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,20 +7,22 @@ use super::frames::{TRAIL_SIZE, Trail};
 use crate::error::{Error, Result};
 use crate::types::{FileNumber, SeqNo};
 
-/// A place in the history of one store, to go on from with [`Db::changes_since`](crate::Db::changes_since). Keep it as text, by `to_string` and
-/// `parse`; that has only digits, letters and dashes.
+/// A position in the history of one store, from which
+/// [`Db::changes_since`](crate::Db::changes_since) resumes. Store it as text, using `to_string` and
+/// `parse`. The text contains only digits, letters and dashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangePosition {
     pub(super) seqno: SeqNo,
     pub(super) log: FileNumber,
-    /// The random ids of that log and of the store, and the sequence number, in one.
+    /// The XOR of the WAL's random id, the store's random id and the sequence number.
     pub(super) history: u64,
-    /// The frames up to the last batch in that log. Without one, it has only the checksum of the last ingest, if any.
+    /// A fingerprint of the frames up to the last batch read from the WAL. If no batch was read, it
+    /// holds only the checksum of the last ingest, if any.
     pub(super) trail: Trail,
 }
 
 impl ChangePosition {
-    /// The sequence number of the last write before it.
+    /// The sequence number of the last write before this position.
     #[must_use]
     pub fn seqno(self) -> SeqNo {
         self.seqno
@@ -31,7 +33,7 @@ impl fmt::Display for ChangePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ChangePosition { seqno, log, history, trail: Trail { first, last, checksum } } = self;
         write!(f, "{}-{}-{last}-{history:016x}{checksum:08x}", seqno.0, log.0)?;
-        // The positions of earlier versions cover one frame, and lack this part.
+        // Positions from earlier versions cover a single frame and lack this part.
         if first == last { Ok(()) } else { write!(f, "-{first}") }
     }
 }

@@ -1,7 +1,8 @@
-//! Catching up with a writer: reads only what it has appended since the last look.
+//! Incremental refresh: reads only the data that a writer has appended since the last refresh.
 //!
-//! That works while the manifest and the logs are the very files that were read, and still hold what was read there. After
-//! anything else, such as a flush that dropped a log, a crash, or a restored copy, the store has to be read as a whole.
+//! This works as long as the manifest and the WALs are the same files as before, and still contain
+//! the bytes that were read. After any other change, such as a flush that dropped a WAL, a crash,
+//! or a restored copy, the whole store must be reloaded.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,40 +16,40 @@ use crate::record;
 use crate::types::{FileId, SeqNo};
 use crate::vfs::{Access, File, Vfs};
 
-/// Bytes read at first, which is enough if nothing is new, and then at once.
+/// The size of the first read, which is enough if nothing is new, and the size of later reads.
 const READ_SIZES: (usize, usize) = (4 << 10, 256 << 10);
 
-/// How much before its end identifies what was read of a file.
+/// A file's fingerprint covers this many bytes before the end of the part that was read.
 const TRACE_SIZE: u64 = 64 << 10;
 
-/// The result of looking for something new.
+/// The result of an incremental refresh.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CaughtUp {
-    /// Everything that was written by then has been read.
+    /// Everything written so far has been read.
     Fully,
-    /// Something may just be being written: look again.
+    /// A write may be in progress. Try again.
     Partly,
-    /// The files have changed in another way: read all of them.
+    /// The files have changed other than by appending. Reload the whole store.
     Lost,
 }
 
 impl Image {
-    /// Keeps what is needed to catch up from here. `None` if that is not possible.
+    /// Computes the fingerprints that an incremental refresh needs. Returns `None` if that fails.
     pub(crate) fn remembered(self) -> Option<Image> {
         let traces = self.trace().ok()?;
         Some(Image { traces, ..self })
     }
 
-    /// How far the store was read: this changes with everything new.
+    /// How far the store has been read. The result changes whenever new data was read.
     pub(crate) fn read_upto(&self) -> (SeqNo, u64) {
         (self.last_seqno, self.manifest_end)
     }
 
-    /// Reads what was appended. Only after [`CaughtUp::Fully`] it is known to be sound, and after an error or
-    /// [`CaughtUp::Lost`] this image is of no use any more.
+    /// Reads the appended data. The state is known to be consistent only after [`CaughtUp::Fully`].
+    /// After an error or [`CaughtUp::Lost`], it must be discarded.
     ///
     /// # Errors
-    /// Whatever is wrong, perhaps only because the writer was faster.
+    /// Any read or validation error. The cause may only be a race with the writer.
     pub(crate) fn catch_up(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
         let manifest = self.manifest_header;
         let is_current = record::read_current(vfs, dir)? == Some(manifest.number);
@@ -64,7 +65,7 @@ impl Image {
         self.names = vfs.list(dir)?;
         check_tables_exist(dir, &self.state, &self.names)?;
         check_unnamed_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
-        // An ingest takes a sequence number without a record.
+        // An ingest uses a sequence number without writing a WAL record.
         self.last_seqno = self.last_seqno.max(self.state.last_seqno);
         is_whole &= match self.read_logs(vfs, dir)? {
             Some(is_whole) => is_whole,
@@ -74,14 +75,15 @@ impl Image {
         Ok(if is_whole { CaughtUp::Fully } else { CaughtUp::Partly })
     }
 
-    /// Replays what was appended to the logs, and returns whether that was complete; `None` if they are not the logs that
-    /// were read, with new ones after them.
+    /// Replays the data appended to the WALs, and returns whether it was complete. Returns `None`
+    /// unless the manifest still lists the WALs that were read before, possibly followed by new
+    /// ones.
     fn read_logs(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<Option<bool>> {
         if self.state.logs.len() < self.logs.len() {
             return Ok(None);
         }
         let manifest = (self.manifest_header.number, self.manifest_end);
-        // An overwritten range tombstone is needed only by the views that are still in use.
+        // An overwritten range tombstone is needed only by the superversions that are still in use.
         self.shown.retain(|view| view.strong_count() > 0);
         let readers: Vec<SeqNo> =
             self.shown.iter().filter_map(|view| view.upgrade()?.frozen_at).collect();
@@ -124,7 +126,8 @@ impl Image {
             };
             let is_whole = read_frames(&*log.file, scan.header.id, &mut scan.valid_end, on_frame)?;
             scan.ended = has_ended;
-            // Rule 2: the records after a mark come after the edits that it promises.
+            // Rule 2: the records after a sync mark come after the manifest edits that the mark
+            // promises.
             if !is_whole || marked > Some(manifest) {
                 return Ok(Some(false));
             }
@@ -136,7 +139,8 @@ impl Image {
         Ok(Some(true))
     }
 
-    /// A checksum of each file's header and of the end of what was read; empty if a file has lost its name.
+    /// Returns a checksum for each file, over its header and the last bytes read. The list is empty
+    /// if a file was removed or replaced.
     fn trace(&self) -> Result<Vec<u32>> {
         let logs = self.logs.iter().map(|log| (&log.file, log.facts.scan.valid_end));
         let mut traces = Vec::new();
@@ -154,8 +158,8 @@ impl Image {
     }
 }
 
-/// Passes the frames from `end` on to `on_frame`, and moves `end` after them. Returns whether nothing but unused space
-/// follows.
+/// Passes the frames from offset `end` on to `on_frame`, and advances `end` past them. Returns
+/// whether only unused space follows.
 fn read_frames(
     file: &dyn File,
     id: FileId,
@@ -204,7 +208,8 @@ mod tests {
     use crate::vfs::sim::SimVfs;
     use crate::{Durability, Options, Result, WriteBatch};
 
-    /// A queue trims its front with range deletes. Each of them costs as much as there are spans, so those must stay few.
+    /// A queue trims its front with range deletes. The cost of each delete grows with the number of
+    /// spans, so that number must stay small.
     #[test]
     fn a_refresh_keeps_only_the_range_tombstones_that_a_view_needs() -> Result<()> {
         let spans = |count: u64| -> Result<usize> {

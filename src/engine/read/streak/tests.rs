@@ -62,7 +62,8 @@ fn ten_times_the_jobs_take_ten_times_the_steps() -> Result<()> {
     Ok(())
 }
 
-/// Puts into runs, old snapshots and iterators, flushes, and transactions that are undone must not change any result.
+/// Puts into dead runs, old snapshots and iterators, flushes, and undone transactions must not
+/// change any result.
 #[test]
 fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
     for seed in 0..by_tier(10, 200) {
@@ -129,7 +130,8 @@ fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
     Ok(())
 }
 
-/// One thread puts keys among the deleted ones, while another keeps recording runs around them.
+/// One thread puts keys among the deleted keys, while another thread keeps recording dead runs
+/// around them.
 #[test]
 fn a_put_beside_a_scan_is_never_skipped() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();

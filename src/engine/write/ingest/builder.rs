@@ -1,4 +1,4 @@
-//! Building tables outside any store.
+//! Builds SSTables outside any store.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::vfs::Vfs;
 /// Keys in error messages are truncated to this many bytes.
 const SHOWN_MAX: usize = 64;
 
-/// Builds a table as a standalone file, for [`Db::ingest`](crate::Db::ingest).
+/// Builds an SSTable as a standalone file, for [`Db::ingest`](crate::Db::ingest).
 ///
-/// This needs no store: tables can be built by many processes and then ingested together. The file is
-/// an ordinary table that belongs to no store, and the tools can read it.
+/// No store is needed, so many processes can build SSTables that are then ingested together. The
+/// file is an ordinary SSTable that belongs to no store, and the tools can read it.
 ///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
@@ -45,13 +45,13 @@ pub struct TableBuilder {
     vfs: Arc<dyn Vfs>,
     path: PathBuf,
     order: Ascending,
-    /// `None` once it has finished or failed.
+    /// `None` once the builder has finished or failed.
     writer: Option<TableWriter>,
     finished: bool,
 }
 
 impl TableBuilder {
-    /// Creates the file and starts a table in it, with default [`Options`].
+    /// Creates the file and starts an SSTable in it, with default [`Options`].
     ///
     /// # Errors
     /// [`Error::Io`], also when the file already exists.
@@ -96,7 +96,8 @@ impl TableBuilder {
         self.writer.as_ref().map_or(0, TableWriter::written_bytes)
     }
 
-    /// Writes the rest, makes the file and its name durable, and returns the table's metadata.
+    /// Writes the remaining blocks, makes the file and its name durable, and returns the SSTable's
+    /// metadata.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if there are no entries; [`Error::Io`]. The file is then removed.
@@ -120,7 +121,7 @@ impl TableBuilder {
 impl Drop for TableBuilder {
     fn drop(&mut self) {
         if !self.finished {
-            // There is nobody to report an error to.
+            // A destructor cannot report an error.
             let _ = self.vfs.remove(&self.path);
         }
     }
@@ -131,7 +132,7 @@ fn failed_before() -> Error {
 }
 
 impl Options {
-    /// Starts a standalone table file, with this compression and on this file system.
+    /// Starts a standalone SSTable, using the compression and the file system of these options.
     ///
     /// # Errors
     /// As [`TableBuilder::create`].
@@ -154,14 +155,15 @@ impl Options {
 /// Checks that keys ascend.
 #[derive(Debug, Default)]
 pub(super) struct Ascending {
-    /// Whether the store's own keyspace is allowed, as when copying a whole store.
+    /// Whether keys in the system keyspace are allowed, as when copying a whole store.
     pub(super) takes_own: bool,
     /// The last key.
     last: Option<Vec<u8>>,
 }
 
 impl Ascending {
-    /// Takes a pair as the last, if it is within the limits and its key greater than the one before.
+    /// Checks that a pair is within the size limits and that its key is greater than the previous
+    /// key. Then records the key.
     pub(super) fn admit(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         check_key(key)?;
         if value.len() > VALUE_SIZE_MAX {

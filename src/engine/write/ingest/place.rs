@@ -1,15 +1,17 @@
-//! Chooses the level for an ingested table: as deep as possible. Pure.
+//! Chooses the deepest possible level for an ingested SSTable. Does no I/O.
 
 use crate::engine::compaction::state::JobRange;
 use crate::format::state::Tree;
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// The deepest level such that neither it nor any level above it overlaps the table's key range,
-/// since everything there is older; L0 if there is none.
+/// Returns the deepest level such that neither that level nor any level above it overlaps the
+/// SSTable's key range, or L0 if there is none. Overlapping data is older, so it must stay below
+/// the ingested SSTable.
 ///
-/// A running job may write tables anywhere in its span at its output level, and assumes that its
-/// inputs are everything above. So within its span, only deeper levels and L0 are allowed.
+/// A running compaction may write SSTables anywhere in its key range at its output level, and
+/// assumes that its inputs include everything above that level. So within its key range, only L0
+/// and the levels below its output are allowed.
 pub(super) fn level_for(tree: &Tree, table: &TableMeta, running: Option<&JobRange>) -> Level {
     let touches = |smallest: &[u8], largest: &[u8]| {
         smallest <= table.largest.user.as_slice() && table.smallest.user.as_slice() <= largest
@@ -75,8 +77,9 @@ mod tests {
         state.tree
     }
 
-    /// A table sinks past levels with nothing in its range and stops above the first one that has something;
-    /// deeper levels do not matter. One shared key is an overlap; a gap between two tables is not.
+    /// An SSTable sinks past levels with nothing in its range, and stops above the first level that
+    /// overlaps it. Deeper levels do not matter. One shared key is an overlap; a gap between two
+    /// SSTables is not.
     #[test]
     fn a_table_goes_down_to_where_something_older_lies() {
         let levels = tree(&[(0, "m", "p"), (3, "a", "c"), (3, "e", "g"), (6, "a", "z")]);
@@ -96,7 +99,8 @@ mod tests {
         assert_eq!(level_for(&tree(&[]), &table("a", "z"), None), Level::MAX);
     }
 
-    /// A job from L3 into L4 leaves only L0 and the levels below L4 free within its span.
+    /// Within its key range, a compaction from L3 into L4 leaves only L0 and the levels below L4
+    /// free.
     #[test]
     fn a_table_stays_out_of_a_running_jobs_way() {
         let span = |output| JobRange {

@@ -11,9 +11,9 @@ fn open() -> Db {
     Options::new().vfs(Arc::new(SimVfs::new())).runtime(runtime).open("/db").expect("a store")
 }
 
-/// A reader loads the view first and the sequence number second. Here, an ingest and a later write
-/// happen between the two: the reader must see the state before both, never the write without the
-/// ingest.
+/// A reader loads the superversion first and the sequence number second. Here, an ingest and a
+/// later write happen between the two loads. The reader must see the state before both, and never
+/// the write without the ingest.
 #[test]
 fn a_view_from_before_an_ingest_sees_no_write_from_behind_it() -> Result<()> {
     let db = open();
@@ -33,8 +33,8 @@ fn a_view_from_before_an_ingest_sees_no_write_from_behind_it() -> Result<()> {
     Ok(())
 }
 
-/// The sequence number is the next one unless another write takes it. Then it is ahead by a margin
-/// that grows with each attempt, up to the maximum.
+/// An ingest uses the next sequence number unless another write takes it. The ingest then skips
+/// ahead by a margin that grows with each attempt, up to the highest sequence number.
 #[test]
 fn a_number_that_was_passed_is_followed_by_one_ahead() -> Result<()> {
     let db = open();
@@ -53,10 +53,10 @@ fn a_number_that_was_passed_is_followed_by_one_ahead() -> Result<()> {
     Ok(())
 }
 
-/// An ingest becomes visible in two steps: first the view, then the sequence number. A job that starts in
-/// between would assume that a concurrent reader sees the ingest, and drop the versions that the reader
-/// needs. Here the worker runs as soon as it can, and merges the ingest with what it hides: a snapshot
-/// taken then must find the key.
+/// An ingest becomes visible in two steps: first the superversion, then the sequence number. A
+/// compaction that starts in between would assume that a concurrent reader sees the ingest, and
+/// drop the versions that the reader needs. Here the worker runs as soon as it can, and compacts
+/// the ingest with the versions that it hides. A snapshot taken afterwards must find the key.
 #[test]
 fn no_compaction_begins_between_the_view_of_an_ingest_and_its_number() -> Result<()> {
     let runtime = InlineRuntime::new(1);
