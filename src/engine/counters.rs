@@ -23,7 +23,7 @@ impl Counter {
     }
 }
 
-/// What a handle has done since the store was opened.
+/// Counters of a handle's activity since the store was opened.
 #[derive(Debug, Default)]
 pub(crate) struct HandleCounters {
     pub(crate) writes: Counter,
@@ -44,8 +44,8 @@ pub(crate) struct HandleCounters {
 }
 
 impl HandleCounters {
-    /// Counts a compaction: `tables` is the number of input tables, `merged` what was read and
-    /// written, if anything.
+    /// Counts a compaction. `tables` is the number of input SSTables, and `merged` is the result of
+    /// the merge, if there was one.
     pub(crate) fn compacted(&self, action: Action, tables: u64, merged: Option<&Merged>) {
         if action == Action::Move {
             self.moves.add(tables);
@@ -69,7 +69,8 @@ impl HandleCounters {
         }
     }
 
-    /// The times of all syncs so far. Made only after the first, so that a process that syncs once does without.
+    /// Returns the histogram of fsync latencies. It is created lazily after the first fsync, so a
+    /// process that syncs only once does not pay for it.
     fn times(&self) -> MutexGuard<'_, Option<Histogram<u64>>> {
         let mut times = self.sync_times.lock();
         if times.is_none() && self.syncs.get() == 1 {
@@ -90,7 +91,8 @@ impl HandleCounters {
         }
     }
 
-    /// A histogram of sync times: one count per inclusive upper bound, then one for those beyond all bounds.
+    /// Returns a histogram of fsync latencies: one count for each inclusive upper bound, then one
+    /// count for all higher latencies.
     pub(crate) fn sync_counts(&self, bounds_us: &[u64]) -> Vec<u64> {
         let mut counts = vec![0; bounds_us.len() + 1];
         for times in self.times().iter() {

@@ -11,24 +11,25 @@ use crate::types::{FileNumber, Level, SeqNo};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// A store was opened for writing; `clean` says whether its last writer had closed it.
+    /// A store was opened for writing.
     Opened {
-        /// Whether no recovery was needed.
+        /// Whether the last writer closed the store cleanly, so that no recovery was needed.
         clean: bool,
-        /// Number of logs read.
+        /// Number of WALs read.
         logs: u64,
-        /// Log bytes replayed into the memtable.
+        /// WAL bytes replayed into the memtable.
         replayed_bytes: u64,
         /// Number of unsynced tails that were dropped.
         dropped_tails: u64,
         /// The network file system that holds the store, if any.
         network: Option<&'static str>,
     },
-    /// A batch was written to the log, not yet synced. Only for listeners that [want](Listener::wants_writes) it.
+    /// A batch was written to the WAL but not yet synced. Reported only if
+    /// [`Listener::wants_writes`] returns `true`.
     Logged {
-        /// The log.
+        /// The WAL's file number.
         log: FileNumber,
-        /// The record's offset in the log.
+        /// The record's offset in the WAL.
         offset: u64,
         /// The record's size in bytes.
         size: u64,
@@ -39,58 +40,59 @@ pub enum Event {
         /// The first few operations, with their values truncated.
         excerpt: WriteBatch,
     },
-    /// The log was synced: everything up to this point is durable.
+    /// The WAL was synced, so everything up to this point is durable.
     Synced {
-        /// The log.
+        /// The WAL's file number.
         log: FileNumber,
-        /// The end of the log at that time.
+        /// The offset up to which the WAL was synced.
         upto: u64,
-        /// The last sequence number before that.
+        /// The last sequence number that the sync covers.
         seqno: SeqNo,
         /// Microseconds the sync took.
         us: u64,
     },
-    /// The memtable was full, or a flush was requested: it became immutable, and a new log was started.
+    /// The memtable became immutable and a new WAL was started, because the memtable was full or a
+    /// flush was requested.
     Rotated {
-        /// The new log.
+        /// The new WAL's file number.
         log: FileNumber,
         /// Size in bytes of the memtable that became immutable.
         memtable_bytes: u64,
     },
     /// A flush begins.
     FlushBegun {
-        /// The job.
+        /// The job's id.
         job: u64,
-        /// Entries of the memtable.
+        /// Number of entries in the memtable.
         entries: u64,
     },
-    /// A flush has finished, and its table is in the tree.
+    /// A flush has finished, and its SSTable is in the tree.
     FlushEnded {
-        /// The job.
+        /// The job's id.
         job: u64,
-        /// The table and its size in bytes; `None` if the memtable was empty.
+        /// The SSTable and its size in bytes, or `None` if the memtable was empty.
         table: Option<(FileNumber, u64)>,
-        /// Microseconds it took.
+        /// Duration of the flush, in microseconds.
         us: u64,
     },
     /// A compaction begins.
     CompactionBegun {
-        /// The job.
+        /// The job's id.
         job: u64,
-        /// Why it is due.
+        /// Why the compaction is due.
         cause: Cause,
-        /// What it does with the input tables.
+        /// What the compaction does with its inputs.
         action: Action,
-        /// The input tables.
+        /// The input SSTables.
         inputs: Vec<FileNumber>,
-        /// Total size of the input tables, in bytes.
+        /// Total size of the input SSTables, in bytes.
         bytes: u64,
         /// The output level.
         output: Level,
     },
-    /// Progress of a merge, reported every 256 KiB read.
+    /// Progress of a compaction, reported after every 256 KiB read.
     Merging {
-        /// The job.
+        /// The job's id.
         job: u64,
         /// The current key.
         key: Vec<u8>,
@@ -101,11 +103,11 @@ pub enum Event {
     },
     /// A compaction has finished, and the tree has changed accordingly.
     CompactionEnded {
-        /// The job.
+        /// The job's id.
         job: u64,
-        /// The input tables, which were removed or moved.
+        /// The input SSTables, which were removed or moved.
         inputs: Vec<FileNumber>,
-        /// The tables added to the output level.
+        /// The SSTables added to the output level.
         tables: Vec<FileNumber>,
         /// The output level.
         output: Level,
@@ -115,23 +117,23 @@ pub enum Event {
         dropped_shadowed: u64,
         /// Tombstones dropped because nothing older is left.
         dropped_tombstones: u64,
-        /// Microseconds it took.
+        /// Duration of the compaction, in microseconds.
         us: u64,
     },
-    /// Tables were ingested.
+    /// SSTables were ingested.
     Ingested {
-        /// The job.
+        /// The job's id.
         job: u64,
-        /// Number of tables.
+        /// Number of SSTables.
         tables: u64,
-        /// Their total size in bytes.
+        /// Total size of the SSTables, in bytes.
         bytes: u64,
-        /// The sequence number of everything in them.
+        /// The sequence number of all ingested entries.
         seqno: SeqNo,
         /// Microseconds from the start of the ingest to its end.
         us: u64,
     },
-    /// A job failed; the next write reports it.
+    /// A background job failed. The next write returns the error.
     JobFailed {
         /// The error message.
         error: String,
@@ -143,24 +145,27 @@ pub enum Event {
     },
     /// A writer had to wait for a flush, because the maximum number of memtables was reached.
     Stopped {
-        /// Microseconds it waited.
+        /// Duration of the stall, in microseconds.
         us: u64,
     },
 }
 
-/// Receives every [`Event`], on the thread where it happens and possibly with locks held: it must
-/// be fast and must not call the store.
+/// Receives every [`Event`].
+///
+/// A listener is called on the thread where the event happens, possibly with locks held. It must be
+/// fast and must not call the store.
 pub trait Listener: Send + Sync + fmt::Debug {
     /// Called for each event.
     fn event(&self, event: &Event);
 
-    /// Whether to report the next write, which is then copied for it.
+    /// Returns whether to report the next write as [`Event::Logged`]. Reporting a write copies part
+    /// of it.
     fn wants_writes(&self) -> bool {
         false
     }
 }
 
-/// The listener, if any.
+/// Reports events to `tracing` and to the listener, if there is one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Events {
     pub(crate) listener: Option<Arc<dyn Listener>>,

@@ -1,13 +1,14 @@
 //! The LSM engine: one directory, one writing process, any number of readers.
 //!
-//! Each folder uses only those after it:
+//! Each module depends only on those listed after it:
 //!
-//! - `db`: the handle, with everything public;
-//! - `open`: reads CURRENT, manifest and logs, tells torn tails from damage, and makes what it replayed durable;
-//! - `write`: commit queue, log, flush, manifest, and the workers;
-//! - `read`: gets, iterators, snapshots, and the clock by which values expire;
-//! - `tree`: the files, and which of them count at each moment;
-//! - `compaction` and `memtable`, which know no store.
+//! - `db`: the public handle;
+//! - `open`: reads CURRENT, the manifest and the WALs, distinguishes torn tails from corruption,
+//!   and makes the replayed writes durable;
+//! - `write`: the commit queue, WAL, flush, manifest and background workers;
+//! - `read`: gets, iterators, snapshots and the expiry clock;
+//! - `tree`: the files, and which of them are live at any time;
+//! - `compaction` and `memtable`, which do not depend on a store.
 
 pub mod compaction;
 mod counters;

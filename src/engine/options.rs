@@ -79,48 +79,49 @@ impl Options {
 
     /// Memtable size, in bytes, that triggers a flush. Default 64 MiB.
     ///
-    /// Larger: fewer, bigger L0 tables, and a longer replay after a crash. Up to three memtables
-    /// are in memory: one being filled, and two that wait to be flushed.
+    /// A larger memtable gives fewer, bigger L0 SSTables and a longer replay after a crash. Up to
+    /// three memtables are in memory: one being filled, and two waiting to be flushed.
     #[must_use]
     pub fn memtable_size(mut self, bytes: u64) -> Options {
         self.memtable_size = bytes.max(1);
         self
     }
 
-    /// Memory budget, in bytes, for everything that grows: memtables, filters and indexes of open
-    /// tables, and the block cache with what remains. Default 256 MiB.
+    /// Memory budget, in bytes, for the memtables, the Bloom filters and indexes of open SSTables,
+    /// and the block cache, which gets the remainder. Default 256 MiB.
     ///
-    /// The memtables come first: with less than about four times
-    /// [`memtable_size`](Options::memtable_size), little is left for reads. This does not limit the
-    /// memtables themselves.
+    /// Memtables take priority, and the budget does not limit them. With less than about four times
+    /// [`memtable_size`](Options::memtable_size), little memory is left for reads.
     #[must_use]
     pub fn memory_size(mut self, bytes: u64) -> Options {
         self.memory_size = bytes;
         self
     }
 
-    /// Maximum size of the block cache, in bytes of uncompressed blocks, within
-    /// [`memory_size`](Options::memory_size). Default: what remains of that; 0 disables the cache.
+    /// Maximum size of the block cache, in bytes of uncompressed blocks. The cache is part of
+    /// [`memory_size`](Options::memory_size), and by default gets all that remains of that budget.
+    /// 0 disables the cache.
     #[must_use]
     pub fn cache_size(mut self, bytes: u64) -> Options {
         self.cache_size = Some(bytes);
         self
     }
 
-    /// Maximum number of tables whose files are open. Default 1000; at least 16. A store never uses more than a quarter of
-    /// the process's limit (`ulimit -n`) for them.
+    /// Maximum number of open SSTable files. Default 1000; at least 16. A store never uses more
+    /// than a quarter of the process's limit (`ulimit -n`) for them.
     ///
-    /// Beyond that, the least recently read files are closed, and reopened when needed; what a table has in memory
-    /// stays. A read-only handle keeps the files open as far as the system's limit allows, since the writer may remove
-    /// them.
+    /// Beyond this number, the least recently read files are closed, and reopened when needed.
+    /// Their Bloom filters and indexes stay in memory. A read-only handle keeps as many files open
+    /// as the system's limit allows, because the writer may remove them.
     #[must_use]
     pub fn open_files_max(mut self, count: usize) -> Options {
         self.open_files_max = count.max(16);
         self
     }
 
-    /// How the blocks of new tables are compressed. Default LZ4; a block that LZ4 does not shrink
-    /// by at least an eighth is stored uncompressed. Existing tables can be read with any setting.
+    /// How the blocks of new SSTables are compressed. Default LZ4. A block that LZ4 does not shrink
+    /// by at least an eighth is stored uncompressed. Existing SSTables can be read with any
+    /// setting.
     #[must_use]
     pub fn compression(mut self, compression: Compression) -> Options {
         self.compression = compression;
@@ -134,49 +135,51 @@ impl Options {
         self
     }
 
-    /// Size, in bytes, at which a compaction starts its next output table. Default 32 MiB.
+    /// Size, in bytes, at which a compaction starts its next output SSTable. Default 32 MiB.
     ///
-    /// Larger: fewer files, but longer compactions.
+    /// A larger size gives fewer files, but longer compactions.
     #[must_use]
     pub fn table_size(mut self, bytes: u64) -> Options {
         self.table_size = bytes.max(1);
         self
     }
 
-    /// Manifest size, in bytes, at which a new one is started, once half of it is obsolete. Default
-    /// 1 MiB.
+    /// Size, in bytes, at which a new manifest is started, provided that half of the current one is
+    /// obsolete. Default 1 MiB.
     ///
-    /// Smaller: opening reads less, but the manifest is rewritten more often.
+    /// With a smaller size, opening the store reads less, but the manifest is rewritten more often.
     #[must_use]
     pub fn manifest_size(mut self, bytes: u64) -> Options {
         self.manifest_size = bytes;
         self
     }
 
-    /// Whether lookups use the tables' filters. Default: yes.
+    /// Whether lookups use the Bloom filters of SSTables. Default: yes.
     ///
-    /// Without them, opening a table reads half as much, but looking for a key that is absent from it reads a block. That
-    /// suits a handle that looks up only a few keys, or only iterates.
+    /// Without them, no filter is read from disk, but a lookup of an absent key reads a data block.
+    /// That suits a handle that looks up only a few keys, or only iterates.
     #[must_use]
     pub fn filters(mut self, filters: bool) -> Options {
         self.filters = filters;
         self
     }
 
-    /// Initial size of a new log on disk, in bytes. Default 64 KiB; at least 4 KiB.
+    /// Initial size of a new WAL on disk, in bytes. Default 64 KiB; at least 4 KiB.
     ///
-    /// Larger: the log grows less often, which costs two syncs each time, but a small store takes more disk space.
+    /// Growing the WAL costs two fsyncs. A larger initial size makes that rarer, but a small store
+    /// then takes more disk space.
     #[must_use]
     pub fn log_size(mut self, bytes: u64) -> Options {
         self.log_size = bytes.max(4096).next_multiple_of(4096);
         self
     }
 
-    /// How many bytes of logs are kept after their flush, to see what was written and to bring it back. Default: as many as
-    /// [`memtable_size`](Options::memtable_size); 0 keeps none.
+    /// How many bytes of WALs are retained after their flush, for inspecting and recovering past
+    /// writes. Default: [`memtable_size`](Options::memtable_size); 0 retains none.
     ///
-    /// Those of the latest flush are kept even if they are larger. Each flush leaves at most a tenth of the space that is
-    /// free to old logs. They are removed when the disk is full and when the whole store is compacted.
+    /// The WALs of the latest flush are retained even if they exceed this size. After each flush,
+    /// retained WALs use at most a tenth of the free disk space. They are removed when the disk is
+    /// full and when the whole store is compacted.
     #[must_use]
     pub fn old_logs_size(mut self, bytes: u64) -> Options {
         self.old_logs_size = Some(bytes);
@@ -205,7 +208,7 @@ impl Options {
         self
     }
 
-    /// Makes a new store as private as the store in `dir`.
+    /// Gives a new store the same file permissions as the store in `dir`.
     #[cfg(feature = "server")]
     pub(crate) fn permissions_of(mut self, dir: &std::path::Path) -> Options {
         let current = dir.join(crate::format::names::CURRENT);
@@ -213,7 +216,7 @@ impl Options {
         self
     }
 
-    /// Clock, randomness, threads. Default: the operating system's.
+    /// The source of time, randomness and threads. Default: the operating system.
     #[must_use]
     pub fn runtime(mut self, runtime: Arc<dyn Runtime>) -> Options {
         self.runtime = runtime;
@@ -227,6 +230,6 @@ pub enum Clock {
     /// The system clock, except that it never goes back.
     #[default]
     System,
-    /// The time last written with [`crate::WriteBatch::set_time`]; 0 before the first.
+    /// The time last written with [`crate::WriteBatch::set_time`], or 0 if none was written yet.
     Written,
 }

@@ -8,13 +8,13 @@ use crate::format::edit;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
 
-/// Totals over the tables of one level.
+/// Totals over the SSTables of one level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct LevelStats {
-    /// Number of tables.
+    /// Number of SSTables.
     pub tables: u64,
-    /// Total size of their files, in bytes.
+    /// Total size of the SSTable files, in bytes.
     pub bytes: u64,
     /// Number of entries, tombstones included.
     pub entries: u64,
@@ -25,7 +25,7 @@ pub struct LevelStats {
 }
 
 impl LevelStats {
-    /// Adds a table. Saturates, since a damaged manifest may contain any numbers.
+    /// Adds an SSTable. Saturates, because a corrupt manifest may contain arbitrary numbers.
     pub(crate) fn add(&mut self, table: &TableMeta) {
         self.tables += 1;
         self.bytes = self.bytes.saturating_add(table.size);
@@ -55,7 +55,7 @@ pub struct SyncTimes {
     pub max_us: u64,
 }
 
-/// Write stalls by reason: how many, and their total time in microseconds.
+/// Write stalls by reason, each as (count, total time in microseconds).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct StallStats {
@@ -71,7 +71,7 @@ pub struct StallStats {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct MemoryStats {
-    /// The budget for everything below.
+    /// The total memory budget.
     pub budget: u64,
     /// Memory used by the memtable and by immutable memtables.
     pub memtable_bytes: u64,
@@ -81,27 +81,27 @@ pub struct MemoryStats {
     pub block_cache_bytes: u64,
     /// The block cache's current capacity.
     pub block_cache_capacity: u64,
-    /// Indexes of open tables.
+    /// Memory used by the indexes of open SSTables.
     pub index_bytes: u64,
-    /// Filters of open tables.
+    /// Memory used by the Bloom filters of open SSTables.
     pub filter_bytes: u64,
-    /// Open tables.
+    /// Number of open SSTables.
     pub open_tables: u64,
 }
 
-/// Cost of table reads since the store was opened.
+/// Statistics of SSTable reads since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ReadStats {
-    /// Point reads that checked a table's filter.
+    /// Bloom filter checks by point reads.
     pub filter_checked: u64,
-    /// Of those, the ones that the filter ruled out.
+    /// Checks in which the Bloom filter ruled the key out.
     pub filter_negative: u64,
-    /// Of those, the false positives: the filter let them pass, but the key was absent.
+    /// Checks in which the Bloom filter matched, but the key was absent.
     pub filter_false_positive: u64,
     /// Data blocks found in the block cache.
     pub cache_hits: u64,
-    /// Data blocks not found there.
+    /// Data blocks not found in the block cache.
     pub cache_misses: u64,
     /// Data blocks added to the cache.
     pub cache_inserted: u64,
@@ -109,7 +109,7 @@ pub struct ReadStats {
     pub cache_evicted: u64,
     /// Data blocks read from files.
     pub blocks_read: u64,
-    /// Their size in the files, in bytes.
+    /// On-disk size of the data blocks read, in bytes.
     pub block_bytes_read: u64,
 }
 
@@ -123,71 +123,73 @@ pub struct Stats {
     pub last_seqno: SeqNo,
     /// Entries in the memtable and in immutable memtables.
     pub memtable_entries: u64,
-    /// Their size in bytes.
+    /// Size of all memtables, in bytes.
     pub memtable_bytes: u64,
     /// Immutable memtables, which wait to be flushed.
     pub immutable_memtables: u64,
-    /// Logs that the store needs, and their preallocated size in bytes; only on a writing handle.
+    /// The number of live WALs and their preallocated size in bytes. `None` on a read-only handle.
     pub logs: Option<(u64, u64)>,
-    /// The manifest and its synced size in bytes; only on a writing handle.
+    /// The manifest's file number and its synced size in bytes. `None` on a read-only handle.
     pub manifest: Option<(FileNumber, u64)>,
     /// Size of the block cache in bytes.
     pub cache_bytes: u64,
     /// Memory use in detail.
     pub memory: MemoryStats,
-    /// Cost of table reads.
+    /// Statistics of SSTable reads.
     pub reads: ReadStats,
     /// Operations written through this handle.
     pub writes: u64,
-    /// Bytes appended to logs by this handle.
+    /// Bytes appended to WALs by this handle.
     pub wal_bytes: u64,
-    /// Log syncs by this handle.
+    /// WAL fsyncs by this handle.
     pub syncs: u64,
-    /// Total time spent in them, in microseconds.
+    /// Total time spent in WAL fsyncs, in microseconds.
     pub sync_us: u64,
-    /// Their latencies.
+    /// Latency percentiles of WAL fsyncs.
     pub sync_times: SyncTimes,
     /// Memtables flushed by this handle.
     pub flushes: u64,
     /// Compactions run by this handle, not counting trivial moves.
     pub compactions: u64,
-    /// Tables moved to another level without being rewritten.
+    /// SSTables moved to another level without being rewritten.
     pub moves: u64,
-    /// Table bytes read by compactions of this handle.
+    /// SSTable bytes read by compactions of this handle.
     pub compacted_bytes_in: u64,
-    /// Table bytes written by them.
+    /// SSTable bytes written by compactions of this handle.
     pub compacted_bytes_out: u64,
-    /// Versions dropped by them because a newer one hides them from every reader.
+    /// Versions that compactions dropped because a newer version hides them from every reader.
     pub dropped_shadowed: u64,
-    /// Tombstones dropped by them because nothing older was left.
+    /// Tombstones that compactions dropped because no older version was left.
     pub dropped_tombstones: u64,
-    /// Blocks copied by them unchanged.
+    /// Blocks that compactions copied unchanged.
     pub blocks_copied: u64,
-    /// Bytes read so far by the running compaction, which the counters above do not include yet.
+    /// Bytes read so far by the running compaction. The other counters do not include them yet.
     pub compacting_bytes: u64,
     /// Sorted runs that a single get may have to search.
     pub read_amplification: u64,
-    /// Table bytes for each byte that a full compaction would keep, estimated from the tables' metadata. It assumes that
-    /// every entry outside the largest sorted run replaces or deletes one in it. At most 1000; None without tables.
+    /// SSTable bytes for each byte that a full compaction would keep, estimated from SSTable
+    /// metadata. The estimate assumes that every entry outside the largest sorted run replaces or
+    /// deletes an entry in that run. At most 1000, and `None` without SSTables.
     pub space_amplification: Option<f64>,
-    /// Bytes that compactions still have to read until none is due.
+    /// Bytes that must still be read before no compaction is due.
     pub debt_bytes: u64,
     /// Write stalls by reason.
     pub stalls: StallStats,
-    /// Totals over the store's lifetime, as of its last version edit: data that is only in the logs is not included.
+    /// Totals over the store's lifetime, as of its last version edit. Data that is only in the WALs
+    /// is not included.
     pub lifetime: edit::Counters,
     /// Background jobs of this handle that failed.
     pub background_errors: u64,
-    /// The error of the last one, if no write has reported it yet.
+    /// The error of the last failed background job, if no write has returned it yet.
     pub background_error: Option<String>,
     /// Number of live snapshots.
     pub snapshots: u64,
-    /// The sequence number of the oldest one.
+    /// The sequence number of the oldest live snapshot.
     pub oldest_snapshot: Option<SeqNo>,
 }
 
 impl Stats {
-    /// What merges have done so far, by the names that `beach compact` reports.
+    /// Returns the compaction counters, under the names that `beach compact` reports.
     #[cfg(feature = "cli")]
     pub(crate) fn merge_figures(&self) -> [(&'static str, u64); 6] {
         [
@@ -200,8 +202,9 @@ impl Stats {
         ]
     }
 
-    /// Table bytes written over the store's lifetime for each byte of keys and values flushed; `None`
-    /// before the first flush. Does not include the log, to which every byte is written once.
+    /// SSTable bytes written over the store's lifetime for each byte of keys and values flushed, or
+    /// `None` before the first flush. Does not include the WAL, to which every byte is written
+    /// once.
     #[must_use]
     pub fn write_amplification(&self) -> Option<f64> {
         let written = self.lifetime.flushed_bytes.saturating_add(self.lifetime.compacted_bytes_out);
@@ -214,32 +217,33 @@ impl Stats {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Recovery {
-    /// Whether this call created the store.
+    /// Whether this open created the store.
     pub created: bool,
     /// Whether the last writer closed the store cleanly; true for a store that was just created.
     pub clean: bool,
     /// The last sequence number found.
     pub last_seqno: SeqNo,
-    /// Number of logs read.
+    /// Number of WALs read.
     pub logs: u64,
-    /// Log bytes replayed into the memtable.
+    /// WAL bytes replayed into the memtable.
     pub replayed_bytes: u64,
     /// Unsynced tails that were dropped after a crash; they held nothing acknowledged as durable.
     pub dropped: Vec<DroppedTail>,
-    /// The network file system that holds the store, if any. Locks and syncs may be weaker there: a second writer
-    /// may get in, and a power loss may take acknowledged writes. Prefer a local disk.
+    /// The network file system that holds the store, if any. Locks and fsyncs may be weaker there:
+    /// a second writer may be able to open the store, and a power loss may lose acknowledged
+    /// writes. Prefer a local disk.
     pub network: Option<&'static str>,
 }
 
 /// An unsynced tail that was dropped after a crash; it held nothing acknowledged as durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DroppedTail {
-    /// The log or manifest.
+    /// The path of the WAL or manifest.
     pub path: PathBuf,
-    /// Where its valid content ends.
+    /// The offset at which the file's valid content ends.
     pub offset: u64,
-    /// Number of bytes dropped, from there to the end of the file.
+    /// Number of bytes dropped, from `offset` to the end of the file.
     pub bytes: u64,
-    /// Why they were dropped.
+    /// Why the bytes were dropped.
     pub reason: String,
 }

@@ -1,10 +1,10 @@
 //! A tournament tree that finds which of several sorted sources comes next.
 //!
-//! A loser tree over the sources, each represented by eight bytes of its current key. Every inner
-//! node stores the loser of its match; when the winner moves on, only the matches on its path to
-//! the root are replayed: about log2 of the number of sources, so none for one source and one for
-//! two. A match compares two integers in the tree; the sources themselves are compared only on a
-//! tie.
+//! This is a loser tree in which each source is represented by its *head*: eight bytes of its
+//! current key. Every inner node stores the loser of its match. When the winner advances, only the
+//! matches on its path to the root are replayed. That is about log2 of the number of sources: no
+//! match for one source, and one match for two. A match compares two integers in the tree, and
+//! compares the sources themselves only on a tie.
 //!
 //! Invariants:
 //! - A tournament allocates only when it gets more sources than ever before.
@@ -16,11 +16,12 @@ use std::cmp::Ordering;
 
 /// A sorted source, positioned on an entry or at its end.
 pub(crate) trait Contender {
-    /// Eight bytes that order most entries; `None` at the end of the source. See [`head`].
+    /// Returns eight bytes of the current key that order most entries, or `None` at the end of the
+    /// source. See [`head`].
     fn head(&self) -> Option<u64>;
 
-    /// Compares its entry with the other's. Called only if both have an entry and the heads are
-    /// equal.
+    /// Compares the current entries of two sources. Called only if both have an entry and their
+    /// heads are equal.
     fn order(&self, other: &Self) -> Ordering;
 }
 
@@ -47,13 +48,14 @@ pub(crate) fn common_size(a: &[u8], b: &[u8]) -> usize {
 /// One source in a match.
 #[derive(Clone, Copy, Debug)]
 struct Seat {
-    /// Its head, inverted when running backwards, so that the smaller one always wins.
+    /// The source's head. It is inverted when iterating backwards, so that the smaller head always
+    /// wins.
     head: u64,
-    /// Its index, combined with [`DONE`].
+    /// The source's index, combined with the [`DONE`] flag.
     source: u32,
 }
 
-/// Flag of a source at its end: it loses against every other, and has the largest head.
+/// Marks an exhausted source, which has the largest head and loses against every other source.
 const DONE: u32 = 1 << 31;
 
 /// A node where no match has been played yet.
@@ -106,7 +108,7 @@ impl Tournament {
         }
     }
 
-    /// The source whose entry comes first; `None` when all are at their ends.
+    /// Returns the source whose entry comes first, or `None` when all are exhausted.
     #[inline]
     pub(crate) fn winner(&self) -> Option<usize> {
         let seat = self.seats.first()?;
@@ -152,8 +154,8 @@ impl Tournament {
     }
 }
 
-/// Leaves the winner in `seat` and the loser in `other`. `tie` says whether the first of two seats
-/// with equal heads wins.
+/// Plays one match, leaving the winner in `seat` and the loser in `other`. If the heads are equal,
+/// `tie` returns whether its first argument wins.
 #[inline(always)]
 fn play(seat: &mut Seat, other: &mut Seat, tie: impl FnOnce(Seat, Seat) -> bool) {
     let (a, b) = (*seat, *other);

@@ -1,4 +1,5 @@
-//! Readahead: a block that a scan misses in the cache is read together with those after it, and with more of them each time.
+//! Readahead: when a scan misses a block in the cache, the following blocks are read with it. The
+//! amount grows with each consecutive read.
 
 use std::sync::Arc;
 
@@ -10,17 +11,18 @@ use super::window::BlockWindow;
 use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind, HUGE_SIZE, stated_size, unseal_into};
 
-/// Number of consecutive misses from which on a scan waits for more than the block that it needs.
+/// The number of consecutive misses from which a scan reads ahead synchronously.
 const RUN_MIN: u32 = 2;
 
-/// Minimum and maximum readahead in bytes; it doubles each time. For a disk, the minimum is hardly more work than one block.
+/// Minimum and maximum readahead, in bytes. The size doubles with each read. The minimum costs a
+/// disk hardly more than one block.
 const WINDOW_MIN: u64 = 8 << 10;
 const WINDOW_MAX: u64 = 256 << 10;
 
 /// The readahead state of a scan.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// The block after the last cache miss, and the number of consecutive misses.
+    /// The position of the block after the last cache miss. `run` counts the consecutive misses.
     next: usize,
     run: u32,
     window: BlockWindow,
@@ -29,7 +31,7 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// The block at `position`, which is not in the cache.
+    /// Loads the block at `position` after a cache miss.
     #[cold]
     pub(super) fn load(
         &mut self,
@@ -51,7 +53,7 @@ impl ReadAhead {
         if self.window.sealed(handle).is_none() {
             let is_backwards = position + 2 == self.next;
             if run == 0 && !is_backwards && u64::from(handle.size) < WINDOW_MIN {
-                // Only this block is waited for; those after it arrive with it.
+                // Wait only for this block, and request the following blocks without blocking.
                 let block = (!is_from_memory()).then(|| table.read_data_block(leaf, position));
                 let asked = from_memory(|| self.window.read(table, handle, WINDOW_MIN)).0;
                 if let Some(block) = block {
@@ -59,7 +61,8 @@ impl ReadAhead {
                 }
                 asked?;
             } else if run >= RUN_MIN && (handle.size as usize) < HUGE_SIZE {
-                // An error may be about a later block, so ignore it: only reading this block counts.
+                // Ignore errors, which may concern a later block. Only a failure to read this block
+                // is reported.
                 let _ = self.window.read(table, handle, self.size);
                 self.size = (self.size * 2).min(WINDOW_MAX);
             }

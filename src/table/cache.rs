@@ -1,20 +1,27 @@
-//! The block cache: verified and decompressed data blocks, shared by all tables of a store, and those parts of filters and
-//! indexes that their tables have no room for.
+//! The block cache, shared by all SSTables of a store. It holds verified, decompressed data blocks,
+//! and partitions of the Bloom filters and indexes that are not loaded whole.
 //!
-//! Each open table has a slot for each of its blocks, so a lookup needs no hashing and no searching. A block that is
-//! read often can be read without a lock: that costs readers least, but putting a block there and taking it away again
-//! costs more with every thread that has ever read. So until a block has been read a few times, readers lock its slot.
-//! Eviction works across all tables: a block enters a short queue of young
-//! blocks, and is evicted at its end if it was not used again (so a long scan evicts only its own
-//! blocks). Otherwise it moves to the queue of old blocks, where it gets another round for each use,
-//! up to three. A block that is read again soon after its eviction goes directly into the old queue, and so does a part
-//! that stands for many keys.
+//! Each open SSTable has a slot for each of its blocks, so a lookup needs no hashing or searching.
+//! Readers lock a block's slot until the block has been read a few times. It is then *hot* and is
+//! read without a lock. Lock-free reads are the cheapest, but inserting and removing a hot block
+//! costs more with every thread that has ever read.
 //!
-//! Open tables hold memory of their own, which is taken off the capacity.
+//! Eviction works across all SSTables:
+//! - A new block enters a short queue of young blocks. If it reaches the end of that queue without
+//!   being used again, it is evicted. A long scan therefore evicts only its own blocks.
+//! - A block that was used again moves to the queue of old blocks, where it gets another round for
+//!   each use, up to three.
+//! - A block that is read again soon after its eviction enters the old queue directly. So do filter
+//!   and index partitions, which serve many keys.
 //!
-//! Invariants: a block in a slot is in exactly one queue and is counted in `size`; queues may have
-//! stale entries with an empty slot, from tables that were closed. What is in `hot` is also in the slot. Nothing is dropped
-//! under the lock of the queues, because a part of an index takes its blocks along.
+//! Memory that open SSTables pin outside the cache is subtracted from its capacity.
+//!
+//! Invariants:
+//! - A block in a slot is in exactly one queue and is counted in `size`. Queues may also have stale
+//!   entries with an empty slot, left by closed SSTables.
+//! - A block in `hot` is also in its slot.
+//! - Nothing is dropped while the queues are locked, because dropping an index partition also
+//!   removes its data blocks from the cache.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -37,21 +44,22 @@ const SLOT_SIZE: u64 = 20;
 /// Young blocks may take a tenth of the capacity.
 const YOUNG_SHARE: u64 = 10;
 
-/// Further uses do not count, so that a block that is no longer hot leaves after this many rounds.
+/// The cap on a block's use count, so that a block that is no longer used is evicted after this
+/// many rounds.
 const USES_MAX: u8 = 3;
 
 /// A block that was read this often since it entered the cache is read without a lock from then on.
 const HOT_READS: u8 = 8;
 
-/// This many stale entries are always tolerated.
+/// The number of stale queue entries that is always tolerated.
 const STALE_MIN: usize = 1024;
 
-/// What the cache can hold.
+/// An item that the cache can hold.
 pub trait CacheItem: fmt::Debug + Send + Sync + 'static {
     /// Memory used, in bytes.
     fn memory_size(&self) -> u64;
 
-    /// Whether it stands for so many keys that it will be needed again.
+    /// Returns whether the item serves so many keys that it is likely to be needed again.
     fn is_shared(&self) -> bool {
         true
     }
@@ -73,13 +81,14 @@ impl CacheItem for Filter {
     }
 }
 
-/// Something with its bookkeeping for the cache.
+/// An item with its cache bookkeeping.
 #[derive(Debug)]
 pub struct Cached<T: ?Sized> {
-    /// Uses since it entered its queue. Racy on purpose: a lost use does no harm.
+    /// The number of uses since the item entered its queue. Updates race on purpose, because a lost
+    /// update is harmless.
     uses: AtomicU8,
     old: AtomicBool,
-    /// How often it was read under the lock of its slot.
+    /// How often the item was read under the lock of its slot.
     locked_reads: AtomicU8,
     item: T,
 }
@@ -117,17 +126,20 @@ impl<T> Deref for Cached<T> {
     }
 }
 
-/// Something cached for the duration of one read: cheaper than an `Arc`, but must be dropped soon.
+/// A cached item, held for the duration of one read. It is cheaper than an `Arc`, but must be
+/// dropped soon.
 pub(super) type CacheGuard<T> = Guard<Option<Arc<Cached<T>>>>;
 pub(super) type BlockGuard = CacheGuard<Block>;
 
 /// A cache of data blocks with a limited size in bytes.
 pub struct BlockCache {
-    /// What the cache may take together with open tables, and at least and at most by itself.
+    /// The bytes available to the cache and to open SSTables together. `capacity_min` and
+    /// `capacity_max` bound the cache's own share.
     total: AtomicU64,
     least: AtomicU64,
     most: AtomicU64,
-    /// What open tables hold outside of the queues, what of it they cannot do without, and up to where they hold more.
+    /// The bytes that open SSTables hold outside the cache. `needed` is the part that they cannot
+    /// work without, and `held_max` is the limit for holding more than that.
     held: AtomicU64,
     needed: AtomicU64,
     held_max: AtomicU64,
@@ -145,13 +157,13 @@ pub struct CacheCounts {
     pub inserted: u64,
     /// Blocks evicted to make room.
     pub evicted: u64,
-    /// Blocks removed with their table.
+    /// Blocks removed because their SSTable was closed.
     pub forgotten: u64,
 }
 
 #[derive(Default)]
 struct Queues {
-    /// To be dropped once the lock is released.
+    /// Removed items, to be dropped once the lock is released.
     gone: Vec<Arc<Cached<dyn CacheItem>>>,
     young: VecDeque<CachePlace>,
     old: VecDeque<CachePlace>,
@@ -160,7 +172,7 @@ struct Queues {
     counts: CacheCounts,
 }
 
-/// The slot of a block.
+/// A queue entry, which identifies the slot of a block.
 struct CachePlace {
     slots: Arc<dyn AnySlots>,
     position: u32,
@@ -168,31 +180,33 @@ struct CachePlace {
 
 type Slot<T> = Mutex<Option<Arc<Cached<T>>>>;
 
-/// A slot for each data block of a table, or for each of its other parts of one kind.
+/// One slot for each data block of an SSTable, or for each partition of its Bloom filter or index.
 struct Slots<T> {
     blocks: Box<[Slot<T>]>,
-    /// How many are taken.
+    /// The number of occupied slots.
     taken: AtomicU32,
-    /// Those that are read often; not there until the first of them is, since each costs time when it is dropped.
+    /// Lock-free slots for hot blocks. Allocated only when the first block becomes hot, because
+    /// each of these slots is slow to drop.
     hot: OnceLock<Box<[ArcSwapOption<Cached<T>>]>>,
-    /// For each block, the insertion count at its last eviction from the young queue; 0 if it never was.
+    /// For each block, the cache's insertion count when the block was last evicted from the young
+    /// queue, or 0 if it never was.
     dropped: Box<[AtomicU32]>,
 }
 
-/// Slots as the queues see them, whatever is in them.
+/// Type-erased access to [`Slots`], for the queues.
 trait AnySlots: Send + Sync {
     fn look(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>>;
     fn take(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>>;
     fn note_dropped(&self, position: usize, stamp: u32);
 }
 
-/// One table's part of the cache; dropping it removes its blocks.
+/// One SSTable's part of the cache. Dropping it removes the SSTable's blocks.
 pub(super) struct TableBlocks<T: CacheItem = Block> {
     cache: Arc<BlockCache>,
     slots: Arc<Slots<T>>,
 }
 
-/// Bytes that the cache does without until this is dropped.
+/// Memory reserved from the cache's capacity until this value is dropped.
 #[derive(Debug)]
 pub(super) struct LentMemory(Arc<BlockCache>, u64);
 
@@ -225,7 +239,7 @@ impl BlockCache {
         self.size.load(Ordering::Relaxed)
     }
 
-    /// Maximum size in bytes: what open tables leave over.
+    /// Maximum size in bytes, after subtracting the memory that open SSTables hold.
     #[must_use]
     pub fn capacity(&self) -> u64 {
         let [total, least, most] =
@@ -233,8 +247,11 @@ impl BlockCache {
         total.saturating_sub(self.held()).max(least).min(most)
     }
 
-    /// Changes the limits, and evicts the excess immediately: `total` is for the cache and for what open tables hold, of
-    /// which the cache gets at least `least` and at most `most`. Tables stop to hold more than they must at `held_max`.
+    /// Changes the limits, and evicts any excess immediately.
+    ///
+    /// `total` is shared by the cache and the memory that open SSTables hold. The cache gets
+    /// between `capacity_min` and `capacity_max` bytes of it. Once SSTables hold `held_max` bytes,
+    /// they take only memory that they cannot work without.
     pub fn set_limits(&self, total: u64, (least, most): (u64, u64), held_max: u64) {
         self.total.store(total, Ordering::Relaxed);
         self.least.store(least, Ordering::Relaxed);
@@ -250,7 +267,7 @@ impl BlockCache {
         self.set_limits(capacity, (capacity, capacity), self.held_max.load(Ordering::Relaxed));
     }
 
-    /// Makes room for memory that is used elsewhere for a while.
+    /// Temporarily reserves cache capacity for memory that is used elsewhere.
     pub(super) fn lend(self: &Arc<Self>, bytes: u64) -> LentMemory {
         self.held.fetch_add(bytes, Ordering::Relaxed);
         self.evict_excess();
@@ -264,19 +281,20 @@ impl BlockCache {
         }
     }
 
-    /// Memory that open tables hold outside of the queues, in bytes.
+    /// Memory that open SSTables hold outside the cache, in bytes.
     #[must_use]
     pub fn held(&self) -> u64 {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// What of it tables cannot do without while they are open.
+    /// The part of [`BlockCache::held`] that SSTables cannot work without while they are open.
     #[must_use]
     pub fn needed(&self) -> u64 {
         self.needed.load(Ordering::Relaxed)
     }
 
-    /// Notes that a table holds more memory. Unless it needs that, it may do so only if there is room; returns whether it may.
+    /// Charges memory that an SSTable holds outside the cache, and returns whether the charge was
+    /// accepted. Unless `is_needed` is set, it is accepted only within `held_max`.
     pub(super) fn hold(&self, bytes: u64, is_needed: bool) -> bool {
         let held_max = self.held_max.load(Ordering::Relaxed);
         let more = |held: u64| {
@@ -288,7 +306,7 @@ impl BlockCache {
         may
     }
 
-    /// Notes that a table no longer holds this much, and needed that much of it.
+    /// Releases `bytes` that an SSTable held, of which `needed` bytes were charged as needed.
     pub(super) fn give_back(&self, bytes: u64, needed: u64) {
         self.held.fetch_sub(bytes, Ordering::Relaxed);
         self.needed.fetch_sub(needed, Ordering::Relaxed);
@@ -311,7 +329,7 @@ impl BlockCache {
 }
 
 impl<T: CacheItem> TableBlocks<T> {
-    /// Slots for the `count` blocks of one table.
+    /// Creates slots for the `count` blocks of one SSTable.
     pub(super) fn new(cache: Arc<BlockCache>, count: usize) -> TableBlocks<T> {
         let slots = Slots {
             blocks: (0..count).map(|_| Mutex::default()).collect(),
@@ -322,7 +340,7 @@ impl<T: CacheItem> TableBlocks<T> {
         TableBlocks { cache, slots: Arc::new(slots) }
     }
 
-    /// The block at `position` of the table's index, if it is cached.
+    /// Returns the block at `position` of the SSTable's index, if it is cached.
     #[inline]
     pub(super) fn get(&self, position: usize) -> CacheGuard<T> {
         let Some(hot) = self.slots.hot.get() else { return self.slots.get_locked(position) };
@@ -363,7 +381,7 @@ impl<T: CacheItem> Drop for TableBlocks<T> {
 }
 
 impl<T: CacheItem> Slots<T> {
-    /// The block, if it is cached but not hot.
+    /// Looks up a block under the lock of its slot, and makes it hot after enough reads.
     #[inline(never)]
     fn get_locked(&self, position: usize) -> CacheGuard<T> {
         let slot = self.blocks[position].lock();
@@ -390,7 +408,7 @@ impl<T: CacheItem> AnySlots for Slots<T> {
         let mut slot = self.blocks[position].lock();
         let block = slot.take()?;
         self.taken.fetch_sub(1, Ordering::Relaxed);
-        // Few are hot, and a load is cheaper than a store.
+        // Few blocks are hot, and a load is cheaper than a store.
         if let Some(hot) = self.hot.get().map(|hot| &hot[position])
             && hot.load().is_some()
         {
@@ -469,8 +487,8 @@ impl Queues {
         self.gone.push(block);
     }
 
-    /// Removes all blocks of a table. Their stale entries stay until they reach the end of their
-    /// queue, or there are too many.
+    /// Removes all blocks of an SSTable. Their stale queue entries stay until they reach the end of
+    /// the queue or become too many.
     fn forget(&mut self, slots: &dyn AnySlots, count: usize) {
         for position in 0..count {
             let Some(block) = slots.take(position) else { continue };

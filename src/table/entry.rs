@@ -1,4 +1,4 @@
-//! Values that are read where they lie in a cached block.
+//! Values that are read in place from a cached block, without copying.
 
 use std::fmt;
 use std::ops::{Deref, Range};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cache::{BlockGuard, CachedBlock};
 
-/// An entry borrowed from its block, for a value that is used at once. Must be dropped soon.
+/// An entry borrowed from its block, for a value that is used immediately. It must be dropped soon.
 pub struct BlockEntry {
     /// Never empty.
     block: BlockGuard,
@@ -14,20 +14,21 @@ pub struct BlockEntry {
 }
 
 impl BlockEntry {
-    /// The entry with this value in a block, which must be there.
+    /// Creates the entry whose value is at this byte range of the block. The guard must not be
+    /// empty.
     #[inline]
     pub(super) fn new(value: Range<usize>, block: BlockGuard) -> BlockEntry {
         BlockEntry { block, value }
     }
 
-    /// Its value.
+    /// Returns the entry's value.
     #[must_use]
     #[inline]
     pub fn value(&self) -> &[u8] {
         self.block.as_ref().map_or(&[], |block| &block.content()[self.value.clone()])
     }
 
-    /// Its value, pinned.
+    /// Converts the entry into a value that pins its block.
     #[must_use]
     #[inline]
     pub fn into_value(self) -> BlockValue {

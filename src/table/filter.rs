@@ -1,4 +1,4 @@
-//! The filter of an open table, of which single pieces are read, or the whole.
+//! The Bloom filter of an open SSTable, read either in partitions or whole.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,11 +14,11 @@ use crate::format::block::BlockKind;
 use crate::format::filter::{Filter, line_index};
 use crate::format::table::{FilterPieces, PIECE_LINES};
 
-/// What is in memory of a table's filter, and how to read more.
+/// The loaded parts of an SSTable's Bloom filter, and the locations of the others.
 #[derive(Debug, Default)]
 pub(super) struct TableFilter {
     whole: OnceLock<Filter>,
-    /// None if it can only be read whole.
+    /// `None` if the filter can only be read whole.
     pieces: Option<Pieces>,
 }
 
@@ -26,17 +26,17 @@ pub(super) struct TableFilter {
 struct Pieces {
     place: FilterPieces,
     cached: TableBlocks<Filter>,
-    /// How many pieces were read so far.
+    /// The number of partitions read so far.
     reads: AtomicU32,
 }
 
 impl TableFilter {
-    /// A filter that was not asked for: it knows no key to be absent.
+    /// Returns a disabled filter, which rules out no key.
     pub(super) fn unused() -> TableFilter {
         TableFilter { whole: OnceLock::from(Filter::default()), pieces: None }
     }
 
-    /// A filter that can be read in pieces, if it has any.
+    /// Returns a filter that is read in partitions, or a disabled filter if the SSTable has none.
     pub(super) fn in_pieces(place: FilterPieces, cached: TableBlocks<Filter>) -> TableFilter {
         if place.lines == 0 {
             return TableFilter::unused();
@@ -45,7 +45,7 @@ impl TableFilter {
         TableFilter { whole: OnceLock::new(), pieces: Some(pieces) }
     }
 
-    /// Memory that it uses at least, in bytes.
+    /// Returns the memory that the filter uses before any of it is loaded, in bytes.
     pub(super) fn size(&self) -> u64 {
         let pieces = self.pieces.as_ref();
         pieces.map_or(0, |pieces| pieces.place.checksums.len() as u64 * 4 + pieces.cached.size())
@@ -64,7 +64,7 @@ impl Table {
         self.check_filter(hash, &mut Unwatched).unwrap_or(true)
     }
 
-    /// Asks the filter, and returns `false` if it knows that no user key with this hash is in the table.
+    /// Returns `false` if the Bloom filter rules out every user key with this hash.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -81,7 +81,8 @@ impl Table {
         Ok(answer)
     }
 
-    /// Whether there is a filter, and what it says of a key with this hash.
+    /// Checks a filter that is not yet loaded whole. Returns whether the SSTable has a filter, and
+    /// whether a key with this hash may be present.
     #[inline(never)]
     fn ask_filter(&self, hash: u64, watch: &mut impl Watch) -> Result<(bool, bool)> {
         let whole = |filter: &Filter| (filter.probes() > 0, filter.may_contain(hash));
@@ -107,7 +108,7 @@ impl Table {
         Ok((true, piece.may_contain_in(line, hash)))
     }
 
-    /// Reads the whole filter, if it is needed or there is room for it.
+    /// Loads the whole filter, if `is_needed` is set or there is memory for it.
     fn load_filter(&self, is_needed: bool, watch: &mut impl Watch) -> Result<Option<&Filter>> {
         let size = u64::from(self.meta().filter.size);
         let (whole, part) = (&self.filter.whole, (HeldPart::Filter, size, is_needed));

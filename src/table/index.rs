@@ -1,4 +1,4 @@
-//! The index of a table in memory, which finds the data block that may hold a key.
+//! The in-memory index of an SSTable, which finds the data block that may hold a key.
 
 use std::ops::Range;
 
@@ -6,37 +6,40 @@ use crate::format::block::{Block, Builder, PrefixPlace};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, leaves};
 
-/// Leaves save the common beginnings of their keys. To join them, those may be this many times as long as the index, and so
-/// many bytes more: no writer comes near that.
+/// Index leaves store the common prefix of their keys only once. When leaves are concatenated, the
+/// expanded prefixes may total `JOINED_RATIO` times the index size plus `JOINED_MAX` bytes. No
+/// writer comes near this limit.
 const JOINED_SHARE: u64 = 64;
 const JOINED_MAX: u64 = 1 << 20;
 
-/// The entries of a block and, if it will be searched often, the first eight bytes of all keys side by side.
+/// A block's entries. If the block will be searched often, also a dense array with the first eight
+/// bytes of each key.
 ///
 /// A search compares those eight bytes first, eight keys per cache line, and compares whole keys
 /// only on a tie.
 #[derive(Debug)]
 pub(super) struct SearchedBlock {
     pub(super) block: Block,
-    /// The first eight bytes of each suffix, big-endian, padded with zeros: they never order two
-    /// keys wrongly, but may be equal.
+    /// The first eight bytes of each key suffix, big-endian and padded with zeros. They never put
+    /// two keys in the wrong order, but may be equal.
     heads: Option<Heads>,
 }
 
 impl SearchedBlock {
-    /// The entries, for a few searches.
+    /// Wraps a block that will be searched only a few times.
     pub(super) fn new(block: Block) -> SearchedBlock {
         SearchedBlock { block, heads: None }
     }
 
-    /// Makes searches faster.
+    /// Builds the array of heads, which makes searches faster.
     pub(super) fn prepared(mut self) -> SearchedBlock {
         let heads = (0..self.block.count()).map(|position| head(self.block.suffix(position)));
         self.heads = Some(Heads::new(heads.collect()));
         self
     }
 
-    /// Position of the first entry whose key is not less than the given one; the count if there is none.
+    /// Returns the position of the first entry whose key is not less than the given key, or the
+    /// entry count if there is none.
     pub(super) fn find(&self, user: &[u8], trailer: Trailer) -> usize {
         match self.block.place(user) {
             PrefixPlace::Before => 0,
@@ -52,7 +55,7 @@ impl SearchedBlock {
         }
     }
 
-    /// Whether this is the last key.
+    /// Returns whether `key` is the last key of the block.
     pub(super) fn ends_with(&self, key: &InternalKey) -> bool {
         self.block.compare(self.block.count() - 1, &key.user, key.trailer).is_eq()
     }
@@ -62,7 +65,7 @@ impl SearchedBlock {
     }
 }
 
-/// An index, or some consecutive entries of one, with the handles decoded and checked.
+/// An SSTable's index, or a range of its entries, with the block handles decoded and checked.
 #[derive(Debug)]
 pub struct Index {
     keys: SearchedBlock,
@@ -74,8 +77,8 @@ impl Index {
     /// Creates an index from the content of an index block, however many leaves it has.
     ///
     /// # Errors
-    /// What is wrong: the structure, keys that do not ascend, or data blocks that do not fill the
-    /// file from the beginning to `data_end` without gaps.
+    /// Describes the problem: an invalid structure, keys that do not ascend, or data blocks that do
+    /// not cover the file from offset 0 to `data_end` without gaps.
     pub fn new(content: Vec<u8>, data_end: u64) -> Result<Index, String> {
         let mut leaves = leaves(&content)?;
         let keys = leaves.iter().map(|(_, leaf)| (leaf.prefix().len() * leaf.count()) as u64);
@@ -91,7 +94,8 @@ impl Index {
         Index::of_blocks(block, Some(0), Some(data_end)).map(Index::prepared)
     }
 
-    /// Creates an index from its entries, which ascend. The data blocks begin at `start` and end at `end`, as far as that is known.
+    /// Creates an index from a block of ascending entries. If `start` or `end` is given, the data
+    /// blocks must begin or end at that offset.
     ///
     /// # Errors
     /// As [`Index::new`].
@@ -125,7 +129,7 @@ impl Index {
         Ok(Index { keys: SearchedBlock::new(block), offsets })
     }
 
-    /// Makes searches faster.
+    /// Builds the array of heads, which makes searches faster.
     pub(super) fn prepared(self) -> Index {
         Index { keys: self.keys.prepared(), ..self }
     }
@@ -136,8 +140,9 @@ impl Index {
         self.keys.block.count()
     }
 
-    /// Position of the only data block that can hold the key; the count if there is none. The first
-    /// entry not less than the key is in this block, or else it is the first entry of the next.
+    /// Returns the position of the only data block that can hold the key, or the block count if
+    /// there is none. The first entry not less than the key is in that block, or is the first entry
+    /// of the next block.
     #[must_use]
     pub fn find(&self, user: &[u8], trailer: Trailer) -> usize {
         self.keys.find(user, trailer)
@@ -153,7 +158,7 @@ impl Index {
     /// Checks that the last key of the last data block is `largest`.
     ///
     /// # Errors
-    /// If it is not.
+    /// If the last key differs from `largest`.
     pub fn check_last(&self, largest: &InternalKey) -> Result<(), String> {
         if self.keys.ends_with(largest) {
             return Ok(());
@@ -161,8 +166,8 @@ impl Index {
         Err(format!("its last key is not {largest}"))
     }
 
-    /// The entries: the key at a position is not less than any of the data block there, and less
-    /// than those of the next.
+    /// Returns the index entries. The key at each position is at least the last key of that data
+    /// block, and less than the first key of the next.
     #[must_use]
     pub fn block(&self) -> &Block {
         &self.keys.block
@@ -185,7 +190,7 @@ pub fn verified_index(content: Vec<u8>, data_end: u64) -> Result<(Block, Vec<u64
     Index::new(content, data_end).map(|index| (index.keys.block, index.offsets))
 }
 
-/// One block with the entries of all these.
+/// Concatenates the entries of these blocks into one block.
 fn joined(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
     let (mut builder, mut content) = (Builder::new(), Vec::new());
     for block in blocks {
@@ -200,8 +205,9 @@ fn joined(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
 /// Number of heads compared at each level: two cache lines, loaded at the same time.
 const FANOUT: usize = 16;
 
-/// Ascending heads, and above them levels with every sixteenth head, up to one that is small enough
-/// to scan. So a search takes few steps, without unpredictable branches.
+/// A static search tree over ascending heads. Each level holds every sixteenth head of the level
+/// below, and the top level is small enough to scan. A search takes few steps and has no
+/// unpredictable branches.
 #[derive(Debug)]
 struct Heads {
     /// The lowest level, with all heads, comes first.
@@ -219,11 +225,13 @@ impl Heads {
         Heads { levels }
     }
 
-    /// Positions of the heads that are equal to this one, or where they would be.
+    /// Returns the range of positions whose heads equal `head`. If there are none, the range is
+    /// empty and starts at the insertion point.
     #[inline]
     fn ties(&self, head: u64) -> Range<usize> {
         let start = self.lower_bound(head);
-        // Keys of two families may leave the table no common prefix, and then thousands have the same head.
+        // If an SSTable has two families of keys, they may have no common prefix. Thousands of keys
+        // then have the same head.
         let rest = &self.all()[start..];
         let ties = match rest.iter().take(FANOUT).position(|&other| other != head) {
             Some(ties) => ties,

@@ -1,4 +1,4 @@
-//! Iterates over a table in key order, in both directions.
+//! Iterates over an SSTable in key order, in both directions.
 
 use std::sync::Arc;
 
@@ -12,27 +12,29 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
 
-/// A position in a table. Initially, and after an error, it has none.
+/// An iterator over an SSTable. It has no position initially and after an error.
 #[derive(Debug)]
 pub struct TableIter {
     table: Arc<Table>,
-    /// Whether to cache the blocks that it reads.
+    /// Whether to add the blocks that are read to the block cache.
     keep: bool,
-    /// The current data block, `None` without a position, its position in the table, and the part of the index with it.
+    /// The current data block, or `None` without a position. `position` is its position in the
+    /// SSTable, and `leaf` is the index leaf that lists it.
     block: Option<Arc<CachedBlock>>,
     position: usize,
     leaf: Option<Arc<Cached<Leaf>>>,
-    /// The current entry within the block, and its user key: from entry to entry, only the part
-    /// after the block's prefix is replaced.
+    /// The current entry within the block. `user` is its user key, of which only the part after the
+    /// block's prefix is replaced on each step.
     entry: usize,
     user: Vec<u8>,
     ahead: ReadAhead,
-    /// The current block is a stand-in: see [`TableIter::set_aside`].
+    /// Whether the current block is a placeholder without its value; see
+    /// [`TableIter::release_value`].
     is_aside: bool,
 }
 
 impl TableIter {
-    /// An iterator over a table, not yet positioned.
+    /// Creates an iterator over an SSTable, not yet positioned.
     #[must_use]
     pub fn new(table: Arc<Table>) -> TableIter {
         TableIter {
@@ -48,13 +50,14 @@ impl TableIter {
         }
     }
 
-    /// Does not cache the blocks that it reads. For reading a table once from end to end.
+    /// Stops the iterator from adding blocks to the cache. Use this to read an SSTable once from
+    /// start to end.
     #[must_use]
     pub fn without_caching(self) -> TableIter {
         TableIter { keep: false, ..self }
     }
 
-    /// Whether it is on an entry.
+    /// Returns whether the iterator is on an entry.
     #[must_use]
     #[inline]
     pub fn valid(&self) -> bool {
@@ -81,13 +84,13 @@ impl TableIter {
     /// The current value, pinned so that it outlives the iterator's next move.
     ///
     /// # Panics
-    /// If it is not on an entry.
+    /// If the iterator is not on an entry.
     #[must_use]
     pub fn value_pinned(&self) -> BlockValue {
         BlockValue::new(self.block.as_ref().expect("the iterator is at an entry"), self.entry)
     }
 
-    /// The table that it reads.
+    /// Returns the SSTable that the iterator reads.
     #[must_use]
     pub fn table(&self) -> &Arc<Table> {
         &self.table
@@ -96,7 +99,7 @@ impl TableIter {
     /// Moves to the first entry.
     ///
     /// # Errors
-    /// As [`Table::get`], here and below; the iterator then has no position.
+    /// As [`Table::get`]. The iterator then has no position.
     pub fn first(&mut self) -> Result<()> {
         self.enter(0, |_| 0)
     }
@@ -121,7 +124,7 @@ impl TableIter {
         };
         self.leaf = Some(leaf.into());
         let block = self.load(position)?;
-        // It is the one that was just found.
+        // `load` keeps the leaf that was just found.
         let Some(leaf) = &self.leaf else { return Ok(()) };
         let entry = self.table.find_in(&block, (leaf, position), user, trailer)?;
         if entry == block.count() {
@@ -145,7 +148,7 @@ impl TableIter {
     /// # Errors
     /// As [`TableIter::first`].
     #[inline]
-    #[allow(clippy::should_implement_trait)] // It lends its key, and it can fail.
+    #[allow(clippy::should_implement_trait)] // The key is borrowed, and a step can fail.
     pub fn next(&mut self) -> Result<()> {
         let Some(block) = &self.block else { return Ok(()) };
         if self.entry + 1 < block.count() {
@@ -161,14 +164,16 @@ impl TableIter {
         self.enter(self.position + 1, |_| 0)
     }
 
-    /// Whether it is on the first entry of a data block.
+    /// Returns whether the iterator is on the first entry of a data block.
     #[must_use]
     pub fn begins_block(&self) -> bool {
         self.entry == 0 && self.valid()
     }
 
-    /// A user key before which all entries from the current one on have expired, as far as the index tells, and their latest
-    /// deadline; none unless the whole current data block has expired.
+    /// Uses the index to find how far the expired entries extend from the current position.
+    ///
+    /// Returns a user key before which all entries from the current one on have expired, and their
+    /// latest expiry time. Returns `None` unless the whole current data block has expired.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -213,20 +218,21 @@ impl TableIter {
         self.enter(self.position - 1, |block| block.count() - 1)
     }
 
-    /// Whether it holds a huge value.
+    /// Returns whether the current block holds a huge value.
     #[inline]
     pub(crate) fn holds_huge(&self) -> bool {
         self.block.as_ref().is_some_and(|block| block.is_huge())
     }
 
-    /// Lets go of a huge value until [`TableIter::take_up`] or its next move; its key stays.
+    /// Frees a huge value until [`TableIter::reload_value`] or the next move. The key stays
+    /// available.
     pub(crate) fn set_aside(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
             (*block, self.is_aside) = (Arc::new(CachedBlock::new(block.stand_in())), true);
         }
     }
 
-    /// Reads a value again that was set aside.
+    /// Reads the current value again if it was released.
     pub(crate) fn take_up(&mut self) -> Result<()> {
         if self.is_aside && self.valid() { self.enter(self.position, |_| 0) } else { Ok(()) }
     }
@@ -239,8 +245,9 @@ impl TableIter {
         Ok(())
     }
 
-    /// Loads the data block at `position`, whose keys [`Table::data_block`] has checked to lie between
-    /// those of its neighbours. The iterator then has no position, even after an error.
+    /// Loads the data block at `position`. Its keys have been checked to lie between those of its
+    /// neighbours, as in [`Table::data_block`]. Leaves the iterator without a position, whether or
+    /// not the load succeeds.
     fn load(&mut self, position: usize) -> Result<Arc<CachedBlock>> {
         let is_here = !std::mem::take(&mut self.is_aside) && self.position == position;
         if let Some(block) = self.block.take().filter(|_| is_here) {

@@ -1,4 +1,5 @@
-//! A part of a table's index with the cached blocks that it leads to, and the root, which leads to the parts.
+//! The two levels of an SSTable's partitioned index: the root, which points to leaves, and the
+//! leaves, which point to data blocks.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,23 +11,23 @@ use crate::format::block::{Block, TRAILER_SIZE};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, LeafPlace, TableMeta, may_end_with};
 
-/// Consecutive data blocks of a table: where they are, and the slots for those in the cache. All positions are those in the
-/// whole table.
+/// One partition of the index: the locations of consecutive data blocks, and their block cache
+/// slots. All positions are relative to the whole SSTable.
 #[derive(Debug)]
 pub struct Leaf {
     index: Index,
     place: LeafSpan,
-    /// The key in the index of the block before its first; none at the beginning of the table.
+    /// The index key of the data block before this leaf's first, or `None` in the first leaf.
     before: Option<InternalKey>,
     pub(super) blocks: Option<TableBlocks<Block>>,
 }
 
-/// Which data blocks a leaf has.
+/// The range of data blocks that a leaf covers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeafSpan {
-    /// The position of the first.
+    /// The position of the leaf's first data block.
     pub(super) first: usize,
-    /// Whether the last is the last of the table.
+    /// Whether this is the SSTable's last leaf.
     pub(super) is_last: bool,
 }
 
@@ -48,14 +49,15 @@ impl Leaf {
         Leaf { index, place, before, blocks }
     }
 
-    /// The positions of its data blocks.
+    /// Returns the positions of the leaf's data blocks.
     #[must_use]
     #[inline]
     pub fn positions(&self) -> Range<usize> {
         self.place.first..self.place.first + self.index.count()
     }
 
-    /// Position of its only data block that can hold the key; the end of its positions if there is none.
+    /// Returns the position of the only data block in this leaf that can hold the key, or the end
+    /// of [`Leaf::positions`] if there is none.
     #[must_use]
     #[inline]
     pub fn find(&self, user: &[u8], trailer: Trailer) -> usize {
@@ -69,24 +71,26 @@ impl Leaf {
         self.index.handle(self.slot(position))
     }
 
-    /// The key in the index of the data block at `position`.
+    /// Returns the index key of the data block at `position`.
     #[must_use]
     pub fn user_key(&self, position: usize) -> Vec<u8> {
         self.index.block().user_key(self.slot(position))
     }
 
-    /// When the last entry of the data block at `position` expires, if all of them do.
+    /// Returns the latest expiry time in the data block at `position`, or `None` if any of its
+    /// entries never expires.
     pub(super) fn expires_ms(&self, position: usize) -> Option<u64> {
         BlockPlace::decode(self.index.block().value(self.slot(position)))?.expires_ms
     }
 
-    /// The position of a data block among its own.
+    /// Converts a data block's position in the SSTable to its position in this leaf.
     #[inline]
     pub(super) fn slot(&self, position: usize) -> usize {
         position - self.place.first
     }
 
-    /// Whether the key in the index of the data block before `position` is a version of this user key.
+    /// Returns whether the index key of the data block before `position` is a version of this user
+    /// key.
     pub(super) fn follows(&self, position: usize, user: &[u8]) -> bool {
         match self.slot(position).checked_sub(1) {
             Some(before) => self.index.block().key_is(before, user),
@@ -94,8 +98,8 @@ impl Leaf {
         }
     }
 
-    /// Checks that a data block lies between the key of the block before it in the index and its own,
-    /// and ends with a key that has this one in the index.
+    /// Checks that a data block's keys lie between the previous block's index key and its own, and
+    /// that its last key is consistent with its index key.
     pub(super) fn check_neighbours(
         &self,
         block: &Block,
@@ -123,20 +127,22 @@ impl Leaf {
     }
 }
 
-/// Finds the leaf that may have a key.
+/// The top-level index, which finds the leaf that may hold a key.
 #[derive(Debug)]
 pub(super) struct TableRoot {
     keys: SearchedBlock,
     /// For each leaf, its offset in the file and the position of its first data block.
     starts: Vec<(u64, usize)>,
-    /// For each leaf, whether its keys were seen to ascend: when it is read again, its checksum says that they are the same.
+    /// For each leaf, whether its key order has been verified. When the leaf is read again, its
+    /// checksum proves that the keys are unchanged.
     ascends: Vec<AtomicBool>,
     /// Number of data blocks.
     blocks: usize,
 }
 
 impl TableRoot {
-    /// Checks that the leaves fill the index block, and end with the last key of the table.
+    /// Creates the root, and checks that the leaves fill the index block and end with the SSTable's
+    /// last key.
     pub(super) fn new(leaves: Block, meta: &TableMeta) -> Result<TableRoot, String> {
         let keys = SearchedBlock::new(leaves).prepared();
         if !keys.ends_with(&meta.largest) {
@@ -161,7 +167,7 @@ impl TableRoot {
     }
 
     fn leaf(&self, number: usize) -> LeafPlace {
-        // It was decoded before.
+        // `new` has already decoded this entry successfully.
         let place = LeafPlace::decode(self.keys.block.value(number));
         place.unwrap_or(LeafPlace { size: 0, checksum: 0, blocks: 0, expires_ms: None })
     }
@@ -176,7 +182,8 @@ impl TableRoot {
         self.blocks
     }
 
-    /// The number of the only leaf that can have the key; the count if there is none.
+    /// Returns the number of the only leaf that can hold the key, or the leaf count if there is
+    /// none.
     #[inline]
     pub(super) fn find(&self, user: &[u8], trailer: Trailer) -> usize {
         self.keys.find(user, trailer)
@@ -187,14 +194,15 @@ impl TableRoot {
         self.starts.partition_point(|(_, first)| *first <= position) - 1
     }
 
-    /// Where a leaf is, and its checksum.
+    /// Returns the handle and checksum of a leaf.
     pub(super) fn place(&self, number: usize) -> (Handle, u32) {
         let LeafPlace { size, checksum, .. } = self.leaf(number);
         (Handle { offset: self.starts[number].0, size }, checksum)
     }
 
-    /// The first data block from `position` on, where a leaf begins, after all leaves whose entries have expired; and the
-    /// latest deadline in those.
+    /// Skips the consecutive leaves in which all entries have expired, starting with the leaf that
+    /// begins at data block `position`. Returns the position of the first data block after them,
+    /// and their latest expiry time.
     pub(super) fn pass_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
         let first = self.leaf_of(position);
         let deadlines = (first..self.count()).map(|number| self.leaf(number).expires_ms);
@@ -203,7 +211,7 @@ impl TableRoot {
         (self.starts.get(next).map_or(self.blocks, |(_, first)| *first), latest_ms)
     }
 
-    /// Decodes a leaf, and checks that it has what this root says.
+    /// Decodes a leaf, and checks that it matches its entry in the root.
     pub(super) fn open_leaf(
         &self,
         number: usize,

@@ -1,7 +1,8 @@
 //! Reads that must not block on the disk.
 //!
-//! They get what the store has cached, and small parts that the system has. For a small part that is missing the disk is asked
-//! meanwhile: who tries many reads like this before waiting for the first has them all on their way at once.
+//! Such reads use the block cache, and small parts that are in the operating system's page cache.
+//! If a small part is missing, a disk read is started in the background. A caller that tries many
+//! reads before it waits for the first therefore has them all in flight at once.
 
 use std::cell::{Cell, RefCell};
 
@@ -9,37 +10,39 @@ use crate::error::{Error, Result};
 use crate::types::FileId;
 use crate::vfs::File;
 
-/// To read and unpack more bytes than this takes longer than handing the work to another thread.
+/// Reading and decompressing more bytes than this takes longer than handing the work to another
+/// thread.
 const AT_ONCE_MAX: u64 = 64 << 10;
 
-/// What a read would have had to fetch from a table file.
+/// A part of an SSTable that a non-blocking read needed but did not find in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MissingPart {
-    /// The table.
+    /// The SSTable's file id.
     pub table: FileId,
-    /// The part of it.
+    /// The part that is missing.
     pub part: TablePart,
 }
 
-/// What is read from a table by itself.
+/// A part of an SSTable that can be read separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TablePart {
-    /// What it takes to open the table.
+    /// The blocks needed to open the SSTable.
     Root,
-    /// What the filter knows of a key with this hash.
+    /// The Bloom filter partition for a key with this hash.
     Filter(u64),
-    /// The part of the index with this number.
+    /// The index leaf with this number.
     Leaf(usize),
     /// The data block at this position.
     Data(usize),
 }
 
 thread_local! {
-    /// What is missing so far, while this thread reads from memory only.
+    /// The parts found missing so far. `Some` while this thread reads from memory only.
     static MISSING: RefCell<Option<Vec<MissingPart>>> = const { RefCell::new(None) };
-    /// Whether this thread may read the blocks from disk that the cache has no room for.
+    /// Whether this thread may read blocks from disk if they are too large for the cache.
     static READS_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };
-    /// The largest data block that this thread may read now, in bytes, and the size of one that it was refused.
+    /// The size of the largest data block that this thread may read, in bytes, and the size of a
+    /// block that was rejected.
     static LARGEST: Cell<(u64, Option<u64>)> = const { Cell::new((u64::MAX, None)) };
 }
 
@@ -53,16 +56,16 @@ impl Drop for Outer {
     }
 }
 
-/// Runs `read` with tables read from memory only. Reads that need the disk fail with [`Error::NotInMemory`], and
-/// what is missing is returned.
+/// Runs `read` with SSTable reads restricted to memory. Reads that need the disk fail with
+/// [`Error::NotInMemory`]. Returns the result of `read` and the parts that were missing.
 pub fn from_memory<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
     let _outer = Outer(MISSING.replace(Some(Vec::new())), READS_UNCACHEABLE.replace(false));
     let done = read();
     (done, MISSING.take().unwrap_or_default())
 }
 
-/// Like [`from_memory`], but it reads a block from disk if that is too large for the cache, since no earlier read could
-/// bring it into memory.
+/// Like [`from_memory`], but reads a block from disk if it is too large for the cache, because no
+/// prefetch could bring such a block into memory.
 pub(crate) fn from_memory_if_cacheable<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
     from_memory(|| {
         READS_UNCACHEABLE.set(true);
@@ -75,8 +78,8 @@ pub(super) fn reads_uncacheable() -> bool {
     READS_UNCACHEABLE.get()
 }
 
-/// Runs `read`, which may read no data block from a file that is larger than this. If it needs one, it fails with
-/// [`Error::NotInMemory`], and the block's size is returned.
+/// Runs `read` with a size limit on the data blocks that it reads from files. A read of a larger
+/// block fails with [`Error::NotInMemory`], and that block's size is returned.
 pub fn without_larger_blocks<T>(size_max: u64, read: impl FnOnce() -> T) -> (T, Option<u64>) {
     /// Removes the limit when dropped, even after a panic.
     struct Limited;
@@ -94,7 +97,8 @@ pub fn without_larger_blocks<T>(size_max: u64, read: impl FnOnce() -> T) -> (T, 
 /// Checks that this thread may read a block of this size now.
 ///
 /// # Errors
-/// [`Error::NotInMemory`] within [`without_larger_blocks`], and for a large one within [`from_memory`].
+/// [`Error::NotInMemory`] if the size exceeds the limit of [`without_larger_blocks`], or if the
+/// block is large and this thread is in [`from_memory`].
 pub fn may_hold(size: u64) -> Result<()> {
     may_take(size)?;
     let (size_max, _) = LARGEST.get();
@@ -131,7 +135,8 @@ pub fn may_read(table: FileId, part: TablePart) -> Result<()> {
     })
 }
 
-/// Runs what reads a part of a table from its file, and notes that it is missing if it is.
+/// Runs `read`, which reads `part` from the SSTable's file. Records the part as missing if the read
+/// fails with [`Error::NotInMemory`].
 pub(super) fn reading<T>(
     table: FileId,
     part: TablePart,
@@ -144,12 +149,14 @@ pub(super) fn reading<T>(
     })
 }
 
-/// Checks that this thread has the time for so many bytes.
+/// Fails with [`Error::NotInMemory`] if this thread must not block and `size` is too large to read
+/// inline.
 pub(super) fn may_take(size: u64) -> Result<()> {
     if size > AT_ONCE_MAX && is_from_memory() { Err(Error::NotInMemory) } else { Ok(()) }
 }
 
-/// As [`File::read_at`]; within [`from_memory`] it reads what the system has in memory, if that is at least `least` bytes.
+/// Like [`File::read_at`]. Within [`from_memory`], reads only from the page cache, and fails if
+/// that yields fewer than `size_min` bytes.
 pub(super) fn read_at(
     file: &dyn File,
     buffer: &mut [u8],

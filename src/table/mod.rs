@@ -1,17 +1,19 @@
-//! Sorted tables: files of ascending internal keys, written once and never changed.
+//! SSTables: files of ascending internal keys, written once and never changed.
 //!
-//! [`TableWriter`] writes a table, [`Table`] looks up keys, [`TableIter`] iterates in both directions, [`TableScan`]
-//! reads a table once from end to end, and [`BlockCache`] keeps blocks of many tables in memory. The file format is
-//! documented in [`format::table`](crate::format::table).
+//! [`TableWriter`] writes an SSTable, [`Table`] looks up keys, [`TableIter`] iterates in both
+//! directions, [`TableScan`] reads an SSTable once from start to end, and [`BlockCache`] keeps
+//! blocks of many SSTables in memory. The file format is documented in
+//! [`format::table`](crate::format::table).
 //!
 //! Invariants:
 //! - [`TableWriter::finish`] returns only when the file is complete and synced. The caller must
-//!   make its *name* durable.
-//! - Opening a table checks its footer and the root of its index. The other parts are checked whenever they are read from
-//!   the file; a data block must fit between its neighbours in the index.
-//! - Damage is an error that names the file and the offset. A key is never reported as absent
-//!   because something could not be read.
-//! - Tables are immutable: once checked, a block can be cached and shared without a lock.
+//!   make its *directory entry* durable.
+//! - Opening an SSTable checks its footer and the root of its index. The other parts are checked
+//!   whenever they are read from the file. A data block's keys must lie between those of its
+//!   neighbours in the index.
+//! - Corruption is reported as an error with the file and the offset. A key is never reported as
+//!   absent because a read failed.
+//! - SSTables are immutable, so a verified block can be cached and shared without a lock.
 
 mod ahead;
 mod cache;

@@ -1,4 +1,4 @@
-//! Reads single parts of a table file. Shared by open tables and the tools.
+//! Reads individual parts of an SSTable file. Shared by open SSTables and the tools.
 
 use super::memory::{may_hold, may_take, read_at};
 use crate::error::{Error, Result};
@@ -9,12 +9,12 @@ use crate::format::table::{COMPARATOR, FOOTER_SIZE, Footer, Handle, Properties};
 use crate::types::FileId;
 use crate::vfs::File;
 
-/// Reads the footer of a table and checks that the parts it names fill the end of the file. Returns
-/// the footer and its offset.
+/// Reads the footer of an SSTable, and checks that the blocks it points to fill the end of the
+/// file. Returns the footer and its offset.
 ///
 /// # Errors
-/// [`Error::NotOurs`] if the file does not end like a table; [`Error::Corruption`] if it does but
-/// is damaged; [`Error::Unsupported`] for a later format version; [`Error::Io`].
+/// [`Error::NotOurs`] if the file does not end like an SSTable; [`Error::Corruption`] if it does
+/// but the footer is corrupt; [`Error::Unsupported`] for a later format version; [`Error::Io`].
 pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
     let not_ours = |detail| {
         let path = file.path().to_owned();
@@ -47,7 +47,7 @@ pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
 /// The handle's size is trusted: check it against the file first.
 ///
 /// # Errors
-/// [`Error::Corruption`] when it is damaged or not of this kind; [`Error::Io`].
+/// [`Error::Corruption`] if the block is corrupt or of another kind; [`Error::Io`].
 pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
     let may_hold = |size: u32| if kind == BlockKind::Data { may_hold(size.into()) } else { Ok(()) };
     may_hold(handle.size)?;
@@ -68,7 +68,7 @@ fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8
     Ok(bytes)
 }
 
-/// Turns a reason into the error for this block.
+/// Returns a function that turns a reason into the corruption error for this block.
 pub(super) fn damaged(
     file: &dyn File,
     kind: BlockKind,
@@ -77,7 +77,8 @@ pub(super) fn damaged(
     move |reason| Error::corruption(file.path(), handle.offset, format!("{kind} block: {reason}"))
 }
 
-/// Reads a part of a block whose checksum the root block has.
+/// Reads one partition of a Bloom filter or index block, and verifies it against its `checksum`
+/// from the root block.
 ///
 /// # Errors
 /// As [`read_block`].
@@ -96,10 +97,10 @@ pub(super) fn read_piece(
     Err(damaged(file, kind, handle)(format!("checksum mismatch in {size} bytes ({sums})")))
 }
 
-/// Reads the properties of the table `id`.
+/// Reads the properties of the SSTable `id`.
 ///
 /// # Errors
-/// As [`read_block`]; [`Error::Unsupported`] for another order of keys.
+/// As [`read_block`]; [`Error::Unsupported`] for an unknown comparator.
 pub(super) fn read_properties(file: &dyn File, id: FileId, handle: Handle) -> Result<Properties> {
     let content = read_block(file, id, BlockKind::Properties, handle)?;
     let damaged = damaged(file, BlockKind::Properties, handle);

@@ -1,4 +1,4 @@
-//! Opens a table and looks up single keys.
+//! Opens an SSTable and looks up single keys.
 
 mod loading;
 
@@ -29,16 +29,16 @@ use crate::format::table::{FOOTER_SIZE, Handle, Properties, Root, TableMeta};
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::{Access, File, Vfs};
 
-/// Whole filters and indexes are read once this part of their pieces were, one in so many.
+/// A Bloom filter or index is loaded whole once 1/N of its partitions have been read.
 pub(super) const READS_SHARE: usize = 8;
 
-/// Memory for each data block in an index besides its entry there: its head, its offset and its slot.
+/// Index memory per data block besides its index entry: its head, offset and cache slot.
 const BLOCK_SIZE: u64 = 37;
 
-/// An open table.
+/// An open SSTable.
 ///
-/// Of filter and index, it reads single parts, which the cache keeps. Once that has happened often enough, and there is
-/// room, it reads and keeps the whole.
+/// The Bloom filter and the index are first read in partitions, which go into the block cache.
+/// After enough such reads, they are loaded whole if memory allows.
 #[derive(Debug)]
 pub struct Table {
     file: Arc<dyn File>,
@@ -46,15 +46,15 @@ pub struct Table {
     pub(super) filter: TableFilter,
     /// The whole index, once it is in memory.
     index: OnceLock<Arc<Cached<Leaf>>>,
-    /// Leads to its leaves; none in version 1, where it is always read whole.
+    /// The top-level index. `None` in format version 1, where the index is always read whole.
     root: Option<TableRoot>,
     leaves: Option<TableBlocks<Leaf>>,
     /// How many leaves were read so far.
     leaf_reads: AtomicU32,
     cache: Option<Arc<BlockCache>>,
-    /// The data blocks that were too large for the cache: their positions, and the memory that each takes.
+    /// The position and memory size of each data block that was too large for the cache.
     oversized: Mutex<BTreeMap<usize, u64>>,
-    /// Counts this open table, its memory and its reads.
+    /// Accounts for this SSTable's memory and reads.
     holding: Holding,
 }
 
@@ -86,12 +86,12 @@ impl From<LeafRef<'_>> for Arc<Cached<Leaf>> {
 }
 
 impl Table {
-    /// Opens the table that the manifest describes as `meta`.
+    /// Opens the SSTable that the manifest describes as `meta`.
     ///
     /// # Errors
-    /// [`Error::Io`] from the file, not found included; [`Error::Corruption`] if the file is not
-    /// the one that the manifest names, or its index is damaged;
-    /// [`Error::Unsupported`] for a later format version.
+    /// [`Error::Io`] from the file, including not found; [`Error::Corruption`] if the file does not
+    /// match the manifest or its index is corrupt; [`Error::Unsupported`] for a later format
+    /// version.
     pub fn open(
         vfs: &dyn Vfs,
         path: &Path,
@@ -103,7 +103,7 @@ impl Table {
         Table::open_in(file, meta.clone(), cache, true)
     }
 
-    /// Checks that a file is the table that the manifest describes as `meta`, by its size and footer.
+    /// Checks by its size and footer that a file is the SSTable that `meta` describes.
     ///
     /// # Errors
     /// As [`Table::open`].
@@ -113,7 +113,7 @@ impl Table {
             return Err(Error::corruption(path, None, detail));
         }
         let (footer, offset) = match read_footer(file) {
-            // The manifest says that this is a table, so what does not look like one is damaged.
+            // The manifest lists this file as an SSTable, so any other content is corruption.
             Err(Error::NotOurs { path, detail, .. }) => {
                 return Err(Error::corruption(path, None, detail));
             }
@@ -131,11 +131,11 @@ impl Table {
         Ok(())
     }
 
-    /// Opens a table without a manifest, for tools: its metadata comes from its properties.
+    /// Opens an SSTable without a manifest, for tools. The metadata comes from its properties.
     ///
     /// # Errors
-    /// As [`Table::open`]; [`Error::NotOurs`] when the file is not a table; [`Error::Unsupported`]
-    /// also for another order of keys.
+    /// As [`Table::open`]; [`Error::NotOurs`] if the file is not an SSTable; [`Error::Unsupported`]
+    /// for an unknown comparator.
     pub fn open_file(vfs: &dyn Vfs, path: &Path) -> Result<(Table, Properties)> {
         let file = vfs.open(path, Access::Read)?;
         let (footer, offset) = read_footer(&*file)?;
@@ -144,8 +144,8 @@ impl Table {
         Ok((Table::open_in(file, meta, None, true)?, properties))
     }
 
-    /// Like [`Table::open`], for a file that [`Table::check_file`] has accepted. Without its filter, no key is known to be
-    /// absent.
+    /// Like [`Table::open`], for a file that [`Table::check_file`] has accepted. If `with_filter`
+    /// is `false`, lookups skip the Bloom filter.
     ///
     /// # Errors
     /// As [`Table::open`].
@@ -183,15 +183,15 @@ impl Table {
         Ok(Table { file, meta, filter, index, root, leaves, leaf_reads, cache, oversized, holding })
     }
 
-    /// Makes the table count into `stats`.
+    /// Makes the SSTable record its reads and memory use in `stats`.
     #[must_use]
     pub fn with_stats(mut self, stats: Arc<TableStats>) -> Table {
         self.holding.count_into(stats);
         self
     }
 
-    /// Returns the newest version of a key with a sequence number of at most `seqno`, if the table
-    /// has one. `hash` is [`filter::hash`](crate::format::filter::hash) of the key.
+    /// Returns the newest version of a key with a sequence number of at most `seqno`, if any.
+    /// `hash` is [`filter::hash`](crate::format::filter::hash) of the key.
     ///
     /// # Errors
     /// [`Error::Io`] and [`Error::Corruption`] when a block cannot be read;
@@ -205,7 +205,7 @@ impl Table {
         self.get_watched(user, seqno, hash, &mut Unwatched)
     }
 
-    /// Like [`Table::get`], reporting each step to `watch`.
+    /// Like [`Table::get`], but reports each step to `observer`.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -243,8 +243,8 @@ impl Table {
         Ok(None)
     }
 
-    /// The only data block that can hold a key, by its leaf and its position; none if there is none. A leaf that had to be
-    /// read stays in memory if `keep` says so.
+    /// Returns the index leaf and position of the only data block that can hold a key, if any. A
+    /// leaf that is read from the file is cached if `fill_cache` is set.
     #[inline(always)]
     pub(super) fn find(
         &self,
@@ -264,7 +264,7 @@ impl Table {
         Ok((position < leaf.positions().end).then_some((leaf, position)))
     }
 
-    /// The leaf of the index that has the data block at `position`.
+    /// Returns the index leaf that lists the data block at `position`.
     pub(super) fn leaf_of(&self, position: usize, keep: bool) -> Result<LeafRef<'_>> {
         match (self.index.get(), &self.root) {
             (None, Some(root)) => self.leaf(root, root.leaf_of(position), keep, &mut Unwatched),
@@ -310,7 +310,7 @@ impl Table {
         Ok(LeafRef::Own(leaf))
     }
 
-    /// Reads the whole index, if so many leaves were read that it pays, and if there is room.
+    /// Loads the whole index if enough leaves have been read and there is memory for it.
     fn load_index(
         &self,
         root: &TableRoot,
@@ -342,12 +342,13 @@ impl Table {
         }
     }
 
-    /// As [`TableRoot::pass_expired`].
+    /// See [`TableRoot::skip_expired`].
     pub(super) fn pass_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
         self.root.as_ref().map_or((position, 0), |root| root.pass_expired(position, now_ms))
     }
 
-    /// Where the data block is that can hold a key; at the end of all data blocks if there is none.
+    /// Returns the byte range of the data block that can hold a key. If there is none, returns an
+    /// empty range at the end of the data blocks.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -359,7 +360,8 @@ impl Table {
         }))
     }
 
-    /// Visits all data blocks in order, each with a key that is not less than its last and less than the first of the next.
+    /// Calls `visit` with the index key and handle of each data block, in order. An index key is at
+    /// least the block's last key, and less than the next block's first key.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -373,7 +375,8 @@ impl Table {
         Ok(())
     }
 
-    /// Reads into memory what was missing; from data blocks on, `count` of them.
+    /// Loads a part that a non-blocking read missed. For data, loads up to `count` consecutive
+    /// blocks.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -392,8 +395,8 @@ impl Table {
         }
     }
 
-    /// The data block at `position` of the table, from the cache or from the file; `keep` says
-    /// whether to cache it.
+    /// Returns the data block at `position`, from the cache or from the file. A block read from the
+    /// file is cached if `fill_cache` is set.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -405,7 +408,7 @@ impl Table {
         self.load_block(&leaf, position, keep)
     }
 
-    /// The block for one read. Never empty.
+    /// Returns the data block in a short-lived guard, which is never empty.
     #[inline]
     fn block_guard(
         &self,
@@ -450,18 +453,18 @@ impl Table {
         read_properties(&*self.file, self.meta.id, self.meta.properties)
     }
 
-    /// The table's file.
+    /// The SSTable's file.
     pub(super) fn file(&self) -> &dyn File {
         &*self.file
     }
 
-    /// The path that it was opened with.
+    /// The path that the SSTable was opened with.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.file.path()
     }
 
-    /// Its metadata from the manifest.
+    /// The SSTable's metadata from the manifest.
     #[must_use]
     pub fn meta(&self) -> &TableMeta {
         &self.meta
@@ -475,8 +478,8 @@ impl Table {
         read_index(&*self.file, &self.meta)
     }
 
-    /// Position of the first entry not less than the given key in the data block at this position of a leaf; the
-    /// count if the key lies between the last key of this block and the first of the next.
+    /// Returns the position in `block` of the first entry not less than the key. Returns the entry
+    /// count if the key lies between this block's last key and the next block's first.
     pub(super) fn find_in(
         &self,
         block: &Block,
@@ -503,8 +506,8 @@ impl Table {
         self.stats().add(Count::BlockBytesRead, bytes);
     }
 
-    /// Checks the content of the data block at `position` of the index, however it was read: its
-    /// structure, its place between its neighbours, its kinds.
+    /// Validates the content of the data block at `position`: its structure, its key order relative
+    /// to its neighbours, and the kinds of its entries.
     pub(super) fn accept_data_block(
         &self,
         leaf: &Leaf,
@@ -530,8 +533,8 @@ impl Table {
         Ok(block)
     }
 
-    /// Counts a false positive for a read that ended without a result, unless the key is there after all, but only in
-    /// versions that are too new. Returns whether it was counted.
+    /// Counts a Bloom filter false positive for a read that found nothing, unless the key exists in
+    /// versions too new for the read. Returns whether it was counted.
     fn count_false_positive(&self, is_there: bool) -> bool {
         if !is_there {
             self.stats().count(Count::FilterFalsePositive);

@@ -1,8 +1,8 @@
-//! Reads a table once, from the first entry to the last, for merges.
+//! Reads an SSTable once, from the first entry to the last, for compactions.
 //!
-//! Unlike [`TableIter`](super::TableIter), it bypasses the block cache, which is for readers, and
-//! fetches many blocks with one read. Blocks get the same checks as any data block. These ensure
-//! that keys ascend from block to block; within a block, the caller has to check that.
+//! Unlike [`TableIter`](super::TableIter), a scan bypasses the block cache, which is reserved for
+//! user reads, and fetches many blocks with one read. Each block gets the usual checks, which
+//! ensure that keys ascend from block to block. The caller must check the order within a block.
 
 use std::sync::Arc;
 
@@ -19,47 +19,50 @@ use crate::types::FileId;
 /// Bytes read at a time; a larger block is read alone.
 const WINDOW_SIZE: u64 = 512 << 10;
 
-/// A position in a table that only moves forward. Initially, at the end and after an error, it is
-/// not on an entry.
+/// A forward-only cursor over an SSTable. It is not on an entry initially, at the end and after an
+/// error.
 #[derive(Debug)]
 pub struct TableScan {
     table: Arc<Table>,
-    /// The part of the index with the current block.
+    /// The index leaf that lists the current block.
     leaf: Option<Arc<Cached<Leaf>>>,
     window: BlockWindow,
-    /// The current block, `None` if not on an entry, and the position of the next one.
+    /// The current block, or `None` if the scan is not on an entry. `next` is the position of the
+    /// next block.
     block: Option<Block>,
     next: usize,
     compression: Compression,
-    /// Whether any block so far was stored compressed: then compression was tried on all of them.
+    /// Whether any block so far was stored compressed. If so, the writer tried to compress every
+    /// block.
     compressing: bool,
     entry: usize,
     /// Memory for the content of the next block.
     content: Vec<u8>,
-    /// Counts a large block towards the store's memory.
+    /// Charges a large block to the store's memory budget.
     lent: Option<LentMemory>,
-    /// The current block is a stand-in: see [`TableScan::set_aside`].
+    /// Whether the current block is a placeholder without its value; see
+    /// [`TableScan::release_value`].
     is_aside: bool,
 }
 
-/// A verified data block in its stored form.
+/// A verified data block in its on-disk form.
 #[derive(Clone, Copy, Debug)]
 pub struct Stored<'a> {
-    /// Its entries.
+    /// The decoded entries.
     pub block: &'a Block,
-    /// Its bytes in the file, including the trailer.
+    /// The block's bytes in the file, including the trailer.
     pub sealed: &'a [u8],
-    /// How they were made from its content.
+    /// The compression of those bytes.
     pub compression: Compression,
-    /// Whether compression was tried and did not help: the block is stored uncompressed, after a
-    /// compressed one in the same table.
+    /// Whether compression was tried and did not help. This is inferred when an uncompressed block
+    /// follows a compressed block in the same SSTable.
     pub incompressible: bool,
     /// The file's id, and the block's offset in it.
     pub place: (FileId, u64),
 }
 
 impl TableScan {
-    /// A scan of a table, before its first block.
+    /// Creates a scan of an SSTable, positioned before the first block.
     #[must_use]
     pub fn new(table: Arc<Table>) -> TableScan {
         TableScan {
@@ -77,14 +80,14 @@ impl TableScan {
         }
     }
 
-    /// Starts a scan of another table, reusing this one's memory.
+    /// Starts a scan of another SSTable, reusing this scan's buffers.
     #[must_use]
     pub fn reused_for(self, table: Arc<Table>) -> TableScan {
         let content = self.block.map_or(self.content, Block::into_content);
         TableScan { window: self.window.emptied(), content, ..TableScan::new(table) }
     }
 
-    /// The table that it reads.
+    /// Returns the SSTable that the scan reads.
     #[must_use]
     pub fn table(&self) -> &Arc<Table> {
         &self.table
@@ -104,7 +107,7 @@ impl TableScan {
         self.entry().map_or(Trailer::LAST, |(block, entry)| block.trailer(entry))
     }
 
-    /// The current block in its stored form, unless that is huge and not compressed.
+    /// Returns the current block in its on-disk form, or `None` if it is huge and uncompressed.
     #[must_use]
     pub fn stored(&self) -> Option<Stored<'_>> {
         let (block, leaf) = (self.block.as_ref()?, self.leaf.as_ref()?);
@@ -137,7 +140,7 @@ impl TableScan {
     /// Moves to the first entry of the next block; returns `false` after the last block.
     ///
     /// # Errors
-    /// As [`Table::get`]; the scan has then ended for good.
+    /// As [`Table::get`]. The scan cannot continue after an error.
     pub fn next_block(&mut self) -> Result<bool> {
         (self.lent, self.is_aside) = (None, false);
         self.window.let_go_of_huge();
@@ -156,7 +159,8 @@ impl TableScan {
         };
         let block = self.read(&leaf, position)?;
         if block.size() as u64 > WINDOW_SIZE {
-            // Twice, since it is also there in its stored form, or compressed for the next table.
+            // Reserve twice the size, because the block also exists in its on-disk form, or
+            // compressed for the output SSTable.
             let cache = self.table.holding().cache.as_ref();
             self.lent = cache.map(|cache| cache.lend(2 * block.size() as u64));
         }
@@ -165,7 +169,7 @@ impl TableScan {
         Ok(true)
     }
 
-    /// Lets go of a huge value until [`TableScan::take_up`]; its key stays.
+    /// Frees a huge value until [`TableScan::reload_value`]. The key stays available.
     pub(crate) fn set_aside(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
             (*block, self.lent, self.is_aside) = (block.stand_in(), None, true);
@@ -173,7 +177,7 @@ impl TableScan {
         }
     }
 
-    /// Reads a value again that was set aside.
+    /// Reads the current value again if it was released.
     pub(crate) fn take_up(&mut self) -> Result<()> {
         if self.is_aside {
             self.next -= 1;
@@ -184,7 +188,8 @@ impl TableScan {
 
     fn read(&mut self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
-        // One that is stored as it is would be there twice, and costs nothing to seal again.
+        // Bypass the window for a huge uncompressed block. It would be in memory twice, and sealing
+        // it again is cheap.
         if handle.size as usize >= HUGE_SIZE && !self.is_compressed(handle)? {
             return self.table.read_data_block(leaf, position);
         }
@@ -205,7 +210,7 @@ impl TableScan {
         self.table.accept_data_block(leaf, position, content)
     }
 
-    /// Whether a block is compressed, if its trailer is to be believed.
+    /// Returns whether a block is compressed, according to its unverified trailer.
     fn is_compressed(&self, handle: Handle) -> Result<bool> {
         let mut trailer = [0; TRAILER_SIZE];
         let offset = handle.offset + u64::from(handle.size) - TRAILER_SIZE as u64;

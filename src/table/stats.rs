@@ -1,4 +1,4 @@
-//! Counters for table reads, which many threads can increment without contention.
+//! Counters for SSTable reads, which many threads can increment without contention.
 
 use std::fmt;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -8,14 +8,14 @@ use super::cache::BlockCache;
 use super::reader::Table;
 use crate::error::Result;
 
-/// What is counted.
+/// Identifies one counter of [`TableStats`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
-    /// Point reads that a filter ruled out.
+    /// Point reads that a Bloom filter ruled out.
     FilterNegative,
-    /// Point reads that a filter let pass.
+    /// Point reads that a Bloom filter did not rule out.
     FilterPassed,
-    /// Of those, the false positives: the key was absent.
+    /// Point reads that passed a Bloom filter although the key was absent.
     FilterFalsePositive,
     /// Data blocks found in the cache.
     CacheHit,
@@ -23,7 +23,7 @@ pub enum Count {
     CacheMiss,
     /// Data blocks read from files.
     BlockRead,
-    /// Their size in the files, in bytes.
+    /// On-disk size of the data blocks read, in bytes.
     BlockBytesRead,
 }
 
@@ -32,7 +32,8 @@ const COUNTS: usize = Count::BlockBytesRead as usize + 1;
 /// Number of stripes: enough that few threads share one.
 const STRIPES: usize = 16;
 
-/// The cost of table reads, and the memory used by open tables. Can be shared by many tables.
+/// Statistics of SSTable reads, and of the memory that open SSTables use. Many SSTables can share
+/// one instance.
 #[derive(Default)]
 pub struct TableStats {
     stripes: [Stripe; STRIPES],
@@ -44,7 +45,7 @@ pub struct TableStats {
 #[repr(align(128))]
 struct Stripe([AtomicU64; COUNTS]);
 
-/// Totals over the tables that are open now.
+/// Totals over the SSTables that are currently open.
 #[derive(Debug, Default)]
 pub(super) struct OpenTables {
     count: AtomicI64,
@@ -71,19 +72,19 @@ impl TableStats {
         self.stripes.iter().map(|stripe| stripe.0[what as usize].load(Ordering::Relaxed)).sum()
     }
 
-    /// Number of open tables; a reader in the middle of one keeps it open.
+    /// Number of open SSTables, including those that only a reader still keeps open.
     #[must_use]
     pub fn open_tables(&self) -> u64 {
         read(&self.open.count)
     }
 
-    /// Memory used by their indexes, in bytes.
+    /// Memory used by the indexes of open SSTables, in bytes.
     #[must_use]
     pub fn index_bytes(&self) -> u64 {
         read(&self.open.index_bytes)
     }
 
-    /// Memory used by their filters, in bytes.
+    /// Memory used by the Bloom filters of open SSTables, in bytes.
     #[must_use]
     pub fn filter_bytes(&self) -> u64 {
         read(&self.open.filter_bytes)
@@ -96,21 +97,21 @@ impl fmt::Debug for TableStats {
     }
 }
 
-/// Approximate memory of an open table besides index and filter.
+/// Approximate memory of an open SSTable besides its index and Bloom filter.
 const TABLE_SIZE: u64 = 1024;
 
-/// Counts one open table, and the memory that it holds, until it is dropped.
+/// Accounts for one open SSTable and the memory that it holds, until dropped.
 #[derive(Debug)]
 pub(super) struct Holding {
     pub(super) stats: Arc<TableStats>,
     pub(super) cache: Option<Arc<BlockCache>>,
     index_bytes: AtomicU64,
     filter_bytes: AtomicU64,
-    /// What of it the table needs, and [`TABLE_SIZE`].
+    /// The held bytes that the SSTable cannot work without, including [`TABLE_OVERHEAD`].
     needed: AtomicU64,
 }
 
-/// What an open table holds in memory.
+/// A part that an open SSTable holds in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeldPart {
     Index,
@@ -128,14 +129,15 @@ impl Holding {
         Holding { stats, cache, index_bytes, filter_bytes, needed: AtomicU64::new(TABLE_SIZE) }
     }
 
-    /// Counts into other statistics from now on.
+    /// Moves this SSTable's totals to `stats`, and records there from now on.
     pub(super) fn count_into(&mut self, stats: Arc<TableStats>) {
         self.move_counts(-1);
         self.stats = stats;
         self.move_counts(1);
     }
 
-    /// Holds more, if there is room or if the table needs it; returns whether it may.
+    /// Charges `bytes` for a part, if there is room or `is_needed` is set. Returns whether the
+    /// charge was accepted.
     pub(super) fn hold(&self, part: HeldPart, bytes: u64, is_needed: bool) -> bool {
         if self.cache.as_ref().is_some_and(|cache| !cache.hold(bytes, is_needed)) {
             return false;
@@ -147,7 +149,7 @@ impl Holding {
         true
     }
 
-    /// Reads a part whole into its place, if there is room or if the table needs it.
+    /// Reads a whole Bloom filter or index into `place`, if there is room or `is_needed` is set.
     pub(super) fn keep_whole<'p, T>(
         &self,
         place: &'p OnceLock<T>,
@@ -159,14 +161,14 @@ impl Holding {
         }
         let is_new = read().map(|whole| place.set(whole).is_ok());
         if !matches!(is_new, Ok(true)) {
-            // It could not be read, or another thread was faster.
+            // The read failed, or another thread loaded the part first.
             self.give_back(part, bytes, is_needed);
         }
         is_new?;
         Ok(place.get())
     }
 
-    /// Undoes a [`Holding::hold`].
+    /// Undoes a [`TableAccount::hold`].
     fn give_back(&self, part: HeldPart, bytes: u64, was_needed: bool) {
         let (own, all) = self.counts(part);
         own.fetch_sub(bytes, Ordering::Relaxed);
@@ -195,7 +197,8 @@ impl Holding {
 }
 
 impl Table {
-    /// Returns the bytes of Bloom filter and index that the table currently holds outside the block cache.
+    /// Returns the bytes of Bloom filter and index that the SSTable currently holds outside the
+    /// block cache.
     #[doc(hidden)]
     #[deprecated(note = "use `TableStats::index_bytes` and `TableStats::filter_bytes`")]
     #[must_use]

@@ -1,4 +1,4 @@
-//! An in-memory file system with tables, for the tests of this module.
+//! An in-memory file system and SSTable helpers, for the tests of this module.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use crate::format::table::{Footer, Handle, Origin, Properties};
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::{Access, File, Fill, Lock, Vfs};
 
-/// Entries in the order of a table: user key ascending, trailer descending.
+/// Entries in SSTable order: user key ascending, trailer descending.
 pub(super) type Model = BTreeMap<(Vec<u8>, Reverse<Trailer>), Vec<u8>>;
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(super) struct MemFile {
     pub(super) bytes: Mutex<Vec<u8>>,
     pub(super) syncs: AtomicUsize,
     pub(super) reads: AtomicUsize,
-    /// From now on reads and writes fail.
+    /// While set, reads and writes fail.
     pub(super) broken: AtomicBool,
 }
 
@@ -94,7 +94,7 @@ impl File for MemFile {
 pub(super) struct OneFile(pub(super) Arc<MemFile>);
 
 impl OneFile {
-    /// The same file with other bytes.
+    /// Returns a file with the same path but different contents.
     pub(super) fn with(&self, bytes: Vec<u8>) -> OneFile {
         let file = MemFile::new(&self.0.path);
         *file.bytes.lock() = bytes;
@@ -174,7 +174,7 @@ pub(super) fn options(block_size: usize, compression: Compression) -> WriterOpti
     WriterOptions { block_size, compression, ..WriterOptions::default() }
 }
 
-/// Writes the entries as the table `id`.
+/// Writes the entries as the SSTable `id`.
 pub(super) fn write(model: &Model, id: u64, options: WriterOptions) -> (OneFile, TableMeta) {
     let file = MemFile::new(path());
     let mut writer = TableWriter::new(Arc::clone(&file) as Arc<dyn File>, options, origin(id));
@@ -190,7 +190,7 @@ pub(super) fn open(vfs: &OneFile, meta: &TableMeta) -> Result<Arc<Table>> {
     Table::open(vfs, path(), meta, None).map(Arc::new)
 }
 
-/// All entries, forwards.
+/// Reads all entries with a forward scan.
 pub(super) fn scan(table: &Arc<Table>) -> Result<Model> {
     let mut model = Model::new();
     let mut iter = TableIter::new(Arc::clone(table));
@@ -203,7 +203,8 @@ pub(super) fn scan(table: &Arc<Table>) -> Result<Model> {
     Ok(model)
 }
 
-/// `count` keys with a version each, and every fifth with a second and a tombstone.
+/// Builds `count` keys with one version each. Every fifth key also has a second version and a
+/// tombstone.
 pub(super) fn small_model(count: u64) -> Model {
     let mut model = Model::new();
     for i in 0..count {
@@ -218,11 +219,11 @@ pub(super) fn small_model(count: u64) -> Model {
     model
 }
 
-/// A table with valid checksums that no correct writer would produce: these data blocks, with a
-/// matching filter, index and properties, except for what the fields change.
+/// An SSTable with valid checksums that no correct writer would produce. The Bloom filter, index
+/// and properties match `blocks`, except where the other fields override them.
 pub(super) struct Forgery {
     pub(super) blocks: Vec<Vec<(&'static str, Trailer)>>,
-    /// A key that is missing from the filter.
+    /// A key that is missing from the Bloom filter.
     pub(super) hidden: Option<&'static str>,
     /// The data block after which there are extra bytes.
     pub(super) gap_behind: Option<usize>,

@@ -90,9 +90,9 @@ fn all_options() -> impl Strategy<Value = WriterOptions> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(by_tier(10, 150)))]
 
-    /// Random entries, many versions of a key among them, come back from a table as from a
-    /// BTreeMap: every key at every sequence number, seeks to and between all keys, and the whole
-    /// table in both directions.
+    /// Writes random entries, with many versions of some keys. The SSTable must match a BTreeMap
+    /// for gets of every key at every sequence number, for seeks to and between all keys, and for
+    /// scans in both directions.
     #[test]
     fn a_table_answers_like_a_sorted_map(
         model in models(),
@@ -154,7 +154,7 @@ proptest! {
     }
 }
 
-/// Reads everything in every possible way; whatever is not an error must be correct.
+/// Reads everything in every possible way. Each read must fail or return correct data.
 fn check_damaged(vfs: &OneFile, meta: &TableMeta, model: &Model) {
     let by_itself = Table::open_file(vfs, path());
     if let Ok(found) = by_itself.and_then(|(table, _)| scan(&Arc::new(table))) {
@@ -171,8 +171,8 @@ fn check_damaged(vfs: &OneFile, meta: &TableMeta, model: &Model) {
     }
 }
 
-/// Flips every bit of a small table, one at a time. Reading everything must report each as damage
-/// with an offset, and every read must return an error or what was written.
+/// Flips each bit of a small SSTable in turn. Verification must report corruption with an offset,
+/// and every read must return an error or the data that was written.
 #[test]
 fn every_flipped_bit_is_found() {
     let model = small_model(24);
@@ -197,7 +197,7 @@ fn every_flipped_bit_is_found() {
     }
 }
 
-/// Every shorter and a few longer versions of a file are rejected, with and without the manifest's
+/// Every truncation and a few extensions of a file are rejected, with and without the manifest's
 /// metadata.
 #[test]
 fn every_cut_is_found() {
@@ -219,8 +219,8 @@ fn every_cut_is_found() {
     }
 }
 
-/// Swaps blocks of equal size within a table, and between two tables that differ only in their id:
-/// intact bytes in the wrong place.
+/// Swaps blocks of equal size within an SSTable, and between two SSTables that differ only in their
+/// id. The bytes are intact, but in the wrong place.
 #[test]
 fn a_block_in_the_wrong_place_is_found() {
     let mut model = Model::new();
@@ -252,8 +252,8 @@ fn a_block_in_the_wrong_place_is_found() {
     assert!(text.contains("file id is 0000000000000062, the manifest says 0000000000000063"));
 }
 
-/// A table is rejected if it does not match the manifest: different size, id, handles or keys. A
-/// missing file is not reported as damage.
+/// An SSTable is rejected if its size, id, handles or keys do not match the manifest. A missing
+/// file is not reported as corruption.
 #[test]
 fn the_manifest_and_the_file_must_agree() {
     let model = small_model(24);
@@ -282,7 +282,7 @@ fn the_manifest_and_the_file_must_agree() {
     assert!(missing.is_not_found());
 }
 
-/// Files that are not tables, and files of later versions, each get their own error.
+/// Files that are not SSTables and files of later format versions get different errors.
 #[test]
 fn strangers_and_later_versions_are_told_apart() {
     let (vfs, meta) = write(&small_model(3), 99, WriterOptions::default());
@@ -305,8 +305,8 @@ fn strangers_and_later_versions_are_told_apart() {
     }
 }
 
-/// When reads fail in the middle of a scan, the error is returned, not the end of the data. The
-/// iterator then has no position, and works again once the file does.
+/// A read error during a scan is returned, and not mistaken for the end of the data. The iterator
+/// then has no position, and works again once the file is readable.
 #[test]
 fn a_read_error_is_not_the_end() {
     let model = small_model(60);
@@ -330,8 +330,8 @@ fn a_read_error_is_not_the_end() {
     assert!(iter.valid());
 }
 
-/// When writes fail, early or at the end, the error is returned, also by later calls, and no table
-/// is reported as finished.
+/// A write error, early or at the end, is returned by that call and by later calls. The SSTable is
+/// never reported as finished.
 #[test]
 fn a_failed_write_fails_the_table() {
     let file = MemFile::new(path());
@@ -352,7 +352,7 @@ fn a_failed_write_fails_the_table() {
     assert!(writer.finish().unwrap_err().io_kind().is_some());
 }
 
-/// A table without entries is rejected.
+/// An SSTable without entries is rejected.
 #[test]
 fn an_empty_table_is_an_invalid_argument() {
     let writer = TableWriter::new(MemFile::new(path()), WriterOptions::default(), origin(1));
@@ -368,7 +368,7 @@ fn keys_out_of_order_are_caught() {
     let _ = writer.add(b"b", put(2), b"");
 }
 
-/// Blocks come from the cache the second time; an iterator without caching leaves none there.
+/// The second read of a block hits the cache. An iterator without caching adds no blocks.
 #[test]
 fn the_cache_saves_reads() {
     let model = small_model(100);
@@ -394,8 +394,8 @@ fn the_cache_saves_reads() {
     assert_eq!(stats.get(Count::CacheHit), blocks + 1);
 }
 
-/// A scan from block to block reads many at once, and returns the same entries; random reads and
-/// backward scans do not.
+/// A forward scan reads many blocks at once and returns the right entries. Random reads and
+/// backward scans do not read ahead.
 #[test]
 fn a_walk_reads_ahead() {
     let model = small_model(10_000);
@@ -420,8 +420,8 @@ fn a_walk_reads_ahead() {
     assert!(reads() - before > 10);
 }
 
-/// The filter saves block reads for absent keys. Those that it lets pass count as false positives,
-/// but a key that is only too new does not.
+/// The Bloom filter saves block reads for absent keys. An absent key that passes the filter counts
+/// as a false positive, but a key that is only too new for the read does not.
 #[test]
 fn the_filter_saves_reads() {
     let model = small_model(2000);
@@ -441,8 +441,8 @@ fn the_filter_saves_reads() {
     assert_eq!(stats.get(Count::FilterFalsePositive), positive);
 }
 
-/// Keys as long as can be that differ only at their ends, as a memtable may hold them: the index stays
-/// small beside the data, whether keys follow each other or versions of one key.
+/// Uses keys of nearly maximum length that differ only at the end, as a memtable may hold. The
+/// index must stay small relative to the data, for distinct keys and for versions of one key.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_index_stays_small_beside_long_keys() {
@@ -474,7 +474,7 @@ fn a_large_value_gets_a_block_of_its_own() {
     assert_eq!(scan(&table).unwrap(), model);
 }
 
-/// The properties have the table's origin and correct counts.
+/// The properties record the SSTable's origin and correct counts.
 #[test]
 fn properties_tell_origin_and_counts() {
     let model = small_model(100);
@@ -504,7 +504,7 @@ fn properties_tell_origin_and_counts() {
     assert_eq!(properties.largest.to_string(), "\"user0099\"#100,PUT");
 }
 
-/// The results of `verify` and of a plain scan for a forged table.
+/// Returns the errors from `verify` and from a plain scan of a forged SSTable.
 fn judge(forgery: &Forgery) -> (Option<Error>, Option<Error>) {
     match Table::open_file(&forgery.write(), path()) {
         Ok((table, _)) => (table.verify().err(), scan(&Arc::new(table)).err()),
@@ -512,8 +512,8 @@ fn judge(forgery: &Forgery) -> (Option<Error>, Option<Error>) {
     }
 }
 
-/// Tables with valid checksums, as a buggy writer might produce them. Errors across blocks are
-/// detected by every reader, errors within a block by `verify`.
+/// Forges SSTables with valid checksums, as a buggy writer might produce. Every reader detects
+/// errors across blocks, and `verify` detects errors within a block.
 #[test]
 fn a_broken_writer_is_found_out() {
     let honest =
@@ -548,7 +548,8 @@ fn a_broken_writer_is_found_out() {
     }
 }
 
-/// Kind 3 is reserved for later versions: a table with such an entry is rejected, rather than read without it.
+/// Kind 3 is reserved for later versions. An SSTable with such an entry is rejected instead of
+/// being read without it.
 #[test]
 fn entries_of_unknown_kind_are_unsupported() {
     let reserved = Trailer(1 << 8 | 3);
@@ -559,7 +560,8 @@ fn entries_of_unknown_kind_are_unsupported() {
     }
 }
 
-/// What has expired is passed block by block, but not so far that an older version of a key would be taken for the newest.
+/// Expired blocks are skipped, but never so far that an older version of a key would appear to be
+/// the newest.
 #[test]
 fn expired_blocks_are_passed_unless_they_hide_something() {
     let expires = |at_ms| Attributes::expiring(at_ms).before(b"gone");

@@ -1,4 +1,4 @@
-//! Verifies a whole table.
+//! Verifies a whole SSTable.
 
 use super::parts::read_block;
 use super::reader::{Table, read_whole_index};
@@ -8,11 +8,11 @@ use crate::format::filter;
 use crate::format::table::{Properties, Root};
 
 impl Table {
-    /// Verifies the whole table: reads every block from the file, and checks the order of all keys,
-    /// that the filter hides none of them, and the counts in the properties.
+    /// Verifies the whole SSTable. Reads every block from the file, and checks the order of all
+    /// keys, that the Bloom filter matches every key, and the counts in the properties.
     ///
     /// # Errors
-    /// The first thing that is wrong, as [`Table::get`].
+    /// The first problem found, with the same variants as [`Table::get`].
     pub fn verify(&self) -> Result<Properties> {
         let properties = self.properties()?;
         self.verify_parts()?;
@@ -43,7 +43,7 @@ impl Table {
         Ok(properties)
     }
 
-    /// Verifies everything but the data blocks: filter, index and root.
+    /// Verifies everything except the data blocks: the Bloom filter, the index and the root.
     ///
     /// # Errors
     /// As [`Table::verify`].

@@ -1,17 +1,19 @@
-//! Observing a point read step by step.
+//! Hooks for tracing a point read step by step.
 
 use super::entry::BlockEntry;
 use super::leaf::Leaf;
 use crate::format::key::Trailer;
 
-/// Observes what a point read does in a table. By default every method does nothing, and reads are
-/// monomorphized for each watcher, so unwatched reads pay nothing.
+/// Observes the steps of a point read in an SSTable. Every method does nothing by default. Reads
+/// are monomorphized for each observer, so unobserved reads pay nothing.
 pub trait Watch {
-    /// A part of the filter or of the index had to be read from the file, with this many bytes.
+    /// Called when part of the Bloom filter or the index was read from the file, with its size in
+    /// bytes.
     #[inline(always)]
     fn read(&mut self, _bytes: u64) {}
 
-    /// The filter was checked, if there is one, with this result.
+    /// Called after the Bloom filter check, with whether the SSTable has a filter and whether the
+    /// key may be present.
     #[inline(always)]
     fn filter(&mut self, _exists: bool, _may_contain: bool) {}
 
@@ -23,13 +25,13 @@ pub trait Watch {
     #[inline(always)]
     fn found(&mut self, _trailer: Trailer, _entry: &BlockEntry) {}
 
-    /// No visible version was found; `false_positive` if there is no version at all, so that the
-    /// filter could have ruled the key out.
+    /// No visible version was found. `false_positive` is set if the key has no version at all, so
+    /// that the Bloom filter could have ruled it out.
     #[inline(always)]
     fn absent(&mut self, _false_positive: bool) {}
 }
 
-/// A watcher that ignores everything.
+/// An observer that does nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Unwatched;
 

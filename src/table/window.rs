@@ -1,4 +1,4 @@
-//! Reads many data blocks of a table at once.
+//! Reads many data blocks of an SSTable at once.
 
 use super::memory::{may_take, read_at};
 use super::reader::Table;
@@ -10,7 +10,7 @@ use crate::vfs::Advice;
 /// From this window size on, in bytes, the next window is prefetched.
 const STREAM_MIN: u64 = 256 << 10;
 
-/// Bytes of the file from `start` on.
+/// A buffer with the bytes of the file from offset `start`.
 #[derive(Debug, Default)]
 pub(super) struct BlockWindow {
     bytes: Vec<u8>,
@@ -18,21 +18,21 @@ pub(super) struct BlockWindow {
 }
 
 impl BlockWindow {
-    /// Empties the window, to reuse its memory for another table.
+    /// Empties the window, to reuse its memory for another SSTable.
     pub(super) fn emptied(mut self) -> BlockWindow {
         self.bytes.clear();
         self
     }
 
-    /// Frees its memory, if it was made for a huge block.
+    /// Frees the buffer if it was grown for a huge block.
     pub(super) fn let_go_of_huge(&mut self) {
         if self.bytes.capacity() >= HUGE_SIZE {
             self.bytes = Vec::new();
         }
     }
 
-    /// Reads `size_max` bytes of data from this block on, but at least that block. For
-    /// large windows, also prefetches the next one.
+    /// Reads up to `size_max` bytes of data blocks starting at `first`, but at least that whole
+    /// block. If the window is large, also prefetches the next window.
     pub(super) fn read(&mut self, table: &Table, first: Handle, size_max: u64) -> Result<()> {
         let (start, data_end) = (first.offset, table.meta().filter.offset);
         let size = size_max.min(data_end.saturating_sub(start)).max(first.size.into());
@@ -52,7 +52,7 @@ impl BlockWindow {
         Ok(())
     }
 
-    /// The block at this place in its stored form, if it is in the window.
+    /// Returns the on-disk bytes of the block at `place`, if they are in the window.
     pub(super) fn sealed(&self, place: Handle) -> Option<&[u8]> {
         let start = usize::try_from(place.offset.checked_sub(self.start)?).ok()?;
         self.bytes.get(start..start.checked_add(place.size as usize)?)

@@ -1,4 +1,4 @@
-//! Writes a table.
+//! Writes an SSTable.
 
 mod blocks;
 
@@ -26,18 +26,18 @@ const BUFFER_SIZE: usize = 256 << 10;
 /// Upper limit of [`WriterOptions::block_size`].
 const BLOCK_SIZE_MAX: usize = 16 << 20;
 
-/// A table should be at least this many times as large as its index, which is read whole when the table
-/// is opened, and a data block as its key in the index.
+/// An SSTable should be at least this many times as large as its index, which may be read whole.
+/// Likewise, a data block should be at least this many times as large as its index key.
 const INDEX_SHARE: u64 = 16;
 
 /// The largest index to which two more blocks can be added.
 const INDEX_SIZE_MAX: u64 = CONTENT_SIZE_MAX as u64 - 3 * KEY_SIZE_MAX as u64;
 
-/// Each time the index grows by this many bytes, data blocks become twice as large, for tables that
-/// cannot be split. So no index outgrows its block.
+/// The data block size doubles each time the index grows by this many bytes. This keeps the index
+/// within the maximum block size even if the SSTable cannot be split.
 const INDEX_STEP: u64 = 32 << 20;
 
-/// How a table is written.
+/// Options for writing an SSTable.
 #[derive(Clone, Debug)]
 pub struct WriterOptions {
     /// Target size of a data block's content, in bytes. Default 4096.
@@ -47,10 +47,10 @@ pub struct WriterOptions {
     pub block_size: usize,
     /// The compression to try on data blocks. Default LZ4.
     pub compression: Compression,
-    /// Filter bits for each user key; 0 means no filter. Default 10.
+    /// Bloom filter bits for each user key; 0 means no filter. Default 10.
     pub filter_bits_per_key: u32,
-    /// Syncs each time after this many bytes, so that finishing a large table does not cause one
-    /// huge sync. Default `None`: a single sync at the end.
+    /// Syncs the file after every this many bytes, so that finishing a large SSTable does not cause
+    /// one huge fsync. Default `None`: a single fsync at the end.
     pub sync_bytes: Option<u64>,
 }
 
@@ -65,29 +65,29 @@ impl Default for WriterOptions {
     }
 }
 
-/// The origin of a table, which is stored in its properties.
+/// The origin of an SSTable, which is stored in its properties.
 #[derive(Clone, Debug)]
 pub struct TableOrigin {
-    /// The store it is for.
+    /// The store that the SSTable belongs to.
     pub store: StoreId,
-    /// The number in its name.
+    /// The number in the file name.
     pub number: FileNumber,
-    /// Its id: random and never reused.
+    /// The file id, which is random and never reused.
     pub id: FileId,
-    /// The level it is for.
+    /// The level that the SSTable is written for.
     pub level: Level,
-    /// Why it is written.
+    /// The kind of operation that writes the SSTable.
     pub origin: Origin,
-    /// The job that writes it.
+    /// The id of the job that writes the SSTable.
     pub job: u64,
-    /// The tables it is merged from.
+    /// The input SSTables of the compaction.
     pub inputs: Vec<FileNumber>,
-    /// The time, in milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub created_ms: u64,
 }
 
 impl TableOrigin {
-    /// That of a table which is begun now, with a new id, by no job and from no other tables.
+    /// Returns the origin of an SSTable that is started now, with a new id, no job and no inputs.
     pub(crate) fn new(
         store: StoreId,
         number: FileNumber,
@@ -100,25 +100,26 @@ impl TableOrigin {
     }
 }
 
-/// Writes ascending entries to a new table file.
+/// Writes ascending entries to a new SSTable file.
 ///
-/// After an error, or if it is dropped unfinished, the file is useless: remove it.
+/// After an error, or if the writer is dropped unfinished, the file is unusable and the caller must
+/// remove it.
 #[derive(Debug)]
 pub struct TableWriter {
     file: Arc<dyn File>,
     options: WriterOptions,
-    /// Its origin, and the counts so far.
+    /// The SSTable's origin, and the counts so far.
     pub(super) properties: Properties,
     sealer: Sealer,
-    /// The data block being filled, and the index of those before it.
+    /// The data block being filled. `index` lists the blocks before it.
     block: Builder,
     index: IndexBuilder,
-    /// Hashes of the user keys, for the filter.
+    /// Hashes of the user keys, for the Bloom filter.
     hashes: Vec<u64>,
-    /// Bytes written to the file, and those still buffered.
+    /// The number of bytes written to the file. `buffer` holds the bytes not yet written.
     written: u64,
     buffer: Vec<u8>,
-    /// How many of them are synced.
+    /// The number of bytes that are synced.
     synced: u64,
     /// Content of the block being sealed; kept to reuse its memory.
     content: Vec<u8>,
@@ -127,9 +128,9 @@ pub struct TableWriter {
     user: Vec<u8>,
     trailer: Trailer,
     ranges: Vec<RangeTombstone>,
-    /// The deadlines of the values added.
+    /// The expiry times of the values added.
     deadlines: Vec<u64>,
-    /// The latest deadline of the entries after the last finished block; none if one of them stays for ever.
+    /// The latest expiry time in the current block, or `None` if one of its entries never expires.
     block_expires_ms: Option<u64>,
     /// No range tombstone up to this sequence number deletes any of the entries.
     pub applied_upto: SeqNo,
@@ -140,7 +141,7 @@ pub struct TableWriter {
 }
 
 impl TableWriter {
-    /// Starts a table in a file that was just created.
+    /// Starts an SSTable in a file that was just created.
     #[must_use]
     pub fn new(file: Arc<dyn File>, options: WriterOptions, origin: TableOrigin) -> TableWriter {
         let TableOrigin { store, number, id, level, origin, job, inputs, created_ms } = origin;
@@ -188,8 +189,9 @@ impl TableWriter {
     /// Appends an entry, whose key must be greater than the one before it.
     ///
     /// # Errors
-    /// [`Error::Io`] when a write fails; [`Error::InvalidArgument`] when the index has reached the
-    /// maximum size of a block, after hundreds of gigabytes. The table cannot be finished then.
+    /// [`Error::Io`] if a write fails; [`Error::InvalidArgument`] if the index has reached the
+    /// maximum block size, which takes hundreds of gigabytes. The SSTable cannot be finished after
+    /// an error.
     pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.check()?;
         assert!(value.len() <= VALUE_SIZE_MAX, "value of {} bytes", value.len());
@@ -224,7 +226,7 @@ impl TableWriter {
         if is_huge { self.put_huge(user, value) } else { Ok(()) }
     }
 
-    /// Writes the entry that was just counted as a block of its own, piece by piece.
+    /// Writes the entry that was just counted as a separate block, in chunks.
     #[cold]
     fn put_huge(&mut self, user: &[u8], value: &[u8]) -> Result<()> {
         let offset = self.offset();
@@ -275,14 +277,14 @@ impl TableWriter {
         }
     }
 
-    /// Size of the table so far, in bytes, counting the current block uncompressed.
+    /// Size of the SSTable so far, in bytes, counting the current block uncompressed.
     #[must_use]
     pub fn written_bytes(&self) -> u64 {
         self.offset() + if self.block.is_empty() { 0 } else { self.block.size() }
     }
 
-    /// The size to compare with the target size of a table: its bytes so far or, if its index grows too
-    /// fast, 16 times the size of the index.
+    /// Returns the size to compare with the target size of an SSTable: the bytes written so far, or
+    /// 16 times the size of the index if that is larger.
     #[must_use]
     pub fn counted_bytes(&self) -> u64 {
         self.written_bytes().max(self.index.size() * INDEX_SHARE)
@@ -294,10 +296,10 @@ impl TableWriter {
         self.properties.entries
     }
 
-    /// Writes the rest of the table and syncs the file.
+    /// Writes the rest of the SSTable and syncs the file.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] without entries; the file's errors otherwise.
+    /// [`Error::InvalidArgument`] if no entry was added; otherwise any error from the file.
     pub fn finish(mut self) -> Result<TableMeta> {
         self.check()?;
         let Some(smallest) = self.smallest.take() else {
@@ -337,7 +339,7 @@ impl TableWriter {
         let offset = self.offset();
         footer.encode(&mut self.buffer, offset);
         self.write_out()?;
-        // Rule 8: a table is durable before an edit names it.
+        // Rule 8: an SSTable is durable before a manifest edit references it.
         self.sync()?;
         Ok(TableMeta::of(&properties, &footer, offset + FOOTER_SIZE as u64))
     }
@@ -353,7 +355,7 @@ impl TableWriter {
         self.enter_block(&first, handle?)
     }
 
-    /// Adds a data block to the index: its last key is the last key added.
+    /// Adds a data block to the index. The block must end with the last key added.
     fn enter_block(&mut self, first: &[u8], handle: Handle) -> Result<()> {
         if self.index.size() > INDEX_SIZE_MAX {
             return self.fail(Error::InvalidArgument(format!(

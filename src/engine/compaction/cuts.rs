@@ -1,22 +1,24 @@
-//! Decides where a merge ends one output table and starts the next.
+//! Decides where a compaction ends one output SSTable and starts the next.
 
 use crate::format::table::TableMeta;
 
-/// A table may overlap at most this many times its size in the level below, which bounds the cost
-/// of merging it further down.
+/// An SSTable may overlap at most this many times its target size in the level below. This bounds
+/// the cost of compacting it later.
 pub(super) const OVERLAP_MAX: u64 = 10;
 
-/// Decides at which user keys output tables end.
+/// Decides at which user keys the output SSTables end.
 ///
-/// The best place is where a table in the level below ends, once the output has half its target
-/// size: then merging it further down involves as few tables as possible.
+/// Once an output has reached half its target size, the best split point is the end of an SSTable
+/// in the level below. A later compaction of the output then involves as few SSTables as possible.
 #[derive(Debug)]
 pub(super) struct Cuts<'a> {
-    /// Tables in the level below the output that do not end before the last key checked.
+    /// The SSTables in the level below the output, without those that end before the last key
+    /// checked.
     below: &'a [&'a TableMeta],
-    /// Total size of the tables below that have ended since the output started.
+    /// Total size of the SSTables in the level below that have ended since the current output
+    /// started.
     overlap: u64,
-    /// Target size of an output table, in bytes.
+    /// Target size of an output SSTable, in bytes.
     table_size: u64,
 }
 
@@ -25,7 +27,8 @@ impl<'a> Cuts<'a> {
         Cuts { below, overlap: 0, table_size }
     }
 
-    /// Whether the output, which has `written` bytes, should end before this key. Keys must ascend.
+    /// Returns whether the current output, which has `written` bytes, should end before this key.
+    /// Keys must be passed in ascending order.
     #[inline]
     pub(super) fn end_before(&mut self, user: &[u8], written: u64) -> bool {
         let mut boundary = false;
@@ -43,7 +46,7 @@ impl<'a> Cuts<'a> {
         end
     }
 
-    /// Whether there may be a good place to end between the last key checked and `user`.
+    /// Returns whether there may be a good split point between the last key checked and `user`.
     pub(super) fn may_end_up_to(&self, user: &[u8], written: u64) -> bool {
         let boundary = self.below.first().is_some_and(|table| table.largest.user.as_slice() < user);
         boundary && written >= self.table_size / 2
@@ -51,7 +54,7 @@ impl<'a> Cuts<'a> {
 
     fn is_due(&self, boundary: bool, written: u64) -> bool {
         let overlaps = self.overlap > self.table_size.saturating_mul(OVERLAP_MAX);
-        // If a boundary lies ahead, it is worth waiting for.
+        // Allow a larger output while an SSTable boundary lies ahead in the level below.
         let size_max = match self.below {
             [] => self.table_size,
             _ => self.table_size.saturating_add(self.table_size / 2),
@@ -65,8 +68,8 @@ mod tests {
     use super::*;
     use crate::engine::compaction::drops::tests::table;
 
-    /// Where outputs end if every key from 0 to 999 adds `entry_size` bytes, and the tables below
-    /// have these end keys and sizes.
+    /// Returns the split points if each key from 0 to 999 adds `entry_size` bytes. `below` has the
+    /// last key and the size of each SSTable in the level below.
     fn ends(below: &[(u32, u64)], table_size: u64, entry_size: u64) -> Vec<u32> {
         let key = |i: u32| format!("{i:03}");
         let tables: Vec<TableMeta> = below
@@ -86,8 +89,8 @@ mod tests {
         ends
     }
 
-    /// Without a level below each output is as large as it should be; with one it waits for an end
-    /// there, from half its size on and no longer than for half as much again.
+    /// Without a level below, each output has the target size. With one, an output ends at the
+    /// first SSTable boundary after half the target size, and at 1.5 times that size at the latest.
     #[test]
     fn outputs_end_at_ends_below_within_bounds() {
         assert_eq!(ends(&[], 300, 1), [300, 600, 900]);
@@ -96,7 +99,8 @@ mod tests {
         assert_eq!(ends(&[(430, 1), (460, 1), (999, 1)], 300, 1), [431, 881]);
     }
 
-    /// Many ends below an output, each too early for it: it ends after the tenth table's worth.
+    /// The output is too small to end at any of the many boundaries below it. It ends once it
+    /// overlaps more than ten times the target size.
     #[test]
     fn an_output_overlaps_only_so_much_of_the_level_below() {
         let below: Vec<(u32, u64)> = (1..100).map(|i| (10 * i, 100)).collect();
@@ -107,7 +111,8 @@ mod tests {
         assert_eq!(ends(&below, 10_000, 1)[..3], [61, 121, 181]); // More than 100,000 bytes each.
     }
 
-    /// A place to end counts only from half the size on, and only if it lies before the key.
+    /// A boundary is a split point only if it lies before the key and the output has reached half
+    /// its target size.
     #[test]
     fn a_place_to_end_ahead_is_announced() {
         let table = table("m", "m");

@@ -1,11 +1,12 @@
-//! Drops tables that range tombstones delete entirely, without reading them.
+//! Delete-only compaction: drops SSTables that range tombstones delete entirely, without reading
+//! them.
 
 use super::waste::newest_range;
 use super::{Action, Cause, Job, Limits, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// Picks all tables in which no reader can see anything any more.
+/// Picks all SSTables that contain nothing visible to any reader.
 pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     let levels = (0..).map(Level).zip(&shape.levels);
     let is_over =
@@ -19,8 +20,11 @@ pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     (!inputs.is_empty()).then_some(Job { cause, action, inputs, output })
 }
 
-/// Whether everything in a table is deleted. Whatever it hides is even older, and deleted by the same tombstones.
-/// A table with range tombstones is removed only by a merge, which keeps those that are needed.
+/// Returns whether range tombstones delete every entry of the SSTable.
+///
+/// Any version that the SSTable shadows is even older, so the same tombstones delete it. An SSTable
+/// that has range tombstones of its own does not qualify: it needs a merge, which keeps the
+/// tombstones that are still needed.
 fn is_deleted(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
     let (smallest, largest) = (&table.smallest.user, &table.largest.user);
     table.ranges.tombstones.is_empty()
@@ -29,7 +33,7 @@ fn is_deleted(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool
         })
 }
 
-/// Whether a table has only range tombstones that are no longer needed.
+/// Returns whether the SSTable contains only obsolete range tombstones.
 fn is_spent(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
     let tombstones = &table.ranges.tombstones;
     !tombstones.is_empty()
@@ -37,7 +41,7 @@ fn is_spent(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
         && spent_tombstones(shape, limits, table) == tombstones.len()
 }
 
-/// Number of its range tombstones that have nothing left to delete.
+/// Returns how many of the SSTable's range tombstones have nothing left to delete.
 fn spent_tombstones(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> usize {
     let tombstones = table.ranges.tombstones.iter();
     let spent = tombstones.filter(|it| {
@@ -47,7 +51,7 @@ fn spent_tombstones(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -
     spent.count()
 }
 
-/// Whether rewriting this table by itself would drop deleted entries or range tombstones.
+/// Returns whether rewriting this SSTable alone would drop deleted entries or range tombstones.
 pub(super) fn is_worth_a_merge(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
     newest_range(shape, limits, table).is_some() || spent_tombstones(shape, limits, table) > 0
 }

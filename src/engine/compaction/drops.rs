@@ -1,68 +1,72 @@
-//! Decides which versions of a key a merge drops.
+//! Decides which versions of a key a compaction keeps.
 //!
-//! Pure. The versions of one user key are judged newest first. The live snapshots divide sequence
-//! numbers into stripes: all versions within a stripe are visible to the same readers.
+//! This module is pure. It examines the versions of one user key, newest first. The live snapshots
+//! divide the sequence numbers into stripes, and all versions within a stripe are visible to the
+//! same readers.
 //!
-//! - Only the newest version of each stripe is kept. The others are *shadowed*: every reader that
-//!   sees them sees the newer one too.
-//! - A kept tombstone only hides older versions. If the next older version that is kept is a
-//!   tombstone too, readers find nothing with either of them, so the newer one is dropped. If there
-//!   is no older version, kept or outside the merge, there is nothing to hide, and the tombstone is
-//!   dropped too. This is right for any snapshots: reads that would meet it find nothing either way.
+//! - Only the newest version in each stripe is kept. The others are *shadowed*: every reader that
+//!   sees them also sees the newer version.
+//! - A tombstone is needed only to hide older versions. If the next older version that is kept is
+//!   also a tombstone, reads find nothing with either, so the newer tombstone is dropped. If no
+//!   older version is kept and none exists outside the compaction, the tombstone hides nothing and
+//!   is dropped too. This is correct for any set of snapshots: a read that would have reached the
+//!   tombstone finds nothing either way.
 //!
-//! Both rely on an invariant of the tree: outside the merge, versions in tables older than its
-//! inputs are older than every version inside, and all others are newer. A snapshot taken after the
-//! list of snapshots was read sees everything in the inputs, and so the newest version of each key.
+//! Both rules rely on an invariant of the tree. Outside the compaction, versions in SSTables older
+//! than the inputs are older than every version in the inputs, and all other versions are newer. A
+//! snapshot taken after the snapshot list was read sees everything in the inputs, so it needs only
+//! the newest version of each key.
 
 use crate::format::key::Trailer;
 use crate::format::table::TableMeta;
 use crate::types::SeqNo;
 
-/// Judges the versions of one key after another.
+/// Decides which versions to keep, one key after another.
 #[derive(Debug)]
 pub(super) struct Judge<'a> {
     /// Live snapshots, ascending.
     snapshots: &'a [SeqNo],
-    /// The stripe of the last version kept; `None` if none of this key is kept yet.
+    /// The stripe of the last version kept, or `None` if no version of this key is kept yet.
     stripe: Option<usize>,
-    /// A tombstone that is kept only if something older is.
+    /// A tombstone that is held back. It is kept only if an older version is kept.
     held: Option<Trailer>,
 }
 
 /// What to do with a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VersionVerdict {
-    /// Write it, after the held tombstone of the same key, if any.
+    /// Write the version, after the held tombstone of the same key if there is one.
     Keep(Option<Trailer>),
-    /// It is a tombstone that is needed only if something older follows: it is held back.
+    /// Hold the version back. It is a tombstone, needed only if an older version follows.
     Hold,
-    /// Hold it instead of the newer tombstone held so far, which is dropped.
+    /// Hold this tombstone back, and drop the newer tombstone that was held so far.
     HoldInstead,
-    /// A newer version hides it from all readers.
+    /// Drop the version, because a newer one hides it from all readers.
     Shadowed,
 }
 
 impl<'a> Judge<'a> {
-    /// Creates a judge for these live snapshots, in ascending order.
+    /// Creates a policy for these live snapshots, which must be in ascending order.
     pub(super) fn new(snapshots: &'a [SeqNo]) -> Judge<'a> {
         debug_assert!(snapshots.is_sorted(), "snapshots ascend");
         Judge { snapshots, stripe: None, held: None }
     }
 
-    /// Ends the current key. Returns a tombstone that is still held: it is needed only if there may
-    /// be an older version of the key outside the merge.
+    /// Ends the current key and returns the held tombstone, if any. That tombstone is needed only
+    /// if an older version of the key may exist outside the compaction.
     #[inline]
     pub(super) fn end_key(&mut self) -> Option<Trailer> {
         self.stripe = None;
         self.held.take()
     }
 
-    /// Drops the held tombstone, if there is one, and returns whether there was.
+    /// Drops the held tombstone. Returns whether there was one.
     pub(super) fn forget_held(&mut self) -> bool {
         self.held.take().is_some()
     }
 
-    /// Judges the next version of the key, which must be older than those before.
+    /// Decides what to do with the next version of the key, which must be older than the previous
+    /// versions.
     #[inline]
     pub(super) fn judge(&mut self, trailer: Trailer) -> VersionVerdict {
         let stripe = self.stripe_of(trailer.seqno());
@@ -89,19 +93,20 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// The tables outside a merge that may hold versions older than its inputs.
+/// The SSTables outside a compaction that may hold versions older than its inputs.
 ///
 /// Keys must be checked in ascending order.
 #[derive(Clone, Debug, Default)]
 pub struct Older<'a> {
-    /// Tables that may overlap each other.
+    /// SSTables that may overlap each other.
     loose: Vec<&'a TableMeta>,
-    /// Sorted runs of tables without overlap; tables before the last key checked are cut off.
+    /// Sorted runs of non-overlapping SSTables, without those that end before the last key checked.
     runs: Vec<&'a [&'a TableMeta]>,
 }
 
 impl<'a> Older<'a> {
-    /// `loose` may overlap; each of `runs` is sorted by key and without overlap.
+    /// Creates the set. The SSTables in `loose` may overlap. Each of `runs` must be sorted by key,
+    /// without overlap.
     #[must_use]
     pub fn new(loose: Vec<&'a TableMeta>, runs: Vec<&'a [&'a TableMeta]>) -> Older<'a> {
         Older { loose, runs }
@@ -133,13 +138,15 @@ pub(super) mod tests {
     use crate::support::by_tier;
     use crate::types::{FileId, FileNumber, ValueKind};
 
-    /// What a reader at `seqno` finds among the versions, newest first: the sequence number of a value.
+    /// Returns the sequence number of the value that a read at `seqno` finds. `versions` is sorted
+    /// newest first.
     fn read(versions: &[Trailer], seqno: u64) -> Option<u64> {
         let found = versions.iter().find(|version| version.seqno().0 <= seqno)?;
         (found.kind() == Some(ValueKind::Put)).then_some(found.seqno().0)
     }
 
-    /// What a merge leaves of `versions`, and how many it dropped as shadowed and as tombstones.
+    /// Returns the versions that a compaction keeps, and the numbers of shadowed versions and of
+    /// tombstones that it drops.
     fn merge(versions: &[Trailer], snapshots: &[SeqNo], older: bool) -> (Vec<Trailer>, [usize; 2]) {
         let mut judge = Judge::new(snapshots);
         let (mut kept, mut dropped) = (Vec::new(), [0, 0]);
@@ -159,17 +166,17 @@ pub(super) mod tests {
         (kept, dropped)
     }
 
-    /// Sequence numbers 2, 4, 6, … newest first, kinds by the bits of `kinds`.
+    /// Builds versions with sequence numbers 2, 4, 6, …, newest first. Each bit of `kinds` selects
+    /// a put or a delete.
     fn versions(count: usize, kinds: u32) -> Vec<Trailer> {
         let kind = |i| if kinds >> i & 1 == 1 { ValueKind::Put } else { ValueKind::Delete };
         (1..=count).rev().map(|i| Trailer::new(SeqNo(2 * i as u64), kind(i - 1))).collect()
     }
 
-    /// Checks every history of up to six versions with every set of snapshots at, between, before
-    /// and after them, and with an older value, an older tombstone or nothing outside the merge.
-    /// Every snapshot and the latest reader must see the same before and after the merge. And the
-    /// merge is minimal: without any one of the kept versions, some reader could see something
-    /// else.
+    /// Checks every history of up to six versions against every set of snapshots at, between,
+    /// before and after them. Outside the compaction there is an older value, an older tombstone or
+    /// nothing. Every snapshot and the latest reader must get the same result before and after. The
+    /// output must also be minimal: removing any kept version could change what some reader sees.
     #[test]
     fn every_reader_sees_what_it_saw_and_nothing_is_kept_in_vain() {
         let mut cases = 0;
@@ -238,7 +245,7 @@ pub(super) mod tests {
         assert_eq!(merge(&history, &[SeqNo(4), SeqNo(8)], false).1, [1, 2]);
     }
 
-    /// A table with these bounds; its other fields do not matter.
+    /// Returns SSTable metadata with these bounds. The other fields are placeholders.
     pub(in crate::engine::compaction) fn table(smallest: &str, largest: &str) -> TableMeta {
         let key = |user: &str| InternalKey { user: user.into(), trailer: Trailer::FIRST };
         TableMeta {
@@ -260,8 +267,8 @@ pub(super) mod tests {
         }
     }
 
-    /// Checks all keys of one and two letters against loose tables and runs, in every ascending
-    /// order: the result is the same as from searching all tables.
+    /// Looks up keys of one and two letters, in ascending order with every stride, in overlapping
+    /// SSTables and in runs. The result must match a search of all SSTables.
     #[test]
     fn older_versions_are_looked_for_in_every_table() {
         let run = [table("b", "b"), table("d", "ea"), table("h", "h")];

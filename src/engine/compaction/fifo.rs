@@ -1,7 +1,9 @@
-//! FIFO: nothing is merged; while the tables exceed the size limit, the oldest is dropped.
+//! FIFO compaction: never merges, but drops the oldest SSTable while the total size exceeds the
+//! limit.
 //!
-//! Only tables with nothing older under them qualify: dropping another one could bring back a
-//! version that it hides. Among those, the oldest is the one whose newest entry is oldest.
+//! An SSTable qualifies only if it overlaps no older SSTable. Otherwise dropping it could bring
+//! back a version that it shadows. Of the candidates, the one whose newest entry is oldest is
+//! dropped.
 
 use super::slice::KeySpan;
 use super::{Action, Cause, Job, TreeShape};
@@ -27,7 +29,7 @@ pub(super) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
     })
 }
 
-/// Whether an older table overlaps its key span.
+/// Returns whether an older SSTable overlaps the key span of `table`.
 fn hides(shape: &TreeShape<'_>, level: usize, at: usize, table: &TableMeta) -> bool {
     let span = KeySpan::of(table);
     let older = if level == 0 { &shape.levels[0][at + 1..] } else { &[] };

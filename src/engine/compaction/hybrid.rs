@@ -1,15 +1,22 @@
-//! The default strategy: several sorted runs side by side at the top, one run at the bottom.
+//! The default compaction strategy: tiered in the upper levels, with one sorted run in the bottom
+//! level.
 //!
-//! The bottom (L6) holds nearly all data, once. Above it, L5, L4, … are slots of one sorted run each,
-//! filled from the bottom up: when L0 has [`RUNS`] tables, they are merged into one run in the next free
-//! slot, without touching deeper levels. When there are more slots than the data needs, one is merged into
-//! a deeper one, a slice of keys at a time. When everything above the bottom exceeds a quarter of the
-//! bottom's size, a slice through all slots is merged into it: the one with the most data above for each
-//! byte below. The other slices fill up in the meantime, so that each has about twice the average amount
-//! above it when its turn comes, and the bottom is rewritten half as often as a quarter would suggest. An idle store goes on to a tenth.
+//! The bottom level (L6) holds one copy of nearly all data. The levels above it (L5, L4, …) are
+//! *slots* that hold one sorted run each and are filled from the bottom up.
 //!
-//! Every job moves entries down or removes tombstones from the bottom, so without writes picking
-//! terminates.
+//! - When L0 has [`RUNS`] SSTables, they are merged into one run in the next free slot. Deeper
+//!   levels are not touched.
+//! - When more slots are in use than the data needs, one is merged into a deeper slot, one slice of
+//!   keys at a time.
+//! - When the data above the bottom level exceeds a quarter of that level's size, a slice through
+//!   all slots is merged into the bottom level. An idle store continues down to a tenth.
+//!
+//! The picker takes the slice with the most data above for each byte below. The other slices fill
+//! up in the meantime, so each has about twice the average amount above it when it is picked. The
+//! bottom level is therefore rewritten half as often as the ratio of a quarter would suggest.
+//!
+//! Every job moves entries down or removes tombstones from the bottom level, so picking terminates
+//! when there are no writes.
 
 use std::ops::Range;
 
@@ -21,16 +28,17 @@ use super::tombstones;
 use super::{Action, Cause, Debt, Job, Limits, TreeShape};
 use crate::types::Level;
 
-/// Maximum number of L0 tables in one job, if the others can be left out; the oldest are taken.
+/// Maximum number of L0 SSTables in one job, if the others can be left out. The oldest are taken.
 const RUNS_MAX: usize = 2 * RUNS;
 
 /// Number of slots that may always be in use.
 const SLOTS: usize = 3;
 
-/// Size ratio of the bottom to everything above it.
+/// Target size ratio of the bottom level to all levels above it.
 const SPACE: u64 = 4;
 
-/// The same for a store that is idle, while its slots hold more than [`RUNS`] memtables.
+/// Replaces [`SPACE_RATIO`] while the store is idle and its slots hold more data than [`RUNS`]
+/// memtables.
 const IDLE_SPACE: u64 = 10;
 
 pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
@@ -43,13 +51,13 @@ pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
         .or_else(|| tombstones::pick(shape, limits))
 }
 
-/// Bytes above the bottom: in L0 and in the slots.
+/// Returns the bytes in L0 and the bytes in all slots.
 fn bytes_above(shape: &TreeShape<'_>) -> (u64, u64) {
     (shape.bytes(0), (1..BOTTOM).map(|level| shape.bytes(level)).sum())
 }
 
-/// Whether there are too many bytes above the bottom. L0 counts with its compressed size, unless the
-/// store is idle.
+/// Returns whether there is too much data above the bottom level. L0 is counted at its estimated
+/// compressed size, unless the store is idle.
 fn is_crowded(shape: &TreeShape<'_>, limits: &Limits) -> bool {
     let (top, slots) = bytes_above(shape);
     let top = if limits.idle { top } else { compressed(shape, shape.levels[0].iter().copied()) };
@@ -57,7 +65,8 @@ fn is_crowded(shape: &TreeShape<'_>, limits: &Limits) -> bool {
     (top + slots).saturating_mul(if is_tight { IDLE_SPACE } else { SPACE }) > shape.bytes(BOTTOM)
 }
 
-/// Moves a slot above an empty level down without a rewrite, so that slots stay close to the bottom.
+/// Moves a slot's run down into empty levels without a rewrite, so that the slots in use stay next
+/// to the bottom level.
 fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
     let is_empty = |level: usize| shape.levels[level].is_empty();
     let level = (1..BOTTOM).find(|&level| !is_empty(level) && is_empty(level + 1))?;
@@ -71,25 +80,27 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
     })
 }
 
-/// Merges L0 into a slot, or into the bottom.
+/// Merges L0 into a slot or into the bottom level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     let tables = &shape.levels[0];
     let lags = limits.idle && is_crowded(shape, limits) && bytes_above(shape).1 == 0;
     if tables.is_empty() || !(tables.len() >= RUNS || lags) {
         return None;
     }
-    // The oldest ones, so that nothing older remains in L0.
+    // Take the oldest SSTables, so that nothing older remains in L0.
     let oldest = tables.len().saturating_sub(RUNS_MAX)..tables.len();
     Some(top_slice(shape, limits, oldest.collect()).job(Cause::Runs))
 }
 
-/// Frees a slot: within limits, L0 waits for one rather than being merged with a whole run.
+/// Frees a slot when none is left for L0. Until it has [`RUNS_MAX`] SSTables, L0 waits for a free
+/// slot instead of being merged with a whole run.
 fn free_a_slot(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     let waits = shape.first_run() == Some(1) && shape.levels[0].len() < RUNS_MAX;
     waits.then(|| merge_slots(shape, limits)).flatten()
 }
 
-/// Number of slots that the data needs, with each about four times as large as the one above.
+/// Returns the number of slots that the data needs if each is about four times as large as the slot
+/// above.
 fn slots_max(shape: &TreeShape<'_>, limits: &Limits) -> usize {
     let one = (limits.memtable_size.saturating_mul(RUNS as u64) / 2).max(1);
     let slots = bytes_above(shape).1 / one;
@@ -97,8 +108,10 @@ fn slots_max(shape: &TreeShape<'_>, limits: &Limits) -> usize {
     (2 + (slots.max(1).ilog2() / 2) as usize).clamp(SLOTS, BOTTOM - 2)
 }
 
-/// When there are more slots than needed, merges a slice of one slot into a deeper one: of the two
-/// closest in size, counting whatever is between them as part of the upper one.
+/// Merges a slice of one slot into a deeper slot if more slots are in use than needed.
+///
+/// Picks the two slots that are closest in size. Any slots between them count as part of the upper
+/// slot.
 fn merge_slots(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     let used = (1..BOTTOM).filter(|&level| !shape.levels[level].is_empty()).count();
     if used <= slots_max(shape, limits) {
@@ -120,7 +133,8 @@ fn merge_slots(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     Some(slice.job(Cause::LevelFull(Level(level as u8))))
 }
 
-/// Merges a slice through all slots into the bottom when there is too much data above it.
+/// Merges a slice through all slots into the bottom level if there is too much data above that
+/// level.
 fn merge_to_bottom(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     if !is_crowded(shape, limits) {
         return None;
@@ -129,7 +143,8 @@ fn merge_to_bottom(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     Some(slice.job(Cause::LevelFull(Level(BOTTOM as u8 - 1))))
 }
 
-/// The slice, from neighbouring tables in one of these levels down to the output, with the highest gain.
+/// Returns the slice with the highest gain that starts from adjacent SSTables in one of `levels`
+/// and extends down to `output`.
 fn best<'s, 'a>(
     shape: &'s TreeShape<'a>,
     limits: &Limits,
@@ -148,7 +163,8 @@ fn best<'s, 'a>(
             let fits = |slice: &Slice<'_, '_>| slice.size() <= room;
             fits(&a.2).cmp(&fits(&b.2)).then(a.2.gain().total_cmp(&b.2.gain()))
         })?;
-    // Include neighbours with about the same gain: each job needlessly rewrites what only its ends touch.
+    // Include neighbours with about the same gain. Each job needlessly rewrites the SSTables that
+    // only its ends overlap, so wider jobs waste less.
     let least = slice.gain() * 0.9;
     let mut tables = at..at + 1;
     loop {
@@ -166,15 +182,17 @@ fn best<'s, 'a>(
     }
 }
 
-/// The debt: runs of L0 beyond those that make a merge due, and bytes above the bottom beyond their share.
+/// Returns the compaction debt: the L0 runs beyond the number that triggers a compaction, plus the
+/// bytes above the bottom level that exceed their target.
 ///
-/// The more pressing of the two sets the limit. Runs throttle writers from twice [`RUNS`] on and reach the
-/// limit at three times; space throttles them from 1.5 times its share on and reaches the limit at twice.
+/// The part with the higher pressure sets the limit. L0 runs throttle writers from twice [`RUNS`]
+/// and reach the limit at three times [`RUNS`]. The bytes throttle writers from 1.5 times their
+/// target and reach the limit at twice the target.
 pub(super) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
     let (top, slots) = bytes_above(shape);
     let share = (shape.bytes(BOTTOM) / SPACE).max(limits.memtable_size.saturating_mul(8));
     let crowd = (top + slots).saturating_sub(share);
-    // A byte that is merged into the bottom involves about two and a half bytes there.
+    // Merging one byte into the bottom level rewrites about 2.5 bytes there.
     let space = (crowd.saturating_mul(7) / 2, share.saturating_mul(7) / 2);
     more_pressing(runs_debt(shape.levels[0].len(), top), space)
 }

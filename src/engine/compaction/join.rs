@@ -1,22 +1,26 @@
-//! Joins small neighbouring tables of a level, as many ingests or flushes of ascending keys leave them. They overlap
-//! nothing, so no other job would ever merge them.
+//! Merges small adjacent SSTables of one level.
+//!
+//! Frequent ingests, or flushes of ascending keys, leave many such SSTables. They overlap nothing,
+//! so no other job would ever merge them.
 
 use super::cuts::OVERLAP_MAX;
 use super::slice::{BOTTOM, KeySpan, Slice, bytes};
 use super::{Cause, Job, Limits, TreeShape};
 use crate::format::table::TableMeta;
 
-/// In the background, tables are joined if the result is at least this many times as large as each of them. So a byte
-/// is rewritten only a few times, however many tables are added one by one.
+/// Background compaction merges small SSTables only if the result is at least this many times as
+/// large as each input. A byte is therefore rewritten only a few times, however many SSTables are
+/// added one by one.
 pub(super) const GROWTH: u64 = 8;
 
-/// The same for a requested compaction, which should leave few tables.
+/// Like [`GROWTH`], but for a manual compaction, which should leave few SSTables.
 pub(super) const GROWTH_REQUESTED: u64 = 2;
 
-/// Number of tables to join at once: they are all open meanwhile.
+/// Maximum number of SSTables in one job. They are all open at the same time.
 const TABLES_MAX: usize = 64;
 
-/// Joins the first tables that make a single one of at most the usual size.
+/// Picks the first group of adjacent SSTables that can be merged into one of at most the target
+/// size.
 pub(super) fn pick(
     shape: &TreeShape<'_>,
     limits: &Limits,
@@ -31,7 +35,7 @@ pub(super) fn pick(
     (1..=BOTTOM).find_map(|level| (0..shape.levels[level].len()).find_map(|at| joined(level, at)))
 }
 
-/// Number of tables to join from this one on.
+/// Returns how many SSTables to merge, starting at index `start` of the level.
 fn count(
     shape: &TreeShape<'_>,
     limits: &Limits,
@@ -58,7 +62,8 @@ fn count(
     count
 }
 
-/// Whether a single table with these keys can be merged down at a bounded cost.
+/// Returns whether one SSTable with the key span of `tables` could later be compacted into the
+/// lower levels at a bounded cost.
 fn fits(shape: &TreeShape<'_>, limits: &Limits, level: usize, tables: &[&TableMeta]) -> bool {
     let ends = tables.first().into_iter().chain(tables.last()).copied();
     KeySpan::around(ends).is_none_or(|span| {

@@ -47,8 +47,8 @@ fn runs(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     Some(slice.job(Cause::Runs))
 }
 
-/// Merges one table of the level that exceeds its target most into the next level: the table that
-/// rewrites least there for each of its bytes.
+/// Merges one SSTable into the next level, from the level that exceeds its target the most. Picks
+/// the SSTable with the least overlap in the next level relative to its own size.
 fn full(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     let targets = targets(shape, limits).0;
     let fullness = |level: usize| shape.bytes(level) as f64 / (targets[level] as f64).max(1.0);
@@ -66,8 +66,10 @@ fn full(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     Some(job)
 }
 
-/// The debt: runs of L0 beyond those that make a merge due, and bytes over the targets, with what
-/// they will be merged with. The limit for the latter is a quarter of the bottom.
+/// Returns the compaction debt, which has two parts:
+/// - the L0 runs beyond the number that triggers a compaction;
+/// - the bytes by which levels exceed their targets, plus the data that those bytes will be merged
+///   with. The limit for the excess is a quarter of the bottom level.
 pub(super) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
     let targets = targets(shape, limits).0;
     let over = |level: usize| shape.bytes(level).saturating_sub(targets[level]);

@@ -1,6 +1,7 @@
 //! Merges the inputs of a compaction into one sequence of entries.
 //!
-//! Only the source that comes first holds a huge value, so that memory does not grow with the number of sources.
+//! Only the source with the smallest entry keeps a huge value in memory, so memory use does not
+//! grow with the number of sources.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -10,9 +11,9 @@ use crate::error::{Error, Result};
 use crate::format::key::Trailer;
 use crate::table::{Table, TableScan};
 
-/// One input run: tables in key order, read one after the other.
+/// One input run: SSTables in key order, read one after the other.
 pub(super) struct Source {
-    /// The tables after the current one.
+    /// The SSTables after the current one.
     tables: std::vec::IntoIter<Arc<Table>>,
     /// Positioned on an entry; `None` at the end of the run.
     scan: Option<TableScan>,
@@ -21,11 +22,11 @@ pub(super) struct Source {
     head: u64,
     /// Length of the prefix that all keys of the merge share.
     skip: usize,
-    /// Number of entries in the table's blocks that were read so far.
+    /// The number of entries in the blocks read so far from the current SSTable.
     entries: u64,
 }
 
-/// Several runs, each positioned on an entry, and which of them comes first.
+/// A merging iterator over several sorted runs.
 pub(super) struct Merge {
     pub(super) sources: Vec<Source>,
     tournament: Tournament,
@@ -61,7 +62,7 @@ impl Source {
         entry.map_or(&[], |(block, entry)| block.value(entry))
     }
 
-    /// Makes sure that the block that begins here has its values.
+    /// Reloads the current block if its huge value was released.
     pub(super) fn take_up(&mut self) -> Result<()> {
         self.scan.as_mut().map_or(Ok(()), TableScan::take_up)
     }
@@ -72,7 +73,7 @@ impl Source {
         matches!(self.scan.as_ref().and_then(TableScan::entry), Some((_, 0)))
     }
 
-    /// The error for a key that does not follow the one before it.
+    /// Returns the corruption error for a key that is out of order.
     #[cold]
     pub(super) fn out_of_order(&self) -> Error {
         let Some(scan) = &self.scan else {
@@ -82,10 +83,10 @@ impl Source {
         Error::corruption(scan.table().path(), offset, "data block: keys out of order")
     }
 
-    /// Moves to the first entry of the next block, in the next table if necessary.
+    /// Moves to the first entry of the next block, which may be in the next SSTable.
     fn next_block(&mut self) -> Result<()> {
         while let Some(scan) = &mut self.scan {
-            // Rule 16: if a merge cannot read an input, it installs nothing.
+            // Rule 16: if a compaction cannot read an input, it installs nothing.
             if scan.next_block()? {
                 self.entries += scan.entry().map_or(0, |(block, _)| block.count() as u64);
                 self.load();
@@ -140,7 +141,7 @@ impl Merge {
         Ok(merge)
     }
 
-    /// The source whose entry comes first; `None` when all are at their ends.
+    /// Returns the index of the source with the smallest entry, or `None` when all are exhausted.
     #[inline]
     pub(super) fn first(&self) -> Option<usize> {
         self.tournament.winner()
@@ -152,7 +153,7 @@ impl Merge {
         Some(&self.sources[index].user)
     }
 
-    /// Moves to the next entry; `index` is the source that came first.
+    /// Advances to the next entry. `index` must be the source with the smallest entry.
     #[inline]
     pub(super) fn next(&mut self, index: usize) -> Result<()> {
         let source = &mut self.sources[index];
@@ -164,7 +165,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Moves past the current block of the source that came first.
+    /// Skips the rest of the current block of source `index`, which must have the smallest entry.
     pub(super) fn skip_block(&mut self, index: usize) -> Result<()> {
         self.sources[index].next_block()?;
         self.tournament.replay(&self.sources);

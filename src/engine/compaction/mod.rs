@@ -1,15 +1,16 @@
-//! Compaction: merges tables, so that reads search fewer of them and space is reclaimed.
+//! Compaction: merges SSTables, so that reads search fewer of them and space is reclaimed.
 //!
-//! `pick` is pure: it takes the tree's shape and returns one job; what else it has to know of a table, `write/look`
-//! finds out. The merge itself (`run`, `merge`, `drops`) reads and writes tables, independent of the store; `write/compact`
-//! runs one job of an open store and installs its result with a single manifest edit.
+//! The picker is pure: it takes the shape of the tree and returns one job. Facts that are not in an
+//! SSTable's metadata come from the background garbage scan. The merge itself (`run`, `merge`,
+//! `retention`) reads and writes SSTables without depending on a store. The compaction worker runs
+//! one job of an open store and installs its result with a single manifest edit.
 //!
 //! Invariants:
-//! - One job runs at a time. Meanwhile flushes add tables to L0, all newer than the job's inputs;
-//!   nothing else enters the job's key span at or above its output level.
-//! - A job's inputs from L0 are adjacent in age, and when they leave L0, they include the oldest
-//!   table for each key: what stays above is newer than what moves down.
-//! - A crash at any point leaves the tree as it was before the edit or after it.
+//! - One job runs at a time. While it runs, flushes add SSTables to L0, all newer than the job's
+//!   inputs. Nothing else enters the job's key span at or above its output level.
+//! - A job's inputs from L0 are adjacent in age. If they leave L0, they include the oldest SSTable
+//!   for each key, so the data that stays above is newer than the data that moves down.
+//! - A crash at any point leaves the tree as it was either before the edit or after it.
 
 pub(crate) mod pick;
 pub mod run;
@@ -46,25 +47,26 @@ use crate::types::{FileNumber, Level, SeqNo};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Strategy {
-    /// Several sorted runs side by side at the top, one run per level at the bottom, with target
-    /// sizes derived from the last level. The default; nothing to tune.
+    /// Several sorted runs in the upper levels and one in the bottom level, with target sizes
+    /// derived from the bottom level. This is the default, and it needs no tuning.
     #[default]
     Hybrid,
     /// One sorted run per level from L1 on, each level ten times as large as the one above: lowest
     /// read amplification, highest write amplification.
     Leveled,
-    /// Sorted runs of similar size side by side, merged four at a time: lowest write amplification,
-    /// highest read and space amplification.
+    /// Sorted runs of similar size, merged four at a time: lowest write amplification, highest read
+    /// and space amplification.
     SizeTiered,
-    /// Nothing is merged. When the tables exceed `size_max` bytes, the oldest are dropped **with
-    /// all their data**. For data that may be lost.
+    /// Nothing is merged. When the SSTables exceed `size_max` bytes, the oldest are dropped **with
+    /// all their data**. Use it only for data that may be lost.
     Fifo {
-        /// Total size, in bytes, of the tables to keep.
+        /// Maximum total size of the SSTables, in bytes.
         size_max: u64,
     },
 }
 
-/// The tables of a tree as a picker sees them: L0 newest first, every other level by key.
+/// The SSTables of each level, as input to the picker. L0 is sorted newest first, and every other
+/// level by key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TreeShape<'a> {
     pub(crate) levels: [Vec<&'a TableMeta>; Level::COUNT],
@@ -72,18 +74,19 @@ pub(crate) struct TreeShape<'a> {
     pub(crate) ranges: Option<&'a RangeTombstones>,
 }
 
-/// What a picker considers besides the shape.
+/// The settings and state that the picker considers besides the shape of the tree.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// Memtable size, in bytes, that triggers a flush.
     pub(crate) memtable_size: u64,
-    /// Target size of an output table, in bytes.
+    /// Target size of an output SSTable, in bytes.
     pub(crate) table_size: u64,
     /// The oldest live snapshot; [`SeqNo::MAX`](crate::types::SeqNo::MAX) if there is none.
     pub(crate) oldest_snapshot: SeqNo,
     /// Values that expired by this time are expired for all readers and can be dropped.
     pub(crate) now_ms: u64,
-    /// Whether the store is at rest, or a caller is waiting for compactions to finish. If so, jobs that could wait also run.
+    /// Whether the store is idle, or a caller is waiting for compactions to finish. If so, optional
+    /// compactions also run.
     ///
     /// This costs some extra rewriting while the store is small.
     pub(crate) idle: bool,
@@ -94,22 +97,23 @@ pub(crate) struct Limits {
 pub(crate) struct Job {
     pub(crate) cause: Cause,
     pub(crate) action: Action,
-    /// The tables that it takes out of the tree: those of L0 newest first, then level by level.
+    /// The SSTables that the job removes from the tree: those of L0 newest first, then level by
+    /// level.
     pub(crate) inputs: Vec<(Level, FileNumber)>,
-    /// The level of its output tables.
+    /// The output level.
     pub(crate) output: Level,
 }
 
-/// What a compaction does with its input tables.
+/// What a compaction does with its input SSTables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Action {
-    /// They are merged into new tables.
+    /// The inputs are merged into new SSTables.
     Merge,
-    /// They are moved to the output level without being rewritten.
+    /// The inputs are moved to the output level without being rewritten (a trivial move).
     Move,
-    /// They are dropped with their contents.
+    /// The inputs are dropped with their contents.
     Drop,
 }
 
@@ -117,19 +121,20 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cause {
-    /// L0 has many runs, or large ones.
+    /// L0 has too many sorted runs, or they are too large.
     Runs,
     /// The level is larger than its target.
     LevelFull(Level),
-    /// A table has a high density of tombstones.
+    /// An SSTable has a high density of tombstones.
     Tombstones,
-    /// It was requested.
+    /// A manual compaction was requested.
     Manual,
-    /// Values in a table have expired; or, with [`Strategy::Fifo`], the tables exceed the size limit.
+    /// Values in an SSTable have expired. With [`Strategy::Fifo`]: the SSTables exceed the size
+    /// limit.
     Expired,
-    /// Everything in a table is deleted by range tombstones, or much of it is deleted or overwritten.
+    /// Range tombstones delete all of an SSTable, or much of its data is deleted or overwritten.
     Deleted,
-    /// A level has many small tables side by side.
+    /// A level has many small adjacent SSTables.
     SmallTables,
 }
 
@@ -147,11 +152,12 @@ impl fmt::Display for Cause {
     }
 }
 
-/// How far compaction is behind, which decides how much writers are throttled.
+/// The compaction backlog, which determines how much writers are throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Debt {
-    /// Bytes that compactions still have to read until none is due.
+    /// Bytes that must still be read before no compaction is due.
     pub(crate) bytes: u64,
-    /// The debt, in bytes, at which the pressure on writers is one; up to half of it, writers are not throttled.
+    /// The debt, in bytes, at which the write pressure reaches 1. Writers are not throttled up to
+    /// half of this limit.
     pub(crate) limit: u64,
 }

@@ -1,7 +1,7 @@
-//! Picks the job that is due. Pure functions of the tree's shape.
+//! The compaction picker: pure functions that choose the next job from the shape of the tree.
 //!
-//! There is no state between calls, and no clock: the same shape gives the same job. Each strategy
-//! has its own module.
+//! The picker keeps no state between calls and reads no clock, so the same shape gives the same
+//! job. Each strategy has its own module.
 
 use std::collections::BTreeSet;
 
@@ -11,18 +11,18 @@ use super::waste::{self, KnownWaste};
 use super::{Debt, Job, Limits, Strategy, TreeShape, deleted, fifo, hybrid, join, leveled, tiered};
 use crate::types::{FileNumber, Level};
 
-/// Number of tables to look into in one step.
+/// Maximum number of SSTables in one step of the garbage scan.
 const LOOKS: usize = 100;
 
 /// What the compaction worker does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Pick {
     Job(Job),
-    /// Find out what merging each of these tables would free.
+    /// Estimate how much space a compaction of each of these SSTables would free.
     LookInto(BTreeSet<FileNumber>),
 }
 
-/// The most urgent job, if one is due.
+/// Returns the most urgent job, or `None` if no job is due.
 pub(crate) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     deleted::pick(shape, limits).or_else(|| match strategy {
         Strategy::Hybrid => hybrid::pick(shape, limits),
@@ -32,7 +32,7 @@ pub(crate) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -
     })
 }
 
-/// What is left to do when no job is due: it saves space and files, and can wait.
+/// Picks optional work for when no job is due. This work saves space and files, but is not urgent.
 pub(crate) fn pick_rest(
     strategy: Strategy,
     shape: &TreeShape<'_>,
@@ -49,10 +49,11 @@ pub(crate) fn pick_rest(
     }
 }
 
-/// The next step towards merging all entries of a key range up to `upto` into one run at the bottom,
-/// without unneeded tombstones and older versions; `None` when that is done.
+/// Picks the next step of a manual compaction, or returns `None` when it is complete.
 ///
-/// Call it until it returns `None`. Tables with only newer entries are left alone.
+/// Call this until it returns `None`. All entries of the target's key range up to `upto` are then
+/// in one run in the bottom level, without obsolete tombstones or shadowed versions. SSTables that
+/// have only newer entries are left alone.
 pub(crate) fn pick_range(
     shape: &TreeShape<'_>,
     limits: &Limits,
@@ -69,10 +70,12 @@ fn look_into(tables: impl Iterator<Item = FileNumber>) -> Option<Pick> {
     (!tables.is_empty()).then_some(Pick::LookInto(tables))
 }
 
-/// Whether a flush of these keys (inclusive) should be compressed; merges always are.
+/// Returns whether a flush of the keys `from..=to` should be compressed. Compaction output always
+/// is.
 ///
-/// A flushed table is usually merged soon, and compressed then: doing it twice costs more time than the space is
-/// worth. But a table that overlaps no other moves to the bottom without a rewrite, and with FIFO it is never merged.
+/// A flushed SSTable is usually compacted soon, and compressing it twice costs more time than the
+/// space is worth. There are two exceptions: an SSTable that overlaps no other moves to the bottom
+/// level without a rewrite, and FIFO never rewrites any.
 pub(crate) fn flush_compresses(
     strategy: Strategy,
     shape: &TreeShape<'_>,

@@ -1,7 +1,9 @@
-//! Manual compaction of a key range: merges everything in it into the bottom, in slices.
+//! Manual compaction of a key range: merges all its data into the bottom level, one slice at a
+//! time.
 //!
-//! It terminates even during writes: a table counts only if it has entries up to the given sequence
-//! number, those only move down, and the bottom is rewritten only where that drops something.
+//! The compaction terminates even while writes continue. An SSTable is included only if it has
+//! entries up to the target's sequence number, and those entries only move down. An SSTable in the
+//! bottom level is rewritten only if that drops something.
 
 use super::deleted::is_worth_a_merge;
 use super::slice::{BOTTOM, KeySpan, Slice};
@@ -12,7 +14,7 @@ use super::{Cause, Job, Limits, TreeShape, join};
 use crate::format::table::TableMeta;
 use crate::types::SeqNo;
 
-/// What is to be compacted.
+/// The key range and sequence numbers that a manual compaction covers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted<'k> {
     /// Inclusive; `None` for no lower bound.
@@ -47,14 +49,14 @@ pub(crate) fn pick(
         })
 }
 
-/// Merges all L0 tables concerned at once, since they usually span all keys.
+/// Picks all of the target's L0 SSTables at once, since they usually span all keys.
 fn top(shape: &TreeShape<'_>, limits: &Limits, wanted: Wanted<'_>) -> Option<Job> {
     let taken = shape.with_older(|table| wanted.concerns(table));
     (!taken.is_empty()).then(|| top_slice(shape, limits, taken).job(Cause::Manual))
 }
 
-/// Merges the level's first tables concerned, as many as fit into a step, with everything under
-/// them into the bottom.
+/// Merges the target's first SSTables in this level, and everything that they overlap below, into
+/// the bottom level. Takes as many SSTables as fit into one step.
 fn run(shape: &TreeShape<'_>, limits: &Limits, level: usize, wanted: Wanted<'_>) -> Option<Job> {
     let tables = &shape.levels[level];
     let start = tables.iter().position(|table| wanted.concerns(table))?;
@@ -67,8 +69,8 @@ fn run(shape: &TreeShape<'_>, limits: &Limits, level: usize, wanted: Wanted<'_>)
     Some(slice.job(Cause::Manual))
 }
 
-/// Rewrites a bottom table that has unneeded tombstones or older versions, entries deleted by range tombstones, or
-/// expired values.
+/// Rewrites one SSTable of the bottom level that contains garbage: obsolete tombstones, shadowed
+/// versions, entries deleted by range tombstones, or expired values.
 fn bottom(
     shape: &TreeShape<'_>,
     limits: &Limits,

@@ -1,14 +1,15 @@
-//! The merge of a compaction job: tables in, tables out.
+//! Runs the merge of a compaction job: reads the input SSTables and writes the outputs.
 //!
-//! It is independent of the store: the caller says what to merge, what to keep and where to write.
+//! This module does not depend on a store. The caller specifies the inputs, the versions to keep
+//! and how to create output files.
 //!
 //! Invariants:
-//! - All versions of a user key are written to the same output table, so outputs never overlap.
-//! - Every entry read is either written or counted as dropped, by reason, and the writer's own
-//!   count must match. A mismatch is an error, like an unreadable input: then nothing may be
-//!   installed.
-//! - A block is copied in its stored form only if each of its entries would have been written: each is
-//!   the newest version of its key, only the last key may have older ones, and none is a tombstone.
+//! - All versions of a user key go to the same output SSTable, so outputs never overlap.
+//! - Every entry read is either written or counted as dropped, by reason, and the totals must match
+//!   the writer's own count. A mismatch is an error, like an unreadable input, and the output must
+//!   not be installed.
+//! - A block is copied verbatim only if all its entries would have been written anyway: each is the
+//!   newest version of its key, only the last key may have older versions, and none is a tombstone.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -32,30 +33,31 @@ pub(crate) const PAUSE_SIZE: u64 = 256 << 10;
 
 /// Describes a merge.
 pub struct MergePlan<'a> {
-    /// The inputs, newest run first; the tables of each run in key order, without overlap.
+    /// The inputs, newest run first. The SSTables of each run are in key order, without overlap.
     pub runs: Vec<Vec<Arc<Table>>>,
-    /// The live snapshots, ascending. Later ones see everything in the inputs.
+    /// The live snapshots, in ascending order. Snapshots taken later see everything in the inputs.
     pub snapshots: &'a [SeqNo],
     /// No reader sees values that expired by this time.
     pub now_ms: u64,
-    /// The tables that may hold versions older than the inputs.
+    /// The SSTables that may hold versions older than the inputs.
     pub older: Older<'a>,
     /// Range tombstones, those of the inputs included.
     pub ranges: Option<&'a RangeTombstones>,
-    /// Everything that range tombstones up to this sequence number delete is dropped.
+    /// All entries deleted by range tombstones up to this sequence number are dropped.
     pub applied_upto: SeqNo,
     /// Whether a range tombstone has something left to delete, in the inputs or elsewhere.
     pub is_needed: &'a dyn Fn(&RangeTombstone) -> bool,
-    /// The tables one level below the output, in key order.
+    /// The SSTables one level below the output, in key order.
     pub below: &'a [&'a TableMeta],
-    /// Target size of an output table, in bytes.
+    /// Target size of an output SSTable, in bytes.
     pub table_size: u64,
 }
 
 /// The result of a merge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Merged {
-    /// The new tables, in key order; their contents are synced, but not their names.
+    /// The new SSTables, in key order. Their contents are synced, but their directory entries are
+    /// not.
     pub tables: Vec<TableMeta>,
     /// Entries read.
     pub entries_in: u64,
@@ -69,16 +71,18 @@ pub struct Merged {
     pub expired: u64,
     /// Bytes of the data blocks read.
     pub bytes_in: u64,
-    /// Bytes of the tables written.
+    /// Bytes of the SSTables written.
     pub bytes_out: u64,
     /// Data blocks read.
     pub blocks_in: u64,
-    /// How many of them were copied in their stored form.
+    /// Data blocks that were copied verbatim.
     pub blocks_copied: u64,
 }
 
-/// Merges the inputs into tables that `create` starts. Calls `pause` every 256 KiB of input, with
-/// the result so far and the current key; it may block.
+/// Merges the inputs into new SSTables, calling `create` to start each one.
+///
+/// Calls `pause` after every 256 KiB of input, with the result so far and the current key. That
+/// callback may block.
 ///
 /// # Errors
 /// [`Error::Corruption`] and [`Error::Io`] of the inputs, the writers' errors, and whatever
@@ -148,7 +152,7 @@ impl Runner<'_> {
         self.end_key()
     }
 
-    /// Counts a new input block, and pauses if it is time.
+    /// Counts a new input block, and calls `pause` if enough input has been read.
     fn count_block(&mut self, merge: &Merge, index: usize) -> Result<()> {
         let size = merge.sources[index].scan().map_or(0, |scan| scan.block_bytes());
         self.merged.blocks_in += 1;
@@ -171,7 +175,7 @@ impl Runner<'_> {
                 std::mem::swap(&mut self.user, &mut source.user);
                 self.cut()?;
             }
-            // Rule 15: all versions of a key are in one table of a level.
+            // Rule 15: within a level, all versions of a key are in one SSTable.
             Ordering::Equal if self.trailer > trailer => {}
             _ => return Err(source.out_of_order()),
         }
@@ -211,13 +215,13 @@ impl Runner<'_> {
         }
     }
 
-    /// A range tombstone is kept while a snapshot is older or it still has something to delete.
+    /// Keeps a range tombstone if an older snapshot exists or it still has something to delete.
     fn take_range(&mut self, trailer: Trailer, to: &[u8]) -> Result<()> {
         let (from, to, seqno) = (self.user.clone(), to.to_vec(), trailer.seqno());
         let tombstone = RangeTombstone { from, to, seqno };
         let is_seen_through = self.snapshots.first().is_some_and(|oldest| *oldest < seqno);
         if is_seen_through || (self.is_needed)(&tombstone) {
-            // It also deletes everything that the held tombstone hides.
+            // The range tombstone also deletes everything that the held tombstone hides.
             self.merged.dropped_tombstones += u64::from(self.judge.forget_held());
             return self.write(trailer, &tombstone.to);
         }
@@ -239,14 +243,14 @@ impl Runner<'_> {
         }
     }
 
-    /// Ends the output table before the key just read, if that is a good place.
+    /// Ends the output SSTable before the key just read, if that is a good split point.
     #[inline]
     fn cut(&mut self) -> Result<()> {
         let written = self.writer.as_ref().map_or(0, TableWriter::counted_bytes);
         if self.cuts.end_before(&self.user, written) { self.finish_table() } else { Ok(()) }
     }
 
-    /// Copies the whole block that a source is at the start of, if all of it would be written.
+    /// Copies the block that source `index` has just entered, if all its entries would be written.
     /// Otherwise does nothing and returns `false`.
     fn take_block(&mut self, merge: &Merge, index: usize) -> Result<bool> {
         let source = &merge.sources[index];
@@ -276,7 +280,7 @@ impl Runner<'_> {
         self.merged.blocks_copied += u64::from(self.writer()?.add_block(&stored)?);
         self.user = last_user;
         self.trailer = block.trailer(last);
-        // More versions of the last key may follow, so the judge must know this one.
+        // More versions of the last key may follow, so pass this one to the retention policy.
         self.judge.judge(self.trailer);
         Ok(true)
     }
@@ -292,7 +296,7 @@ impl Runner<'_> {
         }
     }
 
-    /// The current output table, started if there is none.
+    /// Returns the writer of the current output SSTable, starting one if necessary.
     fn writer(&mut self) -> Result<&mut TableWriter> {
         match &mut self.writer {
             Some(writer) => Ok(writer),

@@ -1,10 +1,11 @@
-//! Key spans, and slices: inputs from several levels that can be merged together.
+//! Key spans and slices. A slice is a set of SSTables from several levels that can be merged
+//! together.
 //!
-//! Invariants of a closed [`Slice`]:
-//! - Below L0, its tables in each level are adjacent.
-//! - At each level, down to its output, it includes all tables that overlap the key span of its
-//!   inputs above: nothing older stays between its inputs and its output.
-//! - With each table of L0, it includes every older L0 table that overlaps it.
+//! Invariants of a [`Slice`] once it is expanded:
+//! - In each level below L0, its SSTables are adjacent.
+//! - In each level down to the output, it includes every SSTable that overlaps the key span of its
+//!   inputs in the levels above. No older data stays between the inputs and the output.
+//! - For each of its L0 SSTables, it includes every older L0 SSTable that overlaps it.
 
 use std::ops::Range;
 
@@ -27,7 +28,7 @@ impl<'a> KeySpan<'a> {
         KeySpan { from: &table.smallest.user, to: &table.largest.user }
     }
 
-    /// The smallest span that covers all tables; `None` if there are none.
+    /// Returns the smallest span that covers all the SSTables, or `None` if there are none.
     pub(super) fn around(tables: impl IntoIterator<Item = &'a TableMeta>) -> Option<KeySpan<'a>> {
         tables.into_iter().map(KeySpan::of).reduce(KeySpan::join)
     }
@@ -45,7 +46,7 @@ impl<'a> KeySpan<'a> {
     }
 }
 
-/// Total size of these tables.
+/// Returns the total size of these SSTables.
 pub(super) fn bytes(tables: &[&TableMeta]) -> u64 {
     tables.iter().map(|table| table.size).sum()
 }
@@ -55,7 +56,7 @@ impl<'a> TreeShape<'a> {
         bytes(&self.levels[level])
     }
 
-    /// The tables of a level below L0 that overlap the span.
+    /// Returns the indices of the SSTables that overlap the span, in a level below L0.
     pub(super) fn overlapping(&self, level: usize, span: &KeySpan<'_>) -> Range<usize> {
         let tables = &self.levels[level];
         let start = tables.partition_point(|table| table.largest.user.as_slice() < span.from);
@@ -64,12 +65,12 @@ impl<'a> TreeShape<'a> {
         start..start + size
     }
 
-    /// Whether no table of these levels overlaps the span.
+    /// Returns whether no SSTable of these levels overlaps the span.
     pub(super) fn is_clear(&self, levels: Range<usize>, span: &KeySpan<'_>) -> bool {
         levels.into_iter().all(|level| self.overlapping(level, span).is_empty())
     }
 
-    /// Level and position of each table, from the top down.
+    /// Returns the level and index of each SSTable, from L0 down.
     pub(super) fn places(&self) -> impl Iterator<Item = (usize, usize)> {
         self.levels
             .iter()
@@ -77,12 +78,13 @@ impl<'a> TreeShape<'a> {
             .flat_map(|(level, tables)| (0..tables.len()).map(move |at| (level, at)))
     }
 
-    /// The shallowest level below L0 with a table.
+    /// Returns the shallowest non-empty level below L0.
     pub(super) fn first_run(&self) -> Option<usize> {
         (1..Level::COUNT).find(|&level| !self.levels[level].is_empty())
     }
 
-    /// The chosen tables of L0 with every older one that overlaps them, transitively; newest first.
+    /// Returns the indices of the L0 SSTables that `is_seed` selects, plus every older one that
+    /// overlaps them, transitively. The newest comes first.
     pub(super) fn with_older(&self, mut is_seed: impl FnMut(&TableMeta) -> bool) -> Vec<usize> {
         let mut taken: Vec<usize> = Vec::new();
         for (index, table) in self.levels[0].iter().enumerate() {
@@ -102,13 +104,14 @@ pub(super) struct Slice<'s, 'a> {
     shape: &'s TreeShape<'a>,
     /// Indices in L0, ascending: newest first.
     top: Vec<usize>,
-    /// The range of tables in each level below L0; the entry for L0 stays empty.
+    /// The range of SSTable indices in each level below L0. The entry for L0 stays empty.
     ranges: [Range<usize>; Level::COUNT],
     output: usize,
 }
 
 impl<'s, 'a> Slice<'s, 'a> {
-    /// These tables of L0 (closed under "older and overlapping") and everything that they overlap below.
+    /// Creates a slice from these L0 SSTables and everything that they overlap below. `top` must
+    /// already include every older L0 SSTable that overlaps them.
     pub(super) fn of_top(
         shape: &'s TreeShape<'a>,
         top: Vec<usize>,
@@ -117,7 +120,8 @@ impl<'s, 'a> Slice<'s, 'a> {
         Slice { shape, top, ranges: Default::default(), output }.closed()
     }
 
-    /// These adjacent tables of a level below L0 and everything that they overlap below.
+    /// Creates a slice from these adjacent SSTables of a level below L0 and everything that they
+    /// overlap below.
     pub(super) fn of_run(
         shape: &'s TreeShape<'a>,
         level: usize,
@@ -129,7 +133,8 @@ impl<'s, 'a> Slice<'s, 'a> {
         Slice { shape, top: Vec::new(), ranges, output }.closed()
     }
 
-    /// One table and everything that has to be merged into the bottom with it.
+    /// Creates a slice from one SSTable and everything that must be merged into the bottom level
+    /// with it.
     pub(super) fn to_bottom(shape: &'s TreeShape<'a>, level: usize, at: usize) -> Slice<'s, 'a> {
         if level > 0 {
             return Slice::of_run(shape, level, at..at + 1, BOTTOM);
@@ -150,7 +155,8 @@ impl<'s, 'a> Slice<'s, 'a> {
         self
     }
 
-    /// Adds the tables above that it covers, as far as they need no more tables below.
+    /// Adds SSTables from higher levels that lie within the slice's key span, as long as they pull
+    /// in no further SSTables below.
     pub(super) fn with_covered(mut self) -> Slice<'s, 'a> {
         let Some(first) = (1..=self.output).find(|&level| !self.ranges[level].is_empty()) else {
             return self;
@@ -199,12 +205,12 @@ impl<'s, 'a> Slice<'s, 'a> {
             .map(move |at| self.shape.levels[level][at])
     }
 
-    /// The tables that move down.
+    /// Returns the input SSTables above the output level.
     pub(super) fn above(&self) -> impl Iterator<Item = &'a TableMeta> {
         (0..self.output).flat_map(|level| self.tables(level))
     }
 
-    /// The tables of the output level.
+    /// Returns the input SSTables in the output level.
     pub(super) fn below(&self) -> impl Iterator<Item = &'a TableMeta> {
         self.tables(self.output)
     }
@@ -229,7 +235,7 @@ impl<'s, 'a> Slice<'s, 'a> {
         self.bytes_above() as f64 / (self.bytes_below() as f64).max(1.0)
     }
 
-    /// The job that merges its tables.
+    /// Returns the job that merges the slice's SSTables.
     pub(super) fn job(&self, cause: Cause) -> Job {
         let named = |level: usize| {
             let level_name = Level(level as u8);

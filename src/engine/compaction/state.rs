@@ -1,4 +1,4 @@
-//! What the threads of a store know about its compactions: requests, the running job, limits.
+//! Compaction state shared by the threads of a store: manual requests, the running job and limits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,13 +14,14 @@ use crate::types::{Level, SeqNo};
 #[derive(Debug, Default)]
 pub(crate) struct Compactions {
     pub(crate) state: Mutex<CompactionState>,
-    /// The store is being closed: a running job is cancelled.
+    /// Set when the store is closing. A running job is then cancelled.
     closing: AtomicBool,
-    /// The running job takes too long and is to be cancelled.
+    /// Set to cancel the running job because it would take too long.
     cancelled: AtomicBool,
     /// Bytes read so far by the running job.
     pub(crate) progress: AtomicU64,
-    /// Number of threads waiting until nothing is due. While there are any, optional jobs run too.
+    /// The number of threads that wait until no compaction is due. While there are any, optional
+    /// jobs run too.
     pub(crate) waiting: AtomicU64,
 }
 
@@ -28,32 +29,35 @@ pub(crate) struct Compactions {
 pub(crate) struct CompactionState {
     pub(crate) manual: VecDeque<Arc<Manual>>,
     pub(crate) running: Option<JobRange>,
-    /// Number of guards that keep the next job from starting.
+    /// The number of [`CompactionPause`] guards, which keep the next job from starting.
     pub(crate) held: u32,
-    /// Nothing was due at the last check, and the tree has not changed since.
+    /// Whether no job was due at the last check and the tree has not changed since.
     pub(crate) up_to_date: bool,
-    /// Number of consecutive failed jobs, and when the next may be tried.
+    /// The number of consecutive failed jobs. `retry_at_us` is the earliest time for the next
+    /// attempt.
     pub(crate) failures: u32,
     pub(crate) retry_at_us: u64,
-    /// A job found damage: no job runs before the store is reopened.
+    /// Set when a job finds corruption. No job runs until the store is reopened.
     pub(crate) stopped: bool,
-    /// Only jobs up to this many bytes start: the handle is about to close, and what is due would take too long.
+    /// If set, only jobs of up to this many bytes start. Used when the handle is about to close and
+    /// the jobs that are due would take too long.
     pub(crate) size_max: Option<u64>,
-    /// A job that could wait was done while somebody may have waited.
+    /// Whether an optional job has run while a caller may have been waiting for the worker.
     pub(crate) has_tidied: bool,
-    /// From when on the store is at rest, unless there is another flush; none before the first.
+    /// The time from which the store counts as idle, unless another flush comes first. `None`
+    /// before the first flush.
     pub(crate) rests_us: Option<u64>,
-    /// What merging single tables would free.
+    /// The space that compacting each scanned SSTable would free.
     pub(crate) known: KnownWaste,
 }
 
-/// A request to merge a key range into one run.
+/// A queued request to compact a key range into one run.
 #[derive(Debug)]
 pub(crate) struct Manual {
     pub(crate) from: Option<Vec<u8>>,
     pub(crate) to: Option<Vec<u8>>,
     pub(crate) upto: SeqNo,
-    /// Values that expire later are kept: otherwise there might always be more to do.
+    /// Values that expire after this time are kept. Otherwise the compaction might never finish.
     pub(crate) now_ms: u64,
     pub(crate) done: AtomicBool,
 }
@@ -64,8 +68,10 @@ impl Manual {
     }
 }
 
-/// The key range and output level of the running job: there, nothing may enter the tree at or above
-/// that level, except newer tables in L0.
+/// The key range and output level of the running job.
+///
+/// Within this range, no SSTable may enter the tree at or above that level, except newer SSTables
+/// in L0.
 #[derive(Clone, Debug)]
 pub(crate) struct JobRange {
     pub(crate) output: Level,
@@ -83,7 +89,7 @@ impl Drop for CompactionPause<'_> {
 }
 
 impl Compactions {
-    /// The tree has changed: something may be due.
+    /// Records that the tree has changed, so a compaction may be due.
     pub(crate) fn tree_changed(&self) {
         self.state.lock().up_to_date = false;
     }
@@ -97,14 +103,14 @@ impl Compactions {
         self.state.lock().running.clone()
     }
 
-    /// Keeps jobs from starting while the guard lives, for other changes to the tree. A running job
-    /// continues.
+    /// Keeps new jobs from starting while the guard lives, so that the caller can change the tree.
+    /// A running job continues.
     pub(crate) fn hold(&self) -> CompactionPause<'_> {
         self.state.lock().held += 1;
         CompactionPause(self)
     }
 
-    /// From now on, starts only jobs of at most `size_max` bytes; cancels a running one.
+    /// Cancels the running job, and from now on allows only jobs of at most `size_max` bytes.
     pub(crate) fn limit(&self, size_max: u64) {
         let mut state = self.state.lock();
         state.size_max = Some(size_max);
@@ -116,7 +122,7 @@ impl Compactions {
         self.is_closing() || self.cancelled.load(Ordering::Acquire)
     }
 
-    /// The job has ended; whether it had been cancelled to make room for smaller ones.
+    /// Marks the running job as ended. Returns whether it was cancelled in favour of smaller jobs.
     pub(crate) fn end_job(&self) -> bool {
         self.state.lock().running = None;
         self.progress.store(0, Ordering::Relaxed);
@@ -136,7 +142,7 @@ impl Compactions {
         self.waiting.load(Ordering::Acquire) > 0
     }
 
-    /// Whether no more jobs start.
+    /// Returns whether the store is closing, in which case no more jobs start.
     pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
     }

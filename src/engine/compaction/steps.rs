@@ -1,25 +1,25 @@
-//! What the strategies share: when L0 is due, how its tables move down, how large a job may be, and
-//! how to combine two debts.
+//! Code shared by the compaction strategies: the L0 trigger, trivial moves, limits on the size of a
+//! job, and debt arithmetic.
 
 use super::slice::{BOTTOM, KeySpan, Slice};
 use super::{Action, Cause, Debt, Job, Limits, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// Number of sorted runs in L0 that makes a merge due.
+/// The number of sorted runs in L0 that triggers a compaction.
 pub(super) const RUNS: usize = 4;
 
-/// L0 is merged directly into the bottom if that rewrites at most this many bytes for each byte
-/// moved down: small stores need no slots.
+/// L0 is merged directly into the bottom level if that rewrites at most this many bytes for each
+/// byte moved down. Small stores therefore need no slots.
 const DIRECT: f64 = 4.0;
 
-/// Maximum number of output tables of a merge that could also be done in steps.
+/// Size limit for a compaction that could also be split into steps, as a number of output SSTables.
 pub(super) const JOB_TABLES: u64 = 16;
 
-/// Number of output tables of a step.
+/// The size of one step of a larger compaction, as a number of output SSTables.
 pub(super) const STEP_TABLES: u64 = 8;
 
-/// Size of these tables if they were compressed like the bottom.
+/// Estimates the size of these SSTables at the compression ratio of the bottom level.
 pub(super) fn compressed<'a>(
     shape: &TreeShape<'a>,
     tables: impl Iterator<Item = &'a TableMeta>,
@@ -28,10 +28,11 @@ pub(super) fn compressed<'a>(
     tables.map(|table| ((table.raw_bytes as f64 * scale) as u64).min(table.size)).sum()
 }
 
-/// Moves tables with nothing older under them to the bottom without a rewrite.
+/// Picks a trivial move to the bottom level for SSTables that overlap no older data.
 ///
-/// Except if they are less compressed than the bottom: an uncompressed L0 table waits for a merge
-/// that compresses it. And except if they have tombstones, which a merge drops.
+/// Two kinds of SSTable wait for a merge instead: L0 SSTables that are less compressed than the
+/// bottom level, and SSTables with tombstones. The merge compresses the former and drops the
+/// tombstones of the latter.
 pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
     let mut inputs = Vec::new();
     for (at, table) in shape.levels[0].iter().enumerate() {
@@ -58,7 +59,7 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
     (!inputs.is_empty()).then_some(Job { cause, action: Action::Move, inputs, output })
 }
 
-/// Whether a table of L0 is about as well compressed as the bottom is.
+/// Returns whether an L0 SSTable is about as well compressed as the bottom level.
 fn is_dense(shape: &TreeShape<'_>, size: u64, raw: u64) -> bool {
     match density(shape) {
         Some(bottom) => size as f64 <= raw as f64 * bottom * 1.2,
@@ -66,14 +67,14 @@ fn is_dense(shape: &TreeShape<'_>, size: u64, raw: u64) -> bool {
     }
 }
 
-/// File bytes for each byte of keys and values in the bottom.
+/// Returns the file bytes per byte of keys and values in the bottom level.
 fn density(shape: &TreeShape<'_>) -> Option<f64> {
     let raw: u64 = shape.levels[BOTTOM].iter().map(|table| table.raw_bytes).sum();
     (raw > 0).then(|| shape.bytes(BOTTOM) as f64 / raw as f64)
 }
 
-/// The slice for these tables of L0: all the way down if that is cheap, otherwise into a free slot,
-/// merged with nothing.
+/// Returns the slice that compacts these L0 SSTables. Its output is the bottom level if that is
+/// cheap. Otherwise it is a free slot, so no other SSTables are rewritten.
 pub(super) fn top_slice<'s, 'a>(
     shape: &'s TreeShape<'a>,
     limits: &Limits,
@@ -89,13 +90,14 @@ pub(super) fn top_slice<'s, 'a>(
     }
 }
 
-/// The debt (bytes, limit) for these runs of L0.
+/// Returns the debt, as (bytes, limit), of `count` L0 runs that total `size` bytes.
 pub(super) fn runs_debt(count: usize, size: u64) -> (u64, u64) {
     let one = (size / (count as u64).max(1)).max(1).saturating_mul(2);
     (one.saturating_mul(count.saturating_sub(RUNS) as u64), one.saturating_mul(2 * RUNS as u64))
 }
 
-/// Adds two debts (bytes, limit), with the pressure of the more pressing one.
+/// Adds two debts, each given as (bytes, limit). The result has the higher of their two ratios of
+/// bytes to limit.
 pub(super) fn more_pressing(a: (u64, u64), b: (u64, u64)) -> Debt {
     let weight = |(bytes, limit): (u64, u64)| bytes as f64 / (limit as f64).max(1.0);
     let bytes = a.0.saturating_add(b.0);

@@ -1,7 +1,8 @@
-//! Size-tiered compaction: everything stays in L0, where runs of similar size that are adjacent in age are merged four at a time.
+//! Size-tiered compaction: all data stays in L0, where runs that are similar in size and adjacent
+//! in age are merged four at a time.
 //!
-//! A run is one table. Runs are not merged beyond [`RUN_SIZE_MAX`], which limits the size of a job: a
-//! store has about one run per GiB, and a few smaller ones.
+//! Each run is one SSTable. Runs do not grow beyond [`RUN_SIZE_MAX`], which limits the size of a
+//! job. A store therefore has about one run per GiB, plus a few smaller runs.
 
 use super::slice::bytes;
 use super::steps::{RUNS, more_pressing, runs_debt};
@@ -19,13 +20,14 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     merge_similar(shape, limits.memtable_size / 4, RUN_SIZE_MAX)
 }
 
-/// The same for any strategy, with jobs of at most `size_max` bytes: keeps new tables from piling up while larger jobs
-/// are due.
+/// Picks an intra-L0 compaction of at most `size_max` bytes, for use with any strategy. It keeps
+/// new SSTables from piling up while the jobs that are due are too large to run.
 pub(crate) fn pick_little(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
     merge_similar(shape, size_max / 16, size_max)
 }
 
-/// Runs up to `small` bytes all count as similar.
+/// Picks the newest four adjacent runs of similar size that total at most `size_max` bytes. All
+/// runs of up to `small` bytes count as similar.
 fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job> {
     let runs = &shape.levels[0];
     let four = runs.windows(RUNS).find(|four| {
@@ -42,7 +44,7 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
     })
 }
 
-/// The debt: runs as small as a flush, beyond those that make a merge due.
+/// Returns the compaction debt: the flush-sized runs beyond the number that triggers a compaction.
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
     let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIMILAR);
     let sizes = shape.levels[0].iter().map(|table| table.size).filter(|size| is_small(*size));

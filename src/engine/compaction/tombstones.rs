@@ -1,5 +1,5 @@
-//! Compacts tables with many tombstones even when no level is full, since they make scans slow. The same applies to
-//! tables in which half of the values have expired.
+//! Compacts SSTables with many tombstones even when no level is full, because tombstones slow down
+//! scans. SSTables in which half of the values have expired are treated the same way.
 
 use super::slice::{BOTTOM, Slice};
 use super::steps::JOB_TABLES;
@@ -7,13 +7,13 @@ use super::{Action, Cause, Job, Limits, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{Level, SeqNo};
 
-/// Fewer tombstones in a table do not slow scans down.
+/// The number of tombstones from which an SSTable can slow down scans.
 const MIN: u64 = 1000;
 
-/// Maximum number of entries to rewrite for each one dropped.
+/// Maximum number of entries to rewrite for each entry dropped.
 pub(super) const ENTRIES: u64 = 4;
 
-/// Whether a third of its entries are tombstones, or half have expired.
+/// Returns whether a third of the SSTable's entries are tombstones, or half have expired.
 fn is_dense(table: &TableMeta, now_ms: u64) -> bool {
     let tombstones = point_tombstones(table);
     tombstones >= MIN && tombstones >= table.entries / 3 || is_half_expired(table, now_ms)
@@ -23,26 +23,27 @@ fn is_half_expired(table: &TableMeta, now_ms: u64) -> bool {
     table.expiry.half_ms <= now_ms
 }
 
-/// Number of entries that only slow scans down.
+/// Estimates the number of tombstones and expired entries, which scans have to skip.
 fn dead(table: &TableMeta, now_ms: u64) -> u64 {
     table.tombstones + if is_half_expired(table, now_ms) { table.entries.div_ceil(2) } else { 0 }
 }
 
-/// Number of tombstones for single keys: range tombstones may have to stay, and scans never meet many of them.
+/// Returns the number of point tombstones. Range tombstones are not counted: they may have to stay,
+/// and a scan never meets many of them.
 pub(super) fn point_tombstones(table: &TableMeta) -> u64 {
     table.tombstones.saturating_sub(table.ranges.tombstones.len() as u64)
 }
 
-/// Whether rewriting this bottom table drops all its tombstones: every snapshot sees its newest
-/// versions, and nothing is older than the bottom.
+/// Returns whether every snapshot sees the newest versions in this SSTable. In the bottom level,
+/// where no older data exists, a rewrite then drops all its tombstones.
 pub(super) fn is_free(table: &TableMeta, oldest_snapshot: SeqNo) -> bool {
     table.max_seqno <= oldest_snapshot
 }
 
-/// Merges a dense table into the bottom, or removes the tombstones from one that is already there.
+/// Merges a tombstone-dense SSTable into the bottom level, or rewrites one that is already there.
 ///
-/// Only if there is at least one tombstone per [`ENTRIES`] entries rewritten, so that a few
-/// tombstones spread over all keys do not cause the bottom to be rewritten.
+/// The job must drop at least one tombstone per [`REWRITE_RATIO_MAX`] entries rewritten. Otherwise
+/// a few tombstones spread over all keys could cause a rewrite of the whole bottom level.
 pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     carry(shape, limits).or_else(|| clean(shape, limits))
 }
@@ -73,7 +74,7 @@ fn clean(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
     Some(rewrite(tables().find(is_clean)?, Cause::Tombstones))
 }
 
-/// Rewrites one bottom table by itself.
+/// Returns a job that rewrites a single SSTable of the bottom level.
 pub(super) fn rewrite(table: &TableMeta, cause: Cause) -> Job {
     let level = Level(BOTTOM as u8);
     Job { cause, action: Action::Merge, inputs: vec![(level, table.number)], output: level }

@@ -1,8 +1,11 @@
-//! Frees space that the tables' metadata does not show: older versions that a snapshot still needed when they were
-//! written, and the deleted part of tables that range tombstones delete in part.
+//! Compaction to reclaim garbage that SSTable metadata does not show.
 //!
-//! How much a merge would free is found out by a look into the table, once for each table and whenever a newer range
-//! tombstone reaches it. This module says which table to look into and, knowing that, what to merge.
+//! There are two kinds: shadowed versions that a snapshot still needed when the SSTable was
+//! written, and the parts of an SSTable that range tombstones delete.
+//!
+//! A background scan estimates the garbage. It runs once for each SSTable, and again whenever a
+//! newer range tombstone overlaps that SSTable. This module picks the SSTables to scan and uses the
+//! estimates to pick compactions.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +15,22 @@ use super::{Cause, Job, Limits, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, SeqNo};
 
-/// What a look into a table has found.
+/// The garbage that a scan found in one SSTable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TableWaste {
-    /// Entries at least that a newer version of the same key hides.
+    /// A lower bound on the number of entries shadowed by a newer version of the same key.
     pub(crate) older: u64,
     /// Bytes deleted by range tombstones.
     pub(crate) deleted: u64,
-    /// The newest of those that were considered.
+    /// The sequence number of the newest range tombstone that the scan considered.
     pub(crate) ranges_upto: SeqNo,
 }
 
-/// What is known of the tables.
+/// The garbage estimates of the SSTables that have been scanned.
 pub(crate) type KnownWaste = BTreeMap<FileNumber, TableWaste>;
 
-/// Merges a table into the bottom, or rewrites it there, if that frees at least a quarter of what it reads.
+/// Merges an SSTable into the bottom level, or rewrites it there, if the job frees at least a
+/// quarter of the bytes that it reads.
 pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits, known: &KnownWaste) -> Option<Job> {
     let wasted = |table: &TableMeta| {
         let older = u128::from(table.size) * u128::from(older(table, limits, known));
@@ -42,13 +46,13 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits, known: &KnownWaste) -
     Some(slice?.job(Cause::Deleted))
 }
 
-/// Number of older versions that a merge of this table would drop, as far as is known.
+/// Returns the number of shadowed versions that a compaction of this SSTable is known to drop.
 pub(crate) fn older(table: &TableMeta, limits: &Limits, known: &KnownWaste) -> u64 {
     let found = known.get(&table.number).filter(|_| is_free(table, limits.oldest_snapshot));
     found.map_or(0, |found| found.older)
 }
 
-/// The tables to look into.
+/// Returns the SSTables whose garbage estimate is missing or out of date.
 pub(crate) fn unknown(
     shape: &TreeShape<'_>,
     limits: &Limits,
@@ -63,7 +67,8 @@ pub(crate) fn unknown(
     shape.levels.iter().flatten().filter(is_unknown).map(|table| table.number)
 }
 
-/// The tables to look into for older versions before a key range counts as compacted.
+/// Returns the SSTables that must be scanned for shadowed versions before a manual compaction is
+/// complete.
 pub(super) fn unknown_within(
     shape: &TreeShape<'_>,
     known: &KnownWaste,
@@ -75,12 +80,14 @@ pub(super) fn unknown_within(
     shape.levels[BOTTOM].iter().filter(is_unknown).map(|table| table.number)
 }
 
-/// Two versions of a key have different sequence numbers.
+/// Returns whether the SSTable may have two versions of a key, which requires two different
+/// sequence numbers.
 fn may_have_older(table: &TableMeta) -> bool {
     table.min_seqno < table.max_seqno
 }
 
-/// The newest range tombstone that a rewrite of this table would apply to it, if there is one.
+/// Returns the sequence number of the newest range tombstone that a rewrite of this SSTable would
+/// apply, if any.
 pub(crate) fn newest_range(
     shape: &TreeShape<'_>,
     limits: &Limits,

@@ -1,13 +1,13 @@
-//! An arena allocator: memory is handed out piece by piece and freed all at once.
+//! An arena allocator: makes many small allocations and frees them all at once.
 //!
 //! Invariants:
-//! - a piece never moves and is never handed out twice, so a pointer to it stays valid until the
-//!   [`Arena`] is dropped;
-//! - the [`Arena`] owns the chunks and is shared; the [`Bump`] hands out pieces of the newest one
-//!   and belongs to the writer. The two are created as a pair and used as a pair.
+//! - An allocation never moves and is never reused, so a pointer to it stays valid until the
+//!   [`Arena`] is dropped.
+//! - The [`Arena`] owns the chunks and is shared. The [`Bump`] allocates from the newest chunk and
+//!   belongs to the writer. The two are created and used as a pair.
 //!
-//! Bytes grow upwards from the start of a chunk, nodes downwards from its end: so nodes stay
-//! aligned to cache lines without any padding.
+//! Byte allocations grow upwards from the start of a chunk, and nodes grow downwards from its end.
+//! This keeps nodes aligned to cache lines without padding.
 
 #![allow(unsafe_code)]
 
@@ -23,10 +23,10 @@ const CHUNK_SIZE_MIN: usize = 4 << 10;
 /// Maximum size of a chunk; chunk sizes double until they reach it.
 const CHUNK_SIZE_MAX: usize = 1 << 20;
 
-/// Larger pieces get their own chunk, so as not to waste the rest of the current one.
+/// A larger allocation gets its own chunk, so that the rest of the current chunk is not wasted.
 const BIG_SIZE: usize = CHUNK_SIZE_MAX / 8;
 
-/// A cache line; what chunks and nodes are aligned to.
+/// The size of a cache line. Chunks and nodes are aligned to it.
 pub(super) const LINE_SIZE: usize = 64;
 
 /// The header at the start of each chunk.
@@ -40,11 +40,12 @@ struct Chunk {
 pub(super) struct Arena {
     newest: AtomicPtr<Chunk>,
     allocated: AtomicU64,
-    /// Memory that was filled elsewhere. Only the writer locks it.
+    /// Buffers that were filled elsewhere and are now owned by the arena. Only the writer takes
+    /// this lock.
     adopted: Mutex<Vec<Vec<u8>>>,
 }
 
-/// Bytes that stay where they are for as long as the arena.
+/// A buffer owned by the arena. Its bytes do not move while the arena lives.
 #[derive(Clone, Copy)]
 pub(super) struct Adopted<'t>(&'t [u8]);
 
@@ -53,14 +54,14 @@ impl<'t> Adopted<'t> {
         self.0
     }
 
-    /// Whether these bytes are among them.
+    /// Returns whether `part` lies within this buffer.
     pub(super) fn contains(self, part: &[u8]) -> bool {
         let (all, part) = (self.0.as_ptr_range(), part.as_ptr_range());
         all.start <= part.start && part.end <= all.end
     }
 }
 
-/// The unused middle of the newest chunk.
+/// A bump allocator over the unused middle of the newest chunk.
 pub(super) struct Bump {
     low: *mut u8,
     high: *mut u8,
@@ -68,7 +69,7 @@ pub(super) struct Bump {
     used: u64,
 }
 
-// SAFETY: the pointers point into chunks from which only this `Bump` hands out pieces.
+// SAFETY: the pointers point into chunks from which only this `Bump` allocates.
 unsafe impl Send for Bump {}
 
 impl Arena {
@@ -104,8 +105,8 @@ impl Arena {
             base.cast::<Chunk>().write(Chunk { older, layout });
             (base.add(size_of::<Chunk>()), base.add(size))
         };
-        // Only the writer gets here, so load and store need not be one atomic step. `drop` runs
-        // after the last `Arc` was dropped, which orders it after all of this.
+        // Only the writer runs this code, so the load and the store need not be one atomic step.
+        // `drop` runs after the last `Arc` is dropped, which orders it after these stores.
         self.newest.store(base.cast(), Ordering::Relaxed);
         self.allocated.store(self.allocated() + size as u64, Ordering::Relaxed);
         usable
@@ -128,7 +129,7 @@ impl Drop for Arena {
 }
 
 impl Bump {
-    /// Total size of all pieces handed out.
+    /// Total size of all allocations.
     pub(super) fn used(&self) -> u64 {
         self.used
     }
@@ -148,7 +149,7 @@ impl Bump {
         non_null(start)
     }
 
-    /// Makes these bytes a piece of the arena, where they are.
+    /// Transfers ownership of the buffer to the arena, without copying it.
     pub(super) fn adopt<'t>(&mut self, arena: &'t Arena, mut bytes: Vec<u8>) -> Adopted<'t> {
         bytes.shrink_to_fit();
         let piece = ptr::slice_from_raw_parts(bytes.as_ptr(), bytes.len());
@@ -191,7 +192,7 @@ impl Bump {
 }
 
 fn non_null(start: *mut u8) -> NonNull<u8> {
-    // SAFETY: it points into a chunk, and `Arena::add` never returns null.
+    // SAFETY: `start` points into a chunk, and `Arena::add` never returns null.
     unsafe { NonNull::new_unchecked(start) }
 }
 
@@ -212,7 +213,7 @@ mod tests {
         for round in 0..3000usize {
             let size = if round % 500 == 0 { 300_000 } else { round * 7 % 400 };
             let start = bump.bytes(&arena, size);
-            // SAFETY: the bump gave us these bytes.
+            // SAFETY: these bytes were just allocated.
             unsafe { start.write_bytes(round as u8, size) };
             pieces.push((start, size, round as u8));
             let line = bump.node(&arena, Line([!round as u8; 64]));
@@ -223,7 +224,7 @@ mod tests {
         assert_eq!(bump.used(), used as u64);
         assert!(arena.allocated() >= bump.used());
         for (start, size, byte) in pieces {
-            // SAFETY: written above, and the arena is still here.
+            // SAFETY: the bytes were written above, and the arena is still alive.
             let bytes = unsafe { std::slice::from_raw_parts(start.as_ptr(), size) };
             assert!(bytes.iter().all(|b| *b == byte));
         }
@@ -233,8 +234,8 @@ mod tests {
         }
     }
 
-    /// Nothing is allocated before the first piece, then one small chunk. A piece too big for a
-    /// chunk gets its own, and the current one stays in use.
+    /// An empty arena has no chunk, and its first chunk is small. An oversized allocation gets its
+    /// own chunk, and the current chunk stays in use.
     #[test]
     fn chunks_start_small_and_big_pieces_stand_alone() {
         let (arena, mut bump) = Arena::new();

@@ -1,11 +1,14 @@
 //! Remembers runs of deleted keys, so that scans can jump over them.
 //!
-//! A queue deletes its first key again and again, and each scan for the next one would pass all earlier tombstones. So a
-//! cursor that has passed many records their range here. A run says that neither this memtable nor any older data has a live
-//! key in that range. The runs end with the memtable; after the flush, compaction removes the tombstones themselves.
+//! A queue repeatedly deletes its first key, so each scan for the next key would step over all
+//! earlier tombstones. A cursor that has stepped over many tombstones therefore records their key
+//! range here as a *dead run*. Neither this memtable nor any older data has a live key in a dead
+//! run. The runs are dropped with the memtable. After the flush, compaction removes the tombstones
+//! themselves.
 //!
-//! The writer inserts a value first and then splits the run around it, before the value becomes visible. A cursor checks
-//! the memtable's entries while it holds the lock. So each concurrent put is noticed by one of the two.
+//! The writer inserts a value and then splits the run around its key, before the value becomes
+//! visible. A cursor that records a run checks the memtable's entries while it holds the lock.
+//! Every concurrent put is therefore detected by either the writer or the cursor.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -20,11 +23,12 @@ use crate::types::SeqNo;
 /// The number of runs is limited, since their memory is not part of the memtable's size.
 const RUNS_MAX: usize = 1024;
 
-/// The runs of one memtable.
+/// The dead runs of one memtable.
 pub(crate) struct DeadRuns {
-    /// All older memtables and SSTables end below this. Earlier reads neither use nor record runs.
+    /// All older memtables and SSTables have only lower sequence numbers. Reads at a lower sequence
+    /// number neither use nor record runs.
     pub(crate) first_seqno: SeqNo,
-    /// By their first keys. They do not overlap.
+    /// The runs, indexed by their first key. They do not overlap.
     runs: RwLock<Runs>,
 }
 
@@ -34,7 +38,7 @@ struct Runs(BTreeMap<Vec<u8>, Run>);
 struct Run {
     /// The first key after the run.
     end: Vec<u8>,
-    /// The run holds for reads that see this sequence number.
+    /// The run is valid for reads at or after this sequence number.
     since: SeqNo,
 }
 
@@ -50,7 +54,7 @@ impl DeadRuns {
         Some(start.clone()..run.end.clone())
     }
 
-    /// Takes a key out of its run, because a value was just inserted.
+    /// Removes a key from its run, because a value for it was just inserted.
     pub(super) fn revive(&self, key: &[u8]) {
         if self.runs.read().around(key).is_some() {
             self.runs.write().split(key);
@@ -97,7 +101,7 @@ impl Runs {
 
     fn insert(&mut self, start: Vec<u8>, run: Run) {
         if self.0.len() >= RUNS_MAX {
-            // The runs that scans still need are recorded again.
+            // Start over. Scans record the runs that they still need again.
             self.0.clear();
         }
         if start < run.end {

@@ -1,11 +1,13 @@
-//! One entry in the arena: trailer, sizes, user key and value, in one piece.
+//! The layout of one entry in the arena: trailer, sizes, user key and value, stored contiguously.
 //!
 //! ```text
 //! u64 trailer │ u32 value size │ u16 key size │ user key │ value
 //! ```
 //!
-//! A huge value may be elsewhere in the arena: then its size has the highest bit set, and its address stands in its place.
-//! An entry is written once, before anything points to it, and is then immutable.
+//! A huge value may be stored elsewhere in the arena. The highest bit of its size is then set, and
+//! the entry holds the value's address instead of the value.
+//!
+//! An entry is written once, before anything points to it, and is immutable from then on.
 
 #![allow(unsafe_code)]
 
@@ -20,7 +22,7 @@ use crate::format::key::{self, Trailer};
 /// Size of an entry's header, before its user key.
 pub(super) const HEADER_SIZE: usize = 14;
 
-/// In the size of a value: it is elsewhere.
+/// Flag in the value size: the entry holds the value's address instead of the value.
 const ELSEWHERE: u32 = 1 << 31;
 
 /// The target of a search: an internal key that need not exist.
@@ -38,11 +40,12 @@ pub(super) struct MemEntry<'t> {
 }
 
 impl<'t> MemEntry<'t> {
-    /// Writes an entry into the arena; a huge value in what that has `adopted` is not copied.
+    /// Writes an entry into the arena. A huge value that lies within the `adopted` buffer is not
+    /// copied.
     ///
     /// # Panics
-    /// If the key has more than 65,535 bytes or the value 2 GiB; the engine checks this before it
-    /// writes anything.
+    /// If the key is longer than 65,535 bytes or the value is 2 GiB or larger. The engine checks
+    /// this before it writes anything.
     pub(super) fn write(
         arena: &'t Arena,
         bump: &mut Bump,
@@ -60,7 +63,7 @@ impl<'t> MemEntry<'t> {
             (value, value_size) = (&address, value_size | ELSEWHERE);
         }
         let start = bump.bytes(arena, MemEntry::size(key.user.len(), value.len()));
-        // SAFETY: the bump gave us exactly the bytes that these writes fill, one after the other.
+        // SAFETY: the allocation has exactly the bytes that these consecutive writes fill.
         unsafe {
             start.cast::<u64>().write_unaligned(key.trailer.0);
             start.add(8).cast::<u32>().write_unaligned(value_size);
@@ -113,7 +116,8 @@ impl<'t> MemEntry<'t> {
     /// The value.
     pub(super) fn value(self) -> &'t [u8] {
         let user = self.user();
-        // SAFETY: as for the key, after which stands the value, or its address in the same arena.
+        // SAFETY: as in `user`. The key is followed by the value, or by the value's address in the
+        // same arena.
         unsafe {
             let size = self.start.add(8).cast::<u32>().read_unaligned();
             let mut start = self.start.add(HEADER_SIZE + user.len()).as_ptr().cast_const();
@@ -129,23 +133,25 @@ impl<'t> MemEntry<'t> {
         SearchKey { user: self.user(), trailer: self.trailer() }
     }
 
-    /// Asks the processor for the entry's beginning, which will be needed soon.
+    /// Prefetches the start of the entry.
     pub(super) fn prefetch(self) {
         prefetch(self.start.as_ptr());
     }
 }
 
 impl SearchKey<'_> {
-    /// Eight bytes of the user key from `skip` on, padded with zeros, as a number.
+    /// Returns the key's *head*: eight bytes of the user key from offset `skip`, padded with zeros,
+    /// as a big-endian number.
     ///
-    /// If two keys have the same first `skip` bytes, the one with the smaller head is smaller;
-    /// equal heads decide nothing.
+    /// If two keys share their first `skip` bytes, the key with the smaller head is smaller. If the
+    /// heads are equal, the full keys must be compared.
     pub(super) fn head(self, skip: usize) -> u64 {
         let Some(rest) = self.user.get(skip..) else { return 0 };
         if let Some(eight) = rest.first_chunk() {
             return u64::from_be_bytes(*eight);
         }
-        // Usually a short rest is the end of a longer key: load its last eight bytes and shift out the excess.
+        // Fewer than eight bytes remain, but the key is usually longer than that. Load its last
+        // eight bytes and shift out the excess.
         let unused = 8 * (8 - rest.len()) as u32;
         if let Some(eight) = self.user.last_chunk() {
             return u64::from_be_bytes(*eight).checked_shl(unused).unwrap_or(0);

@@ -1,10 +1,11 @@
-//! Walking the tree in both directions.
+//! Iterates over the memtable in both directions.
 //!
-//! An iterator keeps the path down to its leaf, with the permutation that it saw at each inner
-//! node. What a permutation names is immutable, so the path stays valid during writes, and a step
-//! to the next leaf is a step sideways in the nearest node that has a next child. The iterator
-//! returns every entry that was in the tree when it was last positioned, in order and each once; it
-//! may or may not return later entries.
+//! An iterator keeps the path to its leaf, with the permutation that it loaded at each inner node.
+//! The slots that a permutation lists are immutable, so the path stays valid during writes. To
+//! reach the next leaf, the iterator climbs to the nearest node that has a next child.
+//!
+//! The iterator returns every entry that was in the tree when it was last positioned, in order and
+//! exactly once. It may or may not return entries inserted later.
 
 #![allow(unsafe_code)]
 
@@ -21,8 +22,8 @@ use crate::types::SeqNo;
 
 /// An iterator over a [`Memtable`], initially without a position. Pins the memtable.
 pub struct MemtableIter {
-    // The references below live as long as `memtable`; they leave this module only with the
-    // iterator's own lifetime.
+    // These references are valid as long as `memtable` lives. Outside this module they are bounded
+    // by the iterator's own lifetime.
     path: Vec<PathStep<'static>>,
     position: Option<Position>,
     memtable: Arc<Memtable>,
@@ -115,12 +116,13 @@ impl MemtableIter {
         self.position = None;
     }
 
-    /// Whether it iterates over this memtable.
+    /// Returns whether this iterator belongs to `memtable`.
     pub(crate) fn is_over(&self, memtable: &Arc<Memtable>) -> bool {
         Arc::ptr_eq(&self.memtable, memtable)
     }
 
-    /// Whether all entries in the range of a tombstone are older than it.
+    /// Returns whether all of the memtable's entries within `range` are older than that range
+    /// tombstone.
     #[must_use]
     pub fn is_older(&self, range: &RangeTombstone) -> bool {
         let is_all = |it: Covered<'_>| {
@@ -139,7 +141,7 @@ impl MemtableIter {
     /// The user key, sequence number and kind.
     ///
     /// # Panics
-    /// If the iterator is not on an entry; the same applies to the other two getters.
+    /// If the iterator is not on an entry. `value` and `value_pinned` panic in that case too.
     #[must_use]
     pub fn key(&self) -> (&[u8], Trailer) {
         let entry = self.entry();
@@ -167,7 +169,7 @@ impl MemtableIter {
         self.descend(tree(&self.memtable).root(), side);
     }
 
-    /// Moves from a finished leaf to the next one, going from `side` to the other.
+    /// Moves from an exhausted leaf to the adjacent one, and enters it at `side`.
     fn climb(&mut self, side: Side) {
         while let Some(mut step) = self.path.pop() {
             step.index = match side {
@@ -217,10 +219,11 @@ impl MemtableIter {
     }
 }
 
-/// The memtable's tree, for references kept beside the `Arc`.
+/// Returns the memtable's tree with a `'static` lifetime, for references that are stored beside the
+/// `Arc`.
 fn tree(memtable: &Arc<Memtable>) -> &'static BPlusTree {
-    // SAFETY: the tree does not move while an `Arc` holds it. The iterator keeps one as long as the
-    // references, and hands them out only for its own lifetime.
+    // SAFETY: the tree does not move while an `Arc` holds it. The iterator keeps its `Arc` as long
+    // as the references, and exposes them only for its own lifetime.
     unsafe { &(*Arc::as_ptr(memtable)).tree }
 }
 

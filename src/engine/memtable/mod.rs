@@ -1,15 +1,18 @@
 //! The memtable: the newest entries, sorted, in memory.
 //!
-//! A B+tree in an arena, written by one thread and read by any number without locks or retries.
-//! Entries are never changed or removed: an overwrite or a delete adds a newer version, and memory
-//! is freed all at once when the last reader drops the memtable. It was faster than a skip list in
-//! benchmarks (`benches/memtable.rs`): fifteen neighbouring entries share the cache misses that a
-//! skip list pays for each. Most gets need only the hash table beside it.
+//! The memtable is a B+tree in an arena. One thread writes it, and any number of threads read it
+//! without locks or retries. Entries are never changed or removed: an overwrite or a delete adds a
+//! newer version, and all memory is freed at once when the last reader drops the memtable.
 //!
-//! Guarantee for readers: an entry whose insert *happened before* the read began is seen. The
-//! engine publishes the visible sequence number with Release after the insert, and readers load it
-//! with Acquire before they read here. Entries above it may or may not be seen while their insert
-//! is running; `get` leaves them out, but users of the iterator must do that themselves.
+//! The B+tree was faster than a skip list in benchmarks (`benches/memtable.rs`), because fifteen
+//! neighbouring entries share the cache misses that a skip list pays for each entry. Most gets need
+//! only the hash index that is kept beside the tree.
+//!
+//! A read sees every entry whose insert *happened before* the read began. The engine publishes the
+//! visible sequence number with Release after the insert, and readers load it with Acquire before
+//! they read the memtable. An entry with a higher sequence number may or may not be seen while its
+//! insert is running. `get` filters such entries out, but users of the iterator must do that
+//! themselves.
 
 mod arena;
 mod dead_runs;
@@ -45,14 +48,14 @@ pub use value::MemValue;
 /// Entries in memory, sorted by internal key. This is the readers' side; see [`MemtableWriter`].
 pub struct Memtable {
     tree: BPlusTree,
-    /// Set once it has grown; see [`MemtableWriter::grows_to`].
+    /// The hash index, created once the memtable has grown; see [`MemtableWriter::expect_size`].
     newest: OnceLock<NewestEntries>,
     counters: MemtableCounters,
-    /// Range tombstones, which are kept outside the tree; set with the first one.
+    /// Range tombstones, which are kept outside the tree. Initialised by the first range delete.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
-    /// Set once it has many tombstones; see [`MemtableWriter::allow_dead_runs`].
+    /// Created once the memtable has many tombstones; see [`MemtableWriter::allow_dead_runs`].
     dead_runs: OnceLock<DeadRuns>,
-    /// The marks of the time in its logs.
+    /// The write times recorded in this memtable's WALs.
     pub(crate) times: Mutex<Timeline>,
 }
 
@@ -60,13 +63,15 @@ pub struct Memtable {
 pub struct MemtableWriter {
     memtable: Arc<Memtable>,
     tree: TreeWriter,
-    /// Range tombstones that no reader sees yet; see [`MemtableWriter::publish_ranges`].
+    /// Range tombstones that are not yet visible to readers; see
+    /// [`MemtableWriter::publish_ranges`].
     unseen: RangeTombstones,
-    /// The size at which the memtable gets its table of newest entries.
+    /// The size at which the memtable builds its hash index.
     hashed_from: Option<u64>,
 }
 
-/// Written only by the writer, on cache lines that readers do not need to get to the root.
+/// Counters that only the writer updates. They have their own cache lines, so updates do not slow
+/// down readers that load the root.
 #[derive(Default)]
 #[repr(align(128))]
 struct MemtableCounters {
@@ -83,7 +88,7 @@ struct MemtableCounters {
 /// Memory used by a range tombstone besides its keys, in bytes.
 const RANGE_SIZE: u64 = 160;
 
-/// With this many tombstones, a memtable keeps [`DeadRuns`].
+/// The number of tombstones from which a memtable keeps [`DeadRuns`].
 const DEAD_RUNS_FROM: u64 = 32;
 
 impl Memtable {
@@ -122,7 +127,8 @@ impl Memtable {
         Some((entry.trailer(), MemValue::new(self, entry)))
     }
 
-    /// Makes the gets of these user keys that follow soon faster, by letting their cache misses overlap.
+    /// Prefetches the entries of these user keys, so that the cache misses of the upcoming gets
+    /// overlap.
     #[cfg(feature = "server")]
     pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
         let Some(newest) = self.newest.get() else { return };
@@ -130,27 +136,29 @@ impl Memtable {
         places.into_iter().for_each(|place| place.prefetch_entry());
     }
 
-    /// The range tombstones, if there are any. Readers must hold the lock only briefly: who needs them for longer keeps
-    /// the `Arc`, and the next range delete copies them.
+    /// Returns the range tombstones, if there are any.
+    ///
+    /// Hold the lock only briefly. To use the tombstones for longer, clone the `Arc`; the next
+    /// range delete then copies them.
     #[must_use]
     #[inline]
     pub fn ranges(&self) -> Option<&RwLock<Arc<RangeTombstones>>> {
         self.ranges.get()
     }
 
-    /// The runs of deleted keys that scans can skip, if it keeps any.
+    /// Returns the runs of deleted keys that scans can skip, if the memtable tracks them.
     #[inline]
     pub(crate) fn dead_runs(&self) -> Option<&DeadRuns> {
         self.dead_runs.get()
     }
 
-    /// The highest sequence number in it; 0 if it is empty.
+    /// Returns the highest sequence number in the memtable, or 0 if it is empty.
     #[must_use]
     pub fn max_seqno(&self) -> SeqNo {
         SeqNo(self.counters.max_seqno.load(Ordering::Relaxed))
     }
 
-    /// When its entries up to `last` were written.
+    /// Returns the write times of the entries up to sequence number `last`.
     pub(crate) fn timeline(&self, last: SeqNo) -> Timeline {
         let mut timeline = self.times.lock().clone();
         timeline.end_at(last.min(self.max_seqno()));
@@ -172,7 +180,7 @@ impl Memtable {
         self.counters.size.load(Ordering::Relaxed) + self.counters.ranges.load(Ordering::Relaxed)
     }
 
-    /// Bytes taken from the allocator for entries, nodes, and the table of newest entries.
+    /// Bytes taken from the allocator for entries, nodes and the hash index.
     #[must_use]
     pub fn allocated_bytes(&self) -> u64 {
         self.tree.allocated() + self.newest.get().map_or(0, NewestEntries::size)
@@ -213,7 +221,7 @@ impl MemtableWriter {
     /// Inserts a version of a user key. No two entries may have the same user key and trailer.
     ///
     /// # Panics
-    /// If the key has more than 65,535 bytes or the value 2 GiB.
+    /// If the key is longer than 65,535 bytes or the value is 2 GiB or larger.
     pub fn insert(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
         self.insert_from(user_key, trailer, value, None);
     }
@@ -245,8 +253,10 @@ impl MemtableWriter {
         self.count(user_key, trailer, value);
     }
 
-    /// Lets scans record runs of deleted keys once there are many tombstones; from then on each put has to check them.
-    /// Only the store's active memtable may do this, since the runs describe committed writes.
+    /// Lets scans record runs of deleted keys once there are many tombstones. From then on, each
+    /// put has to check the runs.
+    ///
+    /// Call this only for the store's active memtable, because the runs describe committed writes.
     #[inline]
     pub(crate) fn allow_dead_runs(&mut self) {
         if self.memtable.tombstones() >= DEAD_RUNS_FROM {
@@ -254,8 +264,11 @@ impl MemtableWriter {
         }
     }
 
-    /// Says before a write how large the memtable will become, and that sequence numbers ascend from now on. Once a small part
-    /// of that has been written, the memtable gets a table of its newest entries; a short process never pays for one.
+    /// Declares the size that the memtable will reach. Call this before a write; sequence numbers
+    /// must ascend from then on.
+    ///
+    /// The hash index is built once a small fraction of `size_max` has been written, so a
+    /// short-lived process never pays for it.
     #[inline]
     pub(crate) fn grows_to(&mut self, size_max: u64) {
         let size = self.tree.used();
@@ -288,9 +301,11 @@ impl MemtableWriter {
         self.count(key, trailer, value);
     }
 
-    /// Makes the range tombstones inserted so far effective, and returns whether there were any. Without `readers`, any
-    /// read is possible. To be called before anybody reads at a sequence number
-    /// that sees them; until then, a range that is deleted many times costs no more than one that is deleted once.
+    /// Makes the range tombstones inserted so far visible, and returns whether there were any.
+    ///
+    /// Call this before any read at a sequence number that includes them. Until then, deleting a
+    /// range many times costs no more than deleting it once. If `readers` is `None`, reads are
+    /// assumed to be possible at every sequence number.
     #[inline]
     pub fn publish_ranges(&mut self, readers: Option<ReaderBefore<'_>>) -> bool {
         if self.unseen.is_empty() {
@@ -318,12 +333,14 @@ impl MemtableWriter {
     /// [`MemtableWriter::insert_entry`].
     ///
     /// # Errors
-    /// What is wrong with the batch. The operations before the invalid one have been inserted.
+    /// Describes why the batch is invalid. The operations before the invalid one have been
+    /// inserted.
     pub fn insert_batch(&mut self, first: SeqNo, bytes: &[u8]) -> Result<u64, String> {
         self.insert_all(first, bytes, None)
     }
 
-    /// The same, but it keeps the batch, so that huge values are not copied.
+    /// Like [`MemtableWriter::insert_batch`], but takes ownership of the batch so that huge values
+    /// are not copied.
     pub(crate) fn adopt_batch(&mut self, first: SeqNo, bytes: Vec<u8>) -> Result<u64, String> {
         let memtable = Arc::clone(&self.memtable);
         let adopted = self.tree.adopt(&memtable.tree, bytes);
@@ -358,7 +375,7 @@ impl MemtableWriter {
         Ok(count)
     }
 
-    /// Prepares the inserts of the next operations.
+    /// Prefetches the hash buckets and tree nodes that the next operations will use.
     fn prefetch_next(&self, ops: &mut batch::Decoder<'_>) {
         let (mut keys, mut count) = ([&[][..]; ABREAST], 0);
         for (key, op) in keys.iter_mut().zip(ops.map_while(Result::ok)) {
@@ -367,13 +384,13 @@ impl MemtableWriter {
         if let Some(newest) = self.memtable.newest.get() {
             keys[..count].iter().for_each(|key| _ = newest.place(key));
         }
-        // Ascending keys are usually neighbours.
+        // Ascending keys are usually neighbours in the tree, so they need no prefetch.
         if !keys[..count].is_sorted() {
             self.memtable.tree.prefetch(&keys[..count]);
         }
     }
 
-    /// The memtable that this inserts into.
+    /// Returns the memtable that this writer inserts into.
     #[must_use]
     pub fn memtable(&self) -> &Arc<Memtable> {
         &self.memtable

@@ -1,8 +1,11 @@
-//! A hash table beside the tree, which leads from a user key to its newest entry with two cache misses instead of a dozen.
+//! A hash index beside the B+tree. It finds the newest entry of a user key with two cache misses
+//! instead of a dozen.
 //!
-//! A key has a bucket and a tag. Keys with the same bucket and tag share a slot, and the one inserted last has it. So what a slot
-//! holds is the newest entry of its key, and without a slot for its tag a key is absent, unless the bucket is full. Everything else
-//! is left to the tree: the table never grows, and keys that collide cost only time.
+//! Each key hashes to a bucket and a tag. Keys with the same bucket and tag share a slot, which
+//! points to the entry inserted last. A slot therefore always holds the newest entry of that
+//! entry's key. If the bucket has no slot with a key's tag and is not full, the key is absent.
+//!
+//! All other lookups fall back to the tree. The index never grows, and collisions cost only time.
 
 #![allow(unsafe_code)]
 
@@ -14,31 +17,32 @@ use crate::format::filter;
 
 const SLOTS: usize = 7;
 
-/// One bucket for so many bytes that the memtable may take: room for all keys if entries have 150 bytes.
+/// Bytes of memtable capacity per bucket. This leaves room for all keys if entries have 150 bytes.
 const BYTES_PER_BUCKET: u64 = 1 << 10;
 const BUCKETS_MAX: u64 = 1 << 18;
 
 #[derive(Default)]
 #[repr(align(64))]
 struct HashBucket {
-    /// A byte for each slot; 0 if it is free. A slot's entry is stored before its tag.
+    /// One tag byte for each slot, or 0 if the slot is free. A slot's entry is stored before its
+    /// tag.
     tags: AtomicU64,
     entries: [AtomicPtr<u8>; SLOTS],
 }
 
-/// The newest entries of one memtable.
+/// Maps each user key of one memtable to its newest entry.
 pub(super) struct NewestEntries(Box<[HashBucket]>);
 
-/// What the table knows of a key.
+/// The result of looking up a key in the hash index.
 pub(super) enum Newest<'t> {
     Absent,
-    /// The newest entry of this key or of another.
+    /// The newest entry of this key, or of another key with the same bucket and tag.
     Perhaps(MemEntry<'t>),
     Unknown,
 }
 
 impl NewestEntries {
-    /// An empty table for a memtable that will grow to this size.
+    /// Creates an empty index for a memtable that will grow to this size.
     pub(super) fn new(memtable_size: u64) -> NewestEntries {
         let count = (memtable_size / BYTES_PER_BUCKET).clamp(1, BUCKETS_MAX);
         NewestEntries((0..count).map(|_| HashBucket::default()).collect())
@@ -49,7 +53,7 @@ impl NewestEntries {
         size_of_val(&*self.0) as u64
     }
 
-    /// The bucket of a user key, which is then on its way into the processor's cache, and its tag.
+    /// Returns the bucket and tag of a user key, and prefetches the bucket.
     #[inline]
     pub(super) fn place(&self, user: &[u8]) -> NewestPlace<'_> {
         let hash = filter::hash(user);
@@ -59,7 +63,7 @@ impl NewestEntries {
     }
 }
 
-/// Where a key belongs.
+/// The bucket and tag of a key.
 #[derive(Clone, Copy)]
 pub(super) struct NewestPlace<'t> {
     bucket: &'t HashBucket,
@@ -79,8 +83,8 @@ impl<'t> NewestPlace<'t> {
         match self.slot() {
             (_, None) => Newest::Unknown,
             (tags, Some(slot)) if tags[slot] == 0 => Newest::Absent,
-            // SAFETY: the slot was filled before its tag was published, with an entry of the memtable that owns this table,
-            // which was complete by then.
+            // SAFETY: the slot was filled before its tag was published. It points to a fully
+            // written entry of the memtable that owns this index.
             (_, Some(slot)) => Newest::Perhaps(unsafe {
                 MemEntry::from_ptr(self.bucket.entries[slot].load(Acquire))
             }),
@@ -97,7 +101,8 @@ impl<'t> NewestPlace<'t> {
         }
     }
 
-    /// Notes the newest entry of its key. Only for the writer, with an entry of the same memtable.
+    /// Records `entry` as the newest version of its key. Only the writer may call this, with an
+    /// entry of the same memtable.
     #[inline]
     pub(super) fn set(self, entry: MemEntry<'t>) {
         if let (mut tags, Some(slot)) = self.slot() {

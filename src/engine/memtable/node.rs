@@ -1,16 +1,18 @@
-//! The nodes of the tree: up to fifteen sorted entries behind one atomic word.
+//! B+tree nodes: up to fifteen sorted entries, published through one atomic word.
 //!
-//! A node's *permutation* says how many of its slots are in use and in which order. The writer
-//! fills the next free slot and then publishes it with one Release store of a new permutation; a
-//! reader loads the permutation once (Acquire) and reads only the slots that it names. Invariants:
-//! - slots are filled in ascending order and never reused: whatever a permutation names is
-//!   immutable, so a reader may keep using one, however old it gets;
-//! - everything else in a node is set before the node becomes reachable.
+//! A node's *permutation* records how many of its slots are in use, and their key order. The writer
+//! fills the next free slot and then publishes it with one Release store of a new permutation. A
+//! reader loads the permutation once (Acquire) and reads only the slots that it lists.
 //!
-//! With each separator, an inner node stores *both* children that were next to it when it was
-//! inserted. Where two separators disagree about the child between them, the one in the higher slot
-//! is newer and right. So splitting a child, which replaces one child by two, also takes only one
-//! new slot and one store, and no reader ever sees half of it.
+//! Invariants:
+//! - Slots are filled in ascending order and never reused. The slots that a permutation lists are
+//!   immutable, so a reader may keep using an old permutation indefinitely.
+//! - All other fields of a node are set before the node becomes reachable.
+//!
+//! For each separator, an inner node stores *both* children that were next to it when it was
+//! inserted. If two separators point to different children for the gap between them, the separator
+//! in the higher slot is newer and correct. Splitting a child into two therefore also takes only
+//! one new slot and one store, and no reader ever sees a partial split.
 
 #![allow(unsafe_code)]
 
@@ -49,7 +51,7 @@ impl Permutation {
         (self.0 >> (4 + 4 * index) & 15) as usize
     }
 
-    /// With the next free slot at `index`.
+    /// Returns the permutation with the next free slot inserted at `index`.
     fn with(self, index: usize) -> Permutation {
         let place = 4 + 4 * index;
         let before = self.0 & ((1 << place) - 1);
@@ -82,7 +84,7 @@ pub(super) struct InnerNode {
 
 /// A leaf takes four cache lines.
 pub(super) const LEAF_SIZE: usize = size_of::<NodeKeys>();
-/// An inner node takes eight.
+/// An inner node takes eight cache lines.
 pub(super) const INNER_SIZE: usize = size_of::<InnerNode>();
 #[cfg(target_pointer_width = "64")]
 const _: () = assert!(LEAF_SIZE == 4 * LINE_SIZE && INNER_SIZE == 8 * LINE_SIZE);
@@ -91,7 +93,8 @@ const _: () = assert!(LEAF_SIZE == 4 * LINE_SIZE && INNER_SIZE == 8 * LINE_SIZE)
 pub(super) struct NodePosition {
     /// Number of entries smaller than the target.
     pub(super) index: usize,
-    /// Whether an entry has the target's head; if not, none has its user key.
+    /// Whether any entry has the same head as the target. If not, no entry has the target's user
+    /// key.
     pub(super) head: bool,
 }
 
@@ -157,13 +160,13 @@ impl<'t> Node<'t> {
         unsafe { self.start.as_ref() }
     }
 
-    /// The node as an inner one, if it is.
+    /// Returns the node as an inner node, or `None` if it is a leaf.
     pub(super) fn as_inner(self) -> Option<&'t InnerNode> {
-        // SAFETY: as above; and where `inner` is set, the node was made as an `InnerNode`.
+        // SAFETY: as in `keys`. If `inner` is set, the node was created as an `InnerNode`.
         self.keys().inner.then(|| unsafe { self.start.cast().as_ref() })
     }
 
-    /// Prefetches these cache lines of it.
+    /// Prefetches these cache lines of the node.
     pub(super) fn prefetch(self, lines: Range<usize>) {
         let start = self.as_ptr().cast::<u8>();
         for line in lines {
@@ -203,9 +206,9 @@ impl NodeKeys {
     pub(super) fn entry(&self, permutation: Permutation, index: usize) -> MemEntry<'_> {
         debug_assert!(index < permutation.count());
         let start = self.entries[permutation.slot(index)].load(Relaxed);
-        // SAFETY: the slot was filled before the permutation that names it was published, and the
+        // SAFETY: the slot was filled before the permutation that lists it was published, and the
         // permutation was loaded with Acquire. Nodes and entries live in the same arena, so a
-        // reference to the entry may live as long as one to the node.
+        // reference to the entry may live as long as a reference to the node.
         unsafe { MemEntry::from_ptr(start) }
     }
 
@@ -247,7 +250,7 @@ impl NodeKeys {
         }
     }
 
-    /// Like [`NodeKeys::find`], for a target that may have another prefix.
+    /// Like [`NodeKeys::find`], but the target need not start with the common prefix.
     pub(super) fn find_any(&self, permutation: Permutation, target: SearchKey<'_>) -> NodePosition {
         match self.compare_skipped(permutation, target) {
             Less => NodePosition { index: 0, head: false },
@@ -292,8 +295,8 @@ impl InnerNode {
     pub(super) fn child(&self, permutation: Permutation, index: usize) -> Node<'_> {
         let left = if index < permutation.count() { permutation.slot(index) + 1 } else { 0 };
         let right = if index > 0 { permutation.slot(index - 1) + 1 } else { 0 };
-        // Where both separators have the child, the newer one is right. (A separator in slot s
-        // counts as s + 1 here, a missing one as 0; a node has at least one.)
+        // If both adjacent separators point to a child, use the newer separator. Here a separator
+        // in slot s counts as s + 1, and a missing one as 0. A node has at least one separator.
         let place = if right > left { SLOT_COUNT + right } else { left } - 1;
         let start = self.children[place].load(Relaxed);
         // SAFETY: as in `NodeKeys::entry`.
@@ -350,8 +353,9 @@ mod tests {
         }
     }
 
-    /// Splits children of one inner node in pseudo-random order and does the same to a vector of
-    /// children. The node must name the same children, and so must every older permutation.
+    /// Splits children of one inner node in pseudo-random order, and mirrors each split in a
+    /// vector. Every permutation, old ones included, must yield the children that the vector had at
+    /// that time.
     #[test]
     fn the_newer_separator_knows_the_child() {
         let (arena, mut bump) = Arena::new();

@@ -20,7 +20,7 @@ fn put(seqno: u64) -> Trailer {
     Trailer::new(SeqNo(seqno), ValueKind::Put)
 }
 
-/// Inserts into both.
+/// Inserts an entry into both the model and the memtable.
 fn insert(model: &mut Model, writer: &mut MemtableWriter, user: &[u8], at: Trailer, value: &[u8]) {
     writer.insert(user, at, value);
     assert!(model.insert((user.to_vec(), Reverse(at)), value.to_vec()).is_none());
@@ -38,7 +38,7 @@ fn owned(entry: Option<(&Key, &Vec<u8>)>) -> Option<(Key, Vec<u8>)> {
     entry.map(|(key, value)| (key.clone(), value.clone()))
 }
 
-/// Compares everything that needs no target key, and the counters to the byte.
+/// Compares full scans in both directions with the model, and checks the counters exactly.
 fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     let mut iter = memtable.iter();
     assert!(!iter.valid());
@@ -65,7 +65,7 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     assert_eq!(memtable.tombstones(), deletes as u64);
     assert_eq!(memtable.raw_key_bytes(), keys as u64);
     assert_eq!(memtable.raw_value_bytes(), values as u64);
-    // The rest is taken by nodes: those in the tree and those replaced by a split.
+    // The remaining bytes belong to nodes, both those in the tree and those replaced by a split.
     let entries = keys + values + HEADER_SIZE * model.len();
     let nodes = memtable.size_bytes() as usize - entries;
     let shape = memtable.tree.shape();
@@ -96,7 +96,8 @@ fn check_at(model: &Model, memtable: &Arc<Memtable>, user: &[u8], trailer: Trail
     assert_eq!(found, expected.map(|((_, trailer), value)| (trailer.0, value.clone())));
 }
 
-/// Similar keys: few distinct bytes, long common prefixes, zeros that look like an end.
+/// Generates similar keys: few distinct bytes, long common prefixes, and zeros that look like
+/// padding.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         4 => prop::collection::vec(prop_oneof![Just(0u8), Just(1), Just(b'a'), Just(0xff)], 1..12),
@@ -121,7 +122,7 @@ proptest! {
         operations in prop::collection::vec((key(), any::<bool>(), 0usize..40), 0..1000),
         questions in prop::collection::vec((key(), 0u64..1200), 60),
         order in 0..4,
-        // Without a table of newest entries, with one whose buckets overflow, and with a roomy one.
+        // No hash index, an index whose buckets overflow, and an index with enough room.
         size_max in prop::sample::select(vec![None, Some(16 << 10), Some(1 << 19)]),
     ) {
         let mut operations = operations;
@@ -149,7 +150,8 @@ proptest! {
         }
     }
 
-    /// One key, all its versions, in any order of insertion: each sequence number finds its own.
+    /// Inserts many versions of one key in random order. A read at each sequence number must find
+    /// the right version.
     #[test]
     fn the_newest_version_at_or_below_a_sequence_number_is_found(
         seqnos in prop::collection::btree_set(1u64..5000, 0..400), shuffle in any::<u64>(),
@@ -286,8 +288,8 @@ fn values_and_iterators_outlive_the_handle() {
     assert_eq!(count, 1000);
 }
 
-/// Positions iterators, inserts entries everywhere, and continues in both directions: every earlier
-/// entry is returned in order and once, whatever else is.
+/// Iterates in both directions while entries are inserted everywhere. Every entry that existed at
+/// the seek must be returned once, in order, whether or not newer entries appear.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn iterators_go_on_while_entries_come() {
@@ -320,7 +322,8 @@ fn iterators_go_on_while_entries_come() {
     }
 }
 
-/// The table of newest entries comes with use, answers for nearly all keys, and batches of any keys go past it into the tree.
+/// The hash index is built only after some writes, and then answers nearly all lookups. Batches of
+/// arbitrary keys still reach the tree.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn most_gets_need_no_tree() {
@@ -350,9 +353,9 @@ fn most_gets_need_no_tree() {
     assert!((0..18_000).filter(is_answered).count() > 17_500);
 }
 
-/// One thread writes and publishes sequence numbers like the engine; the others load the visible
-/// one and look for everything up to it, by key, forwards and backwards. Each key's sequence number
-/// can be computed, so a reader knows what it must find.
+/// One thread writes and publishes sequence numbers as the engine does. The other threads load the
+/// visible sequence number and check every entry up to it with gets, forward scans and backward
+/// scans. Each key is computed from its sequence number, so the expected results are known.
 #[test]
 fn readers_see_all_that_was_published_while_a_writer_writes() {
     let spellings: [fn(u64) -> [u8; 16]; 4] = [
@@ -419,7 +422,7 @@ fn spell(n: u64) -> [u8; 16] {
 fn read_points(memtable: &Arc<Memtable>, seqno: SeqNo, spelling: fn(u64) -> [u8; 16], random: u64) {
     let mut iter = memtable.iter();
     for step in 0..50u64 {
-        // The latest, which is where the tree changes, and some older one.
+        // Read a recent entry, where the tree is changing, and a random older one.
         let old = seqno.0.saturating_sub((random >> 20).wrapping_mul(step) % (seqno.0 + 1));
         for n in [seqno.0.saturating_sub(step), old] {
             let found = memtable.get(&spelling(n), seqno);
@@ -456,7 +459,7 @@ fn read_backwards(memtable: &Arc<Memtable>, seqno: SeqNo) {
     check_walk(iter, seqno, MemtableIter::prev, |before, here| before > here);
 }
 
-/// Every visible entry exactly once, all in order, each whole.
+/// Checks that a scan returns every visible entry exactly once, in order and fully written.
 fn check_walk(
     mut iter: MemtableIter,
     seqno: SeqNo,

@@ -1,16 +1,18 @@
-//! The tree: how readers find a leaf and how the writer splits one.
+//! The B+tree: how readers find a leaf, and how the writer splits one.
 //!
 //! Invariants:
-//! - each change becomes visible with one Release store: of one node's permutation, or of the root;
-//! - a node that was split is never changed again. A reader that still holds it finds everything
-//!   that it had at the split. That is enough: a reader loads the visible sequence number (Acquire)
-//!   before it searches, so everything that it may see is in the tree that it reads, however old;
-//! - `skip` of a node is at most the length of its bounds' common prefix. Every key between two
-//!   bounds has their common prefix, so searches need not compare it. Along the edges, where a
-//!   bound is missing, `skip` is 0, except in two nodes whose prefix readers do compare. The root
-//!   uses the common prefix of its separators; it is replaced by a copy rather than changed. The
-//!   last leaf guesses a prefix from its entries; a key that does not match makes the writer split
-//!   it.
+//! - Each change becomes visible with one Release store, either of a node's permutation or of the
+//!   root.
+//! - A node that was split is never changed again. A reader that still holds it finds every entry
+//!   that it had at the split. This is sufficient because a reader loads the visible sequence
+//!   number (Acquire) before it searches, so even a stale node has every entry visible to that
+//!   reader.
+//! - A node's `skip` is at most the length of the common prefix of its bounds. Every key between
+//!   the bounds has that prefix, so searches need not compare it.
+//! - At the edges of the tree, where a bound is missing, `skip` is 0. There are two exceptions, and
+//!   in both, readers do compare the prefix. The root uses the common prefix of its separators, and
+//!   is replaced by a copy instead of being changed. The last leaf guesses a prefix from its
+//!   entries, and the writer splits it when a key does not match.
 
 #![allow(unsafe_code)]
 
@@ -24,7 +26,7 @@ use super::node::{INNER_SIZE, InnerNode, LEAF_SIZE, Node, NodeKeys, Permutation,
 use crate::format::key::Trailer;
 use crate::types::SeqNo;
 
-/// So many searches are prepared side by side.
+/// The number of searches whose prefetches are interleaved.
 pub(super) const ABREAST: usize = 16;
 
 /// The tree as readers see it.
@@ -56,7 +58,8 @@ pub(super) struct LeafPosition<'t> {
     pub(super) leaf: Node<'t>,
     pub(super) permutation: Permutation,
     pub(super) index: usize,
-    /// Whether an entry of the leaf has the target's head; if not, none has its user key.
+    /// Whether any entry of the leaf has the same head as the target. If not, none has the target's
+    /// user key.
     pub(super) head: bool,
     /// The first entry after the leaf.
     pub(super) upper: Option<MemEntry<'t>>,
@@ -89,8 +92,8 @@ impl BPlusTree {
         unsafe { Node::from_ptr(self.root.load(Acquire)) }
     }
 
-    /// Finds the first entry not smaller than the target, as far as its leaf goes, and calls
-    /// `visit` for each inner node on the way.
+    /// Finds the leaf for the target, and the position in it of the first entry not smaller than
+    /// the target. Calls `visit` for each inner node on the way.
     pub(super) fn find<'t>(
         &'t self,
         target: SearchKey<'_>,
@@ -122,8 +125,8 @@ impl BPlusTree {
         LeafPosition { leaf: node, permutation, index: found.index, head: found.head, upper }
     }
 
-    /// Brings into the processor's cache the nodes in which up to [`ABREAST`] user keys belong. They go down side by side,
-    /// a level at a time, so that each waits for memory while the others work.
+    /// Prefetches the nodes on the paths to up to [`PREFETCH_BATCH`] user keys. The searches
+    /// descend together, one level at a time, so that their cache misses overlap.
     pub(super) fn prefetch(&self, users: &[&[u8]]) {
         let target = |user| SearchKey { user, trailer: Trailer::seek(SeqNo::MAX) };
         let mut nodes = [self.root(); ABREAST];
@@ -194,7 +197,7 @@ impl TreeWriter {
         entry
     }
 
-    /// Makes these bytes a part of the tree's arena.
+    /// Transfers ownership of the buffer to the tree's arena.
     pub(super) fn adopt<'t>(&mut self, tree: &'t BPlusTree, bytes: Vec<u8>) -> Adopted<'t> {
         self.bump.adopt(&tree.arena, bytes)
     }
@@ -214,8 +217,8 @@ impl TreeWriter {
         is_place
     }
 
-    /// Inserts into a leaf that is full or has guessed the wrong prefix: splits it and, going up,
-    /// each full inner node.
+    /// Inserts into a leaf that is full or whose guessed prefix is wrong. Splits the leaf, and then
+    /// each full inner node above it.
     fn insert_splitting<'t>(&mut self, tree: &'t BPlusTree, entry: MemEntry<'t>) {
         let mut path = Vec::with_capacity(8);
         let place = tree.find(entry.key(), |step| path.push(step));
@@ -313,7 +316,7 @@ impl TreeWriter {
         Split { separator, left, right }
     }
 
-    /// A leaf between two bounds.
+    /// Creates a leaf between two bounds.
     fn leaf<'t>(
         &mut self,
         arena: &'t Arena,
@@ -324,8 +327,8 @@ impl TreeWriter {
         Node::leaf(arena, &mut self.bump, skip_between(lower, upper), entries)
     }
 
-    /// A leaf whose lower bound is its first entry. Without an upper bound, it expects keys with
-    /// the common prefix of its first entry and `like`.
+    /// Creates a leaf whose lower bound is its first entry. Without an upper bound, the leaf's
+    /// prefix is guessed from the common prefix of its first entry and `like`.
     fn leaf_after<'t>(
         &mut self,
         arena: &'t Arena,
@@ -336,13 +339,13 @@ impl TreeWriter {
         if upper.is_some() {
             return self.leaf(arena, Some(entries[0]), entries, upper);
         }
-        // Three bytes less: then a decimal counter breaks the guess only once in a thousand leaves,
-        // and five bytes of the head remain to distinguish keys.
+        // Shorten the prefix by three bytes. A decimal counter then breaks the guess only once in a
+        // thousand leaves, and five bytes of the head remain to distinguish keys.
         let skip = common_size(like.user(), entries[0].user()).saturating_sub(3);
         Node::leaf(arena, &mut self.bump, skip, entries)
     }
 
-    /// An inner node between two bounds.
+    /// Creates an inner node between two bounds.
     fn inner<'t>(
         &mut self,
         arena: &'t Arena,
@@ -381,7 +384,7 @@ fn bounds<'t>(path: &[PathStep<'t>]) -> (Option<MemEntry<'t>>, Option<MemEntry<'
     )
 }
 
-/// Length of a prefix that all keys between the two share.
+/// Returns the length of a prefix that all keys between the two bounds share.
 pub(super) fn skip_between(lower: Option<MemEntry<'_>>, upper: Option<MemEntry<'_>>) -> usize {
     match (lower, upper) {
         (Some(lower), Some(upper)) => common_size(lower.user(), upper.user()),

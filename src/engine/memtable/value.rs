@@ -9,10 +9,11 @@ use std::sync::Arc;
 use super::Memtable;
 use super::entry::MemEntry;
 
-/// A value in a memtable, which it keeps in memory.
+/// A value stored in a memtable. It keeps the memtable alive.
 #[derive(Clone)]
 pub struct MemValue {
-    // Lives as long as `memtable`; handed out only for the value's own lifetime.
+    // Valid as long as `_memtable` lives. References to it are bounded by the lifetime of this
+    // value.
     entry: MemEntry<'static>,
     _memtable: Arc<Memtable>,
 }
@@ -23,10 +24,10 @@ unsafe impl Send for MemValue {}
 unsafe impl Sync for MemValue {}
 
 impl MemValue {
-    /// The value of an entry of this memtable.
+    /// Returns the value of `entry`, which must belong to `memtable`.
     pub(super) fn new(memtable: &Arc<Memtable>, entry: MemEntry<'_>) -> MemValue {
-        // SAFETY: the entry is in the arena of the memtable that is kept with it, and is handed out
-        // only for the value's own lifetime.
+        // SAFETY: the entry is in the arena of the memtable that is stored with it, and references
+        // to the entry are bounded by the lifetime of this value.
         let entry = unsafe { MemEntry::from_ptr(entry.as_ptr()) };
         MemValue { entry, _memtable: memtable.clone() }
     }

@@ -1,8 +1,12 @@
-//! The memory budget of a store: memtables and open tables come first, and the block cache gets the rest.
+//! The memory budget of a store. Memtables and open SSTables come first, and the block cache gets
+//! the rest.
 //!
-//! Invariants: open tables hold filters and indexes up to half of the budget; what they need above that, and open files
-//! above their limit, are given up by closing the least recently read ones. The block cache gets what
-//! memtables and open tables leave, but at least a sixteenth.
+//! Invariants:
+//! - Open SSTables hold Bloom filters and indexes up to half of the budget. If they need more than
+//!   that, the least recently read SSTables are closed.
+//! - If too many files are open, the least recently read files are closed.
+//! - The block cache gets the memory that memtables and open SSTables leave, but at least a
+//!   sixteenth of the budget.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +19,7 @@ use crate::engine::stats::{MemoryStats, ReadStats};
 use crate::runtime::limits;
 use crate::table::{BlockCache, Count, TableStats};
 
-/// Divides the memory of a store between its users.
+/// Divides the memory of a store between memtables, open SSTables and the block cache.
 #[derive(Debug)]
 pub(crate) struct Budget {
     // Constant after open.
@@ -27,9 +31,9 @@ pub(crate) struct Budget {
     pub(crate) cache: Arc<BlockCache>,
     pub(crate) stats: Arc<TableStats>,
     memtable_bytes: AtomicU64,
-    /// Memory used by the range tombstones of tables.
+    /// Memory used by the range tombstones of SSTables.
     range_bytes: AtomicU64,
-    /// Memory reserved for the program itself.
+    /// Memory reserved for the application.
     left_bytes: AtomicU64,
     tables: OpenQueue<TableFile>,
     files: OpenQueue<ClosableFile>,
@@ -38,7 +42,8 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(options: &Options, read_only: bool) -> Budget {
-        // The system's limit is shared with the program, and with the files that read-only handles keep open.
+        // The system's limit on open files is shared with the application, and with the files that
+        // read-only handles keep open.
         let share = limits::open_files_max() / if read_only { 8 } else { 4 };
         let files_max = usize::try_from(share).unwrap_or(usize::MAX);
         Budget {
@@ -56,9 +61,12 @@ impl Budget {
         }
     }
 
-    /// Reserves memory for the memtables of a view: the actual size of the immutable ones, and the
-    /// maximum size of the active one, or what it takes with the bytes that are `coming`. If it fits, memory for one
-    /// immutable memtable is always reserved, so that flushes do not evict blocks from the cache each time.
+    /// Reserves memory for the memtables of a superversion.
+    ///
+    /// Immutable memtables count at their actual size. The active memtable counts at its maximum
+    /// size, or at its size after `incoming` more bytes if that is larger. If the budget allows,
+    /// memory for one immutable memtable is always reserved, so that each flush does not evict
+    /// blocks from the cache.
     pub(crate) fn share_with_memtables(&self, view: &SuperVersion, coming: u64) {
         let waiting = view.immutables.iter().map(|waiting| waiting.memtable.allocated_bytes());
         let active = (view.memtable.allocated_bytes() + coming).max(self.memtable_size);
@@ -70,14 +78,14 @@ impl Budget {
         self.share_out();
     }
 
-    /// Reserves memory for the program itself.
+    /// Reserves memory for the application.
     pub(crate) fn leave(&self, bytes: u64) {
         if self.left_bytes.swap(bytes, Ordering::Relaxed) != bytes {
             self.share_out();
         }
     }
 
-    /// Gives the block cache what the others leave over.
+    /// Gives the block cache the memory that is not otherwise reserved.
     fn share_out(&self) {
         let memtables = self.memtable_bytes.load(Ordering::Relaxed);
         let left = self.left_bytes.load(Ordering::Relaxed);
@@ -88,12 +96,13 @@ impl Budget {
         self.cache.set_limits(rest, (self.memory_size / 16, most), self.memory_size / 2);
     }
 
-    /// Registers an open table, and closes others if what they need takes too much memory.
+    /// Registers a newly opened SSTable, and closes others if the open SSTables need too much
+    /// memory.
     pub(crate) fn opened(&self, table: &Arc<TableFile>) {
         self.tables.add(table, |_| self.cache.needed() > self.memory_size / 2);
     }
 
-    /// Registers the open file of a table, and closes others if there are too many.
+    /// Registers a newly opened SSTable file, and closes others if too many are open.
     pub(super) fn opened_file(&self, file: &Arc<ClosableFile>) {
         self.files.add(file, |count| count > self.files_max);
     }
@@ -112,7 +121,7 @@ impl Budget {
         }
     }
 
-    /// Cost of table reads.
+    /// Returns the statistics of SSTable reads.
     pub(crate) fn reads(&self) -> ReadStats {
         let count = |what| self.stats.get(what);
         let cache = self.cache.counts();

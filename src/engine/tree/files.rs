@@ -1,4 +1,4 @@
-//! The store's directory: file names and numbers, and what is known to be on stable storage.
+//! The store's directory: file names, file numbers, and how far each file is known to be durable.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,19 +22,19 @@ use crate::vfs::{self, File, Fill, Vfs};
 /// A failed write step, classified by its consequence.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Nothing that matters was written: this call fails, but later ones may succeed.
+    /// The stored state is unchanged. This call fails, but later calls may succeed.
     Refused(Error),
-    /// The outcome on disk is unknown and stays so: the store is poisoned.
+    /// The outcome on disk cannot be determined, so the store is poisoned.
     Poison(Error),
 }
 
 impl Failure {
-    /// The consequence of a failed append to a log: if there was no space for it, nothing has changed.
+    /// Classifies a failed append to a WAL or manifest. If the disk was full, nothing has changed.
     pub(crate) fn of_append(error: Error) -> Failure {
         if vfs::is_refusal(&error) { Failure::Refused(error) } else { Failure::Poison(error) }
     }
 
-    /// The error alone, for use where there is no handle yet to poison.
+    /// Returns the underlying error, for callers that have no handle to poison yet.
     pub(crate) fn into_error(self) -> Error {
         match self {
             Failure::Refused(error) | Failure::Poison(error) => error,
@@ -42,7 +42,7 @@ impl Failure {
     }
 }
 
-/// The directory of an open store.
+/// Names, numbers and creates the files of an open store.
 #[derive(Debug)]
 pub(crate) struct Files {
     /// Holds the directory open, so that renames do not affect the open store.
@@ -50,25 +50,27 @@ pub(crate) struct Files {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) dir: PathBuf,
     pub(crate) store: StoreId,
-    /// Initial size of a new log: small, so that small stores stay small; it grows as it fills.
+    /// Initial size of a new WAL. It is small so that small stores stay small, and the WAL grows as
+    /// it fills.
     log_size: u64,
     next: AtomicU64,
     pub(crate) promises: Promises,
 }
 
-/// What is known to be on stable storage, as (file, bytes). A promise here never becomes false.
+/// How far the WAL and the manifest are known to be durable, as (file, offset). A promise recorded
+/// here never becomes false.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
-    /// The live log, once it has been synced together with everything before it.
+    /// The live WAL, once it and everything before it have been synced.
     pub(crate) log: Mutex<Option<(FileNumber, u64)>>,
-    /// The manifest that CURRENT names.
+    /// The manifest that CURRENT points to.
     pub(crate) manifest: Mutex<(FileNumber, u64)>,
-    /// The manifest was synced, but the live log has no mark for that yet.
+    /// Set if the manifest was synced but the live WAL has no sync mark for that yet.
     pub(crate) mark_due: AtomicBool,
 }
 
 impl Files {
-    /// `held` is the file system that holds `dir`.
+    /// Creates the manager for `dir`. `held` is a file system that holds that directory open.
     pub(crate) fn new(
         options: &Options,
         (held, dir): (&Arc<dyn Vfs>, &Path),
@@ -86,12 +88,13 @@ impl Files {
         }
     }
 
-    /// A file number that was never used.
+    /// Allocates a new file number.
     pub(super) fn new_number(&self) -> FileNumber {
         FileNumber(self.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Makes sure that new numbers are at least `next`, for a reader that has seen more files.
+    /// Ensures that new file numbers are at least `next`. Used by a reader that has seen newer
+    /// files.
     pub(crate) fn raise_next(&self, next: FileNumber) {
         self.next.fetch_max(next.0, Ordering::Relaxed);
     }
@@ -117,7 +120,8 @@ impl Files {
         self.path(names::table(number))
     }
 
-    /// Starts a table and returns its number. The file does not count before [`Files::name_table`].
+    /// Starts an SSTable under a temporary name, and returns its number and writer.
+    /// [`FileManager::name_table`] gives it its final name.
     pub(crate) fn create_table(
         &self,
         (origin, job): (Origin, u64),
@@ -132,13 +136,13 @@ impl Files {
         Ok((number, TableWriter::new(file, options, origin)))
     }
 
-    /// Gives a finished table its final name. An edit may add it once the directory is synced.
+    /// Gives a finished SSTable its final name. An edit may add it once the directory is synced.
     pub(crate) fn name_table(&self, number: FileNumber) -> Result<()> {
         self.vfs.rename(&self.path(names::table_temp(number)), &self.table_path(number))
     }
 
-    /// Removes a table that no edit names, finished or not. If that fails, the next open removes
-    /// it.
+    /// Removes an SSTable, finished or not, that the manifest does not reference. If that fails,
+    /// the next open removes it.
     pub(crate) fn remove_table(&self, number: FileNumber) {
         for path in [self.path(names::table_temp(number)), self.table_path(number)] {
             let _ = self.vfs.remove(&path);
@@ -154,8 +158,11 @@ impl Files {
         Header { kind, version: FORMAT_VERSION, id, store: self.store, number, created_ms }
     }
 
-    /// Creates an empty log, durable with its name, with room for `needed` bytes of records, or for `expected` bytes
-    /// if the disk has space. The manifest does not name it yet.
+    /// Creates an empty WAL, and syncs both the file and the directory. The manifest does not
+    /// reference it yet.
+    ///
+    /// The WAL has room for `needed` bytes of records, or for `expected` bytes if the disk has
+    /// space.
     pub(crate) fn create_log(
         &self,
         fill: Fill,
@@ -177,7 +184,7 @@ impl Files {
             file.sync()?;
             self.sync_dir()
         })();
-        // Nothing names it. If removing it fails too, the next open does that.
+        // Nothing references the file yet. If removing it fails too, the next open removes it.
         made.inspect_err(|_| drop(self.vfs.remove(&path)))?;
         Ok((meta, file))
     }
@@ -188,7 +195,7 @@ impl Files {
         let path = self.path(names::manifest(number));
         let file = self.vfs.create(&path)?;
         let header = self.header(FileKind::Manifest, number, id).encode();
-        // As for a log.
+        // Remove the file on failure, as in `create_log`.
         file.write_at(&header, 0).inspect_err(|_| drop(self.vfs.remove(&path)))?;
         Ok((number, id, file))
     }
@@ -196,8 +203,8 @@ impl Files {
     /// Durably points CURRENT to a manifest that is already durable.
     ///
     /// # Errors
-    /// [`Failure::Refused`] as long as CURRENT is unchanged; [`Failure::Poison`] from the rename
-    /// on, since the outcome is unknown until the directory is synced.
+    /// [`WriteFailure::Refused`] while CURRENT is unchanged. [`WriteFailure::Poison`] from the
+    /// rename on, because the outcome is unknown until the directory is synced.
     pub(crate) fn set_current(&self, number: FileNumber) -> Result<(), Failure> {
         let temp = self.path(names::CURRENT_TEMP);
         self.write_current_temp(number).map_err(Failure::Refused)?;
@@ -218,8 +225,8 @@ impl Files {
     }
 }
 
-/// Checks that an open log or manifest is still the file in the store's directory, and that it still
-/// holds the frame that was written `before`.
+/// Checks that an open WAL or manifest is still the file in the store's directory, and that it
+/// still contains the previously written frame `before`.
 ///
 /// # Errors
 /// If the file was removed, moved, replaced or overwritten while the store was open.
@@ -231,10 +238,11 @@ pub(crate) fn check_in_place(file: &dyn File, before: Option<WrittenFrame>) -> R
     Err(Error::io("write", file.path(), io::Error::other(gone)))
 }
 
-/// The offset of the first frame in a log or manifest.
+/// The offset of the first frame in a WAL or manifest.
 pub(crate) const FIRST_FRAME: u64 = HEADER_SIZE as u64;
 
-/// Space reserved for the frames after the last record: marks, the end, the pair of closes.
+/// Space reserved for the frames that follow the last record: sync marks, the end frame and the two
+/// close frames.
 pub(crate) const TAIL_ROOM: u64 = 512;
 
 /// Replaces an empty path, the parent of a bare file name, by the current directory.

@@ -1,17 +1,17 @@
-//! What a sequence of manifest edits says about the store's WALs, dropped ones included.
+//! The history of a store's WALs, dropped ones included, reconstructed from manifest edits.
 
 use std::collections::BTreeMap;
 
 use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
 use crate::types::{FileId, FileNumber, SeqNo};
 
-/// What the manifests say about one WAL.
+/// The state of one WAL, as recorded in the manifests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogFate {
     pub(crate) id: FileId,
-    /// The offset at which a recovery has ended it. Frames after that do not count.
+    /// The offset at which recovery ended the WAL. Frames after it are ignored.
     pub(crate) end: Option<u64>,
-    /// The last sequence number in SSTables when it was dropped.
+    /// The last flushed sequence number at the time the WAL was dropped.
     pub(crate) dropped_at: Option<SeqNo>,
 }
 
@@ -24,7 +24,8 @@ pub(crate) struct LogHistory {
 }
 
 impl LogHistory {
-    /// Applies the next edit. Its encoded form has hints if it follows a purge of the manifests.
+    /// Applies the next edit. If the edit follows a purge of the manifests, `encoded` also carries
+    /// hints about the purged history.
     pub(crate) fn apply(&mut self, edit: &Edit, encoded: &[u8]) {
         self.flushed = edit.last_seqno.unwrap_or(self.flushed);
         for DroppedLog { number, id, end, dropped_at } in
@@ -55,7 +56,7 @@ impl LogHistory {
         }
     }
 
-    /// Encodes the hints that positions of the change feed need, from this sequence number on.
+    /// Encodes the hints needed to resolve change feed positions from this sequence number on.
     pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
         let describe = |(&number, &LogFate { id, end, dropped_at }): (&FileNumber, &LogFate)| {
             Some(DroppedLog { number, id, end, dropped_at: dropped_at.filter(|at| *at >= seqno)? })

@@ -1,4 +1,5 @@
-//! The files of an open store, and which of them make up the tree at each moment. Knows neither readers nor writers.
+//! The files of an open store, and which of them make up the LSM tree at any time. This module
+//! depends on neither the read path nor the write path.
 
 mod budget;
 pub(super) mod files;

@@ -1,8 +1,8 @@
-//! Removing the tables that a merge has replaced.
+//! Removes the SSTables that a compaction has replaced.
 //!
-//! An obsolete table is renamed as soon as the edit that drops it is durable, older tables before newer
-//! ones: so a repair without the manifest never finds deleted data without the tombstone that hides it. The
-//! file is removed when nobody reads it any more.
+//! An obsolete SSTable is renamed as soon as the edit that drops it is durable. Older SSTables are
+//! renamed before newer ones, so a repair without the manifest never finds deleted data without its
+//! tombstone. The file is removed when its last reader is gone.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::format::table::TableMeta;
 use crate::vfs::Vfs;
 
 impl TableSpace {
-    /// Renames tables that an edit has removed, given newest first. After a failure the others keep
-    /// their names, and the next open removes them.
+    /// Renames the SSTables that an edit has removed. `tables` must be sorted newest first. After a
+    /// failure, the remaining SSTables keep their names, and the next open removes them.
     pub(crate) fn retire(&self, tables: &[Arc<TableFile>]) {
         let metas: Vec<&TableMeta> = tables.iter().rev().map(|table| &*table.meta).collect();
         let aside = set_aside(&*self.vfs, &self.dir, &metas);
         tables.iter().rev().take(aside).for_each(|table| table.mark_obsolete());
     }
 
-    /// Removes the files of obsolete tables. If one cannot be removed, the next open removes it.
+    /// Removes the files of obsolete SSTables. If that fails for a file, the next open removes it.
     pub(crate) fn collect_garbage(&self) {
         let garbage = std::mem::take(&mut *self.garbage.lock());
         for number in garbage {
@@ -30,12 +30,13 @@ impl TableSpace {
     }
 }
 
-/// Renames tables that no edit names, given oldest first, and stops at the first failure. Returns the
-/// number renamed.
+/// Gives SSTables that are no longer live their obsolete file names. `tables` must be sorted oldest
+/// first. Stops at the first failure, and returns the number renamed.
 pub(crate) fn set_aside(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
-    // Tables whose old names a power loss may bring back: that must not happen without the newer table that deletes from them.
+    // SSTables whose rename is not yet durable. A power loss must not restore one of them without
+    // the newer SSTable that deletes its keys.
     let mut unsynced: Vec<&TableMeta> = Vec::new();
-    // Rule 14: a tombstone goes after the data that it deletes.
+    // Rule 14: a tombstone is removed only after the data that it deletes.
     for (index, table) in tables.iter().enumerate() {
         let deletes_from = |older: &&TableMeta| table.tombstones > 0 && older.overlaps(table);
         if unsynced.iter().any(deletes_from) {

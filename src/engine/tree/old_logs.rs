@@ -1,8 +1,11 @@
-//! Logs whose writes are in tables. The latest are kept, as `000006.wal.old`, for those who want to know what happened.
-//! Ingests are in no log, so their tables get a second name, `000007.ingest.old`, under which they outlive a merge.
+//! Retained WALs: WALs whose writes have been flushed to SSTables.
 //!
-//! The store never depends on them, so nothing here is synced, and no failure is an error: what should have gone goes with the
-//! next flush.
+//! The latest are kept under names like `000006.wal.old`, as a history of recent writes. Ingests
+//! bypass the WAL, so each ingested SSTable gets a hard link like `000007.ingest.old`, which
+//! survives compaction.
+//!
+//! The store never depends on these files, so nothing here is synced and failures are ignored. A
+//! file that could not be removed is removed at the next flush.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,32 +20,35 @@ use crate::runtime::Step;
 use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
 
-/// At most this many old logs are kept, however small.
+/// Maximum number of retained WALs, however small they are.
 const COUNT_MAX: usize = 32;
 
-/// They take at most one part in this many of the space that is free.
+/// Retained WALs use at most 1/N of the free disk space.
 const FREE_PART: u64 = 10;
 
-/// Unused space at the end of an old log is given back in pieces of this size.
+/// Unused space at the end of a retained WAL is released in chunks of this size.
 const TRIM_SIZE: u64 = 64 << 10;
 
-/// How much of a removed log is freed at a time, and the pause after that for other I/O.
+/// A removed WAL is freed in chunks of this size, with a pause after each chunk for other I/O.
 const PIECE_SIZE: u64 = 1 << 20;
 const PIECE_WAIT_US: u64 = 2000;
 
-/// How often that may fail, because the log is still being read, before the log is freed all at once.
+/// Freeing a chunk fails while the WAL is still being read. After this many failures, the WAL is
+/// freed all at once.
 const TRIES_MAX: u32 = 100;
 
-/// Maximum number of removed logs that still take space; beyond that, the oldest is freed all at once.
+/// Maximum number of removed WALs that still take space. Beyond that, the oldest is freed all at
+/// once.
 const REMOVED_LOGS_MAX: usize = 4;
 
-/// The old logs of an open store.
+/// The retained WALs of an open store.
 #[derive(Debug)]
 pub(crate) struct OldLogs {
     size_max: u64,
-    /// Held from before the edit that drops logs until they have their new names.
+    /// Held from before the manifest edit that drops WALs until those WALs have been renamed.
     pub(crate) keeping: Mutex<()>,
-    /// Removed logs that still take space, each with the number of failures left until it is freed all at once.
+    /// Removed WALs that still take space, each with the number of failures left until it is freed
+    /// all at once.
     removed: Mutex<Vec<(Arc<dyn File>, u32)>>,
 }
 
@@ -51,11 +57,12 @@ impl OldLogs {
         OldLogs { size_max, keeping: Mutex::new(()), removed: Mutex::default() }
     }
 
-    /// Keeps the logs that an edit has dropped, whatever their size, and of older ones as many as fit.
+    /// Retains the WALs that an edit has just dropped, even if they exceed the size limit, and as
+    /// many older WALs as fit.
     pub(crate) fn keep(&self, files: &Files, logs: &[FileNumber]) {
         let vfs = &*files.vfs;
         for log in logs {
-            // If this fails, the next open does it.
+            // If this fails, the next open retries it.
             match self.size_max {
                 0 => self.remove(files, &files.log_path(*log)),
                 _ => drop(vfs.rename(&files.log_path(*log), &files.path(names::old_log(*log)))),
@@ -65,16 +72,17 @@ impl OldLogs {
         let mut kept = 0;
         let fits = |(index, path): &(usize, &PathBuf)| {
             let is_latest = *index < logs.len();
-            // The latest are still open, and there is no point in reading one that cannot stay.
+            // Do not trim the latest WALs, which are still open, or a WAL that will be removed
+            // anyway.
             let size = size_of(vfs, path, !is_latest && kept < self.size_max);
             kept = size.unwrap_or(u64::MAX).saturating_add(kept);
             (is_latest || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
         };
         let all = newest_first(vfs, &files.dir, is_old_log);
         let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
-        // The oldest first, so that those that are left follow each other.
+        // Remove the oldest first, so that the remaining WALs have no gap.
         all[count..].iter().rev().for_each(|path| self.remove(files, path));
-        // Followers reach an ingest only through the logs before it.
+        // Change feed consumers reach an ingest only through the WALs before it.
         self.trim_ingested(
             files,
             0,
@@ -82,7 +90,7 @@ impl OldLogs {
         );
     }
 
-    /// Keeps the tables of an ingest.
+    /// Retains the SSTables of an ingest by creating hard links to them.
     pub(crate) fn keep_ingested(&self, files: &Files, tables: &[TableMeta]) {
         for number in tables.iter().map(|table| table.number).filter(|_| self.size_max > 0) {
             let _ =
@@ -90,7 +98,8 @@ impl OldLogs {
         }
     }
 
-    /// Of the ingested tables after `gone`, leaves as many as would be left of logs, and the `latest` whatever their size.
+    /// Removes retained ingest SSTables that exceed the limits for retained WALs, or whose number
+    /// is not above `gone`. The newest `latest` SSTables are exempt from the size and count limits.
     pub(crate) fn trim_ingested(&self, files: &Files, latest: usize, gone: FileNumber) {
         let (vfs, mut kept) = (&*files.vfs, 0);
         let all = newest_first(vfs, &files.dir, names::is_table_kept);
@@ -105,11 +114,12 @@ impl OldLogs {
     }
 
     fn remove(&self, files: &Files, path: &Path) {
-        // Nobody waits for syncs, and what is freed at once may never have to be written.
+        // No writer waits for fsyncs, and data that is freed immediately may never have to be
+        // written to disk.
         if files.promises.log.lock().is_none() {
             return drop(files.vfs.remove(path));
         }
-        // Closing the last handle blocks until all of it is freed, and that could hit a writer.
+        // Closing the last handle blocks until the whole file is freed, which could stall a writer.
         if let Ok(Some(file)) = files.vfs.remove_open(path) {
             let mut logs = self.removed.lock();
             logs.push((file, TRIES_MAX));
@@ -119,7 +129,7 @@ impl OldLogs {
         }
     }
 
-    /// Frees one piece of a removed log.
+    /// Frees one chunk of a removed WAL.
     pub(crate) fn shrink(&self) -> Step {
         let mut logs = self.removed.lock();
         let Some((file, tries)) = logs.last_mut() else { return Step::Idle };
@@ -133,12 +143,13 @@ impl OldLogs {
         Step::After(PIECE_WAIT_US)
     }
 
-    /// Frees them all if this failure was for lack of space; returns whether it is worth trying again.
+    /// Deletes all retained WALs if `error` was caused by a full disk. Returns whether a retry may
+    /// succeed.
     pub(crate) fn give_way(&self, files: &Files, error: &Error) -> bool {
         vfs::is_refusal(error) && self.remove_all(files) && wants_only_space(error)
     }
 
-    /// Frees them all at once, and returns whether there were any.
+    /// Deletes all retained WALs at once, and returns whether there were any.
     pub(crate) fn remove_all(&self, files: &Files) -> bool {
         let _keeping = self.keeping.lock();
         let removed = std::mem::take(&mut *self.removed.lock());
@@ -146,18 +157,21 @@ impl OldLogs {
     }
 }
 
-/// Whether what failed like this can be tried again once there is space. A failed sync is always told.
+/// Returns whether the failed operation can be retried once there is disk space. A failed fsync is
+/// never retried, but always reported.
 pub(crate) fn wants_only_space(error: &Error) -> bool {
     vfs::is_refusal(error) && !matches!(error, Error::Io { action: "sync", .. })
 }
 
-/// Removes the old logs in a store's directory, and returns whether there were any.
+/// Removes the retained WALs and ingest SSTables in a store's directory, and returns whether there
+/// were any.
 pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
     let all = newest_first(vfs, dir, |name| is_old_log(name) || names::is_table_kept(name));
     all.iter().rev().filter(|path| vfs.remove(path).is_ok()).count() > 0
 }
 
-/// The size of an old log; if it `trims`, after giving back what was allocated for it and never used.
+/// Returns the size of a retained file. If `trims` is set, first releases the preallocated space
+/// that was never used.
 fn size_of(vfs: &dyn Vfs, path: &Path, trims: bool) -> Result<u64> {
     let file = vfs.open(path, if trims { Access::ReadWrite } else { Access::Read })?;
     let (size, mut piece) = (file.size()?, vec![0; if trims { TRIM_SIZE as usize } else { 0 }]);

@@ -1,4 +1,4 @@
-//! What is opened when it is used, and closed when there is too much of it.
+//! Lazy opening and eviction of SSTables and their files.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 
 use crate::error::Result;
 
-/// Something that is opened by whoever uses it. A user keeps it open.
+/// A resource that is opened on first use. It stays open while a caller holds it.
 #[derive(Debug)]
 pub(crate) struct OnDemand<T> {
     opened: ArcSwapOption<T>,
-    /// Held while it is being opened.
+    /// Held while the resource is being opened.
     opening: Mutex<()>,
-    /// Whether it was used since the last search for something to close.
+    /// Whether the resource was used since the last eviction check.
     used: AtomicBool,
 }
 
@@ -32,8 +32,11 @@ impl<T> OnDemand<T> {
         self.opened.load().is_some()
     }
 
-    /// It, for a short time: cheaper than an `Arc`. Never empty. If it was closed, `open` opens it, and after that
-    /// `announce` puts it into its queue.
+    /// Returns the resource in a short-lived guard, which is cheaper than an `Arc`. The guard is
+    /// never empty.
+    ///
+    /// If the resource is closed, calls `open`, and then `register` to add it to its eviction
+    /// queue.
     #[inline]
     pub(crate) fn get(
         &self,
@@ -64,7 +67,8 @@ impl<T> OnDemand<T> {
         Ok(opened)
     }
 
-    /// Closes it unless it was used since the last call; returns whether it is closed now.
+    /// Closes the resource unless it was used since the last call. Returns whether it is now
+    /// closed.
     pub(super) fn close_if_unused(&self) -> bool {
         let unused = !self.used.swap(false, Ordering::Relaxed);
         if unused {
@@ -74,14 +78,14 @@ impl<T> OnDemand<T> {
     }
 }
 
-/// What an [`OpenQueue`] closes.
+/// An item that an [`EvictionQueue`] can close.
 pub(crate) trait Closable {
     type Opened;
 
     fn on_demand(&self) -> &OnDemand<Self::Opened>;
 }
 
-/// Everything of one kind that is open; the next candidate for closing comes first.
+/// All open items of one kind, with the next candidate for eviction first.
 #[derive(Debug)]
 pub(crate) struct OpenQueue<T>(Mutex<VecDeque<Weak<T>>>);
 
@@ -92,15 +96,16 @@ impl<T> Default for OpenQueue<T> {
 }
 
 impl<T: Closable> OpenQueue<T> {
-    /// Adds what was just opened, and closes the least recently used others while there is too much, given their number.
+    /// Adds a newly opened item. Then closes the least recently used other items while
+    /// `is_over_limit`, given the number of open items, returns `true`.
     pub(crate) fn add(&self, new: &Arc<T>, has_too_much: impl Fn(usize) -> bool) {
         let mut open = self.0.lock();
         open.push_back(Arc::downgrade(new));
-        // So seldom that it costs nothing, those that are gone are forgotten.
+        // Remove dropped items, rarely enough that the cost is negligible.
         if open.len().is_power_of_two() {
             open.retain(|one| one.strong_count() > 0);
         }
-        // Each of the others may need two looks: the first clears its `used` flag.
+        // Each item may need two visits, because the first only clears its `used` flag.
         let mut looks = 2 * open.len();
         while looks > 0 && open.len() > 1 && has_too_much(open.len()) {
             looks -= 1;

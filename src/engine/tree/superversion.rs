@@ -12,25 +12,26 @@ use crate::types::{FileNumber, SeqNo};
 #[derive(Debug)]
 pub(crate) struct Immutable {
     pub(crate) memtable: Arc<Memtable>,
-    /// The logs that feed it, which are kept until it is in a table.
+    /// The WALs that contain its writes. They are kept until the memtable is flushed.
     pub(crate) logs: Vec<FileNumber>,
-    /// The last sequence number in it.
+    /// The last sequence number in the memtable.
     pub(crate) last_seqno: SeqNo,
 }
 
-/// A consistent set of everything that can hold a key. Immutable; replaced as a whole.
+/// A consistent set of memtables and SSTables. It is immutable, and is replaced as a whole.
 #[derive(Debug)]
 pub(crate) struct SuperVersion {
     pub(crate) memtable: Arc<Memtable>,
     /// Newest first.
     pub(crate) immutables: Vec<Arc<Immutable>>,
     pub(crate) version: Arc<Version>,
-    /// On a read-only handle, the sequence number that it shows; a writing handle shows the latest visible one.
+    /// On a read-only handle, the sequence number at which it reads. A writable handle reads at the
+    /// latest visible sequence number.
     pub(crate) frozen_at: Option<SeqNo>,
 }
 
 impl SuperVersion {
-    /// This view with a newer memtable on top.
+    /// Returns a copy of this superversion with a newer memtable on top.
     pub(crate) fn under(&self, newer: Arc<Memtable>) -> SuperVersion {
         let memtable = Arc::clone(&self.memtable);
         let own = Immutable { memtable, logs: Vec::new(), last_seqno: SeqNo::MAX };
@@ -43,7 +44,8 @@ impl SuperVersion {
         }
     }
 
-    /// Passes the newest range tombstone that covers a key and is visible at `seqno`, if any, to `make`.
+    /// Finds the newest range tombstone that covers `key` and is visible at `seqno`, and maps it
+    /// with `make`.
     #[inline]
     pub(crate) fn covered<T>(
         &self,

@@ -1,12 +1,16 @@
-//! The table files of the tree, opened when they are read. Filter and index of a table stay in memory while there is room
-//! for them; its file can be closed meanwhile, because a process may not have as many open.
+//! The table cache: opens the SSTables of the tree when they are read.
+//!
+//! An SSTable's Bloom filter and index stay in memory while there is room for them. Its file can be
+//! closed independently, because the process may open only a limited number of files.
 //!
 //! Invariants:
-//! - A table's file is removed only when it is obsolete, and the last version that names it and its last reader are gone.
-//! - A closed table or file is reopened by its next reader.
-//! - A read-only handle opens the files of its tables up front and keeps them, because the writer may remove them. All such
-//!   handles of a process together keep at most three quarters of the files that it may have open. The tables beyond that
-//!   are opened when they are read; if the writer has removed one by then, that read fails with [`Error::Moved`].
+//! - An SSTable's file is removed only when it is obsolete, no version references it, and its last
+//!   reader is gone.
+//! - A closed SSTable or file is reopened by its next reader.
+//! - A read-only handle opens its SSTable files up front and keeps them open, because the writer
+//!   may remove them. Together, the read-only handles of a process use at most three quarters of
+//!   its limit on open files. Further SSTables are opened when they are read. If the writer has
+//!   removed one by then, the read fails with [`Error::Moved`].
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,20 +31,21 @@ use crate::table::{self, Table, TablePart};
 use crate::types::FileNumber;
 use crate::vfs::{Access, Advice, File, Fill, Vfs};
 
-/// What tables need to be opened.
+/// Opens SSTables within the limits on memory and open files.
 #[derive(Debug)]
 pub(crate) struct TableSpace {
     pub(crate) vfs: Arc<dyn Vfs>,
     pub(crate) dir: PathBuf,
-    /// The memory of the store, and how many tables are open.
+    /// The store's memory budget and its limit on open SSTables.
     pub(crate) budget: Budget,
-    /// On a read-only handle, a missing table means that the writer removed it; otherwise it is damage.
+    /// On a read-only handle, a missing SSTable means that the writer removed it. Otherwise it is
+    /// corruption.
     pub(crate) read_only: bool,
-    /// Whether to read their filters.
+    /// Whether to read the Bloom filters of SSTables.
     filters: bool,
-    /// Obsolete tables that nobody reads any more: their files can be removed.
+    /// Obsolete SSTables that have no readers left, so their files can be removed.
     pub(super) garbage: Mutex<Vec<FileNumber>>,
-    /// The worker that removes them.
+    /// The worker that removes the files in `garbage`.
     pub(crate) collector: OnceLock<Weak<dyn Worker>>,
 }
 
@@ -66,7 +71,7 @@ static KEPT: AtomicU64 = AtomicU64::new(0);
 struct KeptFile(Arc<dyn File>);
 
 impl KeptFile {
-    /// Opens a file to keep it, unless too many are kept already.
+    /// Opens a file and keeps it open. Returns `None` if too many files are already pinned.
     fn open(open: impl FnOnce() -> Result<Arc<dyn File>>) -> Result<Option<KeptFile>> {
         let is_free = KEPT.fetch_add(1, Ordering::Relaxed) < limits::open_files_max() / 4 * 3;
         let file = if is_free { open().map(Some) } else { Ok(None) };
@@ -83,7 +88,7 @@ impl Drop for KeptFile {
     }
 }
 
-/// The file of a table, which has a name as long as anybody may read it.
+/// The file of an SSTable. It is not removed while this value exists.
 #[derive(Debug)]
 struct TableOnDisk {
     meta: Arc<TableMeta>,
@@ -109,11 +114,11 @@ impl TableOnDisk {
         self.space.dir.join(names::table(self.meta.number))
     }
 
-    /// Opens the file that has its name.
+    /// Opens the SSTable's file by name.
     fn open(&self) -> Result<Arc<dyn File>> {
         let path = self.path();
         let opened = self.space.vfs.open(&path, Access::Read).or_else(|error| match error {
-            // It may have been set aside as obsolete in the meantime.
+            // The file may have been renamed as obsolete in the meantime.
             error if error.is_not_found() => {
                 let aside = self.space.dir.join(names::table_obsolete(self.meta.number));
                 self.space.vfs.open(&aside, Access::Read).map_err(|_| error)
@@ -136,7 +141,7 @@ impl TableOnDisk {
     }
 }
 
-/// The file of an open table, which is closed between reads when too many others are open.
+/// The file of an open SSTable. It is closed between reads when too many other files are open.
 #[derive(Debug)]
 pub(crate) struct ClosableFile {
     disk: Arc<TableOnDisk>,
@@ -161,14 +166,14 @@ impl ClosableFile {
     fn with<T>(self: &Arc<Self>, work: impl FnOnce(&dyn File) -> Result<T>) -> Result<T> {
         let open = || {
             let file = self.disk.open().and_then(|file| self.disk.checked(file))?;
-            // Gets and seeks read single blocks; scans ask for readahead themselves.
+            // Gets and seeks read single blocks, and scans request readahead themselves.
             file.advise(Advice::Scattered);
             Ok(file)
         };
         let opened = self.file.get(open, || self.disk.space.budget.opened_file(self))?;
         match opened.as_ref() {
             Some(file) => work(&***file),
-            // Cannot happen: it is open.
+            // Unreachable: the file was just opened.
             None => self.disk.open().and_then(|file| work(&*file)),
         }
     }
@@ -184,7 +189,7 @@ impl File for Arc<ClosableFile> {
     }
 
     fn read_at_once(&self, buffer: &mut [u8], offset: u64) -> usize {
-        // Opening it takes the disk.
+        // Opening the file would block on the disk.
         let opened = self.file.get(|| Err(Error::NotInMemory), || ());
         opened
             .ok()
@@ -210,7 +215,7 @@ impl File for Arc<ClosableFile> {
     }
 
     fn advise(&self, advice: Advice) {
-        // A read will tell what is wrong.
+        // Ignore errors: the next read reports them.
         let _ = self.with(|file| {
             file.advise(advice);
             Ok(())
@@ -218,17 +223,17 @@ impl File for Arc<ClosableFile> {
     }
 }
 
-/// A table of the tree.
+/// An SSTable of the tree, opened on demand.
 #[derive(Debug)]
 pub(crate) struct TableFile {
     pub(crate) meta: Arc<TableMeta>,
     disk: Arc<TableOnDisk>,
-    /// On a read-only handle, its file, if it could be opened up front.
+    /// On a read-only handle, the SSTable's file, if it could be opened up front.
     kept: Option<KeptFile>,
     table: OnDemand<Table>,
 }
 
-/// An open table for the duration of one read.
+/// An open SSTable, held for the duration of one read.
 pub(crate) type TableGuard = Guard<Option<Arc<Table>>>;
 
 impl Closable for TableFile {
@@ -248,7 +253,7 @@ impl TableFile {
         let kept = match disk.space.read_only {
             true => match KeptFile::open(|| disk.open()) {
                 Err(error @ Error::Moved { .. }) => return Err(error),
-                // Perhaps too many files are open: try again when the table is read.
+                // Too many files may be open. Try again when the SSTable is read.
                 kept => kept.unwrap_or_default(),
             },
             false => None,
@@ -256,13 +261,14 @@ impl TableFile {
         Ok(TableFile { meta, disk: Arc::new(disk), kept, table: OnDemand::closed() })
     }
 
-    /// Its file, checked to be the table that the manifest names. A kept file works even if its name
-    /// is gone or refers to another file.
+    /// Opens the file and checks that it is the SSTable that the manifest describes. A pinned file
+    /// is usable even if its path was removed or now refers to another file.
     pub(crate) fn open_file(&self) -> Result<Arc<dyn File>> {
         let disk = &self.disk;
         let by_name = || disk.open().and_then(|file| disk.checked(file));
         let Some(KeptFile(kept)) = &self.kept else { return by_name() };
-        // A file opened in the middle of a restore may be the wrong one; by now its name refers to the right one.
+        // A file opened during a restore may be the wrong one. By now the path refers to the right
+        // file.
         disk.checked(Arc::clone(kept)).or_else(|error| by_name().map_err(|_| error))
     }
 
@@ -270,33 +276,35 @@ impl TableFile {
         self.disk.path()
     }
 
-    /// Whether its filter and index are in memory.
+    /// Returns whether the SSTable is currently open for reading.
     pub(crate) fn is_open(&self) -> bool {
         self.table.is_open()
     }
 
-    /// The table was durably dropped from the tree: its file is removed once nobody reads it.
+    /// Records that the SSTable was durably dropped from the tree. Its file is removed once its
+    /// last reader is gone.
     pub(super) fn mark_obsolete(&self) {
-        // Rule 10: a file is removed when no version names it any more.
+        // Rule 10: a file is removed only when no version references it.
         self.disk.obsolete.store(true, Ordering::Release);
     }
 
-    /// The open table, which stays open while the caller holds it.
+    /// Returns the open SSTable, which stays open while the caller holds it.
     pub(crate) fn table(self: &Arc<Self>) -> Result<Arc<Table>> {
         match Guard::into_inner(self.for_one_read()?) {
             Some(table) => Ok(table),
-            // Cannot happen: it is open.
+            // Unreachable: the SSTable was just opened.
             None => self.open().map(Arc::new),
         }
     }
 
-    /// The open table, for a short time: cheaper than an `Arc`. Never empty.
+    /// Returns the open SSTable in a short-lived guard, which is cheaper than an `Arc`. The guard
+    /// is never empty.
     #[inline]
     pub(crate) fn for_one_read(self: &Arc<Self>) -> Result<TableGuard> {
         self.table.get(|| self.open(), || self.disk.space.budget.opened(self))
     }
 
-    /// Reads its filter and index.
+    /// Opens the SSTable for reading.
     fn open(&self) -> Result<Table> {
         table::may_read(self.meta.id, TablePart::Root)?;
         let space = &self.disk.space;
@@ -313,7 +321,7 @@ impl TableFile {
         Ok(table.with_stats(Arc::clone(&space.budget.stats)))
     }
 
-    /// Whether `key` is within its bounds.
+    /// Returns whether `key` is within the SSTable's key range.
     pub(super) fn covers(&self, key: &[u8]) -> bool {
         self.meta.smallest.user.as_slice() <= key && key <= self.meta.largest.user.as_slice()
     }

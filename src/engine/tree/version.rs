@@ -1,4 +1,4 @@
-//! Versions: the set of tables that make up the tree at one time.
+//! Versions: the set of SSTables that make up the tree at one point in time.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,26 +15,29 @@ use crate::format::table::TableMeta;
 use crate::format::timeline::Timeline;
 use crate::types::{FileId, FileNumber, Level};
 
-/// Tables in order, shared between versions.
+/// An ordered list of SSTables, shared between versions.
 pub(crate) type Tables = Arc<[Arc<TableFile>]>;
 
-/// The tree: L0 newest first (its tables may overlap), every other level sorted without overlap.
+/// The SSTables of each level. L0 is sorted newest first, and its SSTables may overlap. Every other
+/// level is sorted by key, without overlap.
 #[derive(Debug, Default)]
 pub(crate) struct Version {
     pub(crate) levels: [Tables; Level::COUNT],
-    /// When their entries were written.
+    /// The times at which the entries of the SSTables were written.
     pub(crate) timeline: Arc<Timeline>,
-    /// Computed on first use, when the levels no longer change.
+    /// The SSTables grouped into sorted runs. Computed on first use, when the levels no longer
+    /// change.
     runs: OnceLock<Runs>,
     /// The range tombstones that still delete something, computed on first use.
     ranges: OnceLock<Option<Arc<RangeTombstones>>>,
-    /// Memory that they take, here and in the tables' metadata; 0 until they are collected.
+    /// Memory used by the range tombstones, here and in the SSTables' metadata. 0 until `ranges` is
+    /// computed.
     pub(super) ranges_size: AtomicU64,
     /// The compaction debt, computed on first use.
     pub(crate) debt: OnceLock<Debt>,
 }
 
-/// The tables as an iterator reads them.
+/// The SSTables grouped into sorted runs, for iterators.
 #[derive(Debug, Default)]
 struct Runs {
     runs: Vec<Tables>,
@@ -43,16 +46,17 @@ struct Runs {
 }
 
 impl Version {
-    /// The version that the manifest's state describes; tables that are also in `previous` stay open.
+    /// Builds the version that the manifest state describes. SSTables that are also in `previous`
+    /// stay open.
     ///
     /// # Errors
-    /// As [`TableFile::new`]; never on a writing handle.
+    /// As [`TableFile::new`]. Never fails on a writable handle.
     pub(crate) fn from_state(
         state: &State,
         previous: &Version,
         space: &Arc<TableSpace>,
     ) -> Result<Version> {
-        // By file id: a restored store may reuse a number for another file.
+        // Match by file id, because a restored store may reuse a file number for another file.
         let known: HashMap<FileId, &Arc<TableFile>> =
             previous.tables().map(|table| (table.meta.id, table)).collect();
         let table = |meta: &TableMeta| match known.get(&meta.id) {
@@ -67,11 +71,11 @@ impl Version {
         Ok(version)
     }
 
-    /// The version after an edit that was appended to the manifest. Unchanged levels are shared, and a
-    /// table that moves stays open.
+    /// Returns the version that results from an edit that was appended to the manifest. Unchanged
+    /// levels are shared, and an SSTable that moves stays open.
     ///
     /// # Errors
-    /// As [`TableFile::new`]; never on a writing handle.
+    /// As [`TableFile::new`]. Never fails on a writable handle.
     pub(crate) fn after(&self, edit: &Edit, space: &Arc<TableSpace>) -> Result<Version> {
         let gone: HashSet<FileNumber> = edit.tables_removed.iter().map(|(_, it)| *it).collect();
         let mut levels = self.levels.clone();
@@ -105,14 +109,15 @@ impl Version {
         let version = Version { levels, timeline, ..Version::default() };
         let has_none = |(_, table): &(Level, TableMeta)| table.ranges.tombstones.is_empty();
         if gone.is_empty() && edit.tables_added.iter().all(has_none) {
-            // New tables take nothing from the tombstones that are there.
+            // Only SSTables without range tombstones were added, so the set of needed tombstones is
+            // unchanged.
             self.ranges.get().into_iter().for_each(|it| drop(version.ranges.set(it.clone())));
             version.ranges_size.store(self.ranges_size.load(Ordering::Relaxed), Ordering::Relaxed);
         }
         Ok(version)
     }
 
-    /// All tables, L0 first.
+    /// Returns all SSTables, L0 first.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<TableFile>> {
         self.levels.iter().flat_map(|tables| tables.iter())
     }
@@ -128,7 +133,7 @@ impl Version {
         }
     }
 
-    /// The range tombstones of all tables, except those with nothing left to delete.
+    /// Returns the range tombstones of all SSTables, except those with nothing left to delete.
     #[inline]
     pub(crate) fn ranges(&self) -> Option<&RangeTombstones> {
         self.ranges.get_or_init(|| self.collect_ranges()).as_deref()
@@ -137,7 +142,7 @@ impl Version {
     fn collect_ranges(&self) -> Option<Arc<RangeTombstones>> {
         let all = self.tables().flat_map(|table| &*table.meta.ranges.tombstones);
         let mut needed: Vec<_> = all.filter(|it| self.is_needed(it)).collect();
-        // Those of a table are sorted already, and neighbours are inserted fastest.
+        // Each SSTable's tombstones are already sorted, and inserting in key order is fastest.
         needed.sort_by(|one, other| one.from.cmp(&other.from));
         let mut ranges = RangeTombstones::default();
         needed.into_iter().for_each(|tombstone| ranges.insert(tombstone, None));
@@ -145,10 +150,12 @@ impl Version {
         (!ranges.is_empty()).then(|| Arc::new(ranges))
     }
 
-    /// Whether a range tombstone still deletes something: there is an overlapping, older table to which it has not been applied.
+    /// Returns whether a range tombstone still deletes something, that is, whether it overlaps an
+    /// older SSTable to which it has not been applied.
     ///
-    /// The merge that applies it still writes it to its output. If it went away with its table, a crash might leave
-    /// another input with its name, and a repair without the manifest would bring back that table's deleted data.
+    /// The compaction that applies a tombstone still writes it to its output. If the tombstone
+    /// disappeared with its SSTable, a crash could leave another input under its original name. A
+    /// repair without the manifest would then bring back that input's deleted data.
     pub(crate) fn is_needed(&self, tombstone: &RangeTombstone) -> bool {
         let is_older = |table: &TableMeta| {
             table.min_seqno < tombstone.seqno && table.ranges.applied_upto < tombstone.seqno
@@ -164,13 +171,14 @@ impl Version {
             })
     }
 
-    /// The tables as a small number of sorted runs, in no particular order: the levels below L0, and
-    /// the tables of L0, where those that do not overlap (as after a sequential fill) share a run.
+    /// Returns the SSTables as a small number of sorted runs, in no particular order. Each level
+    /// below L0 is one run. L0 SSTables that do not overlap, as after a sequential fill, share a
+    /// run.
     pub(crate) fn runs(&self) -> &[Tables] {
         &self.as_runs().runs
     }
 
-    /// Length of the prefix that the user keys of all tables share.
+    /// Returns the length of the prefix that the user keys of all SSTables share.
     pub(crate) fn common_size(&self) -> usize {
         self.as_runs().common_size
     }
@@ -197,12 +205,12 @@ impl Version {
         })
     }
 
-    /// The tables that may hold `key`, in an order that finds the newest version first.
+    /// Returns the SSTables that may hold `key`, in an order that finds the newest version first.
     pub(crate) fn candidates<'a>(
         &'a self,
         key: &'a [u8],
     ) -> impl Iterator<Item = &'a Arc<TableFile>> {
-        // Rule 15: L0 is searched newest table first.
+        // Rule 15: L0 is searched newest SSTable first.
         let top = self.levels[0].iter().filter(move |table| table.covers(key));
         let below = self.levels[1..].iter().filter(|tables| !tables.is_empty());
         let below = below.filter_map(move |tables| {
@@ -213,12 +221,12 @@ impl Version {
     }
 }
 
-/// The levels that occur in a part of an edit.
+/// Returns the levels that occur in an edit's list of added or removed SSTables.
 fn levels_of<T>(named: &[(Level, T)]) -> BTreeSet<usize> {
     named.iter().map(|(level, _)| usize::from(level.0)).collect()
 }
 
-/// The position in a sorted run where the table fits without overlap, if there is one.
+/// Returns the index at which the SSTable fits into a sorted run without overlap, if any.
 fn gap(run: &[Arc<TableFile>], table: &TableFile) -> Option<usize> {
     let (smallest, largest) = (&table.meta.smallest.user, &table.meta.largest.user);
     let index = run.partition_point(|other| other.meta.largest.user < *smallest);
@@ -230,8 +238,8 @@ mod tests {
     use super::*;
     use crate::{Db, Durability, WriteBatch};
 
-    /// The range tombstones of a new version are there before a reader can ask for them, and are not collected again for
-    /// tables that take nothing from them.
+    /// The range tombstones of a new version are collected before any reader needs them. They are
+    /// not collected again after a flush that cannot change them.
     #[test]
     fn no_reader_collects_range_tombstones() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
@@ -239,7 +247,7 @@ mod tests {
         let collected = || db.reader.superversion.load().version.ranges.get().cloned().flatten();
         db.put("a", "1")?;
         db.flush()?;
-        // While it is there, nothing is compacted.
+        // While this snapshot exists, nothing is compacted.
         let _before = db.snapshot();
         db.delete_prefix("a")?;
         db.flush()?;
@@ -250,7 +258,7 @@ mod tests {
         Ok(())
     }
 
-    /// The block cache gives way to them.
+    /// The block cache shrinks to make room for range tombstones.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn range_tombstones_count_towards_the_budget() -> Result<()> {

@@ -50,7 +50,7 @@ fn check(cache: &BlockCache, tables: &[&TableBlocks]) {
     assert!(size <= cache.capacity());
 }
 
-/// The same position in two tables refers to two blocks.
+/// The same position in two SSTables refers to two different blocks.
 #[test]
 fn blocks_are_kept_by_table_and_place() {
     let cache = cache_of(100);
@@ -80,7 +80,7 @@ fn the_capacity_is_kept_to() {
     }
 }
 
-/// A hot set is read twice, then ten times the capacity once each: the hot set is still there.
+/// Reads a hot set twice, then scans ten times the capacity. The hot set must still be cached.
 #[test]
 fn a_long_scan_drives_out_only_itself() {
     let cache = cache_of(100);
@@ -95,7 +95,7 @@ fn a_long_scan_drives_out_only_itself() {
     check(&cache, &[&table]);
 }
 
-/// A block that is read again soon after it was dropped stays through the next scan.
+/// A block that is read again soon after its eviction survives the next scan.
 #[test]
 fn a_block_that_comes_back_is_old_at_once() {
     let cache = cache_of(100);
@@ -125,8 +125,8 @@ fn a_new_hot_set_replaces_the_old_one() {
     check(&cache, &[&table]);
 }
 
-/// Closes and reopens tables repeatedly: their blocks are removed, the others stay, and stale queue
-/// entries do not accumulate.
+/// Repeatedly opens and closes SSTables. Their blocks must be removed, other blocks must stay, and
+/// stale queue entries must not accumulate.
 #[test]
 fn blocks_leave_with_their_table() {
     let cache = cache_of(100);
@@ -143,7 +143,8 @@ fn blocks_leave_with_their_table() {
     assert!(queues.young.len() + queues.old.len() < 2 * STALE_MIN);
 }
 
-/// Four threads concurrently read, drop and create tables with one cache; the totals stay correct.
+/// Four threads concurrently read, drop and create SSTables with one cache. The totals must stay
+/// correct.
 #[test]
 fn many_threads_keep_the_sums_right() {
     let cache = cache_of(100);
@@ -165,7 +166,8 @@ fn many_threads_keep_the_sums_right() {
     check(&cache, &[&shared]);
 }
 
-/// Four hundred threads that have read and now sleep do not make it slower to cache a block and to evict another.
+/// Four hundred idle threads that have read from the cache must not slow down insertion and
+/// eviction.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
 fn a_miss_costs_the_same_however_many_threads_have_read() {
@@ -173,7 +175,7 @@ fn a_miss_costs_the_same_however_many_threads_have_read() {
     let cache = cache_of(100);
     let table = TableBlocks::new(Arc::clone(&cache), 40 * ROUND);
     let blocks: Vec<_> = (0..40 * ROUND).map(|_| block(1000)).collect();
-    // The machine may be busy, so the fastest of many rounds counts.
+    // The machine may be busy, so use the fastest of many rounds.
     let fastest = |rounds: Range<usize>| {
         let times = rounds.map(|round| {
             let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Brings data blocks from the file into the block cache.
+//! Loads data blocks from the file into the block cache.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Table {
         self.cache.as_ref().map_or(0, |cache| cache.capacity())
     }
 
-    /// Wraps a block that was not in the cache, and caches it if asked to.
+    /// Wraps a block that was read from the file, and caches it if `fill_cache` is set.
     pub(in crate::table) fn keep_block(
         &self,
         leaf: &Leaf,

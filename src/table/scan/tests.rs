@@ -8,7 +8,7 @@ use crate::table::testing::*;
 use crate::table::{Count, TableStats, TableWriter, WriterOptions};
 use crate::vfs::File;
 
-/// All entries, block by block.
+/// Reads all entries, block by block.
 fn scan(table: &Arc<Table>) -> Result<Model> {
     let mut model = Model::new();
     let mut scan = TableScan::new(Arc::clone(table));
@@ -28,7 +28,8 @@ fn scan(table: &Arc<Table>) -> Result<Model> {
     Ok(model)
 }
 
-/// Ascending keys with values of these sizes, their bytes half random.
+/// Builds ascending keys with values of these sizes. Half of the bytes of each value are
+/// pseudo-random.
 fn model_of(sizes: impl IntoIterator<Item = usize>) -> Model {
     let entry = |(i, size): (u64, usize)| {
         let byte =
@@ -38,8 +39,8 @@ fn model_of(sizes: impl IntoIterator<Item = usize>) -> Model {
     (0..).zip(sizes).map(entry).collect()
 }
 
-/// A table of several windows, among them blocks that are larger than one: every entry comes, with
-/// few reads, and the reads are counted like those of any block.
+/// Scans an SSTable that spans several windows and has a block larger than a window. Every entry
+/// must be returned with few reads, and the blocks must be counted in the statistics.
 #[test]
 fn a_scan_reads_many_blocks_at_once() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -64,8 +65,8 @@ fn a_scan_reads_many_blocks_at_once() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// Blocks added to another table, between single entries, keep all their entries, whether they
-    /// are copied, joined or split.
+    /// Adds blocks to another SSTable, mixed with single entries. All entries must survive, whether
+    /// a block is copied, joined or split.
     #[test]
     fn blocks_of_one_table_make_another(
         sizes in prop::collection::vec(0..400usize, 1..300),
@@ -106,8 +107,8 @@ proptest! {
     }
 }
 
-/// A run of copied blocks has a few joined ones at its edges only: no block is smaller than half the
-/// target but where entries added singly end, and none is larger than twice the target.
+/// Mixes copied blocks with single entries. Only blocks at the edges of a copied run are joined,
+/// and every block but the last is between half and twice the target size.
 #[test]
 fn copied_blocks_stay_near_their_target_size() {
     let model = model_of([90; 2_000]);
@@ -139,7 +140,7 @@ fn copied_blocks_stay_near_their_target_size() {
     assert!(copied * 2 > count as u64, "{copied} of {count} copied");
 }
 
-/// Blocks that are much smaller than the target, or much larger, are not kept that way.
+/// Blocks that are much smaller or much larger than the target size are rebuilt instead of copied.
 #[test]
 fn blocks_far_from_the_target_size_are_made_anew() {
     for size in [400, 16_000] {
@@ -160,7 +161,8 @@ fn blocks_far_from_the_target_size_are_made_anew() {
     }
 }
 
-/// A byte of the data changed, anywhere: the scan ends with that damage, and not before it.
+/// Changes each byte of the data blocks in turn. The scan must report corruption at exactly the
+/// affected block.
 #[test]
 fn every_changed_byte_of_the_data_is_found() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -185,7 +187,7 @@ fn every_changed_byte_of_the_data_is_found() {
     }
 }
 
-/// Blocks with right checksums whose keys do not lie where the index says.
+/// Forges blocks with valid checksums whose keys contradict the index.
 #[test]
 fn a_scan_checks_the_neighbours_of_a_block() {
     let error = |forgery: Forgery| {
@@ -200,7 +202,7 @@ fn a_scan_checks_the_neighbours_of_a_block() {
     assert!(found.contains("its last key is not the one in the index"), "{found}");
 }
 
-/// After an error the scan is at its end and stays there; so it is after a file that is too short.
+/// After an I/O error, the scan stays at its end. A truncated file also ends a scan with an error.
 #[test]
 fn an_error_ends_a_scan() {
     let (vfs, meta) = write(&small_model(60), 99, options(300, Compression::None));
@@ -217,7 +219,7 @@ fn an_error_ends_a_scan() {
     assert!(error.contains("the file ends after 200 of"), "{error}");
 }
 
-/// With `sync_bytes`, data is synced along the way, about as often as expected, and at the end.
+/// With `sync_bytes`, the writer syncs at about that interval, and once more at the end.
 #[test]
 fn a_writer_syncs_on_its_way_if_asked() {
     let syncs = |sync_bytes| {

@@ -1,8 +1,8 @@
-//! The golden tables, of which every byte is explained.
+//! Tests against golden SSTables, whose fixtures explain every byte.
 
 use super::*;
 
-/// The entries of the golden table of this version.
+/// Returns the entries of the golden SSTable of this format version.
 fn golden_model(version: u16) -> Model {
     let delete = Trailer::new(SeqNo(2), ValueKind::Delete);
     let mut model = Model::from([
@@ -15,7 +15,7 @@ fn golden_model(version: u16) -> Model {
         model.insert((b"banana".to_vec(), Reverse(put(4))), sweet);
         return model;
     }
-    // Too short to be worth compressing, and one that expires.
+    // One value is too short to be worth compressing, and another one expires.
     model.insert(
         (b"apple".to_vec(), Reverse(put(3))),
         b"red, crisp, with a leaf on its stem".to_vec(),
@@ -26,7 +26,7 @@ fn golden_model(version: u16) -> Model {
     model
 }
 
-/// The bytes of a fixture: two hex digits each, `#` begins a comment.
+/// Decodes a fixture, which has two hex digits per byte. `#` begins a comment.
 fn golden_bytes(version: u16) -> Vec<u8> {
     let text = match version {
         1 => include_str!("../../../fixtures/golden/table-v1.hex"),
@@ -36,9 +36,10 @@ fn golden_bytes(version: u16) -> Vec<u8> {
     hex::decode(lines.flat_map(str::split_whitespace).collect::<String>()).unwrap()
 }
 
-/// Writing produces exactly the golden table of version 2, which the fixture's comments explain
-/// byte by byte. (A new release of the LZ4 library may compress the second block differently: then
-/// the golden bytes must still be readable, and only this test may change.)
+/// The writer produces exactly the golden SSTable of version 2, which the fixture's comments
+/// explain byte by byte. A new release of the LZ4 library may compress the second block
+/// differently. In that case the golden bytes must still be readable, and only this test may
+/// change.
 #[test]
 fn the_golden_table_is_written() {
     let file = MemFile::new(path());
@@ -53,7 +54,7 @@ fn the_golden_table_is_written() {
     assert_eq!(hex::encode(&*file.bytes.lock()), hex::encode(golden_bytes(2)));
 }
 
-/// Every later version must be able to read the golden tables of all versions.
+/// Every later release must be able to read the golden SSTables of all format versions.
 #[test]
 fn the_golden_tables_are_read() {
     for version in [1, 2] {

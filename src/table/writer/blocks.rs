@@ -1,4 +1,4 @@
-//! Copying whole blocks from other tables into a new one.
+//! Copies whole blocks from other SSTables into a new one.
 
 use super::{BUFFER_SIZE, TableWriter};
 use crate::error::Result;
@@ -8,12 +8,13 @@ use crate::format::table::Handle;
 use crate::table::Stored;
 
 impl TableWriter {
-    /// Appends all entries of another table's block. Their user keys must be distinct and greater
-    /// than the last one added. Returns whether the block was copied in its stored form.
+    /// Appends all entries of a block from another SSTable. Their user keys must be distinct and
+    /// greater than the last key added. Returns whether the block was copied verbatim.
     ///
-    /// That happens if this table would have stored it the same way, and its size is not too far from
-    /// the target size. The current block ends before it; if that one is too small for that, it takes
-    /// in the entries instead, so that the next block can be copied.
+    /// A block is copied if this SSTable would have stored it with the same compression and its
+    /// size is near the target. The current block is finished first. If the current block is too
+    /// small to finish, the entries are appended to it instead, so that the next block can be
+    /// copied.
     ///
     /// # Errors
     /// As [`TableWriter::add`].
@@ -64,7 +65,7 @@ impl TableWriter {
         self.finish_block()
     }
 
-    /// Adds the entries of a block to the counts and the filter.
+    /// Adds the entries of a block to the counts and the Bloom filter.
     fn count_block(&mut self, block: &Block) {
         assert!(block.compare(0, &self.user, Trailer::LAST).is_gt(), "keys must ascend");
         for entry in 0..block.count() {

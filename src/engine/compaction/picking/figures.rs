@@ -1,4 +1,4 @@
-//! Simulates the cost of the strategies: run with `--nocapture` to see the table.
+//! Simulates the cost of the compaction strategies. Run with `--nocapture` to see the results.
 
 use super::super::Strategy;
 use super::simulator::{Load, Simulator};

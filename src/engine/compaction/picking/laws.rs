@@ -1,5 +1,5 @@
-//! Random histories on a tree whose tables are lists of entries: for any strategy and any shape of the
-//! tree, reads stay correct and picking terminates.
+//! Property tests that run random histories on the model tree. For every strategy and every tree
+//! shape, reads must stay correct and picking must terminate.
 
 use proptest::prelude::*;
 
@@ -55,8 +55,8 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Measures progress: every job must lower either the number of entries, weighted by their distance
-/// from the bottom, or the number of runs, or that of tables.
+/// Measures progress. Every job must reduce one of these: the number of entries weighted by their
+/// distance from the bottom level, the number of L0 runs, or the number of SSTables.
 fn potential(shape: &TreeShape<'_>) -> (u64, usize, usize) {
     let of = |level: usize| {
         let entries: u64 = shape.levels[level].iter().map(|table| table.entries).sum();
@@ -108,7 +108,7 @@ impl History {
         })
     }
 
-    /// Runs a job; only flushes have happened since it was picked.
+    /// Runs a job. Only flushes may have happened since the job was picked.
     fn perform(&mut self, job: &Job) {
         let before = self.tree.with_shape(potential);
         self.tree.apply(job, self.snapshot);
@@ -161,7 +161,7 @@ impl History {
                 self.settle(Some(wanted));
                 self.assert_compact(wanted);
             }
-            // A running merge only knows of earlier snapshots.
+            // A running compaction respects only the snapshots taken before it started.
             Event::Snapshot(take) => {
                 self.finish();
                 self.snapshot = take.then(|| self.tree.last_seqno());
@@ -170,8 +170,8 @@ impl History {
         self.check();
     }
 
-    /// Checks that the whole range up to the sequence number is in the bottom, without tombstones and older versions
-    /// unless a snapshot may need them.
+    /// Checks that all data in the range, up to the sequence number, is in the bottom level.
+    /// Tombstones and shadowed versions may remain only if a snapshot may need them.
     fn assert_compact(&self, (from, to, upto): (u8, u8, SeqNo)) {
         let known = self.tree.known();
         self.tree.with_shape(|shape| {
@@ -197,9 +197,9 @@ impl History {
 proptest! {
     #![proptest_config(ProptestConfig { cases: by_tier(4, 96), ..ProptestConfig::default() })]
 
-    /// Flushes, concurrent jobs, changes of strategy, manual compactions and snapshots in any order:
-    /// every job follows the rules and makes progress, each key reads as it was written, at the
-    /// snapshot and now, and picking terminates.
+    /// Runs flushes, concurrent jobs, strategy changes, manual compactions and snapshots in random
+    /// order. Every job must follow the rules and make progress, and picking must terminate. Each
+    /// key must read as written, both at the snapshot and at the latest state.
     #[test]
     fn whatever_is_picked_reads_stay_right(
         first in strategy(),
@@ -217,8 +217,8 @@ proptest! {
         history.assert_compact(everything);
     }
 
-    /// With FIFO, after any other strategy, a key reads as it was last written or not at all, but
-    /// never as an older version; and the size limit is kept.
+    /// Switches to FIFO from another strategy. Each key must then have its last written value or be
+    /// absent, and never have an older value. The size limit must hold.
     #[test]
     fn what_expires_never_brings_back_what_it_hid(
         events in prop::collection::vec(event(), 1..80),

@@ -1,4 +1,5 @@
-//! A model of a tree whose tables are lists of entries, with everything that was ever written to it.
+//! A model of the tree whose SSTables are lists of entries. It also records every write, to check
+//! reads against.
 
 use super::super::waste::{KnownWaste, TableWaste};
 use super::super::{Action, Job, TreeShape};
@@ -8,9 +9,10 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, ValueKind};
 
 /// Size of an entry, in bytes.
 pub(super) const UNIT: u64 = 100;
-/// The number of real entries that an entry stands for, since the pickers ignore small numbers of tombstones.
+/// The number of real entries that one model entry represents. The pickers ignore small numbers of
+/// tombstones.
 const EACH: u64 = 1000;
-/// Entries of an output table.
+/// The number of entries in an output SSTable.
 const TABLE: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +37,7 @@ pub(super) struct Tree {
     number: u64,
 }
 
-/// The bounds, counts and sizes of a table as pickers see them.
+/// Builds the metadata that the pickers use: the bounds, counts and sizes of an SSTable.
 pub(super) fn meta(
     number: u64,
     keys: (&[u8], &[u8]),
@@ -79,7 +81,7 @@ impl Tree {
         read(&shape)
     }
 
-    /// What a look into each table would find.
+    /// Returns the estimates that a garbage scan of every SSTable would produce.
     pub(super) fn known(&self) -> KnownWaste {
         let waste = |table: &Table| {
             let keys = table.entries.chunk_by(|a, b| a.key == b.key).count();
@@ -112,8 +114,8 @@ impl Tree {
         Table { meta: meta(self.number, (&keys.0, &keys.1), seqnos, counts), entries }
     }
 
-    /// Runs a job like an open store does: keeps the newest versions and those that a snapshot
-    /// sees, and drops tombstones in the bottom if no older version of the key is kept.
+    /// Runs a job as an open store would. Keeps the newest versions and those visible to the
+    /// snapshot. In the bottom level, drops a tombstone if no older version of its key is kept.
     pub(super) fn apply(&mut self, job: &Job, snapshot: Option<SeqNo>) {
         let mut taken = Vec::new();
         for &(level, number) in &job.inputs {
@@ -137,7 +139,8 @@ impl Tree {
         }
     }
 
-    /// Tables of eight entries, all versions of a key in one; a run of L0 is one table.
+    /// Splits entries into SSTables of eight, keeping all versions of a key together. Output for L0
+    /// is a single SSTable.
     fn cut(&mut self, entries: Vec<Entry>, output: usize) -> Vec<Table> {
         let mut tables = Vec::new();
         let mut current: Vec<Entry> = Vec::new();
@@ -169,7 +172,8 @@ impl Tree {
         newest(&self.written, key, at).filter(|entry| !entry.deletes).map(|entry| entry.seqno.0)
     }
 
-    /// Checks that L0 is sorted newest first, and that tables of other levels do not overlap.
+    /// Checks that L0 is sorted newest first, and that the SSTables within each other level do not
+    /// overlap.
     pub(super) fn check_order(&self) {
         for two in self.levels[0].windows(2) {
             assert!(two[0].meta.min_seqno > two[1].meta.max_seqno || apart(&two[0], &two[1]));

@@ -1,11 +1,11 @@
-//! Rules that every job must follow, whatever picked it.
+//! Rules that every job must follow, regardless of the picker that chose it.
 
 use super::super::slice::{BOTTOM, KeySpan};
 use super::super::{Action, Job, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level};
 
-/// What is wrong with this job for this shape, if anything.
+/// Describes the first rule that the job violates in this tree, if any.
 pub(super) fn breach(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let output = usize::from(job.output.0);
     let taken =
@@ -22,7 +22,8 @@ pub(super) fn breach(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     if job.inputs.iter().any(|(level, _)| level.0 > job.output.0) {
         return Some("an input is deeper than the output".to_owned());
     }
-    // An entry may only move past or into levels where nothing older remains in its span.
+    // An entry may move through or into a level only if no older data remains there in its key
+    // span.
     for level in 0..=output {
         for (at, table) in shape.levels[level].iter().enumerate() {
             if !taken(level, table) || (level == output && output > 0) {
@@ -55,7 +56,7 @@ pub(super) fn breach(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     }
 }
 
-/// All inputs exist, each once, in order.
+/// Checks that all inputs exist and are listed once each, in order.
 fn unknown(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let place = |(level, number): &(Level, FileNumber)| {
         let tables = &shape.levels[usize::from(level.0)];
@@ -69,7 +70,7 @@ fn unknown(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
         .then(|| "the inputs are not in order".to_owned())
 }
 
-/// Runs merged within L0 are adjacent in age, and there are at least two.
+/// Checks that a merge within L0 has at least two runs, and that they are adjacent in age.
 fn adjacent(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let taken: Vec<usize> = (0..shape.levels[0].len())
         .filter(|&at| job.inputs.contains(&(Level(0), shape.levels[0][at].number)))
@@ -78,8 +79,9 @@ fn adjacent(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     (!neighbours || job.action != Action::Merge).then(|| "runs are not neighbours".to_owned())
 }
 
-/// The output tables may be anywhere in the span of the inputs, so no other table of that level may
-/// remain there. Also, the inputs from each level are adjacent.
+/// Checks that no other SSTable of the output level remains within the key span of the inputs,
+/// because the output may cover all of that span. The inputs from that level are therefore
+/// adjacent.
 fn hull(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
     let is_input =
         |level: usize, table: &TableMeta| job.inputs.contains(&(Level(level as u8), table.number));
@@ -93,7 +95,7 @@ fn hull(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
     left.map(|table| format!("{} stays amid the output", table.number))
 }
 
-/// Moved tables must not overlap each other.
+/// Checks that moved SSTables go to a deeper level and do not overlap each other.
 fn moved(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let find = |&(level, number): &(Level, FileNumber)| {
         let mut tables = shape.levels[usize::from(level.0)].iter();

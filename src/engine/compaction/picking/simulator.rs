@@ -1,5 +1,5 @@
-//! Simulates a tree at the granularity of tables. A table is described by its share of the keys in
-//! each cell of the key space, and merging tables merges the shares.
+//! Simulates a tree at the granularity of SSTables. The key space is divided into cells, and an
+//! SSTable is described by its share of the keys in each cell. A merge combines the shares.
 //!
 //! Keys are written at random and independently, some classes more often than others. The shares
 //! are expected values, so the simulation is deterministic.
@@ -25,7 +25,7 @@ const FLUSH: f64 = 46e6 / PAIR;
 /// Bytes of pairs that a merge reads per second.
 const MERGE_SPEED: f64 = 250e6;
 
-/// Keys that are written equally often: their share of all keys, and of all writes.
+/// A class of keys that are written equally often: (share of all keys, share of all writes).
 pub(super) type Class = (f64, f64);
 
 /// The write workload.
@@ -33,7 +33,7 @@ pub(super) type Class = (f64, f64);
 pub(super) struct Load {
     pub(super) keys: f64,
     pub(super) classes: Vec<Class>,
-    /// Each key once, in order.
+    /// Whether each key is written once, in ascending order.
     pub(super) sequential: bool,
     /// Pairs written per second without throttling.
     pub(super) speed: f64,
@@ -45,7 +45,7 @@ impl Load {
     }
 }
 
-/// A table, with its share of each class's keys in each cell.
+/// A simulated SSTable, with its share of each class's keys in each cell.
 #[derive(Debug)]
 struct Run {
     meta: TableMeta,
@@ -117,7 +117,7 @@ impl Simulator {
         }
     }
 
-    /// Fills the bottom with all keys.
+    /// Fills the bottom level with all keys.
     pub(super) fn filled(mut self) -> Simulator {
         let shares = vec![vec![1.0; CELLS]; self.load.classes.len()];
         self.seqno = self.load.keys as u64;
@@ -235,7 +235,7 @@ impl Simulator {
                     .filter(|((level, _), _)| *level == job.output)
                     .map(|(_, run)| run.meta.size as f64)
                     .sum();
-                // Joined tables become one, like a run of L0.
+                // Merged small SSTables become a single SSTable, like a run of L0.
                 let is_one = job.cause == Cause::SmallTables;
                 let merged = self.merge(&inputs, if is_one { 0 } else { output });
                 let written = merged.iter().map(|run| run.meta.size as f64).sum::<f64>();
@@ -273,8 +273,9 @@ impl Simulator {
         self.cut(first, &shares, (min, max), output)
     }
 
-    /// Cuts the output into tables: they end where a table of the bottom ends once they have half their
-    /// target size, and at the latest at one and a half times that size or when they overlap ten tables.
+    /// Splits the output into SSTables. Once an output has half its target size, it ends at the
+    /// next SSTable boundary of the bottom level. It ends at the latest at 1.5 times the target
+    /// size, or when it overlaps ten SSTables.
     fn cut(
         &mut self,
         first: usize,

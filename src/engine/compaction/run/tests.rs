@@ -19,7 +19,7 @@ use crate::vfs::sim::SimVfs;
 /// An entry: user key, sequence number, a value or a tombstone.
 type Entry = (Vec<u8>, u64, Option<Vec<u8>>);
 
-/// A directory of tables, and the numbers they get.
+/// A directory of SSTables, and the next file number.
 struct Dir {
     vfs: FaultVfs,
     next: Cell<u64>,
@@ -51,7 +51,7 @@ impl Dir {
         Ok(TableWriter::new(self.vfs.create(&Dir::path(number))?, options.clone(), origin))
     }
 
-    /// Writes entries, sorted here, as one table.
+    /// Sorts the entries and writes them as one SSTable.
     fn write(&self, entries: &[Entry], options: &WriterOptions) -> TableMeta {
         let mut entries = entries.to_vec();
         entries.sort_by(|a, b| a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
@@ -72,7 +72,7 @@ impl Dir {
         self.open(&self.write(entries, options))
     }
 
-    /// Reads tables the ordinary way.
+    /// Reads all entries of these SSTables with a `TableIter`.
     fn read(&self, metas: &[TableMeta]) -> Vec<Entry> {
         let mut entries = Vec::new();
         for meta in metas {
@@ -94,7 +94,7 @@ fn options(block_size: usize, compression: Compression) -> WriterOptions {
     WriterOptions { block_size, compression, ..WriterOptions::default() }
 }
 
-/// A plan with only inputs; each run is one table.
+/// Returns a plan with default settings in which each SSTable is its own run.
 fn plan(tables: Vec<Arc<Table>>) -> MergePlan<'static> {
     MergePlan {
         runs: tables.into_iter().map(|table| vec![table]).collect(),
@@ -113,8 +113,8 @@ fn merge(dir: &Dir, plan: MergePlan<'_>, options: &WriterOptions) -> Result<Merg
     run(plan, &mut || dir.writer(options), &mut |_, _| Ok(()))
 }
 
-/// The expected output of a merge, computed in the simplest way: the version that each reader sees,
-/// except tombstones that hide nothing.
+/// Computes the expected output of a merge in the simplest way: the version that each reader sees,
+/// without tombstones that hide nothing.
 fn expected(inputs: &[Entry], snapshots: &[SeqNo], older: &[TableMeta]) -> Vec<Entry> {
     let mut keys: BTreeMap<&[u8], Vec<&Entry>> = BTreeMap::new();
     for entry in inputs {
@@ -142,8 +142,8 @@ fn expected(inputs: &[Entry], snapshots: &[SeqNo], older: &[TableMeta]) -> Vec<E
 
 #[derive(Clone, Debug)]
 struct Case {
-    /// Newest first; each has a list of key, kind and size, the block size and compression of its
-    /// tables, and the number of keys per table.
+    /// The input runs, newest first. Each has its writes (key, and value size or tombstone), its
+    /// block size and compression, and its number of keys per SSTable.
     runs: Vec<RunCase>,
     older: Vec<Vec<Vec<u8>>>,
     below: Vec<Vec<u8>>,
@@ -208,7 +208,7 @@ fn case() -> impl Strategy<Value = Case> {
         })
 }
 
-/// Gives each write a sequence number, the oldest run's first, and writes the runs as tables.
+/// Assigns sequence numbers to the writes, oldest run first, and writes the runs as SSTables.
 fn write_runs(dir: &Dir, runs: &[RunCase]) -> (Vec<Vec<Arc<Table>>>, Vec<Entry>) {
     let (mut seqno, mut all, mut tables) = (0, Vec::new(), Vec::new());
     for run in runs.iter().rev() {
@@ -232,7 +232,7 @@ fn write_runs(dir: &Dir, runs: &[RunCase]) -> (Vec<Vec<Arc<Table>>>, Vec<Entry>)
     (tables, all)
 }
 
-/// Checks bounds, overlap and all metadata of the tables.
+/// Checks the bounds, overlap and all other metadata of the SSTables.
 fn check_tables(dir: &Dir, tables: &[TableMeta], entries: &[Entry]) {
     let mut rest = entries;
     for meta in tables {
@@ -256,10 +256,10 @@ fn check_tables(dir: &Dir, tables: &[TableMeta], entries: &[Entry]) {
     assert!(rest.is_empty());
 }
 
-/// Merges random runs of several tables, with versions that readers need and many that none does,
-/// for random snapshots, older tables, outputs and cuts. The output must be exactly what the simple
-/// rule expects, with correct metadata, properties and counts. Over all cases, every code path of a
-/// merge must have been taken.
+/// Merges random runs of several SSTables, with random snapshots, older SSTables, output formats
+/// and split points. Many input versions are needed by no reader. The output must match `expected`
+/// exactly, with correct metadata, properties and counts. Together, the cases must cover every code
+/// path of a merge.
 #[test]
 fn a_merge_leaves_exactly_what_readers_need() {
     let totals = Cell::new([0u64; 5]);
@@ -318,7 +318,8 @@ fn a_merge_leaves_exactly_what_readers_need() {
     assert!(totals.get().iter().all(|&total| total > least), "{:?}", totals.get());
 }
 
-/// `count` ascending keys from `from` on with values of 100 bytes, half of them compressible.
+/// Returns `count` entries with ascending keys, starting at `from`. Each value has 100 bytes, half
+/// of which are compressible.
 fn stretch(from: u64, count: u64) -> Vec<Entry> {
     let mut random = from;
     let mut byte = |_| {
@@ -333,8 +334,8 @@ fn stretch(from: u64, count: u64) -> Vec<Entry> {
         .collect()
 }
 
-/// Two runs in alternating stretches of a thousand keys: nearly all blocks are copied, in both
-/// forms, the tables are as sound as any, and no more blocks than before hold the entries.
+/// Merges two runs that alternate every thousand keys. Nearly all blocks are copied, with and
+/// without compression. The outputs pass verification and have about as many blocks as the inputs.
 #[test]
 fn blocks_that_nothing_touches_are_copied() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -354,7 +355,8 @@ fn blocks_that_nothing_touches_are_copied() {
     }
 }
 
-/// Blocks stored as they are go into a compressed table only if compression was tried on them.
+/// An uncompressed block is copied into a compressed SSTable only if compression was already tried
+/// on it.
 #[test]
 fn blocks_are_copied_only_in_the_form_the_output_has() {
     let (dir, lz4) = (Dir::new(), options(4096, Compression::Lz4));
@@ -392,7 +394,8 @@ fn a_block_with_something_to_drop_is_not_copied() {
         let merged = merge(&dir, plan(vec![dir.write_open(&input, &options)]), &options).unwrap();
         assert_eq!((merged.blocks_copied, merged.entries_out), (0, left));
     }
-    // First the newer version comes from a separate block, then the older version is the first of its block.
+    // The newer version is in a separate block, and the older version is the first entry of its
+    // block.
     let newer = dir.write_open(&[(entries[0].0.clone(), 50, Some(Vec::new()))], &options);
     let older = dir.write_open(&entries, &options);
     let merged = merge(&dir, plan(vec![newer, older]), &options).unwrap();
@@ -417,7 +420,7 @@ fn sequence_numbers_say_which_version_is_newer() {
     assert_eq!(dir.read(&merged.tables), new);
 }
 
-/// Nothing but tombstones with nothing below, and no inputs: no table, and no file is created.
+/// A merge creates no file if it has no inputs, or only tombstones that hide nothing.
 #[test]
 fn a_merge_that_leaves_nothing_writes_no_table() {
     let dir = Dir::new();
@@ -432,8 +435,8 @@ fn a_merge_that_leaves_nothing_writes_no_table() {
     assert_eq!(dir.next.get(), number);
 }
 
-/// Outputs end where tables below end once they are half full, and at the latest at one and a half
-/// times their size.
+/// Once an output is half full, it ends at the next SSTable boundary in the level below. It ends at
+/// 1.5 times the target size at the latest.
 #[test]
 fn outputs_end_where_tables_below_end() {
     let (dir, plain) = (Dir::new(), options(1024, Compression::None));
@@ -447,7 +450,7 @@ fn outputs_end_where_tables_below_end() {
     check_tables(&dir, &merged.tables, &stretch(0, 4000));
     let ends: Vec<&[u8]> = merged.tables.iter().map(|t| t.largest.user.as_slice()).collect();
     assert_eq!(ends[0], b"key00000699");
-    // The next end is too near, and the one after it too far.
+    // The next boundary is too near, and the one after it is too far.
     assert!(ends[1] > b"key00001700".as_slice() && ends[1] < b"key00002099".as_slice());
     for (index, table) in merged.tables.iter().enumerate() {
         let size_max = if index == 1 { 3 * table_size / 2 } else { table_size };
@@ -455,8 +458,8 @@ fn outputs_end_where_tables_below_end() {
     }
 }
 
-/// Keys of 4 KB that differ only at their ends, and compress to next to nothing: an output ends when its
-/// index grows large, not only when its data does.
+/// Uses keys of 4 KB that differ only at the end and compress very well. An output must end when
+/// its index grows large, even if its data is still small.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn outputs_end_before_their_index_is_large() {
@@ -506,8 +509,8 @@ fn any_failure_ends_the_merge() {
     assert!(failures.len() == 4 && failures.values().all(|&count| count >= 2), "{failures:?}");
 }
 
-/// Invalid inputs: a run whose tables overlap, the same version in two runs, a table with fewer
-/// entries than the manifest says.
+/// Tries three invalid inputs: a run whose SSTables overlap, the same version in two runs, and an
+/// SSTable with fewer entries than the manifest records.
 #[test]
 fn inputs_that_contradict_the_plan_are_damage() {
     let (dir, plain) = (Dir::new(), options(300, Compression::None));
@@ -527,7 +530,7 @@ fn inputs_that_contradict_the_plan_are_damage() {
     damage(plan(vec![dir.open(&meta)]), "20 entries, the manifest says 21");
 }
 
-/// A pause comes every 256 KiB of input, and an error it returns ends the merge.
+/// `pause` is called after every 256 KiB of input, and an error from it ends the merge.
 #[test]
 fn a_merge_pauses_and_can_be_stopped() {
     let (dir, plain) = (Dir::new(), options(4096, Compression::None));
