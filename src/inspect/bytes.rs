@@ -1,13 +1,13 @@
-//! What the bytes in a store's directory are used for.
+//! Categories of disk usage in a store's directory, and byte counts for each.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// Declares the uses of bytes: the name, and the label in a table.
+/// Declares the usage categories, each with its variant name and its label in the report.
 macro_rules! byte_uses {
     ($($name:ident = $line:literal;)*) => {
-        /// A use of bytes.
+        /// A category of disk usage.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         #[serde(rename_all = "snake_case")]
         #[repr(u8)]
@@ -16,7 +16,7 @@ macro_rules! byte_uses {
         }
 
         impl ByteUse {
-            /// All uses.
+            /// All categories.
             pub const ALL: &[ByteUse] = &[$(ByteUse::$name),*];
         }
 
@@ -51,12 +51,12 @@ byte_uses! {
     Unknown = "files of others";
 }
 
-/// Bytes, and how many versions or files they are; 0 where nothing is counted.
+/// A byte count, and the number of key versions or files that it covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Sum {
     /// Bytes.
     pub bytes: u64,
-    /// Versions or files.
+    /// The number of key versions or files; 0 for categories that count only bytes.
     pub count: u64,
 }
 
@@ -67,12 +67,12 @@ impl Sum {
     }
 }
 
-/// Bytes by their use.
+/// Byte counts by usage category.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ByteSums([Sum; ByteUse::ALL.len()]);
 
 impl ByteSums {
-    /// The sum for one use.
+    /// Returns the sum for one category.
     #[must_use]
     pub fn of(&self, what: ByteUse) -> Sum {
         self.0[what as usize]
@@ -84,8 +84,8 @@ impl ByteSums {
         self.0.iter().map(|sum| sum.bytes).sum()
     }
 
-    /// About how many bytes a full compaction frees: entries that no reader needs, their share of indexes and filters,
-    /// and the retained WALs.
+    /// Estimates how many bytes a full compaction would free: obsolete entries, their share of the
+    /// indexes and Bloom filters, and the retained WALs.
     #[must_use]
     pub fn compaction_frees(&self) -> u64 {
         let sum = |uses: &[ByteUse]| uses.iter().map(|it| self.of(*it).bytes).sum::<u64>();

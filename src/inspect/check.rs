@@ -1,13 +1,13 @@
 //! Checks a whole store: every checksum, every key, and how its files fit together.
 //!
-//! All findings are reported, not only the first: CURRENT and manifest, then the logs, the tables
-//! in tree order, overlaps between tables, history, and the directory. If the manifest is
-//! unreliable, every file found by name is still checked on its own.
+//! All findings are reported, in this order: CURRENT and the manifest, the WALs, the SSTables in
+//! tree order, overlaps between SSTables, older manifests, and the directory. If the manifest is
+//! unreliable, every file in the directory listing is still checked on its own.
 //!
 //! Invariants:
-//! - Tables and old manifests are immutable and stay open, so findings about them are final.
-//!   Findings about CURRENT, the manifest and the logs count only if two readings in a row agree,
-//!   since a writer may be active.
+//! - SSTables and old manifests are immutable and stay open, so findings about them are final.
+//!   Findings about CURRENT, the manifest and the WALs are reported only if two consecutive reads
+//!   agree, since a writer may be active.
 //! - The findings and their order do not depend on the number of threads.
 //! - A file that cannot be read at all (an I/O error, a later format) is reported in
 //!   [`CheckReport::failed`], and the others are still checked.
@@ -36,14 +36,14 @@ use crate::record;
 use crate::types::FileNumber;
 use crate::vfs::{Vfs, open_if_there};
 
-/// How to check.
+/// Options for [`check`].
 #[derive(Clone, Copy, Default)]
 pub struct CheckOptions<'p> {
-    /// Tables to read in parallel, one thread each; at least 1.
+    /// The number of SSTables to read in parallel, one thread each; at least 1.
     pub threads: usize,
     /// Called from time to time with the bytes read so far and the total.
     pub progress: Option<&'p dyn Fn(u64, u64)>,
-    /// Tables whose blocks were already read and can be skipped; ascending.
+    /// The SSTables whose blocks were already verified and can be skipped, in ascending order.
     pub known: &'p [FileNumber],
 }
 
@@ -54,19 +54,19 @@ pub struct CheckReport {
     pub files: u64,
     /// Bytes read.
     pub bytes: u64,
-    /// Entries in tables and operations in logs.
+    /// The number of entries in SSTables and operations in WALs.
     pub entries: u64,
-    /// Findings that are damage.
+    /// The number of findings that are corruption.
     pub damaged: u64,
-    /// Findings that are not damage.
+    /// The number of findings that are only notices.
     pub notices: u64,
-    /// Why some files could not be read at all.
+    /// The errors for files that could not be read at all.
     #[serde(skip)]
     pub failed: Vec<Error>,
 }
 
 impl CheckReport {
-    /// Whether everything was read and nothing is damaged.
+    /// Whether every file was read and no corruption was found.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.damaged == 0 && self.failed.is_empty()
@@ -78,12 +78,13 @@ impl CheckReport {
     }
 }
 
-/// Checks the store in `dir`, and the log of its server if that belongs to a cluster, calling `visit` with each finding.
+/// Checks the store in `dir`, calling `visit` with each finding. For a cluster member, also checks
+/// the Raft log.
 ///
 /// # Errors
-/// Those of `visit`; [`Error::NoStore`] when the directory has no store files; [`Error::Moved`]
-/// when a writer kept changing files during many attempts; [`Error::Unsupported`] for a later
-/// format version; [`Error::Io`] when not even CURRENT and the manifest can be read.
+/// Any error from `visit`; [`Error::NoStore`] when the directory has no store files;
+/// [`Error::Moved`] when a writer kept changing files during many attempts; [`Error::Unsupported`]
+/// for a later format version; [`Error::Io`] when even CURRENT or the manifest cannot be read.
 pub fn check<E: From<Error>>(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -100,13 +101,14 @@ pub fn check<E: From<Error>>(
     Ok(report)
 }
 
-/// What [`check`] calls the damage for which a store was refused. Reads no table.
+/// Returns the finding code that [`check`] reports for the corruption that kept a store from
+/// opening. Does not read any SSTable.
 #[must_use]
 pub fn code_of(vfs: &dyn Vfs, damage: &Corruption) -> Option<Code> {
     let (view, logs) = logs::confirmed(vfs, damage.path.parent()?).ok()?;
     let found = view.findings.iter().chain(&logs.findings);
     let found = found.filter(|it| it.severity() == Severity::Damage);
-    // If two files do not fit together, either may be blamed.
+    // If two files are inconsistent with each other, the finding may name either file.
     let nearest = found.min_by_key(|it| (it.path != damage.path, it.offset != damage.offset));
     nearest.map(|it| it.code)
 }
@@ -139,7 +141,7 @@ fn check_one<E: From<Error>>(
 struct Check<'c, E> {
     report: &'c mut CheckReport,
     visit: &'c mut dyn FnMut(Finding) -> Result<(), E>,
-    /// Problems reported so far, by file.
+    /// The code and file of each finding reported so far.
     reported: BTreeSet<(Code, PathBuf)>,
 }
 
@@ -155,7 +157,7 @@ impl<E: From<Error>> Check<'_, E> {
         findings.into_iter().try_for_each(|finding| self.found(finding))
     }
 
-    /// Reports findings, or records why there are none.
+    /// Reports the findings of a step, or records the step's error if it failed.
     fn readable(&mut self, found: Result<Vec<Finding>>) -> Result<(), E> {
         match found {
             Ok(findings) => self.all(findings),
@@ -166,7 +168,8 @@ impl<E: From<Error>> Check<'_, E> {
         }
     }
 
-    /// Counts CURRENT, the manifest and the logs, which were read with the view.
+    /// Adds CURRENT, the manifest and the WALs to the totals. They were read when the view was
+    /// taken.
     fn top(&mut self, vfs: &dyn Vfs, view: &View) -> Result<(), E> {
         if let Ok(Some(file)) = open_if_there(vfs, &view.dir.join(names::CURRENT)) {
             self.report.file(file.size()?);
@@ -177,13 +180,13 @@ impl<E: From<Error>> Check<'_, E> {
         Ok(())
     }
 
-    /// Checks older manifests: the store opens without them, but they are its history.
+    /// Checks the older manifests. The store opens without them, but they hold its history.
     fn history(&mut self, vfs: &dyn Vfs, view: &View) -> Result<(), E> {
         let Some(current) = view.manifest_number() else { return Ok(()) };
-        // A later one is not history: it is being written, or was never finished.
+        // A manifest newer than the current one is still being written, or was never finished.
         let mut older = manifest_numbers(&view.names);
         older.retain(|number| *number < current);
-        // Nor is one that the next manifest does not name: it was never current.
+        // Also skip manifests that their successor does not reference: they were never current.
         let previous = |state: &State| state.lineage.map(|lineage| lineage.previous);
         let mut expected = view.state.as_ref().and_then(previous);
         for number in older.into_iter().rev() {
@@ -200,7 +203,8 @@ impl<E: From<Error>> Check<'_, E> {
         Ok(())
     }
 
-    /// Reads the old logs, which the store does not need: a notice for each that is damaged.
+    /// Reads the retained WALs and returns a notice for each corrupt one. The store does not need
+    /// these files.
     fn old_logs(&mut self, vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
         let mut found = Vec::new();
         for log in past::old_logs(vfs, view)? {
@@ -214,7 +218,8 @@ impl<E: From<Error>> Check<'_, E> {
         Ok(found)
     }
 
-    /// Checks the manifest against the directory. For files that it names, only new problems are reported.
+    /// Checks the manifest against the directory, skipping problems with live files that were
+    /// already reported.
     fn directory(&mut self, vfs: &dyn Vfs, view: &View) -> Result<(), E> {
         let named = directory::check_named(view).map(|mut found| {
             found.retain(|it| !self.reported.contains(&(it.code, it.path.clone())));

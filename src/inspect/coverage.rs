@@ -1,9 +1,9 @@
 //! Accounts for every byte of every file in a store's directory.
 //!
-//! The layout of each format names a file's bytes region by region. Each byte belongs to exactly
-//! one region, and a byte that none claims is unexplained. Files that no edit names may be
-//! incomplete, since a job was interrupted: there, a crash explains what no region does. Files that
-//! are not BeachDB's are counted but not explained.
+//! Each file format has a layout function that divides a file into regions. Each byte belongs to
+//! exactly one region, and a byte outside all regions is unexplained. A file that no edit
+//! references may be the incomplete output of an interrupted job, so its unexplained bytes are
+//! attributed to a crash. Files that do not belong to BeachDB are only counted.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
 use crate::vfs::{self, File, Vfs, open_if_there};
 
-/// Bytes of one file, or of all, by their [`Purpose`].
+/// Byte counts by [`Purpose`], for one file or for all files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[allow(missing_docs, reason = "they are named as the purposes")]
 pub struct Bytes {
@@ -54,18 +54,20 @@ impl Bytes {
     }
 }
 
-/// A file, and what its bytes are for.
+/// The byte accounting for one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileCoverage {
     /// Its path.
     pub path: PathBuf,
-    /// Its type, by its name; `Unknown` for LOCK, temporary files and files that are not BeachDB's.
+    /// The file type, derived from the name; `Unknown` for LOCK, temporary files and non-BeachDB
+    /// files.
     pub kind: FileType,
-    /// Its bytes.
+    /// The file's byte counts by purpose.
     pub bytes: Bytes,
 }
 
-/// Accounts for every byte in `dir`; `visit` gets each file, by name, and everything unexplained.
+/// Accounts for every byte in `dir`. Calls `visit` for each file in name order, with findings for
+/// its unexplained bytes.
 pub fn coverage<E: From<Error>>(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -101,7 +103,8 @@ pub fn coverage<E: From<Error>>(
 struct Account {
     path: PathBuf,
     size: u64,
-    /// Unexplained bytes are reported as such; in other files, a crash explains them.
+    /// Whether the store references the file. If not, unexplained bytes are counted as torn by a
+    /// crash.
     is_named: bool,
     /// Everything before this offset is accounted for.
     at: u64,
@@ -201,14 +204,15 @@ impl Account {
     }
 }
 
-/// The purpose of a small file's bytes; none if the content does not match the name.
+/// Returns the purpose of a small file's bytes, or `None` if the content does not match the file
+/// name.
 fn purpose_of(name: FileName, bytes: &[u8]) -> Option<Purpose> {
     Some(match name {
         FileName::Current if names::decode_current(bytes).is_ok() => Purpose::Field,
         FileName::Lock => {
             // The last writer's process id. It is never synced, so a crash can leave anything.
             let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
-            // A backup names its source in a second line.
+            // In a backup, a second line records the source store.
             let is_whole = bytes[digits..] == *b"\n" || bytes[digits..].starts_with(b"\nsource ");
             if is_whole { Purpose::Field } else { Purpose::Torn }
         }

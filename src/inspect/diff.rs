@@ -1,7 +1,8 @@
-//! Compares two stores, two tables, or one of each: the values that a read returns, key by key.
+//! Compares the visible values of two stores, two SSTables, or a store and an SSTable, key by key.
 //!
-//! Both sides are read once, in key order, with one pair of each in memory. A single table is taken by
-//! itself: only the newest version of each key counts, and a tombstone means that the key is absent.
+//! Both sides are read once, in key order, with one key-value pair per side in memory. A single
+//! SSTable is treated as a store of its own: only the newest version of each key is used, and a
+//! tombstone means that the key is absent.
 
 use std::cmp::Ordering;
 use std::path::Path;
@@ -27,12 +28,12 @@ pub enum DiffItem<'a> {
         key: &'a [u8],
         /// The first side's value, if it has one, and its attributes.
         old: Option<(&'a [u8], Attributes)>,
-        /// The second side's value, likewise.
+        /// The second side's value, if it has one, and its attributes.
         new: Option<(&'a [u8], Attributes)>,
     },
-    /// A damaged place that may hold more keys, which count as absent.
+    /// A corrupt region. Any keys in it are treated as absent.
     Finding(&'a Finding),
-    /// Progress in reading the tables.
+    /// Progress in reading the SSTables.
     Progress(Progress),
 }
 
@@ -47,20 +48,20 @@ pub struct DiffTotals {
     pub changed: u64,
     /// Keys whose values are equal.
     pub equal: u64,
-    /// Findings that are damage.
+    /// The number of findings that are corruption.
     pub damaged: u64,
-    /// Keys that were not compared, or not whole.
+    /// Keys that were not compared, or only in part.
     #[serde(flatten)]
     pub left_out: LeftOut,
-    /// Bytes read of both sides' tables.
+    /// Bytes read from the SSTables of both sides.
     #[serde(skip)]
     pub read: Progress,
 }
 
-/// Keys of another engine that are more than a pair.
+/// Counts the keys of another engine that are not plain key-value pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LeftOut {
-    /// Keys with merge operands, whose value only their program knows.
+    /// Keys with merge operands. Their value depends on the application's merge operator.
     #[serde(skip_serializing_if = "is_zero")]
     pub unmerged: u64,
     /// Keys with wide columns besides their value.
@@ -81,13 +82,13 @@ impl DiffTotals {
     }
 }
 
-/// What [`diff`] calls with each difference or problem.
+/// The callback that [`diff`] calls with each difference or problem.
 pub type DiffVisitor<'v, E> = dyn FnMut(DiffItem<'_>) -> Result<(), E> + 'v;
 
-/// Opens one side of a comparison: the store in a directory, or a table.
+/// Opens one side of a comparison: a store's directory or an SSTable.
 ///
 /// # Errors
-/// As [`View::take`], and [`Error::NotOurs`] for a file that is not a table.
+/// As [`StoreView::take`], and [`Error::NotOurs`] for a file that is not an SSTable.
 pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result<Versions> {
     let range = range.clone();
     if super::store::is_dir(vfs, path) {
@@ -151,16 +152,16 @@ pub fn diff<E: From<Error>>(
     }
 }
 
-/// The pairs that a read of one side returns.
+/// An iterator over the visible key-value pairs of one side.
 pub(crate) struct Latest {
     pub(crate) versions: Versions,
-    /// The key of the current pair; without one, the last key seen, if any.
+    /// The key of the current pair or, if there is no current pair, the last key seen.
     pub(crate) key: Vec<u8>,
     has_met: bool,
     pub(crate) value: Vec<u8>,
-    /// The value is only the newest operand.
+    /// Whether `value` is only the newest merge operand.
     pub(crate) is_unmerged: bool,
-    /// There are more columns than the value.
+    /// Whether the key has wide columns besides its value.
     pub(crate) is_wide: bool,
     attributes: Attributes,
     is_there: bool,

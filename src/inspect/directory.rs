@@ -1,14 +1,14 @@
-//! Checks the manifest against the directory: whether each file has the size and identity that the
-//! manifest recorded, and which files it does not name.
+//! Checks the manifest against the directory. Each live file must have the size and identity that
+//! the manifest recorded, and unreferenced files are reported.
 //!
-//! Only headers and footers are read. A crash leaves files that no edit names: tables of an
-//! unfinished job, a log that was never announced, a manifest that CURRENT never named. Their
-//! numbers may be beyond the manifest's next one, since a number is taken before the edit that
-//! records it; the engine skips them. So they are notices. A file that the manifest *names*, with a
-//! number that it considers unused, is damage.
+//! Only headers and footers are read. A crash can leave files that no edit references: SSTables of
+//! an unfinished job, a WAL that was never recorded, or a manifest that CURRENT never pointed to.
+//! Their numbers may be above the manifest's next file number, because a number is allocated before
+//! the edit that records it. The engine skips such numbers, so these files are only notices. But it
+//! is corruption if the manifest *references* a file whose number it considers unused.
 //!
-//! A writer may be active, so anything odd is checked again with a fresh manifest: if the file is
-//! gone by then, or named, all is well.
+//! A writer may be active, so each suspicious file is checked again against a freshly read
+//! manifest. If the file is gone or referenced by then, it is not reported.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -30,14 +30,15 @@ use crate::vfs::{File, Vfs, open_if_there};
 /// Checks the manifest against the directory: `check_named`, then `check_unnamed`.
 ///
 /// # Errors
-/// [`crate::Error::Io`]; damage is a finding.
+/// [`crate::Error::Io`]. Corruption is returned as a finding.
 pub fn check_directory(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
     let mut findings = check_named(view)?;
     findings.extend(check_unnamed(vfs, view)?);
     Ok(findings)
 }
 
-/// Checks size, identity and number of the named files; missing ones are in [`View::findings`].
+/// Checks the size, identity and number of each live file. Missing files are in
+/// [`StoreView::findings`].
 pub(super) fn check_named(view: &View) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let Some(state) = &view.state else { return Ok(findings) };
@@ -62,14 +63,15 @@ pub(super) fn check_named(view: &View) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Checks that the number of a named file is one that the manifest considers used.
+/// Checks that a live file's number is below the manifest's next file number.
 fn given_out(state: &State, file: &dyn File) -> Option<Finding> {
     let what = format!("the manifest names it, and says that {} is next", state.next_file);
     let is_unused = number_of(file.path()) >= state.next_file;
     is_unused.then(|| Finding::new(Code::FileNumberReused, file.path(), what))
 }
 
-/// Checks the header of a log or manifest; an unreadable one is left to that file's own report.
+/// Checks the header of a WAL or manifest. An unreadable header is skipped here, because the file's
+/// own check reports it.
 fn check_header(
     file: &dyn File,
     kind: FileKind,
@@ -82,10 +84,10 @@ fn check_header(
     Ok(what.map(|what| Finding::new(stranger, file.path(), what).at(0, HEADER_SIZE as u64)))
 }
 
-/// Checks files that the manifest does not name: those of interrupted jobs, history, and foreign files.
+/// Checks the files that the manifest does not reference: leftovers of interrupted jobs, older
+/// manifests, and non-BeachDB files.
 ///
-/// Without a reliable manifest there is nothing to compare them with, so only foreign and temporary
-/// files are reported.
+/// Without a reliable manifest, only non-BeachDB files and temporary files are reported.
 pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
     let removed = "a crash leaves this; the next writer that opens the store removes it";
     let mut findings: Vec<Finding> = Vec::new();
@@ -117,7 +119,7 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> 
     if findings.is_empty() { Ok(findings) } else { still_there(vfs, view, findings) }
 }
 
-/// Checks a table, log or manifest that the manifest does not name.
+/// Checks an SSTable, WAL or manifest that the current manifest does not reference.
 fn check_ours(
     vfs: &dyn Vfs,
     view: &View,
@@ -165,10 +167,12 @@ fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumb
     Finding::new(Code::Orphan, path, what).because(why)
 }
 
-/// The other store that this log or manifest belongs to, if it has frames. One without frames may
-/// come from an interrupted creation of this store, which had an id of its own.
+/// Returns the id of the other store that this WAL or manifest belongs to, if the file has frames.
+/// A file without frames may be left from an interrupted attempt to create this store, which used a
+/// different store id.
 ///
-/// Tables say nothing about this: a table linked by a checkpoint keeps the id of its original store.
+/// This check does not apply to SSTables: an SSTable hard-linked by a checkpoint keeps the id of
+/// its original store.
 fn stranger(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Option<StoreId>> {
     let header = readable(record::read_header(file, kind))?;
     let Some(header) = header.filter(|header| own.is_some_and(|own| own != header.store)) else {
@@ -179,7 +183,7 @@ fn stranger(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Opt
     Ok(has_frames.then_some(header.store))
 }
 
-/// Findings whose files still exist and are still not named.
+/// Keeps the findings whose files still exist and are still unreferenced.
 fn still_there(vfs: &dyn Vfs, view: &View, findings: Vec<Finding>) -> Result<Vec<Finding>> {
     let Some(again) = readable(store::live(vfs, &view.dir))? else { return Ok(findings) };
     let names: BTreeSet<String> = vfs.list(&view.dir)?.into_iter().collect();

@@ -1,8 +1,9 @@
-//! What the bytes in a store's directory are used for.
+//! Breaks down the disk usage of a store's directory.
 //!
-//! Every byte of every file has exactly one use, so the sums add up to the directory's size. A data
-//! block is shared among its versions as [`KeyVersion::bytes`] says. A version is live if a read
-//! returns it, which is known after one pass over all tables and logs in key order.
+//! Every byte of every file belongs to exactly one category, so the sums add up to the directory's
+//! size. A data block's size is divided among its key versions; see [`KeyVersion::bytes`]. A
+//! version is live if a read returns it. One pass over all SSTables and WALs in key order
+//! determines that.
 
 use super::bytes::{ByteSums, ByteUse, Sum};
 use super::finding::Finding;
@@ -20,16 +21,16 @@ use crate::vfs::{Vfs, open_if_there};
 pub struct PrefixSum {
     /// The prefix.
     pub prefix: Vec<u8>,
-    /// Versions that a read returns, in tables and logs.
+    /// The live versions, in SSTables and WALs.
     pub live: Sum,
-    /// Older versions, and expired ones.
+    /// Shadowed and expired versions.
     pub shadowed: Sum,
     /// Tombstones.
     pub tombstones: Sum,
 }
 
 impl PrefixSum {
-    /// Bytes of all its versions.
+    /// The total size in bytes of all versions with this prefix.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.live.bytes + self.shadowed.bytes + self.tombstones.bytes
@@ -41,8 +42,9 @@ impl PrefixSum {
 pub enum PrefixCut {
     /// After this many bytes. Prefixes are reported in key order.
     Bytes(usize),
-    /// After this many occurrences of a separator, or after the last one if there are fewer; a key without one has the empty
-    /// prefix. A prefix is reported after the longer ones that begin with it.
+    /// After this many occurrences of the separator, or after the last occurrence if there are
+    /// fewer. A key without the separator has the empty prefix. A prefix is reported after the
+    /// longer prefixes that begin with it.
     Separator(Vec<u8>, usize),
 }
 
@@ -64,23 +66,23 @@ impl PrefixCut {
     }
 }
 
-/// The largest of any number of prefixes, and the sum of the others.
+/// Keeps the prefixes that use the most space, and sums up all others.
 #[derive(Debug)]
 pub struct LargestPrefixes {
     limit: usize,
-    /// At most twice the limit.
+    /// The candidates for the largest prefixes; at most `2 * limit`.
     largest: Vec<PrefixSum>,
     others: (u64, PrefixSum),
 }
 
 impl LargestPrefixes {
-    /// Keeps this many.
+    /// Creates a collector that keeps the `limit` largest prefixes.
     #[must_use]
     pub fn new(limit: usize) -> LargestPrefixes {
         LargestPrefixes { limit, largest: Vec::new(), others: Default::default() }
     }
 
-    /// Takes one more.
+    /// Adds the sums of one prefix.
     pub fn add(&mut self, sum: &PrefixSum) {
         self.largest.push(sum.clone());
         if self.largest.len() / 2 >= self.limit {
@@ -88,7 +90,8 @@ impl LargestPrefixes {
         }
     }
 
-    /// The largest first; then how many others there are, and their sum.
+    /// Returns the largest prefixes in descending order of size, and the number and sum of all
+    /// other prefixes.
     #[must_use]
     pub fn finish(mut self) -> (Vec<PrefixSum>, (u64, PrefixSum)) {
         self.trim();
@@ -107,25 +110,25 @@ impl LargestPrefixes {
     }
 }
 
-/// Something to report during the count.
+/// An event that [`du`] reports while it runs.
 #[derive(Debug)]
 pub enum DuItem<'a> {
     /// The sums for a prefix, now complete.
     Prefix(&'a PrefixSum),
-    /// A problem; its bytes count as damaged, or under their usual use.
+    /// A problem. The affected bytes are counted either as corrupt or in their usual category.
     Finding(&'a Finding),
-    /// Progress in reading the tables.
+    /// Progress in reading the SSTables.
     Progress(Progress),
 }
 
 /// The result for a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Du {
-    /// Bytes by use.
+    /// Byte counts by usage category.
     pub sums: ByteSums,
     /// Files counted.
     pub files: u64,
-    /// Findings that are damage.
+    /// The number of findings that are corruption.
     pub damaged: u64,
 }
 
@@ -143,7 +146,7 @@ pub fn du<E: From<Error>>(
     with_versions(files, versions, by_prefix, visit)
 }
 
-/// The same for another engine's store.
+/// Like [`du`], but for another engine's store.
 #[cfg(feature = "cli")]
 pub fn du_foreign<E: From<Error>>(
     store: &super::foreign::ForeignStore,
@@ -154,7 +157,7 @@ pub fn du_foreign<E: From<Error>>(
     with_versions(store.files()?, versions, by_prefix, visit)
 }
 
-/// Adds the bytes of tables and logs to those of the other files.
+/// Adds the usage of the SSTables and WALs to `du`, which already covers the other files.
 fn with_versions<E: From<Error>>(
     du: Du,
     mut versions: Versions,
@@ -191,9 +194,11 @@ fn with_versions<E: From<Error>>(
 struct DuCounter {
     du: Du,
     by_prefix: Option<PrefixCut>,
-    /// Prefixes that may get more keys, each the beginning of the next; the last is the current key's.
+    /// The prefixes that may still get more keys. Each is a prefix of the next, and the last
+    /// belongs to the current key.
     prefixes: Vec<PrefixSum>,
-    /// The last version's key, and whether the version that a read returns was already seen.
+    /// The key of the previous version. `decided` is set once the key's visible version has been
+    /// seen.
     key: LastKey,
     decided: bool,
 }
@@ -203,7 +208,7 @@ impl DuCounter {
         self.decided &= !self.key.move_to(version.key);
         let in_log = version.place.table.is_none();
         if version.dead.is_some() {
-            // Operations past the end that recovery found are counted with the log.
+            // Bytes past the recovered end of a WAL are already counted in the WAL's overhead.
             let reason = if in_log { ByteUse::LogDead } else { ByteUse::Orphans };
             if version.dead != Some(Dead::BehindEnd) {
                 self.du.sums.add(reason, version.bytes, 1);
@@ -228,7 +233,8 @@ impl DuCounter {
         }
     }
 
-    /// Returns the prefixes that are complete before `key`, one a call; then starts the key's own, if it is new.
+    /// Returns one prefix per call that is complete before `key`. When none is left, starts the
+    /// prefix of `key` if it is new, and returns `None`.
     fn turn_to(&mut self, key: &[u8]) -> Option<PrefixSum> {
         let cut = self.by_prefix.as_ref()?;
         let prefix = cut.of(key);

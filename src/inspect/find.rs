@@ -1,8 +1,9 @@
-//! Finds every remaining version of a key: where it is, what wrote it, and whether a read sees it.
+//! Finds every remaining version of a key: its location, the job that wrote it, and whether it is
+//! visible to reads.
 //!
-//! A read takes the first version it finds: in the logs, then in L0 from the newest table on, then
-//! level by level. In a sound store that is the newest; if it is not, or if a filter hides it, that
-//! is a [`Finding`].
+//! A read takes the first version it finds: in the WALs, then in L0 from the newest SSTable on,
+//! then level by level. In an intact store, that is the newest version. If it is not, or if a Bloom
+//! filter hides it, a [`Finding`] is reported.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ pub enum Sought<'a> {
 }
 
 impl Sought<'_> {
-    /// The query for all their versions, in files that count and in others.
+    /// Returns a query for all versions of these keys, in both live and obsolete files.
     #[must_use]
     pub fn query(self, now_ms: u64, values: bool) -> VersionQuery {
         let range = match self {
@@ -46,14 +47,14 @@ impl Sought<'_> {
     }
 }
 
-/// Something found on the way.
+/// An event that [`find`] reports while it runs.
 #[derive(Debug)]
 pub enum FindItem<'a> {
-    /// A version.
+    /// A version, its effect on a read, and the job that wrote its SSTable.
     Version(&'a KeyVersion<'a>, VersionFate, Option<&'a Maker>),
-    /// A damaged place that may hold more versions, or another problem.
+    /// A corrupt region that may hold more versions, or another problem.
     Finding(&'a Finding),
-    /// Progress in reading the tables.
+    /// Progress in reading the SSTables.
     Progress(Progress),
 }
 
@@ -62,32 +63,33 @@ pub enum FindItem<'a> {
 #[strum(serialize_all = "lowercase")]
 #[serde(tag = "fate", content = "dead", rename_all = "lowercase")]
 pub enum VersionFate {
-    /// A read returns it.
+    /// A read returns this version.
     Returned,
     /// A read finds this tombstone, and so returns nothing.
     Deletes,
-    /// A read gives it to the program's merge operator: it is an operand, or the value under operands.
+    /// A read passes this version to the application's merge operator. It is a merge operand, or
+    /// the base value below the operands.
     Merged,
-    /// A newer version hides it.
+    /// A newer version hides this version.
     Shadowed,
-    /// It has expired.
+    /// The value has expired.
     Expired,
-    /// The table's filter hides it, so no read sees it.
+    /// The SSTable's Bloom filter wrongly excludes the key, so no read sees this version.
     #[strum(to_string = "hidden by the table's filter")]
     Hidden,
-    /// Reads do not look where it is.
+    /// The version is in a location that reads do not search.
     #[strum(to_string = "dead: {0}")]
     Dead(Dead),
 }
 
-/// The job that wrote a table, as the table's properties record it.
+/// The job that wrote an SSTable, as recorded in the SSTable's properties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Maker {
-    /// The reason.
+    /// Why the SSTable was written.
     pub origin: Origin,
     /// The job's number; 0 means none.
     pub job: u64,
-    /// When it started, in milliseconds since 1970.
+    /// When the job started, in milliseconds since 1970.
     #[serde(flatten, serialize_with = "crate::types::created")]
     pub created_ms: u64,
 }
@@ -104,19 +106,20 @@ impl Maker {
 pub struct FindTotals {
     /// Distinct keys.
     pub keys: u64,
-    /// Versions of them.
+    /// The number of versions found.
     pub versions: u64,
     /// Keys for which a read returns a value.
     pub returned: u64,
-    /// Findings that are damage.
+    /// The number of findings that are corruption.
     pub damaged: u64,
 }
 
 /// Finds every version of the given keys, by key, newest first.
 ///
-/// Values with a deadline up to `now_ms` have expired. Of old logs, only versions that no table has are listed.
-/// Filters are ignored: each table whose key range fits is
-/// searched. For a single key the filter is checked as well, since a read relies on it.
+/// Values with an expiry time up to `now_ms` are treated as expired. A version in a retained WAL is
+/// listed only if no SSTable has it. Every SSTable with a matching key range is searched,
+/// regardless of its Bloom filter. For a single key, the filter is also checked for correctness,
+/// since reads rely on it.
 pub fn find<E: From<Error>>(
     vfs: &dyn Vfs,
     view: &View,
@@ -128,7 +131,7 @@ pub fn find<E: From<Error>>(
     find_among(versions, sought, |_| true, visit)
 }
 
-/// The versions in a store and in its old logs.
+/// Returns the versions in a store and in its retained WALs.
 pub fn past_versions(
     vfs: &dyn Vfs,
     (view, past): (&View, &Past),
@@ -138,7 +141,8 @@ pub fn past_versions(
     Ok(Versions::of_store(vfs, view, wanted)?.with_old_logs(logs))
 }
 
-/// Like [`find`], among the versions that [`Sought::query`] asks for, and of the stored keys that fit.
+/// Like [`find`], but searches `versions`, which must come from [`KeyQuery::query`], and skips the
+/// stored keys that `fits` rejects.
 pub fn find_among<E: From<Error>>(
     mut versions: Versions,
     sought: Sought<'_>,
@@ -175,14 +179,15 @@ pub fn find_among<E: From<Error>>(
     }
 }
 
-/// What is known about a table before its versions are reached.
+/// Information about an SSTable that is collected before its versions are read.
 #[derive(Debug, Default)]
 struct TableNotes {
-    /// Its filter hides the key from reads, and whether that was reported.
+    /// Whether the Bloom filter wrongly excludes the key. `is_reported` is set once that was
+    /// reported.
     hides: bool,
     is_told: bool,
     maker: Option<Maker>,
-    /// Problems in its properties, held back until a version is found.
+    /// Problems in the SSTable's properties. They are reported only if the SSTable holds a version.
     findings: Vec<Finding>,
 }
 
@@ -191,18 +196,19 @@ struct Search {
     tables: BTreeMap<PathBuf, TableNotes>,
     totals: FindTotals,
     key: LastKey,
-    /// The sequence number and kind of the version before.
+    /// The sequence number and kind of the previous version.
     last: Option<(SeqNo, ValueKind)>,
     /// The read rank of the version that a read returns.
     decider: Option<(u8, usize)>,
-    /// Whether a read has met an operand.
+    /// Whether a read of the current key has encountered a merge operand.
     is_merging: bool,
-    /// Findings from before the first version.
+    /// Findings collected before the first version was read.
     early: Vec<Finding>,
 }
 
 impl Search {
-    /// Reads a table's properties, and checks its filter for the key if a read would.
+    /// Reads an SSTable's properties. If a read would consult the Bloom filter, also checks the
+    /// filter for the key.
     fn meet(&mut self, table: &StoreTable, sought: Sought<'_>) -> Result<()> {
         let mut notes = TableNotes::default();
         notes.maker = table.properties(&mut notes.findings)?.map(|it| Maker::of(&it));
@@ -216,7 +222,7 @@ impl Search {
         Ok(())
     }
 
-    /// Whether it is in an old log, and the version before was the same.
+    /// Whether `version` is in a retained WAL and duplicates the previous version.
     fn is_repeated(&self, version: &KeyVersion<'_>) -> bool {
         version.dead == Some(Dead::OldLog)
             && self.last == Some((version.seqno, version.kind))

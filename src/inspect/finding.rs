@@ -1,7 +1,7 @@
-//! The one type for every problem seen in a store's files.
+//! The type that describes every problem found in a store's files.
 //!
-//! A finding says what was found and where, why that is a problem (or none), and what to run next.
-//! Its code stands for the kind of problem; `docs/findings.md` has a page for each.
+//! A finding records what was found and where, why it is or is not a problem, and which command to
+//! run next. Its code identifies the kind of problem; `docs/findings.md` has a page for each code.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -15,30 +15,30 @@ use crate::types::Level;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 
-/// Something seen in a file, or in how files fit together, that is not as a healthy store has it.
+/// An anomaly in a file, or an inconsistency between files.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Finding {
     /// What kind of problem it is.
     #[serde(flatten)]
     pub code: Code,
-    /// The file, or the directory if no single file is meant.
+    /// The affected file, or the directory if the finding is not about a single file.
     #[serde(serialize_with = "crate::types::path")]
     pub path: PathBuf,
-    /// Where the damaged frame, block or field begins; none for the whole file.
+    /// The offset of the corrupt frame, block or field; `None` if the whole file is affected.
     pub offset: Option<u64>,
-    /// Its size in bytes.
+    /// The size of the affected region in bytes.
     pub size: Option<u64>,
-    /// The table's level.
+    /// The level of the affected SSTable.
     pub level: Option<Level>,
     /// The smallest and the largest affected user key, both inclusive.
     #[serde(flatten, serialize_with = "first_and_last")]
     pub keys: Option<(Vec<u8>, Vec<u8>)>,
     /// What was found and what was expected.
     pub what: String,
-    /// What makes it damage, or what explains it; empty if the code says it all.
+    /// Why this is corruption, or what explains it; empty if the code needs no explanation.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// It is about the files of another engine.
+    /// Whether the finding is about another engine's files.
     #[serde(skip)]
     pub is_foreign: bool,
 }
@@ -85,13 +85,13 @@ impl Finding {
         self
     }
 
-    /// What was found, and why that is a problem or not.
+    /// Returns the description, followed by the reason if there is one.
     #[must_use]
     pub fn detail(&self) -> String {
         if self.why.is_empty() { self.what.clone() } else { format!("{}; {}", self.what, self.why) }
     }
 
-    /// How serious it is.
+    /// Returns the severity of the finding's code.
     #[must_use]
     pub fn severity(&self) -> Severity {
         self.code.severity()
@@ -103,7 +103,8 @@ impl Finding {
         self.severity() == Severity::Damage
     }
 
-    /// Whether it is about a block or record of another engine that was read with a flipped bit restored: only those have a reason.
+    /// Whether the finding is about another engine's block or record that was read after correcting
+    /// a flipped bit. No other foreign finding has a reason.
     pub(crate) fn is_mended(&self) -> bool {
         self.is_foreign && !self.why.is_empty()
     }
@@ -123,7 +124,8 @@ impl Finding {
         })
     }
 
-    /// Whether it is about the log of a cluster's server. A repaired one may lack what the server has promised to others.
+    /// Whether the finding is about a cluster member's Raft log. A repaired Raft log may lack
+    /// entries that the member has acknowledged to its peers.
     fn is_in_cluster_log(&self) -> bool {
         let log = self.store_dir();
         let store = log.parent().filter(|_| log.file_name().is_some_and(|it| it == CLUSTER_LOG));
@@ -208,7 +210,7 @@ macro_rules! codes {
                 match self { $(Code::$name => $id),* }
             }
 
-            /// How serious it is.
+            /// Returns the severity of findings with this code.
             #[must_use]
             pub fn severity(self) -> Severity {
                 match self { $(Code::$name => Severity::$severity),* }
@@ -295,9 +297,10 @@ codes! {
 const FINDINGS: &str = include_str!("../../docs/findings.md");
 
 impl Code {
-    /// Its page from `docs/findings.md`: Markdown without the heading.
+    /// Returns this code's page from `docs/findings.md`, as Markdown without the heading.
     ///
-    /// Its own section is followed by the introduction to its family and, for damage, by how to repair a store.
+    /// The page consists of the code's own section, the introduction to its group of codes and, for
+    /// corruption, the instructions for repairing a store.
     #[must_use]
     pub fn page(self) -> &'static str {
         static PAGES: LazyLock<Vec<String>> =
@@ -315,7 +318,8 @@ impl Code {
     }
 }
 
-/// The text between the heading after this line break of [`FINDINGS`] and the next heading.
+/// Returns the body of the section of [`FINDINGS`] whose heading follows the newline at offset
+/// `line_break`.
 fn text_under_heading(line_break: usize) -> &'static str {
     let rest = FINDINGS[line_break + 1..].split_once('\n').map_or("", |(_, rest)| rest);
     rest.split_once("\n#").map_or(rest, |(text, _)| text).trim()
@@ -370,7 +374,8 @@ mod tests {
         assert_eq!(FINDINGS.matches("\n### B").count(), Code::ALL.len());
     }
 
-    /// Nobody has to look up a command that the page speaks of: what is said once comes with each code.
+    /// Each page includes the commands that it recommends, although `docs/findings.md` lists them
+    /// only once.
     #[test]
     fn a_page_has_the_commands_that_it_advises() {
         let commands = [
@@ -389,7 +394,7 @@ mod tests {
         assert!(!Code::LogTorn.page().contains("beach --db DIR repair"));
     }
 
-    /// One code of each kind of advice.
+    /// Tests one code for each kind of next step.
     #[test]
     fn the_next_step_names_the_file_or_its_store() {
         let step = |code, path: &str| Finding::new(code, path, "x").next_step();

@@ -1,8 +1,9 @@
-//! Reads a log while it is being written.
+//! Tails a WAL while it is being written.
 //!
-//! Invariant: an incomplete frame is not yet damage. At the end of the log, the reader waits for
-//! it. With whole frames after it, it is a hole only if it is still there at a later look, because
-//! a writer may have been between the two.
+//! Invariant: an incomplete frame is not immediately treated as corruption. At the end of the WAL,
+//! the reader waits for the frame to be completed. If complete frames follow it, it is reported as
+//! a hole only if a later poll still finds it, because the first poll may have raced with the
+//! writer.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,14 +19,14 @@ use crate::record;
 use crate::types::FileId;
 use crate::vfs::{Access, File, Vfs};
 
-/// Reads what was appended to a log since the last look.
+/// Reads the frames appended to a WAL since the last poll.
 #[derive(Debug)]
 pub struct Follower<'f> {
     file: &'f dyn File,
     reading: LogReader<'f>,
     id: Option<FileId>,
     at: u64,
-    /// A bad place that was already there at the last look.
+    /// The offset of an unreadable region that an earlier poll already found.
     doubt: Option<u64>,
     is_ended: bool,
 }
@@ -40,13 +41,14 @@ impl<'f> Follower<'f> {
         Follower { file, reading, id: None, at: 0, doubt: None, is_ended: false }
     }
 
-    /// Whether the last frame says that another log follows.
+    /// Whether the last frame was an end frame, which means that another WAL follows.
     #[must_use]
     pub fn is_ended(&self) -> bool {
         self.is_ended
     }
 
-    /// Whether the log's name refers to another file, as after a restore: this one will not grow.
+    /// Whether the WAL's path now refers to another file, as after a restore. If so, the open file
+    /// will not grow.
     #[must_use]
     pub fn is_replaced(&self, vfs: &dyn Vfs) -> bool {
         let file = vfs.open(self.file.path(), Access::Read);
@@ -60,7 +62,7 @@ impl<'f> Follower<'f> {
         self.reading.totals
     }
 
-    /// Visits frames completed since the last look, and returns whether there were any.
+    /// Visits the frames completed since the last poll, and returns whether there were any.
     ///
     /// # Errors
     /// As [`super::wal::read_log`], and [`Error::Moved`] when the file was truncated.
@@ -92,7 +94,8 @@ impl<'f> Follower<'f> {
         Ok(self.at > begin)
     }
 
-    /// Visits the rest, including torn and unused space: the log is no longer being written.
+    /// Visits the rest of the file, including a torn tail and unused space. Call this once the WAL
+    /// is no longer being written.
     pub fn finish<E: From<Error>>(&mut self, visit: &mut LogVisitor<'_, E>) -> Result<(), E> {
         let Some(id) = self.header(visit)? else { return Ok(()) };
         self.reading.look_again();
@@ -103,7 +106,7 @@ impl<'f> Follower<'f> {
         })
     }
 
-    /// The id of the frames; none until there is a header.
+    /// Returns the file id that verifies the frames, or `None` if the header is not written yet.
     fn header<E: From<Error>>(
         &mut self,
         visit: &mut LogVisitor<'_, E>,
@@ -123,14 +126,14 @@ impl<'f> Follower<'f> {
     }
 }
 
-/// Whether a log has a frame, which means that its predecessor is no longer written.
+/// Whether a WAL has a frame, which means that the previous WAL is no longer being written.
 pub fn has_frame(file: &dyn File) -> Result<bool> {
     let header = frames::read_header(file, FileKind::Wal, &Expect::default());
     let Some(id) = header.ok().and_then(|header| header.id) else { return Ok(false) };
     record::has_frame(file, id)
 }
 
-/// Opens a log, also if a flush has made it an old one meanwhile.
+/// Opens a WAL, even if a flush has renamed it to a retained WAL in the meantime.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -143,10 +146,10 @@ pub fn open_log(vfs: &dyn Vfs, path: &Path) -> Result<Arc<dyn File>> {
     })
 }
 
-/// The store's next log after this one, by name; it may be an old one by now.
+/// Returns the path of the WAL with the next higher number after `log`. It may be a retained WAL.
 ///
 /// # Errors
-/// Those of listing the directory.
+/// Any error from listing the directory.
 pub fn next_log(vfs: &dyn Vfs, dir: &Path, log: &Path) -> Result<Option<PathBuf>> {
     let number = |name| match name {
         FileName::Log(number) | FileName::OldLog(number) => Some(number),

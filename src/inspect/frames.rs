@@ -1,11 +1,12 @@
 //! Reads a file of frames from end to end: the common part of WAL and manifest reports.
 //!
-//! The file is read twice: first for its promises (`synced_upto` in any whole frame, even after a
-//! bad place), then part by part, judging each bad place by them. So memory does not grow with the
-//! file.
+//! The file is read twice. The first pass collects the sync promises (`synced_upto` in every intact
+//! frame, even after an unreadable region). The second pass visits each part and uses the promises
+//! to classify unreadable regions. So memory use does not grow with the file.
 //!
-//! A bad place is damage if a promise says that it was synced, if one flipped bit explains it, or
-//! if it follows the end of a finished log. Anything else can be left by a crash.
+//! An unreadable region is corruption if a promise covers it, if a single flipped bit explains it,
+//! or if it follows the end frame of a WAL. Any other unreadable region can be the result of a
+//! crash.
 
 mod header;
 mod layout;
@@ -26,68 +27,72 @@ use crate::vfs::File;
 pub(super) use header::read_header;
 pub use layout::{layout, region_at, regions_at};
 
-/// How many bad places per file are read again, in case a writer was active there.
+/// The maximum number of unreadable regions per file that are read again, in case a writer was
+/// active there.
 const DOUBTS_MAX: u32 = 8;
 
-/// What other files (the manifest) say about a file; by default nothing.
+/// Facts about a file that are recorded in other files, such as the manifest. The default expects
+/// nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expect {
-    /// Its identity.
+    /// The expected file id.
     pub id: Option<FileId>,
-    /// Its minimum size in bytes.
+    /// The minimum file size in bytes.
     pub size: u64,
     /// Everything before this offset was synced.
     pub promised: u64,
-    /// Where recovery found its end; bytes after that are dead.
+    /// The end of the file as determined by recovery. Later bytes are ignored.
     pub end: Option<u64>,
-    /// The sequence number of its first operation.
+    /// The sequence number of the file's first operation.
     pub first_seqno: Option<SeqNo>,
 }
 
 /// The start of a report: the file and its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileHeader {
-    /// The path it was opened by.
+    /// The path that the file was opened with.
     pub path: PathBuf,
     /// WAL or manifest.
     pub kind: FileKind,
     /// Size of the file in bytes.
     pub size: u64,
-    /// The header; none if it cannot be read even after flipping one bit back.
+    /// The header; `None` if it cannot be decoded even after correcting one flipped bit.
     pub header: Option<Header>,
-    /// What is wrong with it, or with the whole file.
+    /// A problem with the header or with the file as a whole.
     pub damage: Option<Finding>,
-    /// The id for checking frames; without a header, one that works as well.
+    /// The file id for verifying frames. Without a header, this is an equivalent id from another
+    /// source.
     pub(super) id: Option<FileId>,
 }
 
-/// A place without frames that is more than unused space.
+/// A region that holds no valid frame and is not just unused space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// Where it begins, and a frame should.
+    /// The offset of the hole, where a frame was expected.
     pub offset: u64,
-    /// Bytes up to the next frame, or to the last one that is not zero.
+    /// The number of bytes up to the next frame or, if no frame follows, to the last non-zero byte.
     pub size: u64,
-    /// What it looks like.
+    /// The kind of hole.
     pub class: HoleClass,
     /// What was found and expected, and whether a crash explains it.
     pub finding: Finding,
-    /// The one flipped bit that explains it: (offset in the file, bit).
+    /// The single flipped bit that explains the hole: (offset in the file, bit).
     pub flipped: Option<(u64, u8)>,
-    /// In a log, the last sequence number before it.
+    /// In a WAL, the last sequence number before the hole.
     pub seqno_before: Option<SeqNo>,
-    /// In a log, the first sequence number after it.
+    /// In a WAL, the first sequence number after the hole.
     pub seqno_after: Option<SeqNo>,
 }
 
 impl Hole {
-    /// Whether no crash explains it.
+    /// Whether the hole is corruption, as opposed to the result of a crash.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         self.finding.is_damage()
     }
 
-    /// How many operations are missing here, if the file shows it.
+    /// The number of operations missing in the hole, if the sequence numbers on both sides are
+    /// known.
     #[must_use]
     pub fn ops_missing(&self) -> Option<u64> {
         between((self.seqno_before, self.seqno_after))
@@ -99,17 +104,17 @@ pub(super) fn between((before, after): (Option<SeqNo>, Option<SeqNo>)) -> Option
     after?.0.checked_sub(before?.0.checked_add(1)?)
 }
 
-/// What a [`Hole`] looks like.
+/// The kind of a [`Hole`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HoleClass {
-    /// No whole frame follows it.
+    /// No intact frame follows the hole.
     #[strum(to_string = "torn tail")]
     TornTail,
-    /// Whole frames follow it.
+    /// Intact frames follow the hole.
     #[strum(to_string = "hole")]
     Hole,
-    /// It is all zeros, with more after it.
+    /// The hole contains only zeros, where data was expected.
     #[strum(to_string = "zero-filled")]
     ZeroFilled,
     /// A frame with one flipped bit.
@@ -123,7 +128,7 @@ pub enum HoleClass {
     Misplaced,
 }
 
-/// A part of a log or manifest; together, the parts cover the file.
+/// A part of a WAL or manifest. Together, the parts cover the file.
 #[derive(Debug)]
 pub enum FilePart<'a, F> {
     /// The file and its header; always first.
@@ -132,26 +137,26 @@ pub enum FilePart<'a, F> {
     Frame(F),
     /// Bytes that are not a frame.
     Hole(Box<Hole>),
-    /// Unused space: zeros up to the end, or what recovery has abandoned.
+    /// Unused space: trailing zeros, or bytes that recovery has discarded.
     Unused {
-        /// Where it begins.
+        /// The offset of the unused space.
         offset: u64,
-        /// Its size in bytes.
+        /// The size of the unused space in bytes.
         size: u64,
     },
 }
 
-/// What every kind of frame can report.
+/// The methods that all frame reports share.
 pub trait FrameReport {
-    /// Its offset and size.
+    /// Returns the frame's offset and size.
     fn extent(&self) -> (u64, u64);
 
-    /// What is wrong or unusual about its content.
+    /// Returns the finding about the frame's content, if any.
     fn finding(&self) -> Option<&Finding>;
 }
 
 impl<F: FrameReport> FilePart<'_, F> {
-    /// Its offset and size.
+    /// Returns the part's offset and size.
     #[must_use]
     pub fn extent(&self) -> (u64, u64) {
         match self {
@@ -162,7 +167,7 @@ impl<F: FrameReport> FilePart<'_, F> {
         }
     }
 
-    /// What is wrong or unusual about this part.
+    /// Returns the finding about this part, if any.
     #[must_use]
     pub fn finding(&self) -> Option<&Finding> {
         match self {
@@ -194,7 +199,7 @@ impl FrameReport for RawFrame<'_> {
     }
 }
 
-/// A part of a file as [`walk`] finds it.
+/// A part of a file as [`walk`] yields it, with frames not yet decoded.
 pub(super) type Piece<'a> = FilePart<'a, RawFrame<'a>>;
 
 /// Reads a whole file, part by part.
@@ -223,7 +228,7 @@ pub(super) fn walk<E: From<Error>>(
     Ok(())
 }
 
-/// Reads the rest of a file from `offset` on, where a frame ended.
+/// Reads the rest of a file from `offset`, which must be a frame boundary.
 pub(super) fn walk_from<E: From<Error>>(
     file: &dyn File,
     kind: FileKind,
@@ -231,12 +236,12 @@ pub(super) fn walk_from<E: From<Error>>(
     offset: u64,
     visit: &mut dyn FnMut(Piece<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
-    // A frame promises nothing beyond its own start.
+    // A frame's promise never extends past its own start, so earlier frames are irrelevant.
     let extent = (offset, file.size()?);
     FrameWalk::begin(file, kind, id, extent, &Expect::default())?.run(offset, visit)
 }
 
-/// Builds a hole, as damage.
+/// Creates a hole whose finding is corruption.
 pub(super) fn hole(
     file: &dyn File,
     kind: FileKind,
@@ -267,17 +272,17 @@ pub(super) fn of_kind(kind: FileKind, log: Code, manifest: Code) -> Code {
     }
 }
 
-/// The second pass.
+/// The second pass over a file, which visits its parts and classifies unreadable regions.
 struct FrameWalk<'f> {
     file: &'f dyn File,
     kind: FileKind,
     id: FileId,
-    /// Where to treat the file as ended.
+    /// The offset that is treated as the end of the file.
     end: u64,
     settled: bool,
     /// Everything before this offset was synced.
     promised: u64,
-    /// The last frame marks the end of the log.
+    /// Whether the last frame was the end frame of a WAL.
     finished: bool,
 }
 
@@ -323,7 +328,8 @@ impl<'f> FrameWalk<'f> {
                 Some(bad @ Item::Bad { .. }) => bad,
             };
             if doubts > 0 {
-                // A writer may have been in the middle of it; damage is still there at a second look.
+                // A writer may have been writing this frame. Real corruption persists on a second
+                // read.
                 doubts -= 1;
                 if !matches!(self.scanner(at)?.next()?, Some(Item::Bad { .. })) {
                     scanner = self.scanner(at)?;
@@ -343,7 +349,8 @@ impl<'f> FrameWalk<'f> {
         Scanner::new(self.file, self.id, from, Some(self.end))
     }
 
-    /// Zeros up to the end: unused, unless a promise reaches further.
+    /// Classifies trailing zeros: they are unused space, unless a promise or the recovered end
+    /// covers them.
     fn zeros(&self, offset: u64, end: u64) -> Piece<'static> {
         if self.promised <= offset && !self.settled {
             return Piece::Unused { offset, size: end - offset };
@@ -356,7 +363,8 @@ impl<'f> FrameWalk<'f> {
         Piece::Hole(Box::new(hole))
     }
 
-    /// Classifies a bad place, which ends at its last non-zero byte if nothing follows.
+    /// Classifies an unreadable region. If no frame follows, the region ends at its last non-zero
+    /// byte.
     fn hole(&mut self, bad: Item<'_>) -> Result<Option<Hole>> {
         let Item::Bad { offset, end, data_end, detail, flipped } = bad else { return Ok(None) };
         let is_last = end >= self.end;
@@ -365,7 +373,8 @@ impl<'f> FrameWalk<'f> {
         } else if data_end <= offset {
             HoleClass::ZeroFilled
         } else if let Some(mixed) = foreign_mix(self.file, offset, end)? {
-            // For a frame of this file, the mix reveals its own offset; for another file's, it is random.
+            // The mix value of a frame from this file reveals its original offset. For a frame from
+            // another file, the result is random.
             let own_offset = u64::from(mixed ^ mix(self.id, 0));
             let is_own = own_offset < self.end && own_offset >= HEADER_SIZE as u64;
             if is_own { HoleClass::Misplaced } else { HoleClass::Foreign }
@@ -400,17 +409,19 @@ impl<'f> FrameWalk<'f> {
     }
 }
 
-/// How many bytes of a frame header its checksum covers.
+/// The number of frame header bytes that the header checksum covers.
 const CHECKED_SIZE: usize = FRAME_HEADER_SIZE - 4;
 
-/// How much of a payload is read at a time, since its recorded size cannot be trusted.
+/// The chunk size for reading a payload, whose recorded size cannot be trusted.
 const CHUNK_SIZE: usize = 64 << 10;
 
-/// The value mixed into the checksums of the frame at `offset`, if the frame is whole and ends by `end`.
+/// Returns the value that was mixed into the checksums of the frame at `offset`, if the frame is
+/// complete and ends at or before `end`.
 ///
-/// It is derived from the header's own checksum, so any header fits; the proof is that the
-/// payload's checksum was mixed with the same value. Callers that try one bad place after another
-/// must pass its end, or a large size in each would make them read the file again and again.
+/// The value is derived from the header checksum, so every header yields one. It is accepted only
+/// if the payload checksum was mixed with the same value. A caller that tries many unreadable
+/// regions must pass each region's end. Otherwise, large payload sizes could make it read the file
+/// once per region.
 pub(super) fn foreign_mix(file: &dyn File, offset: u64, end: u64) -> Result<Option<u32>> {
     let mut bytes = [0; FRAME_HEADER_SIZE];
     let read = file.read_at(&mut bytes, offset)?;
@@ -437,7 +448,7 @@ pub(super) fn foreign_mix(file: &dyn File, offset: u64, end: u64) -> Result<Opti
     Ok(is_whole.then_some(mixed))
 }
 
-/// The checksum of a part of a file; none if the file ends before that.
+/// Returns the checksum of a byte range of a file, or `None` if the file ends before `to`.
 fn crc_of(file: &dyn File, mut from: u64, to: u64) -> Result<Option<u32>> {
     let mut buffer = vec![0; (to - from).min(CHUNK_SIZE as u64) as usize];
     let mut hasher = crc32fast::Hasher::new();

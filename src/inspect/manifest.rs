@@ -1,6 +1,7 @@
-//! Reads a manifest edit by edit, and the state that results.
+//! Reads a manifest edit by edit, and computes the resulting state.
 //!
-//! The state covers the edits up to the first hole: later ones may depend on what is missing.
+//! The state covers only the edits before the first hole, because later edits may depend on missing
+//! ones.
 
 pub mod history;
 pub mod story;
@@ -21,17 +22,17 @@ pub type ManifestItem<'a> = FilePart<'a, Box<ManifestEdit>>;
 /// A frame of a manifest.
 #[derive(Debug)]
 pub struct ManifestEdit {
-    /// Where it begins.
+    /// The frame's offset.
     pub offset: u64,
-    /// Its size in bytes.
+    /// The frame's size in bytes.
     pub size: u64,
-    /// The promise it carries; 0 means none.
+    /// The frame's sync promise: the file was synced up to this offset. 0 means no promise.
     pub synced_upto: u64,
     /// The edit; none if the frame cannot be decoded.
     pub edit: Option<Edit>,
-    /// Its number in the store's history, from 1; none after a hole.
+    /// The edit's number in the store's history, from 1; `None` after a hole.
     pub number: Option<u64>,
-    /// What is wrong with it.
+    /// The problem with this edit, if any.
     pub damage: Option<Finding>,
 }
 
@@ -48,19 +49,20 @@ impl FrameReport for Box<ManifestEdit> {
 /// The result of reading a manifest.
 #[derive(Clone, Debug, Default)]
 pub struct ManifestTotals {
-    /// Its header, if it can be read.
+    /// The manifest's header, if it is readable.
     pub header: Option<Header>,
     /// Number of edits.
     pub edits: u64,
     /// Holes that a crash explains.
     pub torn: u64,
-    /// Problems that no crash explains: holes, edits, the header.
+    /// The number of corrupt holes, edits and headers.
     pub damaged: u64,
     /// The state after the edits up to `state_end`.
     pub state: State,
     /// The offset after the last edit in `state`.
     pub state_end: u64,
-    /// Whether the state lacks edits, because of a hole or of an edit that contradicts it.
+    /// Whether the state lacks edits, because of a hole or an edit that is inconsistent with the
+    /// state.
     pub is_partial: bool,
 }
 
@@ -113,7 +115,8 @@ pub fn read_manifest<E: From<Error>>(
     Ok(totals)
 }
 
-/// The result of reading a store's manifest, and what is wrong with it, including that it is not a manifest.
+/// Reads a store's manifest and returns its totals and findings. A file that is not a manifest
+/// yields a finding instead of an error.
 pub(super) fn summed_up(
     file: &dyn File,
     expect: &Expect,
@@ -133,7 +136,8 @@ pub(super) fn summed_up(
     }
 }
 
-/// A store's manifest always has an edit: it is used only once the first one is durable.
+/// Returns the hole that reports a manifest without edits. This is corruption, because a manifest
+/// becomes current only after its first edit is durable.
 fn no_edits(file: &dyn File) -> Hole {
     let place = (HEADER_SIZE as u64, 0);
     let what = "there is no edit that says which store this is";
@@ -152,7 +156,7 @@ impl ManifestTotals {
             self.is_partial = true;
             return Ok(());
         };
-        // An edit that is refused half-way must leave no traces.
+        // Validate first, so that a rejected edit does not leave the state partly modified.
         let applied = self.state.check(edit).and_then(|()| self.state.apply(edit));
         applied.inspect_err(|_| self.is_partial = true)?;
         self.state_end = end;

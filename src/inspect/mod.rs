@@ -1,19 +1,20 @@
-//! Typed reports about the files of a store: what the dump tools print.
+//! Typed reports about the files of a store, which the dump tools print.
 //!
 //! Invariants:
-//! - An inspected store is never written to or locked, and the engine is not used: files that it
-//!   refuses to open can be read here, and reading continues after damage. Salvage and repair write
-//!   only new files, which the caller names.
-//! - Reports stream: a reader calls its visitor with the parts of a file, in order, and holds one
-//!   frame or block at a time.
-//! - Files are identified by their content. For a file of another kind, the error names the right tool.
-//! - What a crash can leave (a tail that no promise covers) is shown but is not damage; what no
-//!   crash explains is damage.
+//! - An inspected store is never written to or locked, and the engine is not used. So files that
+//!   the engine refuses to open can be read here, and reading continues after corruption. Salvage
+//!   and repair write only new files, at paths that the caller chooses.
+//! - Reports are streamed: a reader calls its visitor with the parts of a file in order, and holds
+//!   one frame or block at a time.
+//! - Files are identified by their content. For a file of another kind, the error names the right
+//!   tool.
+//! - A possible result of a crash (a tail that no sync promise covers) is shown, but is not
+//!   corruption. Wrong bytes that no crash explains are corruption.
 //!
 //! # Errors
-//! Every reader returns those of its visitor; [`Error::NotOurs`] for a file of another kind, with a
-//! text that names the tool for it; [`Error::Unsupported`] for a later format version;
-//! [`Error::Io`]. Functions document only what they return besides.
+//! Every reader can return its visitor's errors; [`Error::NotOurs`] for a file of another kind,
+//! with a message that names the right tool; [`Error::Unsupported`] for a later format version; and
+//! [`Error::Io`]. Functions document only their additional errors.
 
 pub mod bytes;
 pub mod check;
@@ -72,7 +73,8 @@ impl<E> From<Error> for Halt<E> {
     }
 }
 
-/// The first result of `decode` after flipping one bit of these bytes, and that bit: (byte, bit).
+/// Flips each bit of `bytes` in turn until `decode` succeeds. Returns the decoded value and the
+/// bit's position: (byte, bit).
 fn with_a_bit_flipped<T>(
     bytes: &[u8],
     decode: impl Fn(&[u8]) -> Option<T>,
@@ -87,14 +89,15 @@ fn with_a_bit_flipped<T>(
     })
 }
 
-/// The byte that restores a flipped bit of a file.
+/// Reads the byte that contains a flipped bit, and returns it with that bit corrected.
 fn flipped_back(file: &dyn File, (offset, bit): (u64, u8)) -> Result<Vec<u8>> {
     let mut byte = [0];
     file.read_at(&mut byte, offset)?;
     Ok(vec![byte[0] ^ 1 << bit])
 }
 
-/// The error for a file of the wrong kind: names its kind and the tool for it.
+/// Returns the error for a file of the wrong kind. The message names the actual kind and the tool
+/// that reads it.
 fn wrong_kind(file: &dyn File, expected: &'static str) -> Result<Error> {
     let found = identify(file)?;
     let path = file.path().to_owned();

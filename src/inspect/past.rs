@@ -1,4 +1,5 @@
-//! What a store still knows of its past: when operations were written, and which of them are in logs, old or live.
+//! The write history that a store still has: when operations were written, and which of them are in
+//! live or retained WALs.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,29 +17,32 @@ use crate::record;
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
 
-/// The logs of a store, and the times of its operations.
+/// The WALs of a store, and the write times of its operations.
 #[derive(Debug)]
 pub struct Past {
-    /// Exact to the second for what is in logs, coarser for what is older.
+    /// The write times: accurate to the second for operations in WALs, coarser for older
+    /// operations.
     pub timeline: Timeline,
-    /// The old logs and then the live ones, oldest first.
+    /// The retained WALs followed by the live WALs, oldest first.
     pub logs: Vec<PastLog>,
 }
 
-/// A log, and what it holds.
+/// A WAL and the range of operations that it holds.
 #[derive(Debug)]
 pub struct PastLog {
-    /// The log. Where a recovery has ended it is in its `expect`, for an old one too: what follows there does not count.
+    /// The WAL. If recovery determined its end, `log.expect.end` holds that offset, even for a
+    /// retained WAL. Bytes after the end are ignored.
     pub log: StoreLog,
-    /// Its operations up to its end or its first hole, which are known to have been the store's. An old log that a crash has cut
-    /// off has none once the manifest that says where is gone. Numbers between two logs were lost, or skipped by an ingest.
+    /// The operations up to the WAL's end or first hole, which are known to have taken effect.
+    /// `None` for a retained WAL that a crash truncated, once the manifest that records its end is
+    /// gone. Sequence numbers between two WALs were lost, or skipped by an ingest.
     pub seqnos: Option<RangeInclusive<SeqNo>>,
-    /// Whether it was ended, and has no hole before that end.
+    /// Whether the WAL has a known end, and no hole before that end.
     pub is_whole: bool,
 }
 
 impl Past {
-    /// Reads all logs once. What is wrong with them is left to other readers.
+    /// Reads all WALs once. Problems in them are not reported here.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -61,7 +65,7 @@ impl Past {
             {
                 let (first, last) = (batch.first, batch.first.plus(count - 1));
                 match stretches.last_mut() {
-                    // Out of order, which is damage.
+                    // An out-of-order batch is corruption, so ignore it.
                     Some(before) if first <= before.last => {}
                     Some(before) if before.period == period => before.last = last,
                     _ => stretches.push(TimedRun { first, last, period }),
@@ -79,7 +83,7 @@ impl Past {
     }
 }
 
-/// The store's old logs, oldest first. Those of other stores are left out.
+/// Returns the store's retained WALs, oldest first. WALs of other stores are skipped.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -90,7 +94,7 @@ pub fn old_logs(vfs: &dyn Vfs, view: &View) -> Result<Vec<StoreLog>> {
     for (name, path) in others {
         let number = match (name, &view.state) {
             (FileName::OldLog(number), _) => number,
-            // Its writer has yet to rename it, or has done so since the directory was listed.
+            // A flushed WAL that is not renamed yet, or was renamed after the directory was listed.
             (FileName::Log(number), Some(state)) if number <= state.logs_dropped_upto => number,
             _ => continue,
         };

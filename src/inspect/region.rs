@@ -1,4 +1,4 @@
-//! Names the bytes of a file: every byte belongs to exactly one region.
+//! Divides a file into labelled regions. Every byte belongs to exactly one region.
 
 use serde::Serialize;
 
@@ -11,19 +11,20 @@ const SHOWN_MAX: usize = 48;
 /// A run of bytes with one meaning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Region {
-    /// Where it begins in the file.
+    /// The region's offset in the file.
     pub offset: u64,
     /// Its size in bytes.
     pub size: u64,
-    /// What it is for.
+    /// The purpose of the bytes.
     pub purpose: Purpose,
     /// The part of the file it belongs to: `footer`, `data block 7`, `frame`, `header`.
     pub part: String,
     /// What it is: `checksum`, `trailer of entry 3`.
     pub name: String,
-    /// Its value, for people; empty if there is nothing to say.
+    /// The value in human-readable form; may be empty.
     pub value: String,
-    /// It is inside the uncompressed content of a block, and its offset is relative to that content.
+    /// Whether the region is inside the decompressed content of a block. If so, its offset is
+    /// relative to that content.
     #[serde(skip)]
     pub is_packed: bool,
 }
@@ -34,7 +35,7 @@ impl Region {
     }
 }
 
-/// The region that holds a byte, among those that `lay_out` visits.
+/// Returns the region that contains `offset`, among the regions that `lay_out` visits.
 pub(super) fn region_holding(
     offset: u64,
     lay_out: impl FnOnce(&mut RegionVisitor<'_, Error>) -> Result<()>,
@@ -52,7 +53,7 @@ pub(super) fn region_holding(
 /// Called with each region of a file.
 pub type RegionVisitor<'v, E> = dyn FnMut(Region) -> Result<(), E> + 'v;
 
-/// Names the bytes of one part of a file, in order.
+/// Emits the regions of one part of a file, in order.
 pub(super) struct RegionWriter<'v, E> {
     pub(super) part: String,
     pub(super) at: u64,
@@ -69,7 +70,7 @@ impl<'v, E> RegionWriter<'v, E> {
         RegionWriter { part: part.into(), at, is_packed: false, visit }
     }
 
-    /// Assigns the next `size` bytes; an empty region is left out.
+    /// Emits a region for the next `size` bytes, unless `size` is 0.
     pub(super) fn put(
         &mut self,
         size: u64,
@@ -100,7 +101,8 @@ impl<'v, E> RegionWriter<'v, E> {
         self.put(size, Purpose::Unexplained, "damaged", reason)
     }
 
-    /// Tagged fields up to the end of `bytes`; `tell` returns the name and value of each.
+    /// Emits the regions of all tagged fields in `bytes`. `describe` returns the name and value of
+    /// each field.
     pub(super) fn tagged(
         &mut self,
         bytes: &[u8],
@@ -131,7 +133,7 @@ pub(super) fn shown(bytes: &[u8]) -> String {
     }
 }
 
-/// What bytes are for.
+/// The purpose of a region's bytes.
 #[derive(
     Clone,
     Copy,
@@ -148,16 +150,16 @@ pub(super) fn shown(bytes: &[u8]) -> String {
 #[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum Purpose {
-    /// They say something.
+    /// The bytes encode a field of the format.
     Field,
-    /// They fill up to a boundary, or are reserved, and have the value that the format asks for.
+    /// Alignment padding or reserved bytes, with the value that the format requires.
     Padding,
-    /// They were allocated and not used yet, or given up by recovery.
+    /// Space that is allocated but not used yet, or that recovery has discarded.
     Preallocated,
-    /// A torn tail: a crash left them, and nothing reads them.
+    /// A torn tail: bytes that a crash left behind and that are never read.
     Torn,
-    /// Their file is not one of BeachDB's.
+    /// The file does not belong to BeachDB.
     Other,
-    /// Nothing explains them.
+    /// The bytes match nothing in the format.
     Unexplained,
 }

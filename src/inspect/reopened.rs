@@ -16,7 +16,7 @@ pub(super) struct ReopenedFile {
 }
 
 impl ReopenedFile {
-    /// Closes a file, which `vfs` can open again.
+    /// Closes `file` and returns a handle that reopens it through `vfs` for each read.
     pub(super) fn of(vfs: &Arc<dyn Vfs>, file: Arc<dyn File>) -> Result<ReopenedFile> {
         Ok(ReopenedFile { vfs: Arc::clone(vfs), path: file.path().to_owned(), size: file.size()? })
     }

@@ -1,28 +1,34 @@
-//! Finds out what can be saved of a damaged store, and builds a new store from it.
+//! Determines which data of a corrupt store can be saved, and builds a new store from that data.
 //!
-//! A plan reads everything and writes nothing. [`RepairPlan::apply`] writes a new store next to the
-//! damaged one, with an id of its own, like a checkpoint.
+//! Planning reads everything and writes nothing. [`RepairPlan::apply`] writes a new store next to
+//! the corrupt one. Like a checkpoint, the new store has its own id.
 //!
 //! Rules, with their reasons:
-//! - *A manifest is trusted* if it is whole and the latest: CURRENT names it, or the newest log was closed
-//!   with it. Its tables keep their levels, and files that it names but that do not exist are lost.
-//! - *Otherwise a table counts if it has its final name*. The engine assigns that right before the edit that
-//!   adds the table, and takes it back after the edit that removes it, starting with tables whose entries are
-//!   older, so that no tombstone goes before what it hides. Together these tables, with the newest version of
-//!   each key first, are what the store held; tables that a readable edit removed are not needed for that.
-//! - *An ingest counts completely or not at all*: not if one of its tables lacks its final name.
-//! - *Everything up to the last operation in tables is in tables*. Memtables are flushed oldest
-//!   first, and the tables of an ingest are renamed when everything older is in tables.
-//! - *A log counts to its end*. Every record that verifies is kept, even after a hole: it is no
-//!   longer known which ones recovery would have dropped, and some data is better than none. If two
-//!   logs have the same sequence number, the younger log wins, since recovery wrote it there.
-//! - *Range tombstones that the manifest knows are kept*, even if their table is gone: nothing that they deleted
-//!   may show again.
-//! - *"Nothing is lost"* is claimed only if all of this is known: the manifest is trusted, every
-//!   file that it names exists, no table has a final name without being named in it, and each log
-//!   is as long as it says. Anything unknown is reported as a possible loss.
+//! - *A manifest is trusted* if it is intact and the latest: CURRENT points to it, or the newest
+//!   WAL was closed with it. Its SSTables keep their levels, and referenced files that do not exist
+//!   are lost.
+//! - *Without a trusted manifest, an SSTable is live if it has its final file name*. The engine
+//!   assigns that name right before the edit that adds the SSTable, and removes it after the edit
+//!   that drops the SSTable. It starts with the SSTables whose entries are older, so that no
+//!   tombstone disappears before the values that it hides. So these SSTables, read with the newest
+//!   version of each key first, hold the store's contents. SSTables that a readable edit removed
+//!   are not needed.
+//! - *An ingest is kept completely or not at all*. It is discarded if any of its SSTables lacks its
+//!   final name.
+//! - *All operations up to the newest one in any SSTable have been flushed*. Memtables are flushed
+//!   oldest first, and the SSTables of an ingest are renamed only after all older operations are
+//!   flushed.
+//! - *A WAL is replayed to its end*. Every record that verifies is kept, even after a hole. It is
+//!   no longer known which records recovery would have dropped, and some data is better than none.
+//!   If two WALs have the same sequence number, the newer WAL wins, since recovery wrote it there.
+//! - *Range tombstones recorded in the manifest are kept*, even if their SSTable is gone, so that
+//!   the keys they deleted do not reappear.
+//! - *"Nothing is lost"* is claimed only if the manifest is trusted, every file that it references
+//!   exists, every SSTable with a final name is referenced, and each WAL has its recorded length.
+//!   Any uncertainty is reported as a possible loss.
 //!
-//! A table with a damaged part is rewritten without it. Every readable data block is kept.
+//! An SSTable with a corrupt part is rewritten without that part. Every readable data block is
+//! kept.
 
 mod arrange;
 mod build;
@@ -49,49 +55,49 @@ use crate::vfs::Vfs;
 pub use older::LostKey;
 use survey::Surveyed;
 
-/// What a repair would do.
+/// The actions that a repair would take, and the data that it would lose.
 #[derive(Debug)]
 pub struct RepairPlan {
-    /// The damaged store.
+    /// The directory of the corrupt store.
     pub dir: PathBuf,
-    /// Its identity, if it can be determined.
+    /// The store's id, if it can be determined.
     pub store: Option<StoreId>,
-    /// Everything that is wrong.
+    /// All problems found.
     pub findings: Vec<Finding>,
-    /// What happens to each file.
+    /// The action for each file.
     pub steps: Vec<RepairStep>,
-    /// What cannot be saved.
+    /// The data that cannot be saved.
     pub losses: Vec<Loss>,
     recipe: Recipe,
 }
 
-/// What happens to one file.
+/// The repair action for one file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RepairStep {
-    /// What is done with it.
+    /// The action to take.
     pub action: RepairAction,
     /// The file.
     #[serde(serialize_with = "crate::types::path")]
     pub path: PathBuf,
-    /// The level for a table.
+    /// For an SSTable, its level in the new store.
     pub level: Option<Level>,
-    /// Why, or with which files; may be empty.
+    /// The reason for the action, or details about it; may be empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
 }
 
-/// What is done with a file.
+/// The action that a repair takes for a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, Serialize)]
 #[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "snake_case")]
 pub enum RepairAction {
     /// Copied as it is.
     Copy,
-    /// Rewritten from what can be read.
+    /// Rewritten from its readable parts.
     Rewrite,
-    /// Merged with others.
+    /// Merged with other SSTables.
     Merge,
-    /// A log whose records go into a table.
+    /// A WAL whose records are written to an SSTable.
     Replay,
     /// Created from scratch.
     Rebuild,
@@ -100,22 +106,22 @@ pub enum RepairAction {
     LeaveOut,
 }
 
-/// Something that cannot be saved.
+/// Data that cannot be saved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// The file it was in.
+    /// The file that held the data.
     pub path: PathBuf,
-    /// Where in the file.
+    /// The offset of the lost region in the file.
     pub offset: Option<u64>,
-    /// Its size in bytes.
+    /// The size of the lost region in bytes.
     pub size: Option<u64>,
-    /// What is lost.
+    /// A description of the lost data.
     pub what: String,
-    /// Whether anything is lost at all: if not, nothing proves that nothing is.
+    /// Whether data is certainly lost. If false, a loss is possible but not proven.
     pub is_certain: bool,
-    /// All lost keys are between these; without a first one, there is no lower bound.
+    /// The bounds of the lost keys. If the first is `None`, there is no lower bound.
     pub keys: Option<(Option<Vec<u8>>, Vec<u8>)>,
-    /// The last operation before it and the first one after it.
+    /// The sequence numbers of the last operation before the loss and the first operation after it.
     pub seqnos: (Option<SeqNo>, Option<SeqNo>),
     /// How many operations are lost, if that is known.
     pub ops: Option<u64>,
@@ -138,18 +144,18 @@ impl Loss {
     }
 }
 
-/// The new store.
+/// A summary of the store that a repair has built.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Repaired {
-    /// Its identity.
+    /// The new store's id.
     pub store: StoreId,
     /// Number of tables.
     pub tables: u64,
     /// Size of the tables in bytes.
     pub table_bytes: u64,
-    /// Entries in them.
+    /// The number of entries in the SSTables.
     pub entries: u64,
-    /// The last operation.
+    /// The sequence number of the last operation.
     pub last_seqno: SeqNo,
 }
 
@@ -157,36 +163,36 @@ pub struct Repaired {
 struct Recipe {
     units: Vec<MergeUnit>,
     lost: Vec<older::LostKeys>,
-    /// Where to look for the names of lost keys.
+    /// The view in which to search for the lost keys.
     view: Option<super::view::View>,
     logs: Vec<logs::LogPart>,
-    /// All operations up to this one are in tables.
+    /// All operations up to this sequence number are in SSTables.
     in_tables: SeqNo,
     /// The first unused file number.
     next_file: FileNumber,
     counters: super::Counters,
-    /// The store was created before keyspaces existed.
+    /// Whether the store was created before keyspaces existed.
     is_older: bool,
 }
 
-/// Tables that become one sorted run in a level.
+/// A group of SSTables that becomes one sorted run in a level.
 #[derive(Debug)]
 struct MergeUnit {
     level: Level,
     tables: Vec<Surveyed>,
-    /// What the manifest knows of a table that is gone.
+    /// The range tombstones that the manifest records for a lost SSTable.
     ranges: Arc<[RangeTombstone]>,
 }
 
 impl MergeUnit {
-    /// Whether it is a single sound table, which is copied as it is.
+    /// Whether the unit is a single intact SSTable, which is copied unchanged.
     fn is_copy(&self) -> bool {
         matches!(self.tables.as_slice(), [table] if table.is_sound)
     }
 }
 
 impl RepairPlan {
-    /// Whether anything is damaged.
+    /// Whether the store has any corruption.
     #[must_use]
     pub fn is_needed(&self) -> bool {
         self.findings.iter().any(Finding::is_damage)
@@ -194,8 +200,8 @@ impl RepairPlan {
 
     /// Builds the new store in `out`, which must not exist or must be empty.
     ///
-    /// CURRENT is written last: without it there is no store, and the directory shows that the
-    /// repair is unfinished.
+    /// CURRENT is written last. Until then, the directory is not a store, and a marker file shows
+    /// that the repair is unfinished.
     ///
     /// # Errors
     /// [`crate::Error::InvalidArgument`] when `out` is not empty; I/O errors.
@@ -203,11 +209,12 @@ impl RepairPlan {
         self.apply_with(vfs, out, runtime, false, &mut |_| Ok(()))
     }
 
-    /// Like [`RepairPlan::apply`], and visits each key whose value may be outdated: a newer version, or a tombstone,
-    /// may be in what tables lost. With `leaves_out`, the new store does not have these keys.
+    /// Like [`RepairPlan::apply`], but also visits each key whose value may be outdated, because a
+    /// newer version or a tombstone may have been in a lost part of an SSTable. With `leaves_out`,
+    /// these keys are deleted from the new store.
     ///
     /// # Errors
-    /// As [`RepairPlan::apply`], and those of `visit`.
+    /// As [`RepairPlan::apply`], and any error from `visit`.
     pub fn apply_with<E: From<Error>>(
         &self,
         vfs: &dyn Vfs,
@@ -225,7 +232,7 @@ impl RepairPlan {
 /// # Errors
 /// [`crate::Error::NoStore`] when there are no store files; [`crate::Error::Unsupported`] for a
 /// later format version; [`crate::Error::Io`] when the directory cannot be read. An unreadable part
-/// of a file counts as damage.
+/// of a file is treated as corruption.
 pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Result<RepairPlan> {
     let mut stock = stock::take(&lenient::Lenient { vfs, mends: false }, dir)?;
     let mut plan = RepairPlan {
@@ -303,7 +310,7 @@ impl RepairPlan {
         Ok(())
     }
 
-    /// Assembles a tree that no manifest describes.
+    /// Assigns the SSTables to levels when there is no trusted manifest.
     fn arrange(&mut self, surveyed: Vec<Surveyed>, stock: &stock::Stock) {
         let mut tables = Vec::new();
         for table in surveyed {
@@ -316,7 +323,7 @@ impl RepairPlan {
                 tables.push(Some(table));
                 continue;
             };
-            // A problem in a table that is not needed loses nothing.
+            // Corruption in an SSTable that is not needed is not a loss.
             self.losses.retain(|loss| loss.path != table.table.path());
             self.step(RepairAction::LeaveOut, table.table.path(), None, why);
         }
@@ -347,15 +354,15 @@ impl RepairPlan {
             self.findings.extend(logs::mend(&mut part.log)?);
         }
         logs::share_out(&mut parts)?;
-        // Without a manifest, the last operation in tables is unknown: a compaction may have
-        // dropped it.
+        // Without a manifest, the last flushed sequence number is unknown: a compaction may have
+        // dropped that operation.
         let mut expected = has_state.then(|| self.recipe.in_tables.plus(1));
         let mut broken_off = None;
         for part in parts {
             progress(part.log.file.path());
             let survey = logs::survey(&part, self.recipe.in_tables, expected)?;
             if survey.first.is_some() {
-                // Operations missing before it are reported as a loss of their own.
+                // Operations missing before this WAL are reported as a separate loss.
                 broken_off = None;
             }
             broken_off = survey.broken_off.or(broken_off);

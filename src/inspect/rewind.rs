@@ -1,12 +1,16 @@
-//! Finds out what keys held at an earlier moment, and what it takes to bring them back.
+//! Point-in-time recovery: determines the values that keys had at a target time, and the changes
+//! that restore them.
 //!
 //! Invariants:
-//! - A change is called proven only if the files rule out every other state of the key at that moment. That a version
-//!   is the newest one left from then proves nothing: a flush or a merge may have dropped a later one.
-//! - Whatever is not reported as unknown is as it was then, once the changes are made. That includes keys of which no
-//!   file has a trace: they are reported by range.
-//! - Deadlines are not turned back. A value whose deadline has passed is the same as none, as it is for a merge.
-//! - Memory holds a few versions of one key, a window of the logs, and the ends of tables and of deleted ranges.
+//! - A change is proven only if the files rule out every other state of the key at the target time.
+//!   It is not enough that a version is the newest surviving one from before that time: a flush or
+//!   a compaction may have dropped a later version.
+//! - After the changes are applied, every key that is not reported as unknown has its state from
+//!   the target time. Keys may also have vanished from all files; the ranges where that is possible
+//!   are reported as unknown.
+//! - Expiry times are not rewound. An expired value is treated as absent, as it is by a compaction.
+//! - Memory holds a few versions of one key, a window of the WALs, and the key bounds of SSTables
+//!   and deleted ranges.
 
 mod copies;
 mod gaps;
@@ -37,47 +41,50 @@ use reader::{KeyReader, SeenVersion};
 
 pub use copies::Kinship;
 
-/// What to bring back.
+/// The keys and the target time of a rewind.
 #[derive(Clone, Debug)]
 pub struct RewindQuery {
     /// The keys, as they are stored.
     pub range: KeyRange,
-    /// The last operation that was certainly written by the moment, and the last that possibly was.
+    /// The target time as two sequence numbers: the last operation certainly written by then, and
+    /// the last operation possibly written by then.
     pub upto: (SeqNo, SeqNo),
-    /// Values with a deadline up to this time have expired, in milliseconds since 1970.
+    /// Values with an expiry time up to this time are treated as expired. In milliseconds since
+    /// 1970.
     pub now_ms: u64,
 }
 
-/// Something found on the way.
+/// An event that [`rewind`] reports while it runs.
 #[derive(Debug)]
 pub enum RewindItem<'a> {
     /// A checkpoint or backup that is not known to share the store's history.
     Copy(&'a Path, Kinship),
-    /// A key that is proven to have held this value then, or none, and holds something else now.
+    /// A key whose state has changed since the target time, with its proven value from then; `None`
+    /// if it was absent.
     Change(&'a [u8], Option<(&'a [u8], Attributes)>),
-    /// A key of which nobody can tell what it held; with the last value that it is known to have had before, if it holds
-    /// something else now.
+    /// A key whose state at the target time cannot be determined. Carries the key's last known
+    /// value before that time, if it differs from the current value.
     UnknownKey(&'a [u8], Uncertainty, Option<(&'a [u8], Attributes)>),
-    /// There may have been more keys then, from the first up to but excluding the second, than any file shows.
-    /// The second is empty if there is no end.
+    /// A key range that may have held keys at the target time that no file shows. The start is
+    /// inclusive and the end is exclusive; an empty end means unbounded.
     UnknownRange(&'a [u8], &'a [u8], Uncertainty),
-    /// A damaged place.
+    /// A corrupt region.
     Finding(&'a Finding),
-    /// Progress in reading the store's tables.
+    /// Progress in reading the store's SSTables.
     Progress(Progress),
 }
 
-/// Why the files do not say what was there.
+/// The reason why a key's state at the target time cannot be determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Uncertainty {
-    /// A flush or a merge may have dropped it.
+    /// A flush or a compaction may have dropped the version.
     #[strum(to_string = "a flush or a merge may have dropped what was there")]
     Dropped,
-    /// It may have been written just before the moment, or just after.
+    /// A write may have happened either just before or just after the target time.
     #[strum(to_string = "writes may have come just before that time, or just after")]
     Timing,
-    /// A file that may hold it is damaged.
+    /// A file that may hold the version is corrupt.
     #[strum(to_string = "a file is damaged there")]
     Damaged,
 }
@@ -85,37 +92,38 @@ pub enum Uncertainty {
 /// The result of a rewind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RewindTotals {
-    /// The last operation that was certainly written by the moment.
+    /// The last operation that was certainly written by the target time.
     pub seq: SeqNo,
-    /// The last that possibly was.
+    /// The last operation that was possibly written by the target time.
     pub seq_max: SeqNo,
-    /// Keys that had another value.
+    /// Keys that had a different value at the target time.
     pub puts: u64,
-    /// Keys that were absent.
+    /// Keys that exist now but were absent at the target time.
     pub deletes: u64,
-    /// Keys that have the value that they had.
+    /// Keys whose value is unchanged since the target time.
     pub unchanged: u64,
-    /// Keys that are absent, and whose value from then is past its deadline.
+    /// Keys that are absent now, and whose value from the target time has expired.
     pub expired: u64,
-    /// Keys of which it is not known.
+    /// Keys whose state at the target time is unknown.
     pub unknown: u64,
-    /// Of those, keys with an earlier value to guess.
+    /// The unknown keys for which an earlier value is available as a guess.
     pub guesses: u64,
     /// Ranges in which keys may have vanished.
     pub unknown_ranges: u64,
-    /// Findings that are damage.
+    /// The number of findings that are corruption.
     pub damaged: u64,
 }
 
-/// What [`rewind`] calls with everything that it finds.
+/// The callback that [`rewind`] calls with each event.
 pub type RewindVisitor<'v, E> = dyn FnMut(RewindItem<'_>) -> Result<(), E> + 'v;
 
-/// Compares what keys hold with what they held, by the store's files and those of `copies`: checkpoints and backups.
-/// Keys come in their order, ranges after them.
+/// Compares the keys' current values with their values at the target time, using the store's files
+/// and `copies` (checkpoints and backups). Keys are visited in order, followed by the unknown
+/// ranges.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] for a moment that has not come yet; [`Error::Corruption`] if the manifest is unreliable;
-/// [`Error::Moved`] if a log changed while it was read.
+/// [`Error::InvalidArgument`] for a target time in the future; [`Error::Corruption`] if the
+/// manifest is unreliable; [`Error::Moved`] if a WAL changed while it was read.
 pub fn rewind<E: From<Error>>(
     vfs: &dyn Vfs,
     (view, past): (&View, &Past),
@@ -161,13 +169,14 @@ pub fn rewind<E: From<Error>>(
 
 struct Rewinder<'a> {
     wanted: &'a RewindQuery,
-    /// The store's tables, then those of copies.
+    /// The store's SSTables, followed by the SSTables of each copy.
     sets: Vec<TableSet>,
-    /// One for each end of the moment, or one for both.
+    /// One context for each bound of the target time, or a single context if the bounds are equal.
     hindsights: Vec<Hindsight>,
-    /// The range deletes that count now.
+    /// The range tombstones that are in effect now.
     deleted_now: KeyMarks,
-    /// The damage in live logs, until it is reported; and whether there is any: then any key may hold anything now.
+    /// The unreported corruption in live WALs, and whether there was any. If there was, the current
+    /// value of every key is unknown.
     log_damage: (Vec<Finding>, bool),
     totals: RewindTotals,
 }
@@ -233,12 +242,13 @@ impl<'a> Rewinder<'a> {
         }
     }
 
-    /// Whether it is not known what the key holds now.
+    /// Whether corruption makes the key's current value unknown.
     fn is_now_lost(&self, key: &[u8]) -> bool {
         self.log_damage.1 || self.sets[0].is_damaged(key)
     }
 
-    /// What the key held from the earliest that the moment may be to the latest.
+    /// Returns the key's state at the target time, if it is proven to be the same between both
+    /// bounds of that time.
     fn then<'v>(&self, key: &[u8], versions: &'v [SeenVersion]) -> Result<Held<'v>, Uncertainty> {
         let is_damaged = || self.sets.iter().any(|set| set.is_kin && set.is_damaged(key));
         let why = || if is_damaged() { Uncertainty::Damaged } else { Uncertainty::Dropped };
@@ -252,7 +262,8 @@ impl<'a> Rewinder<'a> {
         (proven(early)?.value.is_none() && is_quiet).then_some(last).ok_or(Uncertainty::Timing)
     }
 
-    /// Reports where a key without any version could not be proven absent. That changes only where some mark does.
+    /// Reports the ranges in which a key without any version cannot be proven absent. The result
+    /// can change only where one of the `KeyMarks` changes.
     fn ranges<E>(&mut self, visit: &mut RewindVisitor<'_, E>) -> Result<(), E> {
         let range = &self.wanted.range;
         let marks = self.hindsights.iter().flat_map(Hindsight::marks);

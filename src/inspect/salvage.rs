@@ -1,13 +1,13 @@
-//! Salvages a damaged log into a new one.
+//! Salvages a corrupt WAL into a new file.
 //!
-//! Invariants of the new log:
-//! - It has the old log's header, and all of its whole records, in order.
-//! - Where something was left out, a gap frame says where and how much; an empty gap means that
-//!   operations are missing but no bytes. Only a tail that no promise covers is left out without
-//!   one, since recovery would drop it as well.
-//! - Its sequence numbers ascend, so it reads as sound. Records that go backwards are left out.
-//! - Each frame promises everything before it, which is true once the file is synced: any later
-//!   harm to a salvaged log is damage, never a torn tail.
+//! Invariants of the new WAL:
+//! - It has the original's header and all of its intact records, in order.
+//! - A gap frame records the offset and size of each omitted region. An empty gap means that
+//!   operations are missing but no bytes. Only a tail that no promise covers is omitted without a
+//!   gap frame, since recovery would drop it as well.
+//! - Its sequence numbers ascend, so it reads as intact. Out-of-order records are omitted.
+//! - Each frame promises that all earlier bytes are synced, which is true once the file is synced.
+//!   So any later error in a salvaged WAL is reported as corruption, never as a torn tail.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,26 +24,26 @@ use crate::vfs::{self, File, Vfs};
 
 const BUFFER_SIZE: usize = 1 << 20;
 
-/// What a salvage kept, and what it left out.
+/// A summary of the data that a salvage kept and omitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Salvaged {
-    /// What the damaged log holds.
+    /// The totals from reading the corrupt WAL.
     pub found: LogTotals,
     /// Frames kept.
     pub frames: u64,
-    /// Batches among them.
+    /// Batches kept.
     pub batches: u64,
-    /// Operations in those batches.
+    /// Operations in the kept batches.
     pub ops: u64,
-    /// Gaps in the new log, including those of the old one.
+    /// Gap frames in the new WAL, including gap frames copied from the original.
     pub gaps: u64,
-    /// Bytes left out that belonged to the log: damage, and records out of order.
+    /// Bytes omitted because they were corrupt or held out-of-order records.
     pub lost_bytes: u64,
     /// Size of a torn tail in bytes.
     pub torn_bytes: u64,
-    /// The header was unreadable, so the log's store and creation time are lost.
+    /// Whether the header was unreadable, so that the WAL's store id and creation time are lost.
     pub is_header_lost: bool,
-    /// Size of the new log in bytes.
+    /// The size of the new WAL in bytes.
     pub size: u64,
 }
 
@@ -55,10 +55,10 @@ impl Salvaged {
     }
 }
 
-/// Salvages `bad` into the new file `good`, calling `visit` with each part. The file is complete
-/// and durable on return; without `good`, this only counts.
+/// Salvages `bad` into the new file `good`, calling `visit` with each part. The new file is
+/// complete and durable on return. Without `good`, this is a dry run.
 ///
-/// A log that is merely truncated, or has a torn tail, loses nothing.
+/// A WAL that is merely truncated, or has a torn tail, loses nothing.
 ///
 /// # Errors
 /// As [`read_log`]; errors of the new file; [`Error::InvalidArgument`] when `good` exists.
@@ -90,8 +90,8 @@ pub fn salvage<E: From<Error>>(
 
 /// Creates a file with the content that `fill` writes; it is durable on return.
 ///
-/// The file gets its name last, so a crash never leaves half of it, and no existing file is replaced. It is as private
-/// as its `source`.
+/// The file gets its final name last, so a crash never leaves a partial file under that name. An
+/// existing file is never replaced. The new file gets the permissions of `source`.
 pub(super) fn write_new<T, E: From<Error>>(
     vfs: &dyn Vfs,
     (path, source): (&Path, &Path),
@@ -143,7 +143,7 @@ fn publish(vfs: &dyn Vfs, file: &dyn File, temp: &Path, path: &Path) -> Result<(
 struct Salvage<'f> {
     bad: &'f dyn File,
     out: NewLog,
-    /// What was left out since the last frame kept, and whether it is damage.
+    /// The region omitted since the last kept frame, and whether it is corruption.
     pending: Option<(GapPayload, bool)>,
     last: Option<SeqNo>,
     salvaged: Salvaged,
@@ -201,7 +201,7 @@ impl Salvage<'_> {
             LogRecord::Mark(mark) => self.keep(FrameKind::Mark, &[&mark.encode()])?,
             LogRecord::Time(time) => self.keep(FrameKind::Time, &[&time.encode()])?,
             LogRecord::Close(close) => {
-                // The second close frame says where the first is.
+                // The second close frame records the offset of the first.
                 let back = frame.offset - close.log_end;
                 self.write_gap()?;
                 let log_end = self.out.offset().saturating_sub(back);
@@ -226,7 +226,7 @@ impl Salvage<'_> {
         self.out.frame(kind, payload)
     }
 
-    /// Records what was left out before the next frame.
+    /// Writes a gap frame for the region omitted since the last kept frame, if any.
     fn write_gap(&mut self) -> Result<()> {
         let Some((gap, _)) = self.pending.take() else { return Ok(()) };
         self.salvaged.gaps += 1;
@@ -244,7 +244,7 @@ impl Salvage<'_> {
     }
 }
 
-/// The new log; without a file, only offsets are counted.
+/// The WAL being written. In a dry run there is no file, and only offsets are tracked.
 struct NewLog {
     file: Option<Arc<dyn File>>,
     id: FileId,
@@ -259,7 +259,7 @@ impl NewLog {
 
     fn frame(&mut self, kind: FrameKind, payload: &[&[u8]]) -> Result<()> {
         let offset = self.offset();
-        // The header alone is not worth a promise.
+        // The first frame carries no promise, since only the header precedes it.
         let synced_upto = if offset > HEADER_SIZE as u64 { offset } else { 0 };
         frame::encode(&mut self.buffer, self.id, offset, kind, synced_upto, payload);
         if self.buffer.len() > BUFFER_SIZE { self.flush() } else { Ok(()) }

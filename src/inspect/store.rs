@@ -1,6 +1,7 @@
-//! Determines which files of a directory count: those that CURRENT and the manifest name.
+//! Determines the live files of a store: the files that CURRENT and the manifest reference.
 //!
-//! If those two are unreliable, files are taken by name, and the report says so.
+//! If CURRENT or the manifest is unreliable, files are selected by name, and a finding reports
+//! this.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -20,28 +21,28 @@ use crate::table;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::{Access, Vfs, open_if_there};
 
-/// How many times to look until two results agree.
+/// The maximum number of attempts to get two consecutive results that agree.
 const LOOKS_MAX: u32 = 100;
 
-/// How long to wait for a writer before the third look and each later one.
+/// How long to wait for a writer before the third and each later attempt.
 const PAUSE_US: u64 = 500;
 
 const HEADER_BYTES: u64 = HEADER_SIZE as u64;
 
-/// The files of a store that count.
+/// The live files of a store.
 #[derive(Debug, Default)]
 pub struct Live {
     /// The current manifest; the newest one if CURRENT is unreadable.
     pub manifest: Option<PathBuf>,
-    /// What the logs promise about the manifest.
+    /// The WALs' sync promises about the manifest.
     pub manifest_expect: Expect,
-    /// The logs, oldest first, with what the manifest says about each.
+    /// The WALs, oldest first, each with the manifest's record of it.
     pub logs: Vec<(PathBuf, Expect)>,
-    /// The tables in tree order, with their levels if the manifest was read.
+    /// The SSTables in tree order, with their levels if the manifest was read.
     pub tables: Vec<(PathBuf, Option<Level>)>,
     /// The manifest's state; none if the manifest is unreliable.
     pub state: Option<State>,
-    /// Why CURRENT or the manifest is unreliable, and what a crash left in the manifest.
+    /// The reasons why CURRENT or the manifest is unreliable, and any torn tail of the manifest.
     pub findings: Vec<Finding>,
 }
 
@@ -51,11 +52,12 @@ pub fn is_dir(vfs: &dyn Vfs, path: &Path) -> bool {
     vfs.list(path).is_ok()
 }
 
-/// Whether there is a store, and not just the beginnings of one, which opening it for writing would complete.
+/// Whether `dir` holds a fully created store. An interrupted creation, which the next writer would
+/// complete, does not qualify.
 pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
     let names = match vfs.list(dir) {
         Err(error) if error.is_not_found() => return Ok(false),
-        // Somebody's own file.
+        // The path is an unrelated regular file.
         Err(error) if error.io_kind() == Some(ErrorKind::NotADirectory) => return Ok(false),
         names => names?,
     };
@@ -75,12 +77,13 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
     Ok(false)
 }
 
-/// Makes sure that the creation of the store in `dir` was not interrupted: that leaves nothing to inspect.
+/// Checks that the creation of the store in `dir` was not interrupted, which would leave nothing to
+/// inspect.
 ///
 /// # Errors
-/// [`Error::NoStore`] when it was; [`Error::Io`].
+/// [`Error::NoStore`] if the creation was interrupted; [`Error::Io`].
 pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    // The first file is a log: a manifest alone is part of a copy.
+    // Creation writes a WAL first, so a manifest without a WAL must be part of a copy.
     let is_log = |name: &String| matches!(names::parse(name), FileName::Log(_));
     if was_created(vfs, dir)? || !list(vfs, dir)?.iter().any(is_log) {
         return Ok(());
@@ -89,7 +92,7 @@ pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     Err(Error::NoStore { path: dir.to_owned(), detail })
 }
 
-/// What a file is by its name.
+/// Parses the file name of `path`.
 pub(super) fn name_of(path: &Path) -> FileName {
     names::parse(path.file_name().and_then(|name| name.to_str()).unwrap_or_default())
 }
@@ -110,19 +113,22 @@ pub(super) fn manifest_numbers(names: &[String]) -> Vec<FileNumber> {
     numbers
 }
 
-/// Determines which files of the store in `dir` count.
+/// Determines the live files of the store in `dir`.
 ///
-/// With a writer active, a single look may see a state that never existed: a manifest being
-/// replaced, or an edit being written. So a problem counts only if two looks in a row agree on it.
+/// With a writer active, a single read may see a state that never existed, such as a manifest being
+/// replaced or an edit being written. So a problem is reported only if two consecutive reads agree
+/// on it.
 ///
 /// # Errors
-/// [`Error::NoStore`] when the directory has no store files, or another program's database; [`Error::Moved`]
-/// when no two looks agreed; [`Error::Unsupported`] for a later format version; [`Error::Io`].
+/// [`Error::NoStore`] when the directory has no store files, or holds another program's database;
+/// [`Error::Moved`] when no two consecutive reads agreed; [`Error::Unsupported`] for a later format
+/// version; [`Error::Io`].
 pub fn live(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
     confirmed(dir, || look(vfs, dir), |live| &live.findings)
 }
 
-/// Looks until nothing is wrong, or two looks in a row agree, since a writer may be active.
+/// Repeats `attempt` until it has no findings or two consecutive attempts agree, since a writer may
+/// be active.
 pub(super) fn confirmed<T>(
     dir: &Path,
     mut look: impl FnMut() -> Result<T>,
@@ -171,7 +177,7 @@ pub(super) fn list(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<String>> {
     vfs.list(dir).map_err(|error| record::no_dir(vfs, dir, error))
 }
 
-/// All logs and tables, and the newest manifest, by name.
+/// Selects all WALs and SSTables and the newest manifest, using only their file names.
 pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
     let mut live = Live::default();
     let mut numbered: Vec<(FileName, String)> =
@@ -190,21 +196,22 @@ pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
 }
 
 impl Live {
-    /// Whether this log, table or manifest is among them.
+    /// Whether this WAL, SSTable or manifest is one of the live files.
     pub(crate) fn names(&self, path: &Path) -> bool {
         self.logs.iter().any(|(log, _)| log == path)
             || self.tables.iter().any(|(table, _)| table == path)
             || self.manifest.as_deref() == Some(path)
     }
 
-    /// The same files with a finding that explains why they were taken by name.
+    /// Adds a finding that explains why the files were selected by name.
     fn but(mut self, finding: Finding) -> Live {
         self.findings.push(finding);
         self
     }
 }
 
-/// The files that manifest `number` names; those `found` by name if it is unreliable.
+/// Returns the files that manifest `number` references. If that manifest is unreliable, returns the
+/// files in `found`, which were selected by name.
 pub(super) fn named(vfs: &dyn Vfs, dir: &Path, number: FileNumber, found: Live) -> Result<Live> {
     let path = dir.join(names::manifest(number));
     let logs = Witness::all(vfs, &found.logs);
@@ -233,7 +240,7 @@ pub(super) fn named(vfs: &dyn Vfs, dir: &Path, number: FileNumber, found: Live) 
     let promised = promise.filter(|(manifest, _)| *manifest == number).map_or(0, |(_, upto)| upto);
     let expect = Expect { promised, size: promised, ..Expect::default() };
     if promised > read.state_end {
-        // Written since, or lost: what was promised must be there by now.
+        // The promised edits were either written after the first read or lost, so read again.
         (read, findings) = summed_up(&*file, &expect)?;
     }
     let live = match read.damaged {
@@ -243,8 +250,8 @@ pub(super) fn named(vfs: &dyn Vfs, dir: &Path, number: FileNumber, found: Live) 
     Ok(Live { manifest_expect: expect, findings, ..live })
 }
 
-/// The finding for a missing manifest that CURRENT names: it is missing, or, if the logs name one
-/// that exists, CURRENT is wrong.
+/// Returns the finding for a CURRENT that points to a missing manifest. If the WALs reference a
+/// manifest that exists, the finding blames CURRENT instead of the manifest.
 fn missing(vfs: &dyn Vfs, dir: &Path, path: PathBuf, logs: &[Witness]) -> Result<Finding> {
     let known = logs.iter().filter_map(|log| log.promise).map(|(number, _)| number).max();
     if let Some(known) = known
@@ -258,7 +265,8 @@ fn missing(vfs: &dyn Vfs, dir: &Path, path: PathBuf, logs: &[Witness]) -> Result
     Ok(Finding::new(Code::ManifestMissing, path, "it is missing, but CURRENT names it"))
 }
 
-/// Finds out whether the manifest is another store's: no log is of its store, and neither is any table that it names.
+/// Returns a finding if the manifest belongs to another store: no WAL has its store id, and none of
+/// the SSTables that it references is present.
 fn stranger(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -276,7 +284,7 @@ fn stranger(
         let (footer, _) = table::read_footer(&*file).ok()?;
         (footer.id == table.id).then_some(())
     };
-    // Without a table to compare with, the log may as well be the foreign file.
+    // Without an SSTable to compare with, the WAL could equally be the file from another store.
     let mut tables = read.state.tables().peekable();
     tables.peek()?;
     if tables.any(|(_, table)| is_there(table).is_some()) {
@@ -287,7 +295,7 @@ fn stranger(
 }
 
 fn of_state(dir: &Path, path: PathBuf, state: State) -> Live {
-    // The oldest log continues after what is in tables; younger ones record where they begin.
+    // The oldest WAL continues after the flushed operations. Newer WALs record their own start.
     let oldest = state.logs.keys().next();
     let first = SeqNo(state.last_seqno.0.saturating_add(1));
     let log = |(number, log): (&FileNumber, &LogState)| {
@@ -312,13 +320,13 @@ fn of_state(dir: &Path, path: PathBuf, state: State) -> Live {
     }
 }
 
-/// What a log says about the store, even one that the manifest does not name, since the manifest
-/// may be an older copy. An unreadable log says nothing; its problems are reported elsewhere.
+/// The facts that a WAL records about its store. Unreferenced WALs are used too, since the manifest
+/// may be an outdated copy. An unreadable WAL is skipped, and its problems are reported elsewhere.
 pub(super) struct Witness {
     pub(super) store: StoreId,
-    /// The largest promise in its marks about a manifest, for the newest one.
+    /// The newest manifest that the WAL's sync marks mention, and its largest promised offset.
     promise: Option<(FileNumber, u64)>,
-    /// It was closed with this manifest, at this length.
+    /// The number and length of the manifest at the time when the WAL was closed.
     pub(super) closed: Option<(FileNumber, u64)>,
 }
 
@@ -336,7 +344,7 @@ impl Witness {
         logs.iter().filter_map(witness).collect()
     }
 
-    /// The largest promise in a store's logs.
+    /// Returns the largest manifest promise in the WALs of `store`.
     pub(super) fn promise(logs: &[Witness], store: StoreId) -> Option<(FileNumber, u64)> {
         logs.iter().filter(|log| log.store == store).filter_map(|log| log.promise).max()
     }

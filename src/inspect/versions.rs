@@ -2,11 +2,12 @@
 //! version first.
 //!
 //! Invariants:
-//! - Memory is bounded: a block and an index for each overlapping table, and a window of the logs.
-//! - Damage does not stop the iteration: an unreadable place is a [`Finding`] with the keys that it
-//!   may hold, and versions elsewhere follow.
-//! - Versions that no read sees (in an orphan, in a dropped log, after a torn tail) are included,
-//!   with the reason why they are dead.
+//! - Memory is bounded: one block and one index for each overlapping SSTable, and a window of the
+//!   WALs.
+//! - Corruption does not stop the iteration. An unreadable region yields a [`Finding`] with the
+//!   keys that it may hold, and the remaining versions follow.
+//! - Versions that no read sees (in an orphaned SSTable, in a dropped WAL, or after a torn tail)
+//!   are included, with the reason why they are dead.
 
 mod kinds;
 mod log;
@@ -37,16 +38,17 @@ use crate::vfs::{File, Vfs, open_if_there};
 
 pub use kinds::{Dead, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
 
-/// What to look for.
+/// Selects the versions to iterate over.
 #[derive(Clone, Debug, Default)]
 pub struct VersionQuery {
     /// The range of keys.
     pub range: KeyRange,
-    /// Include the values of operations in logs, which take memory.
+    /// Whether to include the values of operations in WALs, which uses more memory.
     pub values: bool,
-    /// Include files that the manifest does not name.
+    /// Whether to include files that the manifest does not reference.
     pub dead_files: bool,
-    /// Values with a deadline up to this time have expired, in milliseconds since 1970.
+    /// Values with an expiry time up to this time are treated as expired. In milliseconds since
+    /// 1970.
     pub now_ms: u64,
 }
 
@@ -56,10 +58,11 @@ pub struct Versions {
     search: VersionSearch,
     logs: Logs,
     runs: Vec<SortedRun>,
-    /// The run that the last version came from; the logs come after the last run.
+    /// The index of the run that the last version came from. The index `runs.len()` stands for the
+    /// WALs.
     source: Option<usize>,
     has_begun: bool,
-    /// Whether a manifest says which files count.
+    /// Whether a reliable manifest determines the live files.
     is_ruled: bool,
     now_ms: u64,
     /// The progress last reported, with the total size of all tables.
@@ -108,7 +111,7 @@ impl Versions {
         Ok(Versions { progress: foreign.progress(), foreign: Some(foreign), ..none })
     }
 
-    /// Whether they are those of another engine's store.
+    /// Whether the versions come from another engine's store.
     pub(super) fn is_foreign(&self) -> bool {
         #[cfg(feature = "cli")]
         if self.foreign.is_some() {
@@ -117,10 +120,10 @@ impl Versions {
         false
     }
 
-    /// The versions in one table.
+    /// Returns the versions in one SSTable.
     ///
     /// # Errors
-    /// As [`Versions::of_store`]; [`crate::Error::NotOurs`] when it is not a table.
+    /// As [`Versions::of_store`]; [`crate::Error::NotOurs`] when the file is not an SSTable.
     pub fn of_table(file: Arc<dyn File>, range: KeyRange) -> Result<Versions> {
         if super::identify(&*file)? != super::FileType::Table {
             return Err(super::wrong_kind(&*file, "table")?);
@@ -128,13 +131,13 @@ impl Versions {
         Versions::of_tables(vec![StoreTable::new(FileNumber(0), file)], range)
     }
 
-    /// The versions in these tables.
+    /// Returns the versions in these SSTables.
     pub(super) fn of_tables(tables: Vec<StoreTable>, range: KeyRange) -> Result<Versions> {
         let logs = Logs::new(Vec::new(), range.clone(), false, SeqNo::ZERO, 0);
         Versions::new(tables, logs, range)
     }
 
-    /// The versions in these logs, with their values.
+    /// Returns the versions in these WALs, including their values.
     pub(super) fn of_logs(logs: Vec<StoreLog>, range: KeyRange) -> Result<Versions> {
         let logs = Logs::new(logs, range.clone(), true, SeqNo::ZERO, log::BUDGET);
         Versions::new(Vec::new(), logs, range)
@@ -159,7 +162,8 @@ impl Versions {
         })
     }
 
-    /// Adds the operations in old logs, oldest first. One that a table has too comes right after the table's.
+    /// Adds the operations in retained WALs, which are given oldest first. An operation that is
+    /// also in an SSTable is yielded right after the SSTable's copy.
     pub(super) fn with_old_logs(mut self, logs: Vec<StoreLog>) -> Versions {
         self.logs.add(logs);
         self
@@ -174,7 +178,8 @@ impl Versions {
         changed.then_some(self.progress)
     }
 
-    /// The tables that may hold a key in the range; only before the first [`Versions::next`].
+    /// Returns the SSTables that may hold a key in the range. Valid only before the first call to
+    /// [`Versions::next`].
     pub fn tables(&self) -> impl Iterator<Item = &StoreTable> {
         self.runs.iter().flat_map(|run| &run.tables)
     }
@@ -188,7 +193,8 @@ impl Versions {
         std::mem::take(&mut self.search.findings)
     }
 
-    /// Bytes that hold no versions, by use: those of logs, and of tables read to their end.
+    /// Returns the bytes that hold no key versions, by usage category. Covers the WALs and the
+    /// SSTables that have been read to their end.
     pub(super) fn overhead(&self) -> &ByteSums {
         #[cfg(feature = "cli")]
         if let Some(foreign) = &self.foreign {
@@ -213,7 +219,8 @@ impl Versions {
                 None => self.logs.advance()?,
             }
         }
-        // There are few, since tables that do not overlap form one run.
+        // A linear scan suffices: there are few sources, since non-overlapping SSTables form one
+        // run.
         let heads = self.runs.iter().map(SortedRun::head).chain([self.logs.head()]).enumerate();
         let heads = heads.filter_map(|(source, head)| Some((source, head?)));
         self.source = heads.min_by(|a, b| key::compare(a.1, b.1)).map(|(source, _)| source);
@@ -236,7 +243,7 @@ impl Versions {
     }
 }
 
-/// The key of the version before, to tell where the next key begins.
+/// The key of the previous version, used to detect where the next key begins.
 #[derive(Debug, Default)]
 pub(super) struct LastKey(Option<Vec<u8>>);
 
@@ -245,7 +252,7 @@ impl LastKey {
         self.0.as_deref() == Some(key)
     }
 
-    /// Moves to this key, and returns whether it is another one.
+    /// Moves to `key`, and returns whether it differs from the previous key.
     pub(super) fn move_to(&mut self, key: &[u8]) -> bool {
         let is_new = !self.is(key);
         if is_new {
@@ -255,7 +262,7 @@ impl LastKey {
     }
 }
 
-/// The range tombstones in live tables.
+/// Collects the range tombstones of the live SSTables.
 fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
     let mut all = Vec::new();
     for table in tables.iter().filter(|table| table.is_live) {
@@ -274,7 +281,8 @@ fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
 /// Adds a range tombstone, which must be newer than the existing ones. Only the newest over each key is kept.
 fn delete_range(ranges: &mut RangeTombstones, tombstone: &RangeTombstone) {
     ranges.insert(tombstone, Some(&[]));
-    // Otherwise the next one would also cover this range, as if nothing had been written in between.
+    // Otherwise the next tombstone would be extended over this range, as if nothing had been
+    // written in between.
     ranges.wrote(&tombstone.from);
 }
 

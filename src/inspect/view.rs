@@ -1,9 +1,11 @@
-//! A consistent view of a store: its manifest's state, with every file that counts open.
+//! A consistent view of a store: the manifest's state, with every live file open.
 //!
-//! Open files stay readable after a writer removes them, so nothing read through a view can change. The exception is a store
-//! with more SSTables than a third of the limit of open files: the rest of them are opened for each read.
-//! If a file is gone although the manifest, read again, still names it, it is missing; otherwise
-//! the view is outdated and taken again.
+//! Open files stay readable after a writer removes them, so the data read through a view cannot
+//! change. The exception is a store whose SSTables exceed a third of the open file limit: the
+//! excess SSTables are reopened for each read.
+//!
+//! A file that is gone is reported as missing only if a fresh read of the manifest still references
+//! it. Otherwise the view is outdated and is taken again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,41 +26,42 @@ use crate::runtime::limits;
 use crate::types::{FileNumber, Level};
 use crate::vfs::{File, Vfs, open_if_there};
 
-/// The open files of a store that count, and the manifest's state.
+/// The open live files of a store, and the manifest's state.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The store's directory.
     pub dir: PathBuf,
     /// All names in the directory, sorted, listed before any file was opened.
     pub names: Vec<String>,
-    /// The manifest's state; none if the manifest is unreliable, and then files are taken by name.
+    /// The manifest's state; `None` if the manifest is unreliable, in which case files are selected
+    /// by name.
     pub state: Option<State>,
     /// The current manifest, if there is one.
     pub manifest: Option<Arc<dyn File>>,
-    /// What the logs promise about it.
+    /// The WALs' sync promises about the manifest.
     pub manifest_expect: Expect,
-    /// The logs, oldest first.
+    /// The WALs, oldest first.
     pub logs: Vec<StoreLog>,
-    /// The tables in tree order, which is the order of a read.
+    /// The SSTables in tree order, which is the order in which a read searches them.
     pub tables: Vec<StoreTable>,
     /// Problems in CURRENT and the manifest, and missing files.
     pub findings: Vec<Finding>,
 }
 
-/// A log of a store.
+/// A WAL of a store.
 #[derive(Clone, Debug)]
 pub struct StoreLog {
     /// The number in its name.
     pub number: FileNumber,
     /// The file.
     pub file: Arc<dyn File>,
-    /// What the manifest says about it.
+    /// The manifest's record of the WAL.
     pub expect: Expect,
-    /// Whether recovery reads it.
+    /// Whether recovery reads the WAL.
     pub is_live: bool,
 }
 
-/// A table of a store.
+/// An SSTable of a store.
 #[derive(Clone, Debug)]
 pub struct StoreTable {
     /// The number in its name; 0 for a table opened on its own.
@@ -67,13 +70,13 @@ pub struct StoreTable {
     pub file: Arc<dyn File>,
     /// Its level, if the manifest is reliable.
     pub level: Option<Level>,
-    /// What the manifest says about it.
+    /// The manifest's metadata for the SSTable.
     pub meta: Option<TableMeta>,
-    /// Whether a read looks into it.
+    /// Whether reads search the SSTable.
     pub is_live: bool,
-    /// Its position in [`View::tables`].
+    /// The SSTable's position in [`StoreView::tables`].
     pub position: usize,
-    /// Its footer, once the whole table was read and all its problems reported.
+    /// The footer; set once the whole SSTable has been read and all its problems reported.
     pub surveyed: Option<Footer>,
 }
 
@@ -83,13 +86,14 @@ impl StoreTable {
         StoreTable { number, file, level, meta, is_live, position, surveyed }
     }
 
-    /// The path it was opened by.
+    /// Returns the path that the SSTable was opened with.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.file.path()
     }
 
-    /// Its rank in a read: L0 in order, then level by level.
+    /// Returns the SSTable's rank in the search order of a read: the L0 SSTables in order, then
+    /// level by level.
     #[must_use]
     pub fn rank(&self) -> (u8, usize) {
         match self.level {
@@ -112,14 +116,14 @@ impl StoreTable {
         }
     }
 
-    /// Checks its size against the manifest.
+    /// Checks the file size against the manifest.
     pub(super) fn wrong_size(&self) -> Result<Option<Finding>> {
         let size = self.file.size()?;
         let what = self.meta.as_ref().and_then(|meta| named::other_size(size, meta));
         Ok(what.map(|what| self.finding(Code::TableCut, what)))
     }
 
-    /// Checks its identity against the manifest.
+    /// Checks the footer's file id against the manifest.
     pub(super) fn wrong_id(&self, footer: &Footer) -> Option<Finding> {
         Some(self.finding(Code::TableForeign, named::other_table(footer, self.meta.as_ref()?)?))
     }
@@ -129,9 +133,9 @@ impl View {
     /// Takes a view of the store in `dir`.
     ///
     /// # Errors
-    /// [`crate::Error::NoStore`] when the directory has no store files, or only the beginnings of a store; [`crate::Error::Moved`]
-    /// when a writer kept changing files during many attempts; [`crate::Error::Unsupported`] for a later format version;
-    /// [`crate::Error::Io`].
+    /// [`crate::Error::NoStore`] when the directory has no store files, or the store's creation was
+    /// interrupted; [`crate::Error::Moved`] when a writer kept changing files during many attempts;
+    /// [`crate::Error::Unsupported`] for a later format version; [`crate::Error::Io`].
     pub fn take(vfs: &dyn Vfs, dir: &Path) -> Result<View> {
         let look = || {
             let names = store::list(vfs, dir)?;
@@ -146,7 +150,7 @@ impl View {
         Ok(view)
     }
 
-    /// Opens the files that count, and reports missing ones.
+    /// Opens the live files. Returns the view, and a finding for each missing file.
     pub(super) fn open(
         vfs: &dyn Vfs,
         dir: &Path,
@@ -192,7 +196,7 @@ impl View {
                 None => {
                     let found = Finding::new(Code::TableMissing, path, what).in_level(level);
                     missing.push(match meta {
-                        // A table with range tombstones may have deleted other keys.
+                        // Range tombstones may have deleted keys outside the SSTable's bounds.
                         Some(meta) if meta.ranges.tombstones.is_empty() => {
                             found.of_keys(&meta.smallest.user, &meta.largest.user)
                         }
@@ -205,7 +209,7 @@ impl View {
         Ok((view, missing))
     }
 
-    /// A file that shows the store's permissions, even if `CURRENT` is lost.
+    /// Returns a store file to copy permissions from: `CURRENT`, or another file if that is lost.
     pub(super) fn any_file(&self) -> PathBuf {
         let is_ours =
             |name: &&String| !matches!(names::parse(name), FileName::Other | FileName::Lock);
@@ -217,7 +221,7 @@ impl View {
         self.manifest.as_ref().map(|file| number_of(file.path()))
     }
 
-    /// The view's files by path, with what is known about each.
+    /// Returns the view's files by path, each with its expectations.
     pub(super) fn files(&self) -> BTreeMap<&Path, (&Arc<dyn File>, Expect)> {
         let tables = self.tables.iter().map(|table| (&table.file, Expect::default()));
         let logs = self.logs.iter().map(|log| (&log.file, log.expect));
@@ -226,15 +230,16 @@ impl View {
         files.map(|(file, expect)| (file.path(), (file, expect))).collect()
     }
 
-    /// The directory's other files, by name.
+    /// Returns the files in the directory that are not part of the view, with their parsed names.
     pub(super) fn others(&self) -> Vec<(FileName, PathBuf)> {
         let files = self.files();
         let named = self.names.iter().map(|name| (names::parse(name), self.dir.join(name)));
         named.filter(|(_, path)| !files.contains_key(&**path)).collect()
     }
 
-    /// Logs of this store with records that no edit ever named: the manifest is an older one. A log
-    /// with a damaged header is assumed to be this store's.
+    /// Returns this store's WALs that have records but that no edit ever referenced. Such a WAL
+    /// shows that the manifest is out of date. A WAL with a corrupt header is assumed to belong to
+    /// this store.
     pub(super) fn unnamed_logs(&self, vfs: &dyn Vfs) -> Result<Vec<Arc<dyn File>>> {
         let Some(state) = &self.state else { return Ok(Vec::new()) };
         let mut found = Vec::new();

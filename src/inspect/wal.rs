@@ -1,7 +1,7 @@
 //! Reads a WAL frame by frame.
 //!
-//! Sequence numbers rise by one from operation to operation, so a hole shows how many operations
-//! are missing, and a batch that does not continue the previous one is damage.
+//! Sequence numbers increase by one per operation. So the numbers around a hole show how many
+//! operations are missing, and a batch that does not continue the previous batch is corruption.
 
 use std::path::{Path, PathBuf};
 
@@ -20,27 +20,27 @@ use crate::vfs::File;
 
 pub use crate::format::frame::LogRecord;
 
-/// A part of a log.
+/// A part of a WAL.
 pub type LogItem<'a> = FilePart<'a, LogFrame<'a>>;
 
-/// A frame of a log.
+/// A frame of a WAL.
 #[derive(Debug)]
 pub struct LogFrame<'a> {
-    /// Where it begins.
+    /// The frame's offset.
     pub offset: u64,
     /// Its size in bytes.
     pub size: u64,
     /// Its kind.
     pub kind: FrameKind,
-    /// The promise it carries; 0 means none.
+    /// The frame's sync promise: the file was synced up to this offset. 0 means no promise.
     pub synced_upto: u64,
     /// Its content.
     pub content: LogRecord<'a>,
-    /// For a batch: when it was written, if a mark says so.
+    /// For a batch: when it was written, if a time mark records that.
     pub written: Option<Period>,
     /// For a gap: the last operation before it, and the first after it.
     pub sides: (Option<SeqNo>, Option<SeqNo>),
-    /// What is wrong with the content of this intact frame; for a gap, its description.
+    /// A problem with the content of this intact frame. For a gap frame, a description of the gap.
     pub finding: Option<Finding>,
 }
 
@@ -55,35 +55,35 @@ impl FrameReport for LogFrame<'_> {
 }
 
 impl LogFrame<'_> {
-    /// What is wrong with the content.
+    /// Returns the finding about the frame's content, if it is corruption.
     #[must_use]
     pub fn damage(&self) -> Option<&Finding> {
         self.finding.as_ref().filter(|finding| finding.is_damage())
     }
 
-    /// How many operations are missing in a gap, if the file shows it.
+    /// The number of operations missing in a gap, if the sequence numbers on both sides are known.
     #[must_use]
     pub fn ops_missing(&self) -> Option<u64> {
         frames::between(self.sides)
     }
 }
 
-/// The result of reading a log.
+/// The result of reading a WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LogTotals {
-    /// Whole frames.
+    /// The number of intact frames.
     pub frames: u64,
-    /// Of those, batches.
+    /// The number of batch frames.
     pub batches: u64,
-    /// Operations in them.
+    /// The number of operations in the batches.
     pub ops: u64,
     /// Operations missing between batches.
     pub ops_missing: u64,
     /// Holes that a crash explains.
     pub torn: u64,
-    /// Places where a salvage left something out.
+    /// The number of gap frames, where a salvage omitted data.
     pub gaps: u64,
-    /// Problems that no crash explains: holes, frames, the header.
+    /// The number of corrupt holes, frames and headers.
     pub damaged: u64,
     /// The first operation found.
     #[serde(skip)]
@@ -103,7 +103,7 @@ pub struct LogTotals {
 }
 
 impl LogTotals {
-    /// How the log ends, if it was read with this expectation.
+    /// Returns how the WAL ends. `expect` must be the expectation that the WAL was read with.
     pub(super) fn ending(&self, expect: &Expect) -> LogEnding {
         let LogPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
         LogEnding {
@@ -116,16 +116,17 @@ impl LogTotals {
     }
 }
 
-/// The frames of a log before the first bad place.
+/// The frames of a WAL before the first hole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPrefix {
-    /// Where they end.
+    /// The offset after the last of these frames.
     pub end: u64,
-    /// The first and last operation in them, and the offset and size of the frame with the first.
+    /// The first and last sequence number in the prefix, and the offset and size of the first batch
+    /// frame.
     pub seqnos: Option<(SeqNo, SeqNo, (u64, u64))>,
-    /// The last of them marks the end of the log.
+    /// Whether the prefix ends with the WAL's end frame.
     pub is_ended: bool,
-    /// A hole follows.
+    /// Whether a hole follows the prefix.
     pub is_broken: bool,
 }
 
@@ -144,7 +145,7 @@ impl LogPrefix {
     }
 }
 
-/// Reads a log, calling `visit` with each part of it.
+/// Reads a WAL, calling `visit` with each part of it.
 pub fn read_log<E: From<Error>>(
     file: &dyn File,
     expect: &Expect,
@@ -161,11 +162,11 @@ pub fn read_log<E: From<Error>>(
 #[derive(Debug)]
 pub(super) struct LogReader<'f> {
     path: PathBuf,
-    /// The operation before the next ones.
+    /// The sequence number that precedes the next expected operation.
     last_seqno: Option<SeqNo>,
-    /// There was a hole or a gap since the last batch.
+    /// Whether there was a hole or a gap since the last batch.
     broken: bool,
-    /// The latest mark of the time, unless a later one may have been lost.
+    /// The period of the latest time mark; `None` if a later time mark may have been lost.
     written: Option<Period>,
     ahead: BatchSearch<'f>,
     pub(super) totals: LogTotals,
@@ -184,7 +185,7 @@ impl<'f> LogReader<'f> {
         }
     }
 
-    /// The file may have grown, so earlier searches no longer hold.
+    /// Discards the cached search for the next batch, because the file may have grown.
     pub(super) fn look_again(&mut self) {
         (self.ahead.scanner, self.ahead.found) = (None, None);
     }
@@ -246,7 +247,8 @@ impl<'f> LogReader<'f> {
         Ok(item)
     }
 
-    /// Counts a frame, and returns what contradicts earlier ones.
+    /// Adds a frame to the totals. Returns an error message if its sequence number does not follow
+    /// the earlier frames.
     fn follow(&mut self, content: &LogRecord<'_>) -> Option<String> {
         let LogRecord::Batch(payload, count) = *content else {
             let is_gap = matches!(content, LogRecord::Gap(_));
@@ -258,9 +260,9 @@ impl<'f> LogReader<'f> {
         let first = payload.first;
         let expected = self.last_seqno.map_or(first, |last| last.plus(1));
         let broken = std::mem::take(&mut self.broken);
-        // Before the first batch, and without damage there, a writer may have taken a number for an
-        // ingest since the expected start was determined. Whether logs and tables fit together is
-        // left to a check that can look at both again.
+        // A gap before the first batch is accepted unless a hole precedes it: an ingest may have
+        // taken a sequence number since the expected start was determined. A separate check, which
+        // can read both again, verifies that the WALs and SSTables are consistent.
         let is_placed = totals.batches > 0 || broken;
         let damage = (first < expected || (first > expected && !broken && is_placed))
             .then(|| format!("it begins with seqno {first}, expected {expected}"));
@@ -294,8 +296,8 @@ fn gap_finding(path: &Path, gap: &GapPayload, sides: (Option<SeqNo>, Option<SeqN
 
 /// Finds the next batch after a hole.
 ///
-/// Holes without a batch between them share one search, and a single scanner serves all of them: a
-/// log with a hole after every record is read once more, not once per hole.
+/// Holes without a batch between them share one search, and all searches share one scanner. So a
+/// WAL with a hole after every record is read only one extra time, not once per hole.
 #[derive(Debug)]
 struct BatchSearch<'f> {
     file: &'f dyn File,
@@ -303,12 +305,12 @@ struct BatchSearch<'f> {
     end: Option<u64>,
     id: Option<FileId>,
     scanner: Option<Scanner<'f>>,
-    /// Between the start of the last search and this offset there is no batch; the next one is here.
+    /// The result of the last search: the offset and first sequence number of the next batch.
     found: Option<(u64, Option<SeqNo>)>,
 }
 
 impl BatchSearch<'_> {
-    /// If the scanner is further behind than this, a fresh one is faster.
+    /// If the scanner is more than this many bytes behind, creating a new scanner is faster.
     const CATCH_UP_MAX: u64 = 64 << 10;
 
     /// The first sequence number of the first batch from `offset` on.

@@ -1,10 +1,10 @@
-//! Checks each log, and how the logs follow each other.
+//! Checks each WAL, and the continuity from one WAL to the next.
 //!
-//! Operations after the last one in tables continue without a gap from log to log. If a log of this store has records but
-//! no edit ever named it, the manifest is an older one.
+//! Sequence numbers must continue without a gap from the last flushed operation through all WALs.
+//! If a WAL of this store has records but no edit ever referenced it, the manifest is out of date.
 //!
-//! A writer may be appending to the newest log, or rotate it between two readings, so a problem
-//! counts only if a second reading with a fresh view shows exactly the same.
+//! A writer may append to the newest WAL or rotate it between two reads. So a problem is reported
+//! only if a second read, with a fresh view, gives identical findings.
 
 use std::path::Path;
 
@@ -21,14 +21,15 @@ use crate::vfs::Vfs;
 
 #[derive(Debug, Default)]
 pub(super) struct LogsReport {
-    /// Problems in the logs, and logs that the manifest should have named.
+    /// Problems in the WALs, and WALs that are missing from the manifest.
     pub(super) findings: Vec<Finding>,
-    /// Operations in them.
+    /// The number of operations in the WALs.
     pub(super) ops: u64,
     pub(super) failed: Vec<Error>,
 }
 
-/// Takes a view and reads its logs until nothing is wrong, or two readings agree.
+/// Takes a view and reads its WALs, repeating until there are no findings or two consecutive
+/// attempts agree.
 pub(super) fn confirmed(vfs: &dyn Vfs, dir: &Path) -> Result<(View, LogsReport)> {
     let look = || {
         let view = View::take(vfs, dir)?;
@@ -81,7 +82,7 @@ impl CheckedLog<'_> {
     }
 }
 
-/// Checks how the logs follow each other and the tables.
+/// Checks that each WAL continues where the previous WAL, or the flushed data, ends.
 fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut last = state.last_seqno;
@@ -103,7 +104,7 @@ fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             continue;
         }
         if log.totals.damaged > 0 {
-            // A gap after this log is reported for the log itself.
+            // This WAL's corruption is already reported, so do not also report the gap after it.
             last = logs[index + 1..]
                 .iter()
                 .find_map(|log| log.totals.prefix.seqnos)

@@ -1,10 +1,10 @@
-//! Checks how the tables of a tree overlap.
+//! Checks the overlaps between the SSTables of a tree.
 //!
-//! A read searches the L0 tables from newest to oldest, then one table per deeper level, and takes
-//! the first version of the key that it finds. So below L0 no two tables of a level may overlap,
-//! and if two tables share a key, the one read first must have its newer versions. That is certain
-//! if the upper table's lowest sequence number is above the lower one's highest; the others are
-//! merged, key by key.
+//! A read searches the L0 SSTables from newest to oldest, then one SSTable per deeper level, and
+//! takes the first version of the key that it finds. So below L0, the SSTables of a level must not
+//! overlap. And if two SSTables share a key, the one that is read first must hold the newer
+//! versions. This is certain if the upper SSTable's lowest sequence number is above the lower
+//! SSTable's highest. All other pairs are compared key by key.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -17,7 +17,8 @@ use crate::inspect::versions::{KeyRange, Versions};
 use crate::inspect::view::{StoreTable, View};
 use crate::types::{Level, SeqNo};
 
-/// Tables that overlap within a level, and sequence numbers beyond the manifest's last.
+/// Finds SSTables that overlap within a level, and sequence numbers above the manifest's last
+/// sequence number.
 pub(super) fn problems(view: &View, facts: &[TableFacts]) -> Vec<Finding> {
     let Some(state) = &view.state else { return Vec::new() };
     let last = state.last_seqno;
@@ -28,7 +29,7 @@ pub(super) fn problems(view: &View, facts: &[TableFacts]) -> Vec<Finding> {
         Some(finding.because("the next operations would be given numbers that are taken"))
     });
     let mut found: Vec<Finding> = beyond.collect();
-    // The table that reaches furthest so far: a long one may overlap more than its neighbour.
+    // The SSTable with the largest end key so far. A wide SSTable may overlap several later ones.
     let mut reach: Option<(&StoreTable, &[u8])> = None;
     for (table, facts) in view.tables.iter().zip(facts) {
         let Some((first, last)) = &facts.bounds else { continue };
@@ -48,8 +49,8 @@ pub(super) fn problems(view: &View, facts: &[TableFacts]) -> Vec<Finding> {
     found
 }
 
-/// Whether each table is in a pair that may share a key, and whose sequence numbers do not prove
-/// that the upper one is newer throughout.
+/// Returns, for each SSTable, whether it needs a key-by-key check. It does if it overlaps another
+/// SSTable and their sequence number ranges do not prove that the upper one is entirely newer.
 fn undecided(view: &View, facts: &[TableFacts]) -> Vec<bool> {
     let mut is_undecided = vec![false; facts.len()];
     let bounds = facts.iter().map(|facts| facts.bounds.as_ref()).enumerate();
@@ -59,7 +60,7 @@ fn undecided(view: &View, facts: &[TableFacts]) -> Vec<bool> {
         })
         .collect();
     by_key.sort_unstable();
-    // Tables that reach the start of the next one.
+    // The SSTables whose key range extends to the start of the current one.
     let mut open: Vec<(&[u8], usize)> = Vec::new();
     for (first, last, table) in by_key {
         open.retain(|(upto, _)| *upto >= first);
@@ -80,7 +81,7 @@ fn undecided(view: &View, facts: &[TableFacts]) -> Vec<bool> {
     is_undecided
 }
 
-/// How many keys are reported; the rest are only counted.
+/// The maximum number of keys to report individually; the rest are only counted.
 const REPORTED_MAX: u64 = 10;
 
 /// Finds keys for which a read reaches an older version before a newer one.
@@ -90,7 +91,7 @@ pub(super) fn inversions(view: &View, facts: &[TableFacts]) -> Result<Vec<Findin
     let tables = undecided.filter(|(_, it)| *it).map(|((table, facts), _)| surveyed(table, facts));
     let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
     let mut key = Vec::new();
-    // The key's versions by read rank: newest, oldest, position of the table.
+    // The key's versions by read rank: (newest seqno, oldest seqno, position of the SSTable).
     let mut met: BTreeMap<(u8, usize), (SeqNo, SeqNo, usize)> = BTreeMap::new();
     let mut count = 0;
     loop {
@@ -122,7 +123,7 @@ pub(super) fn inversions(view: &View, facts: &[TableFacts]) -> Result<Vec<Findin
     Ok(found)
 }
 
-/// The table as it was found.
+/// Returns the SSTable with the key bounds and footer that were found by reading it.
 fn surveyed(table: &StoreTable, facts: &TableFacts) -> StoreTable {
     let bounds = table.meta.clone().zip(facts.bounds.clone());
     let meta = bounds.map(|(meta, (smallest, largest))| TableMeta { smallest, largest, ..meta });

@@ -1,4 +1,4 @@
-//! Checks every table byte by byte, and against the manifest.
+//! Verifies every byte of every SSTable, and compares each SSTable with the manifest.
 
 use super::{Check, CheckOptions};
 use crate::error::{Error, Result};
@@ -14,28 +14,30 @@ use crate::types::{SeqNo, StoreId};
 /// How many bytes of blocks to read between progress reports.
 const PROGRESS_STEP: u64 = 1 << 20;
 
-/// What the overlap check needs to know about a table, from its content rather than its metadata.
+/// The input to the overlap check for one SSTable, taken from its content rather than its metadata.
 #[derive(Clone, Debug, Default)]
 pub(in crate::inspect) struct TableFacts {
-    /// Its footer, if one is usable.
+    /// The footer, if it is usable.
     pub(super) footer: Option<Footer>,
-    /// Its first and last key; from the manifest if its own are unreadable.
+    /// The first and last key; taken from the manifest if the SSTable's keys are unreadable.
     pub(super) bounds: Option<(InternalKey, InternalKey)>,
-    /// Its lowest and highest sequence number, likewise.
+    /// The lowest and highest sequence number; taken from the manifest if the entries are
+    /// unreadable.
     pub(super) seqnos: Option<(SeqNo, SeqNo)>,
 }
 
-/// Reports from reading a table.
+/// An event emitted while an SSTable is verified.
 pub(in crate::inspect) enum TableNews {
     Found(Finding),
     /// This many more bytes were read.
     Read(u64),
-    /// The table is done; its size in bytes, and its number of entries.
+    /// The SSTable has been read completely. Also carries its size in bytes and its number of
+    /// entries.
     Done(Box<TableFacts>, u64, u64),
     Failed(Error),
 }
 
-/// The result of reading a whole table.
+/// The result of reading a whole SSTable.
 #[derive(Debug, Default)]
 pub(in crate::inspect) struct TableReading {
     /// The footer, intact or reconstructed.
@@ -44,7 +46,7 @@ pub(in crate::inspect) struct TableReading {
     pub(in crate::inspect) totals: TableTotals,
 }
 
-/// Reads all tables of a view, and returns facts about each, in the same order.
+/// Reads all SSTables of a view and returns their [`TableFacts`], in the same order.
 pub(super) fn read<E: From<Error>>(
     view: &View,
     options: &CheckOptions<'_>,
@@ -90,7 +92,7 @@ pub(super) fn read<E: From<Error>>(
     Ok(all)
 }
 
-/// Reads one table and reports on it.
+/// Verifies one SSTable, and emits its findings and its result.
 fn report(
     table: &StoreTable,
     store: Option<StoreId>,
@@ -107,7 +109,7 @@ fn report(
     }
 }
 
-/// Reads a whole table of the store, and compares it with the manifest.
+/// Reads a whole SSTable of the store, and compares it with the manifest.
 pub(in crate::inspect) fn verify<E>(
     table: &StoreTable,
     store: Option<StoreId>,
@@ -146,7 +148,7 @@ pub(in crate::inspect) fn verify<E>(
     Ok(TableReading { footer: footer.and_then(|report| report.footer), properties, totals })
 }
 
-/// `4096 bytes at 0x1000`.
+/// Formats a block handle, as in `4096 bytes at 0x1000`.
 fn place(handle: Handle) -> String {
     format!("{} bytes at {:#x}", handle.size, handle.offset)
 }
@@ -193,7 +195,7 @@ fn contradictions(
 fn facts(table: &StoreTable, TableReading { footer, totals, .. }: &TableReading) -> TableFacts {
     let meta = table.meta.as_ref();
     if footer.is_some_and(|footer| table.wrong_id(&footer).is_some()) {
-        // A table that is not in the tree cannot be out of place there.
+        // This file is not the SSTable that the manifest references, so skip its overlap check.
         return TableFacts::default();
     }
     let said = || meta.map(|meta| (meta.smallest.clone(), meta.largest.clone()));

@@ -1,4 +1,4 @@
-//! Reads the header of a log or manifest, or finds a way to continue without one.
+//! Reads the header of a WAL or manifest, with fallbacks for a corrupt header.
 
 use super::{Expect, FileHeader, foreign_mix, of_kind};
 use crate::error::{Error, Result};
@@ -12,7 +12,8 @@ use crate::record::{Item, Scanner};
 use crate::types::FileId;
 use crate::vfs::File;
 
-/// Reads the header; if it is damaged, finds a way to continue.
+/// Reads the header. If it is corrupt, tries to correct a flipped bit or to derive the file id from
+/// the first frame.
 pub(in crate::inspect) fn read_header(
     file: &dyn File,
     kind: FileKind,
@@ -72,7 +73,8 @@ fn unexpected(
     Some(Finding::new(code, file.path(), named::too_short(size, expect.size)?).at(size, 0))
 }
 
-/// Whether a file shorter than a header can be the start of one, or of zeros.
+/// Whether a file that is shorter than a header looks like a truncated header, or contains only
+/// zeros.
 fn is_cut(bytes: &[u8], kind: FileKind) -> bool {
     let magic = kind.magic();
     let common = bytes.len().min(magic.len());

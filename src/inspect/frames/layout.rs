@@ -1,4 +1,4 @@
-//! Explains every byte of a log or manifest.
+//! Explains every byte of a WAL or manifest.
 //!
 //! Invariant: the regions cover the file from its first byte to its last, without gaps or overlaps,
 //! whatever it contains. A malformed record is unexplained.
@@ -14,7 +14,7 @@ use crate::inspect::{manifest, utc};
 use crate::record::{Item, Scanner};
 use crate::vfs::File;
 
-/// Names every byte of a log or manifest, in file order.
+/// Visits the regions that cover a WAL or manifest, in file order.
 pub fn layout<E: From<Error>>(
     file: &dyn File,
     kind: FileKind,
@@ -24,8 +24,8 @@ pub fn layout<E: From<Error>>(
     walk(file, kind, expect, &mut |piece| regions(file, kind, &piece, visit))
 }
 
-/// The first regions, at most `most`, of the header, record or hole that contains a byte; none past
-/// the end of the file.
+/// Returns up to `most` leading regions of the header, record or hole that contains `offset`. The
+/// result is empty past the end of the file.
 pub fn regions_at(
     file: &dyn File,
     kind: FileKind,
@@ -42,7 +42,7 @@ pub fn regions_at(
             Ok::<(), Error>(())
         })
     };
-    // A whole frame explains itself; for anything else, its surroundings matter.
+    // An intact frame can be decoded on its own. Anything else requires a scan of the file.
     let header = read_header(file, kind, expect)?;
     if offset < HEADER_SIZE as u64 {
         keep(&Piece::Header(&header))?;
@@ -63,7 +63,8 @@ pub fn regions_at(
     Ok(found)
 }
 
-/// The region of a log or manifest that contains a byte; none past the end of the file.
+/// Returns the region of a WAL or manifest that contains `offset`, or `None` past the end of the
+/// file.
 pub fn region_at(
     file: &dyn File,
     kind: FileKind,
@@ -118,7 +119,7 @@ fn header_regions<E: From<Error>>(
     };
     let mut bytes = [0; HEADER_SIZE];
     file.read_at(&mut bytes, 0)?;
-    // If one flipped bit was restored, the field that contains it is the unexplained one.
+    // If a flipped bit was corrected, the field that contains it is marked as unexplained.
     let meant = header.encode();
     for (name, size, value) in [
         ("magic", 8, header.kind.magic().escape_ascii().to_string()),
@@ -170,7 +171,7 @@ fn frame_regions<E>(
     regions.put(frame.size - end, Purpose::Padding, "terminator", "")
 }
 
-/// Names the payload of a log frame.
+/// Emits the regions of a WAL frame's payload.
 fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Result<(), E> {
     let offset = |offset: u64| format!("{offset:#x}");
     match record {

@@ -1,11 +1,11 @@
 //! Reads all manifests of a store that still exist, in order.
 //!
 //! Invariants:
-//! - Edits are numbered over the store's lifetime, from 1. Missing ones are reported as a gap,
-//!   never skipped silently.
-//! - An edit counts only if the next manifest confirms it: later edits in an older manifest had an
-//!   unknown outcome, and the rollover decided that they never happened.
-//! - Memory holds one state and one edit, however long the history.
+//! - Edits are numbered from 1 over the store's lifetime. Missing edits are always reported as a
+//!   gap.
+//! - An edit in an older manifest is applied only if the next manifest's edit count includes it.
+//!   Any later edits had an unknown outcome, and the rollover discarded them.
+//! - Only one state and one edit are in memory at a time, however long the history is.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,13 +42,14 @@ pub struct ManifestHistory {
 pub struct Link {
     /// The file.
     pub file: Arc<dyn File>,
-    /// What other files say about it.
+    /// The facts that other files record about this manifest.
     pub expect: Expect,
-    /// What its first edit says about earlier manifests; none if that is unreadable, or if this is the first.
+    /// The record of earlier manifests in the first edit; `None` if that edit is unreadable, or if
+    /// this is the store's first manifest.
     pub lineage: Option<Lineage>,
 }
 
-/// An event in a history.
+/// An event in the manifest history.
 #[derive(Debug)]
 pub enum Moment<'a> {
     /// A manifest begins.
@@ -61,44 +62,44 @@ pub enum Moment<'a> {
     Finding(&'a Finding),
 }
 
-/// Edits that are missing.
+/// A range of missing edits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct MissingEdits {
-    /// The first of them.
+    /// The number of the first missing edit.
     pub first: u64,
-    /// The last, if a later manifest says so.
+    /// The number of the last missing edit, if a later manifest reveals it.
     pub last: Option<u64>,
 }
 
 /// An edit and its effect.
 #[derive(Debug)]
 pub struct AppliedEdit<'a> {
-    /// Its number in the store's history.
+    /// The edit's number in the store's history.
     pub number: u64,
-    /// The manifest it is in.
+    /// The manifest that contains the edit.
     pub path: &'a Path,
-    /// Where its frame begins.
+    /// The offset of the edit's frame.
     pub offset: u64,
     /// The frame's size in bytes.
     pub size: u64,
     /// The edit.
     pub edit: &'a Edit,
-    /// What it changed in the tree. For the first edit of a manifest, which repeats the whole
-    /// state, only what is different: nothing, unless edits before it are missing.
+    /// The edit's changes to the tree. The first edit of a manifest repeats the whole state, so
+    /// only its differences are listed. There are none unless earlier edits are missing.
     pub change: &'a TreeChange,
-    /// The state after it.
+    /// The state after the edit.
     pub state: &'a State,
 }
 
 impl AppliedEdit<'_> {
-    /// Whether it only repeats the known state, as the first edit of a later manifest does.
+    /// Whether the edit only repeats the existing state, as the first edit after a rollover does.
     #[must_use]
     pub fn is_restatement(&self) -> bool {
         self.edit.lineage.is_some()
     }
 }
 
-/// What an edit changed in the tree. A table that moved is in both lists.
+/// The changes that an edit made to the tree. An SSTable that moved is in both lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TreeChange {
     /// Tables added.
@@ -112,9 +113,9 @@ pub struct TreeChange {
 pub struct HistoryTotals {
     /// Edits that took effect and were readable.
     pub edits: u64,
-    /// The first and the last number.
+    /// The numbers of the first and the last edit.
     pub numbers: Option<(u64, u64)>,
-    /// Problems that no crash explains.
+    /// The number of findings that are corruption.
     pub damaged: u64,
     /// Places where edits are missing.
     pub gaps: u64,
@@ -130,7 +131,7 @@ impl ManifestHistory {
     pub fn of_store(vfs: &dyn Vfs, dir: &Path) -> Result<ManifestHistory> {
         let live = store::live(vfs, dir)?;
         let Some(current) = live.manifest else {
-            // This is damage: a store lacks a manifest only if CURRENT or the manifest is missing.
+            // This is corruption: CURRENT or the manifest is missing.
             return Ok(ManifestHistory { links: Vec::new(), findings: live.findings });
         };
         // Problems inside the manifest are found again when it is read.
@@ -144,7 +145,7 @@ impl ManifestHistory {
                 links.extend(Link::open(file, Expect::default(), &mut findings)?);
             }
         }
-        // An older manifest that is not history: a leftover, or copied here.
+        // Skip older manifests of other stores, which were left over or copied here.
         let file = vfs.open(&current, Access::Read)?;
         let own = owner(&*file);
         links.retain(|link| own.is_none() || owner(&*link.file) == own);
@@ -158,7 +159,7 @@ impl ManifestHistory {
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
-    /// The trees of the manifests that a full compaction has removed, oldest first.
+    /// Returns the trees recorded in the manifests that a full compaction has purged, oldest first.
     pub(in crate::inspect) fn purged_trees(&self) -> Result<Vec<PastTree>> {
         let Some(first) = self.links.first() else { return Ok(Vec::new()) };
         Ok(read_first_edit(&*first.file, PastTree::decode_all)?.unwrap_or_default())
@@ -194,7 +195,7 @@ impl ManifestHistory {
 }
 
 impl Link {
-    /// Opens a manifest; a finding if it is not one.
+    /// Opens a manifest. If the file is not a manifest, adds a finding and returns `None`.
     fn open(
         file: Arc<dyn File>,
         expect: Expect,
@@ -231,9 +232,9 @@ fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) ->
 struct HistoryReader<'v, E> {
     visit: &'v mut (dyn FnMut(Moment<'_>) -> Result<(), E> + 'v),
     totals: HistoryTotals,
-    /// The last edit that was reported, or is known to be missing.
+    /// The number of the last edit that was reported or is known to be missing.
     last: u64,
-    /// Edits of this manifest can no longer be numbered.
+    /// Whether corruption has made it impossible to number the remaining edits of this manifest.
     lost: bool,
 }
 
@@ -274,7 +275,7 @@ impl<E: From<Error>> HistoryReader<'_, E> {
         if number > self.last.saturating_add(1) {
             self.gap(Some(number - 1))?;
         }
-        // An edit that repeats the whole state is compared with the known one.
+        // For an edit that repeats the whole state, compute the difference from the previous state.
         let known = edit.store.is_some().then(|| std::mem::take(&mut self.totals.state));
         let mut change = match &known {
             Some(_) => TreeChange::default(),
@@ -303,7 +304,7 @@ impl<E: From<Error>> HistoryReader<'_, E> {
     }
 }
 
-/// The effect of an edit that is not a restatement.
+/// Returns the tree changes of an edit that does not repeat the whole state.
 fn of_edit(before: &State, edit: &Edit) -> TreeChange {
     let removed = edit.tables_removed.iter().filter_map(|(level, number)| {
         let (is_in, table) = before.tree.table(*number)?;

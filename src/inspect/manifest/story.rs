@@ -1,5 +1,5 @@
-//! The life of one file: when, from what and by which job it was made; how it moved; when and why
-//! it was dropped; and what was made from it.
+//! The history of one file: when it was created, by which job and from which inputs; how it moved;
+//! when and why it was dropped; and which files were derived from it.
 
 use std::collections::BTreeMap;
 
@@ -12,97 +12,99 @@ use crate::format::table::TableMeta;
 use crate::inspect::store::name_of;
 use crate::types::{FileNumber, Level};
 
-/// The life of the file with one number. Pass it the events of a history in order.
+/// The history of the file with a given number. Pass it the events of the manifest history in
+/// order.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
-    /// The number.
+    /// The file number.
     pub number: FileNumber,
-    /// What happened to it, in order.
+    /// The file's events, in order.
     pub events: Vec<FileEvent>,
-    /// Its metadata from the manifest, if it is a table.
+    /// The file's metadata from the manifest, if it is an SSTable.
     pub table: Option<TableMeta>,
-    /// Its metadata from the manifest, if it is a log.
+    /// The file's metadata from the manifest, if it is a WAL.
     pub log: Option<LogMeta>,
-    /// Whether it belongs to the store after the last edit.
+    /// Whether the file is live after the last edit.
     pub is_live: bool,
-    /// Tables that compactions made from it, directly or indirectly.
+    /// The SSTables that compactions derived from the file, directly or indirectly.
     pub descendants: BTreeMap<FileNumber, Descendant>,
 }
 
-/// Something that happened to a file.
+/// An event in a file's history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FileEvent {
     /// The edit's number.
     pub edit: u64,
-    /// When, in milliseconds since 1970.
+    /// The time of the edit, in milliseconds since 1970.
     #[serde(flatten, serialize_with = "crate::types::time")]
     pub time_ms: u64,
-    /// Why.
+    /// The reason for the edit.
     pub reason: Reason,
-    /// The job.
+    /// The number of the job that made the edit.
     pub job: u64,
-    /// What.
+    /// The kind of event.
     #[serde(flatten)]
     pub what: Happening,
 }
 
-/// What can happen to a file.
+/// The kind of a [`FileEvent`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Happening {
-    /// A table was made.
+    /// An SSTable was created.
     Made {
-        /// Where.
+        /// The level that it was added to.
         level: Level,
-        /// From these files: logs for a flush, tables for a compaction.
+        /// The input files: WALs for a flush, SSTables for a compaction.
         from: Vec<FileNumber>,
     },
-    /// It already existed where the remaining history begins, or continues after a gap.
+    /// The file already existed at the start of the remaining history, or at the end of a gap in
+    /// it.
     Known,
-    /// A table moved to another level unchanged.
+    /// An SSTable moved to another level without being rewritten.
     Moved {
-        /// The new one.
+        /// The new level.
         level: Level,
-        /// The old one.
+        /// The previous level.
         from_level: Level,
     },
-    /// A table was removed from the tree.
+    /// An SSTable was removed from the tree.
     Dropped {
-        /// Its level.
+        /// The level that it was removed from.
         level: Level,
-        /// The tables that replaced it.
+        /// The SSTables that replaced it.
         into: Vec<FileNumber>,
     },
-    /// It was gone when the history continued after a gap.
+    /// The file was removed during a gap in the history.
     Gone,
-    /// A log was created.
+    /// A WAL was created.
     LogBegun {
         /// Its preallocated size in bytes.
         size: u64,
     },
-    /// A log was preallocated further.
+    /// More space was preallocated for a WAL.
     LogGrown {
         /// The new size in bytes.
         size: u64,
     },
-    /// Recovery determined where a log ends.
+    /// Recovery determined where a WAL ends.
     LogEnded {
-        /// Where.
+        /// The end offset.
         end: u64,
     },
-    /// A log was dropped.
+    /// A WAL was dropped.
     LogDropped {
-        /// The tables that hold its contents.
+        /// The SSTables that hold the WAL's contents.
         into: Vec<FileNumber>,
     },
     /// A manifest was created, with this as its first edit.
     Manifest,
 }
 
-/// A table made from another.
+/// An SSTable that was derived from another by compactions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Descendant {
-    /// How many compactions are in between.
+    /// The number of compactions between the original SSTable and this one.
     pub generation: u32,
     /// Its level.
     pub level: Level,
@@ -116,7 +118,7 @@ pub struct Descendant {
 }
 
 impl Story {
-    /// The life of this file, before the first event.
+    /// Creates an empty history for the file with this number.
     #[must_use]
     pub fn of(number: FileNumber) -> Story {
         Story { number, ..Story::default() }
@@ -128,7 +130,7 @@ impl Story {
         !self.events.is_empty()
     }
 
-    /// Takes the next event.
+    /// Adds the next event of the manifest history.
     pub fn hear(&mut self, moment: &Moment<'_>) {
         if let Moment::Edit(applied) = moment {
             self.tree(applied);
@@ -239,7 +241,8 @@ impl Story {
     }
 }
 
-/// What the tables added by an edit were made from: the tables it removes, or the logs it drops.
+/// Returns the inputs of the SSTables that an edit adds: the SSTables that it removes, or else the
+/// WALs that it drops.
 fn sources(applied: &AppliedEdit<'_>) -> Vec<FileNumber> {
     if applied.change.removed.is_empty() {
         return applied.edit.logs_dropped.clone();

@@ -1,4 +1,5 @@
-//! Sums up a history: the traffic by reason, and over time.
+//! Summarizes a manifest history: the SSTables and bytes added and removed, by reason and over
+//! time.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use serde::Serialize;
 use super::history::{AppliedEdit, Moment};
 use crate::format::edit::{Counters, Reason};
 
-/// Round lengths of time in milliseconds, from 1 ms to about a thousand years.
+/// The possible bucket widths in milliseconds, from 1 ms to about a thousand years.
 const WIDTHS: &[u64] = &[
     1,
     10,
@@ -29,53 +30,54 @@ const WIDTHS: &[u64] = &[
 /// The most time buckets to show.
 const BUCKETS_MAX: usize = 24;
 
-/// The most buckets from the first edit to the last, with the empty ones: a few edits far apart do not get steps of 1 ms.
+/// The maximum number of buckets between the first and the last edit, including empty ones. This
+/// keeps a few widely spaced edits from getting 1 ms buckets.
 const SPAN_MAX: u64 = 100;
 
-/// The traffic of a history. Pass it the events in order.
+/// The summary of a manifest history. Pass it the events in order.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// By reason.
+    /// The traffic by the edits' reason.
     pub by_reason: BTreeMap<Reason, Traffic>,
-    /// By time: the start of each bucket, in milliseconds since 1970, and its content.
+    /// The time buckets, keyed by their start in milliseconds since 1970.
     pub by_time: BTreeMap<u64, Bucket>,
-    /// For all edits.
+    /// The traffic of all edits.
     pub total: Traffic,
     /// When the first and the last edit were made.
     pub times_ms: Option<(u64, u64)>,
-    /// Position in [`WIDTHS`].
+    /// The bucket width, as an index into [`WIDTHS`].
     width: usize,
     /// The counters after the last edit.
     counters: Option<Counters>,
 }
 
-/// The effect of edits.
+/// The combined effect of a set of edits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Traffic {
     /// Edits.
     pub edits: u64,
-    /// Tables added, without moved ones.
+    /// SSTables added, excluding moves.
     pub tables_added: u64,
-    /// Tables removed, without moved ones.
+    /// SSTables removed, excluding moves.
     pub tables_removed: u64,
-    /// Tables that moved to another level unchanged.
+    /// SSTables that moved to another level without being rewritten.
     pub tables_moved: u64,
-    /// Size of the tables removed: what compactions read.
+    /// The size of the removed SSTables, which is the number of bytes that compactions read.
     pub bytes_in: u64,
-    /// Size of the tables added: what was written.
+    /// The size of the added SSTables, which is the number of bytes written.
     pub bytes_out: u64,
     /// Size of keys and values that flushes wrote to tables, as far as the edits record it.
     pub user_bytes: u64,
 }
 
-/// What happened in one interval.
+/// The summary of one time interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bucket {
-    /// What edits did.
+    /// The effect of the edits in the interval.
     pub traffic: Traffic,
-    /// Tables in the tree at its end.
+    /// The number of SSTables in the tree at the end of the interval.
     pub tables: u64,
-    /// Their size in bytes.
+    /// The size in bytes of the tree's SSTables at the end of the interval.
     pub bytes: u64,
 }
 
@@ -106,7 +108,7 @@ impl Traffic {
 }
 
 impl Summary {
-    /// Takes the next event.
+    /// Adds the next event of the manifest history.
     pub fn hear(&mut self, moment: &Moment<'_>) {
         let Moment::Edit(applied) = moment else { return };
         let traffic = self.traffic(applied);

@@ -1,15 +1,15 @@
-//! Chooses levels for tables whose manifest is lost. Pure.
+//! Chooses levels for SSTables whose manifest is lost. Does no I/O.
 //!
 //! Invariants of the result:
-//! - If two tables in different places share keys, everything in one is newer than everything in
-//!   the other. If neither is newer, they are merged. The level where a table was written does not
-//!   matter, since it may have moved.
-//! - Each table is as deep as possible: below everything newer that shares keys with it.
+//! - If two SSTables in different runs overlap, every entry in one is newer than every entry in the
+//!   other. If neither is entirely newer, they are merged. The level that an SSTable was written to
+//!   is ignored, since the SSTable may have moved.
+//! - Each SSTable is placed as deep as possible, below all newer SSTables that overlap it.
 
 use crate::format::table::TableMeta;
 use crate::types::{Level, SeqNo};
 
-/// The tables that form each sorted run, by their positions in `tables`, and the run's level.
+/// Returns the sorted runs, each as its level and the positions of its SSTables in `tables`.
 pub(super) fn arrange(tables: &[&TableMeta]) -> Vec<(Level, Vec<usize>)> {
     place(tables, merge_conflicts(tables))
 }
@@ -92,7 +92,7 @@ mod tests {
         }
     }
 
-    /// The tables by level, grouped as they are merged.
+    /// Returns each run as its level and the numbers of the SSTables that are merged into it.
     fn arranged(tables: &[TableMeta]) -> Vec<(u8, Vec<u64>)> {
         let all: Vec<&TableMeta> = tables.iter().collect();
         let numbers = |(level, merged): (Level, Vec<usize>)| {
@@ -101,7 +101,7 @@ mod tests {
         arrange(&all).into_iter().map(numbers).collect()
     }
 
-    /// Ranges of keys and sequence numbers, separate and interleaved.
+    /// Covers both disjoint and overlapping ranges of keys and sequence numbers.
     #[test]
     fn tables_that_cannot_be_ordered_are_merged() {
         let apart = [table(1, ("a", "c"), (1, 9)), table(2, ("d", "f"), (3, 5))];
@@ -117,7 +117,8 @@ mod tests {
         assert_eq!(arranged(&chain), [(6, vec![1, 2, 3])]);
     }
 
-    /// With more layers than levels, the newest pile up in L0, which keeps them in order.
+    /// With more overlapping runs than levels, the newest runs all go to L0, which keeps them in
+    /// order.
     #[test]
     fn the_newest_lie_on_top() {
         let tables: Vec<_> = (1..=10).map(|n| table(n, ("a", "z"), (n * 10, n * 10 + 9))).collect();

@@ -1,7 +1,7 @@
 //! Writes the new store.
 //!
-//! In the same order as a checkpoint: first a marker, then tables, log and manifest, each of them
-//! durable, then CURRENT; finally the marker is removed.
+//! The order is the same as for a checkpoint: first a marker file; then the SSTables, the WAL and
+//! the manifest, each synced; then CURRENT. Finally the marker is removed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,7 +30,7 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, Fill, Vfs};
 
-/// The table size at which a merge starts the next one.
+/// The size at which a merge starts a new output SSTable.
 const TABLE_SIZE: u64 = 64 << 20;
 
 const LOG_SIZE: u64 = 4096;
@@ -126,7 +126,8 @@ impl Build<'_> {
         });
         let inputs = unit.tables.iter().map(|table| table.meta.number).collect();
         let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
-        // A range tombstone may have been in a lost block, but what it deleted must not come back.
+        // A range tombstone may have been in a lost block, but the keys it deleted must not
+        // reappear.
         let ranges = unit.tables.iter().flat_map(|table| &*table.meta.ranges.tombstones);
         let ranges = ranges.chain(&*unit.ranges).cloned().collect();
         let mut read = 0;
@@ -134,7 +135,8 @@ impl Build<'_> {
             read += 1;
             true
         })?;
-        // Unreadable blocks are known losses; what was readable before must not be one.
+        // The survey already reported the unreadable blocks. Fail if more have become unreadable
+        // since.
         if let Some(Surveyed { table, .. }) = unit.tables.first()
             && read < unit.tables.iter().map(|table| table.entries).sum::<u64>()
         {
@@ -144,7 +146,7 @@ impl Build<'_> {
         Ok(())
     }
 
-    /// Writes the logs' records to L0 tables, and returns the last sequence number.
+    /// Writes the WALs' records to L0 SSTables, and returns the last sequence number.
     fn logs(&mut self, recipe: &Recipe) -> Result<SeqNo> {
         let logs = recipe.logs.iter().map(|part| part.log.clone()).collect();
         let mut last = SeqNo::ZERO;
@@ -163,8 +165,8 @@ impl Build<'_> {
         Ok(last)
     }
 
-    /// Visits the keys whose value may be outdated, and deletes them if there is a sequence number for that; returns
-    /// whether it was used.
+    /// Visits the keys whose value may be outdated. With `delete_at`, also writes a tombstone for
+    /// each at that sequence number. Returns whether any tombstone was written.
     fn older<E: From<Error>>(
         &mut self,
         lost: &[LostKeys],
@@ -192,7 +194,8 @@ impl Build<'_> {
         Ok(true)
     }
 
-    /// The table being written; the next one if it is full and may end here.
+    /// Returns the writer of the current SSTable. If that SSTable is full and `may_end` is set,
+    /// starts a new one first.
     fn table<'w>(
         &mut self,
         writer: &'w mut Option<TableWriter>,
@@ -257,7 +260,7 @@ impl Build<'_> {
         Ok(TableWriter::new(file, WriterOptions::default(), origin))
     }
 
-    /// Writes a log, a complete manifest, and CURRENT.
+    /// Writes a WAL, a complete manifest, and CURRENT.
     fn begin(&mut self, recipe: &Recipe, last_seqno: SeqNo) -> Result<Edit> {
         let (log, manifest) = (self.new_number(), self.new_number());
         let meta = LogMeta { number: log, id: self.new_id(), size: LOG_SIZE };
@@ -277,7 +280,7 @@ impl Build<'_> {
             tables_added: std::mem::take(&mut self.tables),
             ..Edit::default()
         };
-        // An inconsistent tree is refused.
+        // Reject an inconsistent tree.
         let applied = State::default().apply(&edit);
         applied.map_err(|reason| Error::corruption(self.out, None, reason))?;
 
@@ -303,7 +306,8 @@ impl Build<'_> {
         Header { kind, version, id, store, number, created_ms }.encode().to_vec()
     }
 
-    /// The bytes of a closed log: with the manifest's promise, and the pair of close frames.
+    /// Returns the bytes of a closed WAL: a sync mark for the manifest, and the pair of close
+    /// frames.
     fn log(&self, meta: LogMeta, manifest: FileNumber, manifest_synced: u64) -> Vec<u8> {
         let mut bytes = self.header(FileKind::Wal, meta.id, meta.number);
         let mark = MarkPayload { manifest, manifest_synced }.encode();

@@ -1,8 +1,8 @@
-//! What single edits prove when the whole state is unreliable.
+//! Collects the facts that individual edits prove when the manifest's state is unreliable.
 //!
-//! File numbers are never reused, so what an edit says about a file holds even if edits around it
-//! are missing. The exception is a manifest's last edit, which proves only where logs end: if its
-//! sync failed, another manifest continued without it.
+//! File numbers are never reused, so an edit's statement about a file holds even if neighbouring
+//! edits are missing. The exception is a manifest's last edit, which is trusted only for the end
+//! offsets of WALs. If its sync failed, the next manifest continued without that edit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,27 +18,29 @@ use crate::record;
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, Vfs};
 
-/// What single edits reveal about a store.
+/// The facts about a store that individual edits prove.
 #[derive(Debug, Default)]
 pub(super) struct EditHistory {
     pub(super) store: Option<StoreId>,
     /// Tables that existed after the last readable edit.
     pub(super) alive: BTreeSet<FileNumber>,
     pub(super) removed: BTreeSet<FileNumber>,
-    /// A missing edit added tables that are gone by now, so it is unknown which tables it removed.
+    /// Whether a missing edit added SSTables that were later removed. If so, it is unknown which
+    /// SSTables that edit removed.
     pub(super) has_lost_merge: bool,
-    /// Everything up to this one is in tables.
+    /// All operations up to this sequence number are in SSTables.
     pub(super) last_seqno: SeqNo,
-    /// Logs up to this number are not needed.
+    /// WALs up to this number are not needed.
     pub(super) logs_dropped_upto: FileNumber,
     logs_dropped: BTreeSet<FileNumber>,
-    /// Where recovery found the end of logs.
+    /// The end offsets of WALs, as determined by recovery.
     pub(super) log_ends: BTreeMap<FileNumber, u64>,
     pub(super) counters: Counters,
 }
 
 impl EditHistory {
-    /// Reads all manifests of one store: that of the newest manifest, unless all logs are of another.
+    /// Reads all manifests of one store. That is the store of the newest manifest, unless no WAL
+    /// belongs to it; then it is the store of the newest WAL.
     pub(super) fn read(
         vfs: &dyn Vfs,
         dir: &Path,
@@ -63,7 +65,7 @@ impl EditHistory {
         Ok(history)
     }
 
-    /// Whether everything in this log is in tables.
+    /// Whether all operations in this WAL have been flushed.
     pub(super) fn is_dropped(&self, log: FileNumber) -> bool {
         log <= self.logs_dropped_upto || self.logs_dropped.contains(&log)
     }

@@ -1,5 +1,5 @@
-//! Reads as much as a failing disk allows: unreadable parts become zeros, which no checksum
-//! accepts.
+//! Reads as much as a failing disk allows. Unreadable parts are returned as zeros, which then fail
+//! their checksums.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,14 +11,14 @@ use crate::inspect::frames::{Expect, FileHeader};
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::{Access, File, Fill, Lock, Vfs};
 
-/// The unit in which a disk returns or refuses data.
+/// The granularity at which disk reads succeed or fail.
 const PAGE_SIZE: usize = 4096;
 
-/// Opens files so that bad sectors never make a read fail; writes nothing.
+/// A read-only file system on which bad sectors never make a read fail.
 #[derive(Debug)]
 pub(super) struct Lenient<'v> {
     pub(super) vfs: &'v dyn Vfs,
-    /// Restores flipped bits when reading a manifest.
+    /// Whether to correct flipped bits when reading a manifest.
     pub(super) mends: bool,
 }
 
@@ -74,7 +74,8 @@ impl Vfs for Lenient<'_> {
     }
 }
 
-/// The bytes that restore a manifest's flipped bits; none for other files.
+/// Returns the patches, by offset, that correct a manifest's flipped bits. The result is empty for
+/// other files.
 fn flips(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
     let mut cures = BTreeMap::new();
     let read = read_manifest(file, &Expect::default(), &mut |item| {
@@ -93,7 +94,7 @@ fn flips(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
     }
 }
 
-/// A file whose unreadable parts are zeros, with other bytes laid over it.
+/// A file whose unreadable parts read as zeros, with patches applied on top.
 #[derive(Debug)]
 pub(super) struct LenientFile {
     pub(super) file: Arc<dyn File>,

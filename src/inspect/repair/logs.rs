@@ -1,4 +1,4 @@
-//! The records in logs that are not in tables.
+//! Surveys the WAL records that have not been flushed to SSTables.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,25 +14,26 @@ use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{self, LogEnding, LogStanding};
 use crate::types::SeqNo;
 
-/// A log, and which of its operations count.
+/// A WAL, and the range of its operations that the repair replays.
 #[derive(Debug)]
 pub(super) struct LogPart {
     pub(super) log: StoreLog,
-    /// From this sequence number on, a younger log has the operations.
+    /// Operations from this sequence number on are superseded by a newer WAL.
     pub(super) upto: Option<SeqNo>,
-    /// It breaks off, although a later log promises that it was synced to its end.
+    /// Whether the WAL is truncated although a later WAL promises that it was synced to its end.
     pub(super) is_contradicted: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct LogSurvey {
-    /// Number of operations that count.
+    /// The number of operations to replay.
     pub(super) ops: u64,
-    /// The sequence number after them, if it is known.
+    /// The next expected sequence number, if it is known.
     pub(super) next: Option<SeqNo>,
     /// The first batch's sequence number.
     pub(super) first: Option<SeqNo>,
-    /// It breaks off although its end was promised: if nothing follows, the extent of the loss is unknown.
+    /// Set if the WAL is truncated although its end was promised. If no later batch follows, the
+    /// extent of the loss is unknown.
     pub(super) broken_off: Option<Loss>,
     pub(super) findings: Vec<Finding>,
     pub(super) losses: Vec<Loss>,
@@ -44,7 +45,8 @@ impl LogPart {
     }
 }
 
-/// Has the log read with the flipped bits restored that its checksums name, and returns their findings.
+/// Patches `log` so that reads correct the flipped bits that its checksums locate. Returns the
+/// findings for those bits.
 pub(super) fn mend(log: &mut StoreLog) -> Result<Vec<Finding>> {
     let (mut cures, mut findings) = (BTreeMap::new(), Vec::new());
     let read = read_log(&*log.file, &log.expect, &mut |item| {
@@ -57,7 +59,7 @@ pub(super) fn mend(log: &mut StoreLog) -> Result<Vec<Finding>> {
         Ok::<(), Error>(())
     });
     match read {
-        // The survey reports what is wrong with it.
+        // `survey` reports a file that is not a WAL.
         Ok(_) | Err(Error::NotOurs { .. }) => {}
         Err(error) => return Err(error),
     }
@@ -65,7 +67,8 @@ pub(super) fn mend(log: &mut StoreLog) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Gives operations that are in two logs to the younger one, and applies its promises to older logs.
+/// Assigns operations that appear in two WALs to the newer WAL, and checks older WALs against the
+/// newer WALs' promises.
 pub(super) fn share_out(parts: &mut [LogPart]) -> Result<()> {
     parts.sort_by_key(|part| part.log.number);
     let mut upto: Option<SeqNo> = None;
@@ -74,7 +77,7 @@ pub(super) fn share_out(parts: &mut [LogPart]) -> Result<()> {
         part.upto = upto;
         let read = read_log(&*part.log.file, &part.log.expect, &mut |_| Ok::<(), Error>(()));
         let totals = match read {
-            // The survey reports what is wrong with it.
+            // `survey` reports a file that is not a WAL.
             Err(Error::NotOurs { .. }) => LogTotals::default(),
             read => read?,
         };
@@ -86,7 +89,7 @@ pub(super) fn share_out(parts: &mut [LogPart]) -> Result<()> {
     Ok(())
 }
 
-/// Reads a log whose first relevant operation should be `expected`, if that is known.
+/// Reads a WAL whose first unflushed operation should be `expected`, if that is known.
 pub(super) fn survey(
     part: &LogPart,
     in_tables: SeqNo,
@@ -96,7 +99,7 @@ pub(super) fn survey(
     let path = file.path();
     let mut survey = LogSurvey { next: expected, ..LogSurvey::default() };
     let mut broken = false;
-    // Bytes that the manifest knows about but that are not there.
+    // The number of bytes by which the file is shorter than the manifest records.
     let mut cut = 0;
     let read = read_log(file, expect, &mut |item| {
         survey.findings.extend(item.finding().cloned());
@@ -174,12 +177,12 @@ pub(super) fn survey(
 }
 
 impl LogSurvey {
-    /// The last operation before the next part.
+    /// Returns the sequence number just before the next expected one.
     fn last(&self) -> Option<SeqNo> {
         self.next.map(|next| SeqNo(next.0.saturating_sub(1)))
     }
 
-    /// Records that operations are missing before a record, without any bytes that could have held them.
+    /// Records that operations are missing before a record, although no hole could have held them.
     fn gap(&mut self, path: &Path, offset: u64, first: SeqNo) {
         let next = self.next.unwrap_or(first);
         let what = format!("it goes on with seqno {first}, expected {next}");

@@ -1,5 +1,6 @@
-//! Finds the keys whose newest version may be lost, while an older one is left: it may have been overwritten or
-//! deleted since, and shows again. And those of which no value is left, as far as anything knows them.
+//! Finds the keys whose newest version may be lost. If an older value of such a key survives, it
+//! reappears, although it may have been overwritten or deleted. Keys without a surviving value are
+//! listed too, if any file still mentions them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,38 +21,40 @@ use crate::inspect::view::{StoreTable, View};
 use crate::types::{Level, SeqNo};
 use crate::vfs::Vfs;
 
-/// A key whose last change may be in what a table lost.
+/// A key whose last change may have been in a lost part of an SSTable.
 #[derive(Debug)]
 pub enum LostKey<'a> {
-    /// This older value is left.
+    /// This older value of the key survived.
     Older(&'a KeyVersion<'a>),
-    /// No value is left. The key is known from an older tombstone, or from a file that the store no longer reads.
+    /// No value of the key survived. The key is known from an older tombstone, or from a file that
+    /// the store no longer reads.
     Missing {
         /// The key as it is stored.
         key: &'a [u8],
-        /// The sequence number of that version.
+        /// The sequence number of the version that reveals the key.
         seqno: SeqNo,
-        /// Its file.
+        /// The file that holds that version.
         path: &'a Path,
     },
 }
 
-/// Keys of which a table may have lost versions.
+/// A key range in which an SSTable may have lost versions.
 #[derive(Debug)]
 pub(super) struct LostKeys {
-    /// The first and the last of them.
+    /// The first key of the range; `last` is the last key.
     first: Vec<u8>,
     last: Vec<u8>,
-    /// No lost version is newer.
+    /// An upper bound on the sequence numbers of the lost versions.
     newest: SeqNo,
-    /// The level it was in: versions above are newer.
+    /// The SSTable's level. Versions in the levels above it are newer.
     level: Level,
-    /// The table's filter, which knows the lost keys too: most keys of a wide range never were in it.
+    /// The SSTable's Bloom filter, which also covers the lost keys. It rules out most keys of a
+    /// wide range.
     filter: Option<Arc<Filter>>,
 }
 
 impl LostKeys {
-    /// Whether the table may have had this key of the range.
+    /// Whether the SSTable may have contained `key`, which must be in the range.
     fn may_hold(&self, key: &[u8]) -> bool {
         self.filter.as_ref().is_none_or(|it| it.may_contain(filter::hash(key)))
     }
@@ -65,10 +68,11 @@ impl LostKeys {
 }
 
 impl RepairPlan {
-    /// Visits the keys whose last change may be in what tables lost, as far as other tables and logs know them.
+    /// Visits the keys whose last change may have been in a lost part of an SSTable. Only keys that
+    /// appear in another SSTable or WAL can be listed.
     ///
     /// # Errors
-    /// [`Error::Io`], and those of `visit`.
+    /// [`Error::Io`], and any error from `visit`.
     pub fn name_lost_keys<E: From<Error>>(
         &self,
         vfs: &dyn Vfs,
@@ -92,7 +96,8 @@ impl RepairPlan {
         find(open, &counts, &recipe.lost, visit)
     }
 
-    /// The damaged store with the tables and logs that the new one is made of.
+    /// Returns a view of the corrupt store with only the SSTables and WALs that the new store is
+    /// built from.
     pub(super) fn as_repaired(&self, view: View) -> View {
         let tables = self.recipe.units.iter().flat_map(|unit| {
             unit.tables.iter().map(|it| StoreTable {
@@ -106,7 +111,7 @@ impl RepairPlan {
         View { tables: tables.collect(), logs: logs.collect(), ..view }
     }
 
-    /// The keys that tables lost, as far as they are known, by their first key.
+    /// Returns the known key ranges that SSTables have lost, sorted by their first key.
     pub(super) fn lost_keys(&self, state: Option<&State>, files: &[StoreTable]) -> Vec<LostKeys> {
         let units = self.recipe.units.iter();
         let left = units.flat_map(|unit| unit.tables.iter().map(|it| (unit.level, &it.meta)));
@@ -117,14 +122,15 @@ impl RepairPlan {
             let table = tables.get(&number_of(&loss.path));
             let (Some((level, meta)), Some((first, last))) = (table, &loss.keys) else { continue };
             let first = match (first, loss.offset) {
-                // The key itself is in the block before.
+                // The bound is exclusive: that key belongs to the previous block.
                 (Some(first), Some(_)) => [first, &[0][..]].concat(),
                 (Some(first), None) => first.clone(),
                 (None, _) => meta.smallest.user.clone(),
             };
             let (last, newest, level) = (last.clone(), meta.max_seqno, *level);
             let filter = filters.entry(meta.number).or_insert_with(|| {
-                // With damage beyond its data blocks, nothing is left out for the filter's sake.
+                // Trust the Bloom filter only if the SSTable's corruption is limited to data
+                // blocks.
                 let is_worse = |it: &Finding| it.path == loss.path && it.code != Code::BlockDamaged;
                 let table = files.iter().find(|table| table.number == meta.number)?;
                 let filter = filter_of(&*table.file, meta.id)?;
@@ -137,8 +143,8 @@ impl RepairPlan {
     }
 }
 
-/// Visits each key that may have had a newer version in what is lost. `open` gives the versions in a range; `counts` says
-/// whether the new store has one.
+/// Visits each key that may have had a newer version in a lost range. `open` returns the versions
+/// in a key range, and `is_kept` returns whether the new store contains a version.
 pub(super) fn find<E: From<Error>>(
     open: impl FnOnce(KeyRange) -> Result<Versions>,
     counts: &dyn Fn(&KeyVersion<'_>) -> bool,
@@ -153,7 +159,8 @@ pub(super) fn find<E: From<Error>>(
     let mut later = lost.iter().peekable();
     let mut around: Vec<&LostKeys> = Vec::new();
     let mut key = LastKey::default();
-    // The current key is missing, unless a version of it counts; whether one did.
+    // `missing` holds the current key until a kept version disproves its loss. `is_decided` is set
+    // once a kept version of the key was seen.
     let (mut missing, mut is_decided) = (None::<(Vec<u8>, SeqNo, PathBuf)>, false);
     loop {
         let version = versions.next()?;

@@ -1,4 +1,4 @@
-//! Takes stock: the store's files, and what the manifests say about them.
+//! Takes an inventory of the store's files and of the manifests' records about them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,17 +26,17 @@ use crate::vfs::{Access, File, Vfs};
 #[derive(Debug)]
 pub(super) struct Stock {
     pub(super) store: Option<StoreId>,
-    /// The store's files. With a state, its tables and levels are authoritative.
+    /// The store's files. If the view has a state, its SSTables and levels are authoritative.
     pub(super) view: View,
     pub(super) logs: Vec<LogPart>,
     /// Files of the store that are not used.
     pub(super) strays: Vec<PathBuf>,
-    /// Ingests with a table that lacks its final name, by job and sequence number.
+    /// The ingests that have an SSTable without its final name, as (job, sequence number).
     pub(super) unfinished: BTreeSet<(u64, SeqNo)>,
     pub(super) history: EditHistory,
-    /// What the edits say, except for tables and logs.
+    /// The new store's metadata from the edits. Its SSTables and WALs are filled in later.
     pub(super) recipe: Recipe,
-    /// Tables that a lost edit may have added.
+    /// Possible losses: SSTables that a lost edit may have added.
     doubtful: Vec<Loss>,
 }
 
@@ -46,7 +46,7 @@ impl Stock {
         self.view.state.is_some()
     }
 
-    /// Missing files with their contents, and whether there may be more.
+    /// Returns a loss for each missing file, and the possible losses that cannot be ruled out.
     pub(super) fn losses(&self) -> Vec<Loss> {
         let loss = |found: &Finding| {
             let what = match found.code {
@@ -80,8 +80,8 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<Stock> {
     let by_name = store::by_name(vfs, dir)?;
     let history = EditHistory::read(vfs, dir, &names, &Witness::all(vfs, &by_name.logs))?;
     let (mut view, mut missing) = View::open(vfs, dir, names, live)?;
-    // Tables with a final name that no edit names: the edit that adds them may never have been
-    // written, or was lost with the manifest's end.
+    // SSTables that have a final name but are not referenced by any edit. The edit that adds them
+    // was either never written, or lost with the end of the manifest.
     let mut new = view.others();
     new.retain(|(name, _)| matches!(name, FileName::Table(it) if !history.removed.contains(it)));
     let mut doubtful = Vec::new();
@@ -141,7 +141,8 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<Stock> {
     Ok(stock)
 }
 
-/// Why the manifest cannot be the latest one; `is_replaced` means that some files it names were replaced by others.
+/// Returns the reason why the manifest must be out of date, if there is one. `is_replaced` means
+/// that some referenced files are missing while unreferenced SSTables exist.
 fn why_older(vfs: &dyn Vfs, view: &View, is_replaced: bool) -> Result<Option<String>> {
     if let Some(log) = view.unnamed_logs(vfs)?.first() {
         let number = number_of(log.path());
@@ -151,8 +152,9 @@ fn why_older(vfs: &dyn Vfs, view: &View, is_replaced: bool) -> Result<Option<Str
     Ok((is_replaced && view.state.is_some()).then(|| what.to_owned()))
 }
 
-/// The manifest that CURRENT names, if everything wrong with it can be restored; without CURRENT,
-/// the one that the newest log was closed with, if nothing came later.
+/// Returns the live files of a manifest that can still be trusted. That is the manifest that
+/// CURRENT points to, if all its corruption can be corrected. Without CURRENT, it is the manifest
+/// that the newest WAL was closed with, if no edit came later.
 fn believable(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Live>> {
     let found = store::by_name(vfs, dir)?;
     let newest = Witness::all(vfs, &found.logs[found.logs.len().saturating_sub(1)..]).pop();
@@ -171,15 +173,16 @@ fn believable(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Live>> {
     Ok((named.is_some() || is_last).then_some(live))
 }
 
-/// What is lost with a new table if its edit was written. The output of a merge is in its inputs as
-/// well, which exist until the edit counts.
+/// Returns the data that is lost with an unreferenced SSTable if its edit was in fact written. A
+/// compaction output is never a loss: its data is also in the inputs, which exist until the edit is
+/// committed.
 fn doubtful_table(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
     let what = "no edit names this table: whether it counts is not known";
     let loss = Loss::unknown(path, what);
     Ok(match properties(vfs.open(path, Access::Read)?)? {
         Some(it) if it.origin == Origin::Compaction => None,
         Some(it) => {
-            // Its range tombstones may have deleted other keys.
+            // The SSTable's range tombstones may have deleted keys outside its bounds.
             let is_all = it.ranges.tombstones.is_empty();
             let keys = is_all.then_some((Some(it.smallest.user), it.largest.user));
             Some(Loss { keys, ops: Some(it.entries), ..loss })
@@ -189,7 +192,8 @@ fn doubtful_table(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
 }
 
 impl Stock {
-    /// Without a trusted manifest, a log counts if it belongs to this store and no edit dropped it.
+    /// Selects the WALs to replay. Without a trusted manifest, a WAL is replayed if it belongs to
+    /// this store and no edit dropped it.
     fn sort_logs(&mut self) {
         for mut log in std::mem::take(&mut self.view.logs) {
             if !self.has_state() {
@@ -206,9 +210,9 @@ impl Stock {
         }
     }
 
-    /// Without a trusted manifest: tables that the last readable edits have but that do not exist.
-    /// A table is not missing if another was made from it. With `has_lost_merge`, any of them may
-    /// have been merged, so none counts as missing.
+    /// Reports the SSTables that the last readable edits reference but that do not exist. Used when
+    /// no manifest is trusted. An SSTable is not missing if it was an input of an existing SSTable.
+    /// With `has_lost_compaction`, any SSTable may have been compacted away, so none is reported.
     fn missing_by_history(&mut self, vfs: &dyn Vfs) -> Result<()> {
         if self.history.has_lost_merge {
             return Ok(());

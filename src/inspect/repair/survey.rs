@@ -1,4 +1,4 @@
-//! Surveys one table: how much of it is readable.
+//! Determines how much of an SSTable is readable.
 
 use std::sync::Arc;
 
@@ -15,17 +15,18 @@ use crate::inspect::table::doctor::{changes, doctor};
 use crate::inspect::view::StoreTable;
 use crate::types::SeqNo;
 
-/// A table that is at least partly readable.
+/// An SSTable that is at least partly readable.
 #[derive(Debug)]
 pub(super) struct Surveyed {
     pub(super) table: StoreTable,
-    /// Its manifest metadata; for a damaged table, only keys and sequence numbers are valid.
+    /// The SSTable's metadata for the manifest. For a corrupt SSTable, only the keys and sequence
+    /// numbers are valid.
     pub(super) meta: TableMeta,
-    /// It can be copied as it is.
+    /// Whether the SSTable can be copied unchanged.
     pub(super) is_sound: bool,
-    /// It is read with its damage restored.
+    /// Whether reads of the SSTable go through patches that correct its corruption.
     pub(super) is_mended: bool,
-    /// How many of its entries can be read.
+    /// The number of readable entries.
     pub(super) entries: u64,
     /// The job and sequence number of the ingest it belongs to.
     pub(super) ingest: Option<(u64, SeqNo)>,
@@ -39,7 +40,8 @@ pub(super) struct Survey {
     entries: u64,
 }
 
-/// Reads a table, and again with its damage restored if checksums prove the original content.
+/// Reads an SSTable. If it is corrupt and checksums prove the original content, reads it again with
+/// the corrections applied.
 pub(super) fn survey(table: &StoreTable) -> Result<Survey> {
     let survey = read(table)?;
     if survey.findings.iter().any(Finding::is_damage)
@@ -52,14 +54,15 @@ pub(super) fn survey(table: &StoreTable) -> Result<Survey> {
     Ok(survey)
 }
 
-/// The table with every fix that the doctor knows, if there is one; the file itself stays unchanged.
+/// Returns the SSTable with all patches from `doctor` applied in memory, or `None` if there are no
+/// patches. The file itself is not modified.
 fn mended(table: &StoreTable) -> Result<Option<StoreTable>> {
     let mut cures = match doctor(&*table.file, &[]) {
         Ok(diagnoses) => changes(&diagnoses),
         Err(Error::NotOurs { .. } | Error::Corruption(_)) => return Ok(None),
         Err(error) => return Err(error),
     };
-    // The blocks of a table that was cut are found without what follows them.
+    // Drop patches beyond the end of a truncated file. Its data blocks can be found without them.
     let size = table.file.size()?;
     cures.retain(|offset, bytes| offset + bytes.len() as u64 <= size);
     if cures.is_empty() {
@@ -83,7 +86,7 @@ fn read(table: &StoreTable) -> Result<Survey> {
     let (number, size) = (table.number, table.file.size()?);
     let found = footer.as_ref().zip(properties.as_ref());
     let found = found.map(|(it, says)| TableMeta { number, ..TableMeta::of(says, it, size) });
-    // An intact footer is the best source; otherwise the manifest knows as well.
+    // Prefer the file's own footer, and fall back on the block handles in the manifest.
     let is_foreign = footer.is_some_and(|footer| table.wrong_id(&footer).is_some());
     let surveyed = footer.or(table.described_footer()?).filter(|_| !is_foreign);
     let table = StoreTable { surveyed, ..table.clone() };
@@ -105,12 +108,12 @@ fn read(table: &StoreTable) -> Result<Survey> {
     Ok(survey)
 }
 
-/// The job and sequence number of the ingest that a table belongs to.
+/// Returns the job and sequence number of the ingest that an SSTable belongs to.
 pub(super) fn ingest_of(properties: &Properties) -> Option<(u64, SeqNo)> {
     (properties.origin == Origin::Ingest).then_some((properties.job, properties.max_seqno))
 }
 
-/// The loss of a whole table.
+/// Returns the loss of a whole SSTable.
 fn all_of(table: &StoreTable, what: impl Into<String>) -> Loss {
     let keys = table.meta.as_ref();
     let keys = keys.map(|meta| (Some(meta.smallest.user.clone()), meta.largest.user.clone()));
@@ -122,7 +125,8 @@ fn all_of(table: &StoreTable, what: impl Into<String>) -> Loss {
 }
 
 impl Survey {
-    /// Reads all entries of a damaged table: what is lost, and what the rest spans.
+    /// Reads all entries of a corrupt SSTable, records the losses, and returns the metadata for the
+    /// readable rest.
     fn count(
         &mut self,
         table: &StoreTable,
@@ -149,7 +153,8 @@ impl Survey {
             span.min_seqno = span.min_seqno.min(seqno);
             span.max_seqno = span.max_seqno.max(seqno);
         }
-        // Known range tombstones are kept; an unknown one may have deleted any key.
+        // Range tombstones in the metadata are kept. Without metadata, a lost range tombstone may
+        // have deleted any key.
         let is_known = described.is_some();
         let of_block =
             |lost| Loss { keys: of_block(lost).keys.filter(|_| is_known), ..of_block(lost) };
@@ -160,14 +165,14 @@ impl Survey {
             self.losses.extend(end.map(|loss| loss.at(offset, size)));
         }
         self.entries = span.as_ref().map_or(0, |span| span.entries);
-        // The original range matters for the order of the tables, since it includes lost blocks.
+        // Prefer the original range, which includes the lost blocks, for ordering the SSTables.
         let described = described.filter(|it| span.is_some() || !it.ranges.tombstones.is_empty());
         Ok(described.or(span))
     }
 }
 
-/// The loss of everything after the last block of a table that was cut, unless nothing was there. With `is_all`,
-/// nothing else is lost.
+/// Returns the loss of the entries after the last block of a truncated SSTable, or `None` if there
+/// were no such entries. `is_only_loss` means that no other block is lost.
 fn the_end(
     table: &StoreTable,
     left: &TableMeta,
@@ -187,7 +192,7 @@ fn the_end(
     (left.largest != whole.largest).then_some(loss)
 }
 
-/// The loss of a data block. For the first block, no key marks its start.
+/// Returns the loss of a data block. The first block has no lower key bound.
 fn of_block(lost: &Finding) -> Loss {
     let keys = lost.keys.clone();
     let keys = keys.map(|(first, last)| ((lost.offset != Some(0)).then_some(first), last));

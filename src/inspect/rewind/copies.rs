@@ -1,8 +1,9 @@
-//! Decides whether a checkpoint or a backup shows the store's own past.
+//! Decides whether a checkpoint or backup is a past state of this store.
 //!
-//! It has an id of its own and does not name its origin. It may be of another store, or of a history that a restore has
-//! abandoned, or it may have been written to; then the same sequence numbers stand for other operations. But a true
-//! copy has exactly the tables that the store had at some time, and besides them only what was in memory then.
+//! A copy has its own store id and does not record its origin. It may come from another store or
+//! from a history that a restore has abandoned, or it may have been written to. In these cases, the
+//! same sequence numbers stand for different operations. A true copy has exactly the SSTables that
+//! the store had at some time, plus the contents of the memtables at that time.
 
 use super::gaps::{Outline, fingerprint};
 use super::logs::TrustedLogs;
@@ -16,21 +17,22 @@ use crate::inspect::versions::{KeyRange, Versions};
 use crate::inspect::view::{StoreTable, View};
 use crate::types::SeqNo;
 
-/// What a copy has to do with the store.
+/// How a checkpoint or backup relates to the store's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kinship {
-    /// It is what the store was at some time.
+    /// The copy is a past state of the store.
     Proven,
-    /// Nothing shows that: it serves for guesses only.
+    /// The relation cannot be proven, so the copy is used only for guesses.
     Unproven,
-    /// It has operations that the store never had: it is left out.
+    /// The copy has operations that the store never had, so it is ignored.
     Refuted,
 }
 
-/// The store's tables, its earlier trees, its logs, and the times of its operations.
+/// The store's SSTables, its earlier trees, its WALs, and the write times of its operations.
 type OwnFiles<'a> = (&'a TableSet, &'a Outline, &'a TrustedLogs, &'a Timeline);
 
-/// The copies that are worth reading: the nearest up to the moment and the nearest after it, proven ones if possible.
+/// Selects the copies to read: the nearest at or before `at`, and the nearest after it. Proven
+/// copies are preferred.
 pub(super) fn nearest<E: From<Error>>(
     copies: &[View],
     own: OwnFiles<'_>,
@@ -58,14 +60,15 @@ pub(super) fn nearest<E: From<Error>>(
     Ok(sides.into_iter().flatten().collect())
 }
 
-/// Finds the place of a copy in the store's history.
+/// Locates a copy in the store's history.
 fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship> {
     let (trees, all) = (&own.1.trees, fingerprint(copy.metas.iter()));
     if let Some(tree) = trees.iter().find(|it| (it.tables, it.upto) == (all, copy.upto)) {
         copy.edits = tree.edit;
         return Ok(Kinship::Proven);
     }
-    // Both know when the copy's last operation was written, if it is the same one.
+    // If the copy's last operation is also the store's, both must record the same write time for
+    // it.
     let times = view.state.as_ref().and_then(|state| state.timeline.period_of(copy.upto));
     let times = times.zip(own.3.period_of(copy.upto));
     let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
@@ -96,14 +99,14 @@ fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship>
         return Ok(Kinship::Unproven);
     };
     (copy.edits, copy.shared_upto) = (trees[index].edit, trees[index].upto);
-    // Tables alone do not tell: every store begins without any, or with those of its origin.
+    // Matching SSTables alone are no proof: every store starts with none, or with its origin's.
     let has_sign = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
     let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);
     Ok(if has_sign && is_in_time { Kinship::Proven } else { Kinship::Unproven })
 }
 
-/// Whether the store has one of the operations in these tables, which are from `first` to `last`; none if it has another
-/// in the place of one.
+/// Compares the operations in `tables`, which range from `first` to `last`, with the store's.
+/// Returns whether at least one matches, or `None` if the store contradicts any of them.
 fn agreement(
     tables: Vec<StoreTable>,
     (first, last): (SeqNo, SeqNo),
@@ -124,7 +127,7 @@ fn agreement(
     while reader.next()? {
         let Some(theirs) = reader.versions.first().filter(|it| it.set == Some(0)) else { continue };
         let is_same_op = |it: &&SeenVersion| it.set != Some(0) && it.seqno == theirs.seqno;
-        // A merge turns a value that has expired into a tombstone.
+        // A compaction turns an expired value into a tombstone.
         let expires = theirs.value().is_some_and(|(_, it)| it.expires_ms.is_some());
         match reader.versions.iter().rfind(is_same_op) {
             Some(ours) if ours.value() == theirs.value() => agrees = true,

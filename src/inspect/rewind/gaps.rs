@@ -1,9 +1,10 @@
-//! What the manifests tell about operations that no log has any more: which keys they may have been about, and which of
-//! them a flush or a merge may have dropped.
+//! Uses the manifests to reason about operations that are no longer in any WAL: which keys they may
+//! have affected, and which of them a flush or a compaction may have dropped.
 //!
-//! A job drops a version only for a newer one among its inputs, or for a newer range delete; and a tombstone only if
-//! reads find nothing without it, too. So the tables still show a moment as it was, except where one job had both what
-//! is older than the moment and what is newer, and wrote fewer entries than it read.
+//! A job drops a version only if its inputs contain a newer version, or if a newer range tombstone
+//! covers it. It drops a tombstone only if reads find nothing without the tombstone either. So the
+//! SSTables still show the state at the target time, except where one job read entries from both
+//! before and after that time and wrote fewer entries than it read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,18 +23,19 @@ use crate::types::{FileId, FileNumber, SeqNo};
 /// The trees that a store has had.
 #[derive(Debug, Default)]
 pub(super) struct Outline {
-    /// Oldest first.
+    /// The trees, oldest first.
     pub(super) trees: Vec<PastTree>,
-    /// What happened to the logs up to this one is not recorded any more.
+    /// The remaining manifests do not record how the WALs up to this number ended.
     pub(super) logs_forgotten: FileNumber,
 }
 
-/// Tells one set of tables from another: their ids are random.
+/// Returns a fingerprint of a set of SSTables: the XOR of their random ids.
 pub(super) fn fingerprint<'a>(tables: impl Iterator<Item = &'a TableMeta>) -> u64 {
     tables.fold(0, |sum, table| sum ^ table.id.0)
 }
 
-/// Visits the edits up to this number, each with whether those before it are missing. Fails if the last is.
+/// Visits the edits up to number `upto`. The flag passed to `visit` is set for the first edit and
+/// for each edit after a gap. Fails if edit `upto` is missing.
 fn each_edit(
     history: &ManifestHistory,
     upto: u64,
@@ -74,27 +76,31 @@ impl Outline {
     }
 }
 
-/// For one moment and each key, the newest operation up to it that no log has and that …
+/// The gaps in the record for one target time. An operation is *unlogged* if it is no longer in any
+/// WAL.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
-    /// … may have been about the key;
+    /// For each key, the newest unlogged operation up to the target time that may have affected it.
     pub(super) unlogged: KeyMarks,
-    /// … may have been dropped for a version from after the moment;
+    /// For each key, the newest unlogged operation up to the target time that may have been dropped
+    /// because of a version written after that time.
     pub(super) shadowed: KeyMarks,
-    /// … may have been dropped for a range delete from after the moment;
+    /// For each key, the newest unlogged operation up to the target time that may have been dropped
+    /// because of a range tombstone written after that time.
     pub(super) buried: KeyMarks,
-    /// … may have been dropped for a version that is now in this table, or for one before that.
+    /// For each SSTable, the newest unlogged operation up to the target time that may have been
+    /// dropped because of a version in this SSTable or in the SSTables it was compacted from.
     pub(super) by_table: BTreeMap<FileId, SeqNo>,
-    /// The newest version that may have been the reason to drop one.
+    /// For each key, the newest version that may have caused an older version to be dropped.
     pub(super) shadowed_by: KeyMarks,
-    /// Not 0 where an operation after the moment that no log has may have been about the key.
+    /// Non-zero for the keys that an unlogged operation after the target time may have affected.
     pub(super) unlogged_later: KeyMarks,
-    /// The newest version that may have gone without any operation, at a time that is not known: with a table that was
-    /// dropped for its age, or in a repair.
+    /// For each key, the newest version that may have been removed without an operation, at an
+    /// unknown time: in an SSTable that was dropped because of its age, or by a repair.
     pub(super) void: KeyMarks,
 }
 
-/// Collects the [`Gaps`] of a moment.
+/// Collects the [`Gaps`] for one target time.
 pub(super) struct GapSearch<'a> {
     at: SeqNo,
     logs: &'a TrustedLogs,
@@ -102,7 +108,7 @@ pub(super) struct GapSearch<'a> {
     pub(super) gaps: Gaps,
     /// The range tombstones in the tree, by table.
     tombstones: BTreeMap<FileId, Arc<[RangeTombstone]>>,
-    /// The last operation in tables.
+    /// The sequence number of the last flushed operation.
     flushed: SeqNo,
     merges: u64,
 }
@@ -113,7 +119,7 @@ impl<'a> GapSearch<'a> {
         GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, merges: 0 }
     }
 
-    /// Follows the edits that led to these tables, as far as they are recorded.
+    /// Replays the recorded edits that led to the SSTables in `set`.
     pub(super) fn follow(&mut self, history: &ManifestHistory, set: &TableSet) -> Result<()> {
         let forgotten =
             history.links.first().and_then(|link| link.lineage).map_or(0, |it| it.edits);
@@ -156,12 +162,13 @@ impl<'a> GapSearch<'a> {
         self.flushed = upto;
     }
 
-    /// The newest of these operations up to the moment that no log has.
+    /// Returns the newest unlogged operation from `first` to `last` that is not after the target
+    /// time.
     fn missing(&self, first: SeqNo, last: SeqNo) -> SeqNo {
         self.logs.newest_missing(first, last.min(self.at))
     }
 
-    /// Anything may have happened before this edit.
+    /// Handles an edit whose preceding history is unknown, by assuming the worst.
     fn unrecorded(&mut self, edit: &AppliedEdit<'_>) {
         let upto = edit.state.last_seqno;
         self.unrecorded_tables(edit.state.tables().map(|(_, table)| table), upto);
@@ -170,7 +177,8 @@ impl<'a> GapSearch<'a> {
         }
     }
 
-    /// Anything may have led to these tables, which have the operations up to `upto`.
+    /// Assumes the worst for SSTables whose history is unknown. They hold the operations up to
+    /// `upto`.
     fn unrecorded_tables<'t>(&mut self, tables: impl Iterator<Item = &'t TableMeta>, upto: SeqNo) {
         let missing = self.missing(SeqNo(1), upto);
         self.gaps.unlogged.raise(&[], &[], missing);
@@ -182,7 +190,7 @@ impl<'a> GapSearch<'a> {
         tables.for_each(|table| self.shadow(table, missing));
     }
 
-    /// A table has got the operations from `first` to `last`.
+    /// Records that an SSTable received the operations from `first` to `last`.
     fn wrote(&mut self, table: &TableMeta, first: SeqNo, last: SeqNo) {
         let later = self.logs.newest_missing(first.max(self.at.plus(1)), last);
         let marks = [(self.missing(first, last), &mut self.gaps.unlogged)];
@@ -193,11 +201,11 @@ impl<'a> GapSearch<'a> {
         }
     }
 
-    /// A table was written from memory, with what follows the tables before, up to `last`.
+    /// Records a flush, which wrote the operations after the previous flush up to `last`.
     fn flush(&mut self, table: &TableMeta, last: SeqNo) {
         let first = self.flushed.plus(1);
         self.wrote(table, first, last);
-        // Range tombstones are cut and joined, so their count says nothing.
+        // Range tombstones are split and joined, so with them the entry count proves nothing.
         let count = last.0.saturating_sub(self.flushed.0);
         let is_whole = table.ranges.tombstones.is_empty() && table.entries == count;
         if last > self.at && !is_whole {
@@ -207,7 +215,8 @@ impl<'a> GapSearch<'a> {
         }
     }
 
-    /// What is newer than the moment in this table may have made a job drop operations up to `missing`.
+    /// Records that this SSTable's entries from after the target time may have caused a job to drop
+    /// operations up to `missing`.
     fn shadow(&mut self, table: &TableMeta, missing: SeqNo) {
         if missing == SeqNo::ZERO {
             return;
@@ -233,7 +242,7 @@ impl<'a> GapSearch<'a> {
                 self.gaps.shadowed.raise_table(input, missing);
                 dropped = dropped.max(missing);
             }
-            // With the version that hid one, the last sign of that goes too.
+            // If the shadowing version is dropped too, no trace of the shadowed version remains.
             if !is_whole {
                 self.bury(input, missing.max(earlier));
             }
@@ -244,7 +253,7 @@ impl<'a> GapSearch<'a> {
         self.gaps.by_table.extend(outputs.iter().map(|it| (it.id, dropped.max(inherited))));
     }
 
-    /// The range deletes from after the moment were applied to this table.
+    /// Records that the range tombstones from after the target time were applied to this SSTable.
     fn bury(&mut self, table: &TableMeta, missing: SeqNo) {
         let (first, end) = (&table.smallest.user, after(&table.largest.user));
         if missing == SeqNo::ZERO || !self.range.touches(first, &table.largest.user) {
@@ -256,7 +265,8 @@ impl<'a> GapSearch<'a> {
         }
     }
 
-    /// Tables were dropped without a merge: for their age, unless nothing in them counted any more.
+    /// Records SSTables that were dropped without being read. Unless range tombstones covered all
+    /// their entries, they were dropped because of their age.
     fn drop_unread(&mut self, tables: &[&TableMeta]) {
         let mut deleted = RangeTombstones::default();
         self.tombstones.values().flat_map(|it| &**it).for_each(|it| deleted.insert(it, None));

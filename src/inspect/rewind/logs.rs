@@ -1,7 +1,8 @@
-//! The operations in logs, old and live, that are known to have taken effect.
+//! The operations in live and retained WALs that are known to have taken effect.
 //!
-//! A log may hold others: after the end that a recovery found, or because a recovery gave it up. Their sequence numbers
-//! were used again. So an old log counts only if the manifests tell how it ended.
+//! A WAL may also hold operations that never took effect, because they follow the end that recovery
+//! determined or because recovery discarded the WAL. Their sequence numbers were reused. So a
+//! retained WAL is trusted only if the manifests record how it ended.
 
 use std::sync::Arc;
 
@@ -20,17 +21,17 @@ use crate::types::SeqNo;
 
 #[derive(Debug, Default)]
 pub(super) struct TrustedLogs {
-    /// Oldest first.
+    /// The runs of logged operations, oldest first.
     pub(super) runs: Vec<LoggedRun>,
-    /// Their range deletes that touch the keys in question.
+    /// The WALs' range tombstones that overlap the queried keys.
     pub(super) tombstones: Vec<RangeTombstone>,
-    /// The last operation in the store. What a writer adds meanwhile does not count.
+    /// The store's last operation. Operations that a writer adds later are ignored.
     pub(super) last: SeqNo,
-    /// What is wrong with live logs. Damage in an old one only ends it early.
+    /// The corruption in live WALs. Corruption in a retained WAL only shortens its run.
     pub(super) damage: Vec<Finding>,
 }
 
-/// A log that has every operation from `first` to `last`.
+/// A WAL that holds every operation from `first` to `last`.
 #[derive(Debug)]
 pub(super) struct LoggedRun {
     pub(super) log: StoreLog,
@@ -60,7 +61,8 @@ impl TrustedLogs {
         Ok(logs)
     }
 
-    /// The newest of these sequence numbers that no log has; 0 if they have all.
+    /// Returns the highest sequence number from `first` to `last` that is in no WAL, or 0 if the
+    /// WALs hold them all.
     pub(super) fn newest_missing(&self, first: SeqNo, mut last: SeqNo) -> SeqNo {
         let before = self.runs.partition_point(|run| run.first <= last);
         for run in self.runs[..before].iter().rev() {
@@ -72,7 +74,8 @@ impl TrustedLogs {
         if last < first { SeqNo::ZERO } else { last }
     }
 
-    /// Takes the operations of a log up to `upto` and to its first flaw; returns whether the next log can continue it.
+    /// Adds a WAL's operations up to `upto` or to the first finding. Returns whether the next WAL
+    /// can continue this one.
     fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyRange) -> Result<bool> {
         let (mut run, mut end, mut is_broken) = (None::<(SeqNo, SeqNo)>, 0, false);
         let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
@@ -81,7 +84,7 @@ impl TrustedLogs {
             is_broken |= item.finding().is_some();
             let LogItem::Frame(frame) = item else { return Ok(()) };
             if let LogRecord::Batch(payload, _) = frame.content {
-                // An ingest has come since the manifest was read.
+                // A gap here means that an ingest happened after the manifest was read.
                 is_broken |= log.is_live && payload.first > self.last.plus(1);
             }
             for (seqno, op) in frame.content.ops().filter(|it| !is_broken && it.0 <= upto) {

@@ -1,4 +1,4 @@
-//! A sequence number for every key, raised range by range.
+//! A map from every key to a sequence number, which is raised one key range at a time.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -7,18 +7,20 @@ use crate::format::ranges::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::types::SeqNo;
 
-/// The highest sequence number that each key was marked with; 0 at first.
+/// The highest sequence number that each key was marked with; initially 0.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyMarks {
-    /// Each holds up to the next, which is another one.
+    /// A step function: each mark applies from its key up to the next key, whose mark differs.
     steps: BTreeMap<Vec<u8>, SeqNo>,
 }
 
 impl KeyMarks {
-    /// For each key, the newest of these range tombstones up to a sequence number.
+    /// Marks each key with the newest range tombstone that covers it, ignoring tombstones newer
+    /// than `upto`.
     pub(super) fn of<'a>(all: impl Iterator<Item = &'a RangeTombstone>, upto: SeqNo) -> KeyMarks {
         let mut all: Vec<_> = all.filter(|it| it.seqno <= upto).collect();
-        // In this order each replaces the steps that it passes, so the cost is linear.
+        // In ascending order, each tombstone replaces the steps that it covers, so the cost is
+        // linear.
         all.sort_unstable_by_key(|it| it.seqno);
         let mut marks = KeyMarks::default();
         all.iter().for_each(|it| marks.raise(&it.from, &it.to, it.seqno));
@@ -56,13 +58,13 @@ impl KeyMarks {
         self.steps.extract_if((Included(from.to_vec()), end), is_no_step).for_each(drop);
     }
 
-    /// Marks the keys from a table's first to its last.
+    /// Marks the key range of an SSTable.
     pub(super) fn raise_table(&mut self, table: &TableMeta, seqno: SeqNo) {
         self.raise(&table.smallest.user, &after(&table.largest.user), seqno);
     }
 }
 
-/// The first key after this one.
+/// Returns the smallest key that is greater than `key`.
 pub(super) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

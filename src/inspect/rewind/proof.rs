@@ -1,11 +1,13 @@
-//! Decides whether the versions that are left of a key prove what it held at a moment.
+//! Decides whether the surviving versions of a key prove its state at the target time.
 //!
-//! Every version and every range tombstone says what the key held at its own sequence number, and all tables of a store
-//! together say it for their last one. The latest such statement up to the moment is the answer if no operation can hide
-//! between the two. There are two ways to know that:
+//! Every version and every range tombstone gives the key's state at its own sequence number. All
+//! SSTables of a store together give the state at their last sequence number. The latest such
+//! evidence up to the target time is the answer, provided that no unseen operation lies between the
+//! evidence and the target time. There are two ways to prove that:
 //!
-//! - The logs have every operation in between that may have been about the key.
-//! - Tables that reach beyond the moment would still have it: no job can have dropped it.
+//! - The WALs hold every operation in between that may have affected the key.
+//! - SSTables that extend past the target time would still hold such an operation, because no job
+//!   can have dropped it.
 
 use super::gaps::{GapSearch, Gaps};
 use super::logs::TrustedLogs;
@@ -21,24 +23,25 @@ use crate::inspect::versions::KeyRange;
 use crate::inspect::view::{StoreTable, View};
 use crate::types::SeqNo;
 
-/// The tables of the store, or of a copy: what it held after one operation.
+/// The SSTables of the store or of a copy. Together they give the state at one sequence number.
 #[derive(Debug)]
 pub(super) struct TableSet {
     pub(super) tables: Vec<StoreTable>,
-    /// What the manifest says of them, and of those that are missing.
+    /// The manifest's metadata for the SSTables, including missing SSTables.
     pub(super) metas: Vec<TableMeta>,
-    /// That operation.
+    /// The sequence number of the last operation in the SSTables.
     pub(super) upto: SeqNo,
-    /// Whether its history is the store's own. If not, it proves nothing.
+    /// Whether the set comes from the store's own history. If not, it cannot serve as proof.
     pub(super) is_kin: bool,
-    /// The edit of the store that led to these tables, and those that a checkpoint has added from memory.
+    /// The number of the store's edit that led to these SSTables. `from_memory` lists the extra
+    /// SSTables that a checkpoint wrote from the memtables.
     pub(super) edits: u64,
     pub(super) from_memory: Vec<TableMeta>,
-    /// The last operation in the tables of that edit.
+    /// The last sequence number in the SSTables that the store had at edit number `edits`.
     pub(super) shared_upto: SeqNo,
-    /// Not 0 where damage was found so far.
+    /// Non-zero for the keys affected by the corruption found so far.
     pub(super) damaged: KeyMarks,
-    /// Not reported yet.
+    /// The findings that have not been reported yet.
     findings: Vec<Finding>,
 }
 
@@ -66,7 +69,8 @@ impl TableSet {
         self.metas.iter().flat_map(|table| &*table.ranges.tombstones)
     }
 
-    /// Notes the damage among these findings and those not reported yet, and returns it.
+    /// Returns the corruption among `found` and the unreported findings, and marks the affected
+    /// keys.
     pub(super) fn take_damage(&mut self, mut found: Vec<Finding>) -> Vec<Finding> {
         found.append(&mut self.findings);
         found.retain(Finding::is_damage);
@@ -84,7 +88,7 @@ impl TableSet {
     }
 }
 
-/// What a key held, from the operation `seqno` on, and at least until `until`.
+/// A key's state from sequence number `seqno` until at least `until`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Held<'v> {
     pub(super) value: Option<(&'v [u8], Attributes)>,
@@ -93,26 +97,28 @@ pub(super) struct Held<'v> {
 }
 
 impl<'v> Held<'v> {
-    /// What the newest of these versions says, or a range delete that is newer.
+    /// Returns the state given by the newest of these versions, or by the range tombstone at
+    /// `deleted` if that is newer.
     pub(super) fn newest(all: impl Iterator<Item = &'v SeenVersion>, deleted: SeqNo) -> Held<'v> {
         let of = |it: &'v SeenVersion| Held { value: it.value(), seqno: it.seqno, until: it.seqno };
         all.map(of).fold(Held { value: None, seqno: deleted, until: deleted }, Held::later)
     }
 
-    /// Of the same operation a value says more: a merge turns it into a tombstone when it has expired.
+    /// Returns the state that is valid until later. In a tie a value wins, because a compaction
+    /// turns an expired value into a tombstone.
     fn later(self, other: Held<'v>) -> Held<'v> {
         std::cmp::max_by_key(self, other, |it| (it.until, it.value.is_some()))
     }
 }
 
-/// What is known about one moment before any key is read.
+/// The facts about one target time that are collected before any key is read.
 #[derive(Debug)]
 pub(super) struct Hindsight {
-    /// The last operation up to it.
+    /// The last operation at or before the target time.
     pub(super) at: SeqNo,
-    /// The newest range delete up to it in the logs.
+    /// For each key, the newest range tombstone in the WALs up to the target time.
     deleted: KeyMarks,
-    /// For each set of tables the same, and what may be missing in it.
+    /// For each set of SSTables: its newest range tombstones up to the target time, and its gaps.
     sets: Vec<(KeyMarks, Gaps)>,
 }
 
@@ -137,7 +143,7 @@ impl Hindsight {
         Ok(Hindsight { at, deleted: KeyMarks::of(logs.tombstones.iter(), at), sets })
     }
 
-    /// All that an answer depends on, besides versions and damage.
+    /// Returns all key marks that a proof depends on, apart from the corruption marks.
     pub(super) fn marks(&self) -> impl Iterator<Item = &KeyMarks> {
         let of_sets = self.sets.iter().flat_map(|(deleted, it)| {
             [deleted, &it.unlogged, &it.unlogged_later, &it.shadowed, &it.buried, &it.void]
@@ -145,7 +151,7 @@ impl Hindsight {
         of_sets.chain([&self.deleted])
     }
 
-    /// What the key held, if that can be proven.
+    /// Returns the key's state at the target time, if it can be proven.
     pub(super) fn proven<'v>(
         &self,
         key: &[u8],
@@ -161,7 +167,8 @@ impl Hindsight {
         let latest = sound().map(in_tables).fold(logged, Held::later);
         let by_tables = |set: usize| {
             let own = in_tables(set);
-            // A tombstone that had nothing left to hide may be gone, so tables without a value prove only that.
+            // A compaction may have dropped a tombstone that hid nothing, so SSTables without a
+            // value can prove only that the key was absent.
             let fits = |held: &Held<'_>| own.value.is_some() || held.value.is_none();
             let is_last = |held: &Held<'_>| !self.may_lack(set, (own, held.until), key, versions);
             [latest, own.later(logged)].into_iter().filter(fits).find(is_last)
@@ -173,7 +180,8 @@ impl Hindsight {
         by_logs.or_else(reaching).filter(|held| void == SeqNo::ZERO || void < held.seqno)
     }
 
-    /// The last value up to the moment in any file, unless it is known to have been deleted by then.
+    /// Returns the key's newest value up to the target time in any file, unless the key is known to
+    /// have been deleted by then.
     pub(super) fn guess<'v>(
         &self,
         key: &[u8],
@@ -183,7 +191,7 @@ impl Hindsight {
         in_tables.fold(self.read(None, key, versions), Held::later).value
     }
 
-    /// Whether the key may have got a value after `since`, up to the moment.
+    /// Whether the key may have been written after `since`, up to the target time.
     pub(super) fn may_be_written_after(
         &self,
         since: SeqNo,
@@ -194,14 +202,16 @@ impl Hindsight {
             || versions.iter().any(|it| since < it.seqno && it.seqno <= self.at)
     }
 
-    /// What a set of tables, or the logs, show at the moment.
+    /// Returns the key's state at the target time according to one set of SSTables or, if `set` is
+    /// `None`, the WALs.
     fn read<'v>(&self, set: Option<usize>, key: &[u8], versions: &'v [SeenVersion]) -> Held<'v> {
         let deleted = set.map_or(&self.deleted, |set| &self.sets[set].0);
         let then = versions.iter().filter(|it| it.set == set && it.seqno <= self.at);
         Held::newest(then, deleted.at(key))
     }
 
-    /// Whether a job may have dropped an operation between `since` and the moment from tables that show `own`.
+    /// Whether a job may have dropped an operation between `since` and the target time from a set
+    /// of SSTables. `own` is the state that the set shows.
     fn may_lack(
         &self,
         set: usize,
@@ -214,7 +224,8 @@ impl Hindsight {
             |it: &SeenVersion| self.at < it.seqno && it.seqno <= gaps.shadowed_by.at(key);
         let had_reason =
             || gaps.unlogged_later.at(key) > SeqNo::ZERO || versions.iter().any(is_in_job);
-        // Above a value that is left, what hid the operation is left too, or something newer in its place.
+        // If an older value survives, then the version that shadowed the dropped operation also
+        // survives, or a newer version has replaced it.
         let is_trace = |it: &SeenVersion| {
             let dropped = gaps.by_table.get(&it.table).copied().unwrap_or_default();
             it.set == Some(set) && it.seqno > own.seqno && dropped > since

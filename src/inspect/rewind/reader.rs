@@ -1,4 +1,4 @@
-//! Reads several sets of tables and the logs side by side, key by key.
+//! Reads several sets of SSTables and the WALs in parallel, key by key.
 
 use super::logs::LoggedRun;
 use crate::error::{Error, Result};
@@ -11,7 +11,8 @@ use crate::types::{FileId, SeqNo, ValueKind};
 /// A value or a tombstone of a single key.
 #[derive(Debug)]
 pub(super) struct SeenVersion {
-    /// The set of tables that it is in, and the table; none in a log.
+    /// The index of the set of SSTables that holds the version; `None` for a WAL. `table` is the
+    /// SSTable's id.
     pub(super) set: Option<usize>,
     pub(super) table: FileId,
     pub(super) seqno: SeqNo,
@@ -25,13 +26,15 @@ impl SeenVersion {
 }
 
 pub(super) struct KeyReader<'a> {
-    /// The sets of tables, then the logs; each with its next version, and the key of that.
+    /// One source per set of SSTables, then one for the WALs. Each is (iterator, next key, next
+    /// version).
     sources: Vec<(Versions, Vec<u8>, Option<SeenVersion>)>,
     runs: Vec<&'a LoggedRun>,
     moments: (SeqNo, SeqNo),
     pub(super) key: Vec<u8>,
-    /// Those of the key, source by source, the newest first. Of the logs' versions before, between and after the two
-    /// moments, only the newest and the oldest.
+    /// The current key's versions, source by source, newest first. The two bounds of the target
+    /// time divide the WAL versions into three groups, and only the newest and oldest of each group
+    /// are kept.
     pub(super) versions: Vec<SeenVersion>,
 }
 
@@ -51,7 +54,8 @@ impl<'a> KeyReader<'a> {
         Ok(reader)
     }
 
-    /// Moves to the next key, if there is one. All damage that may concern it has been found by then.
+    /// Moves to the next key, and returns whether there is one. By then, all corruption that may
+    /// affect the key has been found.
     pub(super) fn next(&mut self) -> Result<bool> {
         let heads = self.sources.iter().filter(|(_, _, next)| next.is_some());
         let Some(key) = heads.map(|(_, key, _)| key).min() else { return Ok(false) };
@@ -77,12 +81,12 @@ impl<'a> KeyReader<'a> {
         self.sources[set].0.take_findings()
     }
 
-    /// The progress in the first set of tables, if it has changed.
+    /// Returns the progress in the first set of SSTables, if it has changed.
     pub(super) fn progress(&mut self) -> Option<Progress> {
         self.sources[0].0.progress()
     }
 
-    /// Reads a source's next version, and returns the one before.
+    /// Advances a source to its next version, and returns the previous version.
     fn advance(&mut self, source: usize) -> Result<Option<SeenVersion>> {
         let set = (source + 1 < self.sources.len()).then_some(source);
         let (versions, key, head) = &mut self.sources[source];
@@ -100,7 +104,8 @@ impl<'a> KeyReader<'a> {
                 break;
             }
         }
-        // What is read of the logs was sound a moment ago.
+        // This part of the WALs was intact on the first read, so corruption means that the file
+        // changed.
         let found = if set.is_none() { versions.take_findings() } else { Vec::new() };
         match found.into_iter().find(Finding::is_damage) {
             Some(Finding { path, .. }) => Err(Error::Moved { path }),
@@ -114,7 +119,8 @@ fn is_logged(runs: &[&LoggedRun], version: &KeyVersion<'_>) -> bool {
     run.is_some_and(|run| run.log.file.path().as_os_str() == version.place.path.as_os_str())
 }
 
-/// Whether it is among the keys of the table that the manifest means. The damage is reported for those only.
+/// Whether the version is within the SSTable's key bounds in the manifest. Corruption is reported
+/// only for keys within those bounds.
 fn fits(table: &TableMeta, version: &KeyVersion<'_>) -> bool {
     (&table.smallest.user[..]..=&table.largest.user[..]).contains(&version.key)
 }

@@ -1,6 +1,7 @@
-//! A block as stored in the file, and what can be recovered from it.
+//! Decodes a stored block, and recovers its content where possible.
 //!
-//! A block that a single flipped bit explains is used with that bit restored, and is damaged all the same.
+//! A block with a single flipped bit is used with that bit corrected, but is still reported as
+//! corrupt.
 
 use std::ops::Deref;
 use std::path::Path;
@@ -20,12 +21,12 @@ pub(super) struct StoredBlock {
     id: FileId,
     pub(super) kind: BlockKind,
     pub(super) handle: Handle,
-    /// Its bytes as they are, damaged or not.
+    /// The raw bytes from the file, without corrections.
     pub(super) bytes: Vec<u8>,
     pub(super) wrong: Option<String>,
-    /// The flipped bit that explains it: (offset in the file, bit).
+    /// The single flipped bit that explains the corruption: (offset in the file, bit).
     pub(super) flipped: Option<(u64, u8)>,
-    /// Its content, with a flipped bit restored; none if it is lost.
+    /// The decoded content, with a flipped bit corrected; `None` if it is unrecoverable.
     pub(super) content: Option<Vec<u8>>,
 }
 
@@ -58,20 +59,20 @@ impl StoredBlock {
         }
     }
 
-    /// Its bytes, with the flipped bit restored.
+    /// Returns the stored bytes with the flipped bit corrected.
     pub(super) fn sealed(&self) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         turn_back(&mut bytes, self.handle.offset, self.flipped);
         bytes
     }
 
-    /// How it is stored, if its trailer is reliable.
+    /// Returns the block's compression, if its checksum verifies.
     pub(super) fn compression(&self) -> Option<Compression> {
         let sealed = self.sealed();
         block::check(&sealed, self.id, self.handle.offset).ok().map(|sealed| sealed.compression)
     }
 
-    /// Whether its columns were arranged before it was compressed.
+    /// Whether the block's content was rearranged by columns before it was compressed.
     pub(super) fn is_arranged(&self) -> bool {
         let sealed = self.sealed();
         block::check(&sealed, self.id, self.handle.offset).is_ok_and(|sealed| sealed.is_arranged)
@@ -84,7 +85,7 @@ impl StoredBlock {
     }
 }
 
-/// The code for a damaged block of this kind.
+/// Returns the finding code for a corrupt block of this kind.
 pub(super) fn code(kind: BlockKind) -> Code {
     match kind {
         BlockKind::Data => Code::BlockDamaged,
@@ -94,7 +95,7 @@ pub(super) fn code(kind: BlockKind) -> Code {
     }
 }
 
-/// The bytes of a part; fewer if the file ends early.
+/// Reads the bytes at `handle`; fewer if the file ends early.
 pub(super) fn read_part(file: &dyn File, handle: Handle) -> Result<Vec<u8>> {
     let limit = file.size()?.saturating_sub(handle.offset).min(u64::from(handle.size));
     let mut bytes = vec![0; limit as usize];
@@ -105,8 +106,8 @@ pub(super) fn read_part(file: &dyn File, handle: Handle) -> Result<Vec<u8>> {
 
 /// The flipped bit that explains a block's wrong checksum.
 ///
-/// For a long block, the chance of a wrong answer is eight times its size in 2³², so the caller
-/// checks that the restored block can be decoded.
+/// The probability of a false match is eight times the block's size divided by 2³². That matters
+/// for a long block, so the caller also checks that the corrected block can be decoded.
 fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
     if sealed.len() <= TRAILER_SIZE || block::check(sealed, id, offset).is_ok() {
         return None;
@@ -116,7 +117,7 @@ fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
     Some((offset + byte as u64, bit))
 }
 
-/// Restores a flipped bit in bytes that begin at `offset`.
+/// Corrects a flipped bit in `bytes`, which begin at file offset `offset`.
 pub(super) fn turn_back(bytes: &mut [u8], offset: u64, flipped: Option<(u64, u8)>) {
     if let Some((place, bit)) = flipped
         && let Some(wrong) = bytes.get_mut((place - offset) as usize)
@@ -125,15 +126,15 @@ pub(super) fn turn_back(bytes: &mut [u8], offset: u64, flipped: Option<(u64, u8)
     }
 }
 
-/// `one flipped bit explains it: bit 3 at 0x1271`.
+/// Describes a flipped bit, as in `one flipped bit explains it: bit 3 at 0x1271`.
 pub(super) fn explain((offset, bit): (u64, u8)) -> String {
     format!("one flipped bit explains it: bit {bit} at {offset:#x}")
 }
 
-/// The most bytes read at a time; a larger piece is read on its own.
+/// The maximum readahead size. A larger request is read without readahead.
 const WINDOW_SIZE: u64 = 1 << 20;
 
-/// A window on a file, which advances with the pieces that are requested.
+/// A buffered reader whose window follows the requested ranges of a file.
 #[derive(Debug)]
 pub(super) struct PieceReader<F> {
     file: F,
@@ -143,7 +144,7 @@ pub(super) struct PieceReader<F> {
 }
 
 impl<F: Deref<Target: File>> PieceReader<F> {
-    /// A window on a file that is not needed from `limit` on.
+    /// Creates a reader that never reads at or beyond `limit`.
     pub(super) fn new(file: F, limit: u64) -> PieceReader<F> {
         PieceReader { file, bytes: Vec::new(), start: 0, limit }
     }
@@ -157,7 +158,7 @@ impl<F: Deref<Target: File>> PieceReader<F> {
         let wanted = size.min(self.limit.saturating_sub(offset));
         let end = self.start + self.bytes.len() as u64;
         if offset < self.start || offset + wanted > end {
-            // Sequential reads get more at a time.
+            // Sequential reads double the readahead.
             let goes_on = (self.start..=end).contains(&offset);
             let more = if goes_on { (2 * self.bytes.len() as u64).min(WINDOW_SIZE) } else { 0 };
             let ahead = wanted.max(more).min(self.limit.saturating_sub(offset));

@@ -1,4 +1,5 @@
-//! Reads data blocks and checks each: by itself, against the previous one, and against the index.
+//! Reads data blocks, and checks each one internally, against the previous block, and against the
+//! index.
 
 use std::ops::Deref;
 
@@ -22,10 +23,10 @@ pub(super) struct DataReader<F> {
     content: Vec<u8>,
 }
 
-/// A data block, if it is readable, and what is wrong with it.
+/// A data block, if it is readable, and the findings about it.
 #[derive(Debug)]
 pub(super) struct DataBlock {
-    /// How it is stored, and its uncompressed size, if its checksum is right.
+    /// The block's compression and uncompressed size, if its checksum is correct.
     pub(super) stored: Option<(Compression, u32)>,
     pub(super) block: Option<Block>,
     pub(super) findings: Vec<Finding>,
@@ -37,7 +38,8 @@ impl<F: Deref<Target: File>> DataReader<F> {
         DataReader { window: PieceReader::new(file, limit), id, content: Vec::new() }
     }
 
-    /// Reads the block at this place: at a position in the index, or else after a key.
+    /// Reads the block at `handle`. Its keys are checked against the index entry `place` or,
+    /// without an index, against the preceding key `before`.
     pub(super) fn read(
         &mut self,
         handle: Handle,

@@ -1,4 +1,4 @@
-//! Names the fields of a table's parts, one after the other, without gaps.
+//! Emits a region for each field of an SSTable's parts, in order and without gaps.
 
 use super::block::StoredBlock;
 use crate::error::Error;
@@ -40,7 +40,8 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.put(size, Purpose::Padding, "reserved", 0)
     }
 
-    /// Names a block, its stored bytes and trailer; with `unpack`, also the content of a compressed one.
+    /// Emits the regions of a block's stored bytes and trailer. With `unpack`, also emits the
+    /// regions of a compressed block's content.
     pub(super) fn block(&mut self, block: &StoredBlock, unpack: bool) -> Result<(), E> {
         let sealed = block.sealed();
         let compression = block.compression();
@@ -104,7 +105,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         }
     }
 
-    /// The entries of a block, of which the first has this number.
+    /// Emits the regions of a block's entries, numbering the entries from `first`.
     fn entries(&mut self, kind: BlockKind, first: usize, block: &Block) -> Result<(), E> {
         let count = block.count();
         let flags = block.content().get(4).copied().unwrap_or_default();
@@ -176,7 +177,8 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.entries(BlockKind::Root, 0, &root.leaves)
     }
 
-    /// Probes and lines; returns what follows.
+    /// Emits the regions of a Bloom filter's header (probe and line counts), and returns the
+    /// remaining bytes.
     fn filter_header<'c>(&mut self, content: &'c [u8]) -> Result<&'c [u8], E> {
         let Some((&[probes, _, _, _, l0, l1, l2, l3], lines)) = content.split_first_chunk() else {
             self.damaged(content.len() as u64, "less than a filter's header")?;

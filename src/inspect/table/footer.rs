@@ -1,8 +1,8 @@
-//! A table's footer, and how to replace a damaged one.
+//! Reads an SSTable's footer, and recovers it if it is corrupt.
 //!
-//! A footer with one flipped bit is restored. A lost one can be reconstructed from the blocks
-//! before it, which record their kind and size: the index ends where the footer begins, the
-//! properties before it contain the file's id, and every checksum must match.
+//! A single flipped bit is corrected. A lost footer can be reconstructed from the preceding blocks,
+//! whose trailers record their kind and size. The last of these blocks ends where the footer
+//! begins, the properties block contains the file id, and the checksums confirm the result.
 
 use std::path::PathBuf;
 
@@ -24,23 +24,25 @@ const APPENDED_MAX: u64 = 1 << 20;
 /// The file and its footer.
 #[derive(Clone, Debug)]
 pub struct FooterReport {
-    /// The path it was opened by.
+    /// The path that the file was opened with.
     pub path: PathBuf,
     /// Size of the file in bytes.
     pub size: u64,
-    /// Where the footer begins, or should.
+    /// The actual or expected offset of the footer.
     pub offset: u64,
-    /// Where the table ends: after the footer, or what is left of it.
+    /// The end of the SSTable: the offset after the footer or its remains.
     pub end: u64,
     /// The footer, intact or reconstructed; none if that is impossible.
     pub footer: Option<Footer>,
-    /// The id mixed into the checksums: the footer's or, without one, another that works as well.
+    /// The id mixed into the checksums. It comes from the footer or, without a footer, is an
+    /// equivalent id derived from the blocks.
     pub id: Option<FileId>,
-    /// Whether that id is only what the first block's checksum makes of it, so that the block may be damaged unnoticed.
+    /// Whether `id` was derived from the first block's checksum alone. If so, corruption in that
+    /// block may go undetected.
     pub is_id_guessed: bool,
-    /// The one flipped bit that explains a damaged footer: (offset in the file, bit).
+    /// The single flipped bit that explains a corrupt footer: (offset in the file, bit).
     pub flipped: Option<(u64, u8)>,
-    /// What is wrong with it.
+    /// The problem with the footer, if any.
     pub damage: Option<Finding>,
 }
 
@@ -151,9 +153,11 @@ fn recover(
     Ok(report)
 }
 
-/// The footer that results from flipping one of these bits, and that bit: (offset in the file, bit).
+/// Tries to recover the footer by flipping one bit. Returns the footer and that bit: (offset in the
+/// file, bit).
 ///
-/// All 512 bits are tried: those of the id affect the checksum twice, since the id is mixed in too.
+/// All 512 bits are tried by brute force, because the bits of the id affect the checksum twice: the
+/// id is also mixed in.
 fn mended(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
     let (footer, (byte, bit)) = with_a_bit_flipped(bytes, |bytes| {
         let footer = Footer::decode(bytes, offset).ok()?;
@@ -162,7 +166,7 @@ fn mended(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
     Some((footer, (offset + byte as u64, bit)))
 }
 
-/// A footer that is not at the end, and its offset: something was appended to the table.
+/// Finds a footer that is followed by appended bytes, and returns it with its offset.
 fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
     let start = size.saturating_sub(APPENDED_MAX);
     let bytes = read_part(file, Handle { offset: start, size: (size - start) as u32 })?;
@@ -175,12 +179,12 @@ fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
     }))
 }
 
-/// A footer that is intact but in the wrong place, and where it was written. Its checksum is mixed with that offset, which
-/// is not far after the index.
+/// Detects a footer that is intact but at the wrong offset, and returns it with its original
+/// offset. That offset is mixed into the checksum, and must be shortly after the index.
 fn misplaced(bytes: &[u8]) -> Option<(Footer, u64)> {
     let (Footer { id, filter, index, .. }, ..) = Footer::read(bytes)?;
     let folded = block::mix_of(bytes.get(..FOOTER_SIZE - MAGIC.len())?)? ^ mix(id, 0);
-    // An offset beyond 4 GiB is folded; then the index tells where to look.
+    // An offset beyond 4 GiB is folded to 32 bits, so also try the end of the index.
     let written = [u64::from(folded), index.end()?]
         .into_iter()
         .find(|at| mix(id, *at) == mix(id, 0) ^ folded)?;
@@ -221,7 +225,7 @@ fn rebuilt_before(file: &dyn File, end: u64) -> Result<Option<Footer>> {
     let footer = Footer { id, filter, properties, index, version };
     let mixes = [(index, index_mix), (properties, properties_mix), (filter, filter_mix)];
     let fits = mixes.into_iter().filter(|(handle, found)| mix(id, handle.offset) == *found).count();
-    // One of them may itself be damaged.
+    // Two matching checksums suffice, since one of the three blocks may itself be corrupt.
     let has_its_root = root.is_some() == (version > 1);
     Ok((version <= TABLE_VERSION && has_its_root && fits >= 2).then_some(footer))
 }

@@ -1,4 +1,4 @@
-//! Looks up a key in one table, and reports each step.
+//! Looks up a key in one SSTable, and reports each step.
 
 use serde::Serialize;
 
@@ -17,31 +17,32 @@ use crate::vfs::File;
 /// One step of a lookup.
 #[derive(Debug)]
 pub enum GetItem<'a> {
-    /// The filter's answer.
+    /// The result of the Bloom filter check.
     Filter(FilterAnswer),
-    /// A data block that may hold the key, by the index, and how many versions of the key it has.
+    /// A data block that may hold the key according to the index, and the number of versions of the
+    /// key in it.
     Block(u64, Handle, u64),
-    /// A version, newest first: its entry in the previous block, and the offset of its value in the
-    /// file if the block is not compressed.
+    /// A version of the key in the most recently reported block. Versions are reported newest
+    /// first.
     Version {
-        /// Its position in the block.
+        /// The entry's position in the block.
         entry: u64,
-        /// Where its value begins.
+        /// The value's offset in the file, if the block is not compressed.
         offset: Option<u64>,
         /// Key, sequence number and kind, value.
         found: EntryReport<'a>,
     },
-    /// A damaged part on the way.
+    /// A corrupt part that the lookup encountered.
     Damage(Finding),
 }
 
-/// What a filter says about a key.
+/// The result of checking a key against a Bloom filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FilterAnswer {
     /// There is no filter.
     None,
-    /// The filter is damaged.
+    /// The filter is corrupt.
     #[serde(rename = "damaged")]
     Unknown,
     /// The key is not in the table.
@@ -57,13 +58,14 @@ pub struct GetTotals {
     pub versions: u64,
     /// Data blocks searched.
     pub blocks: u64,
-    /// The filter passed a key that is not there.
+    /// Whether the Bloom filter matched although the key is absent.
     pub false_positive: bool,
-    /// Damaged parts on the way.
+    /// The number of corrupt parts that the lookup encountered.
     pub damaged: u64,
 }
 
-/// Looks up a user key, whatever the filter says, and visits each step.
+/// Looks up a user key and visits each step. The data blocks are searched even if the Bloom filter
+/// excludes the key.
 pub fn get<E: From<Error>>(
     file: &dyn File,
     user: &[u8],
@@ -86,7 +88,7 @@ pub fn get<E: From<Error>>(
     Ok(totals)
 }
 
-/// The filter of a table, if it has one that is intact and the file is the one with this id.
+/// Returns an SSTable's Bloom filter, if the filter is readable and the file has the given id.
 pub(in crate::inspect) fn filter_of(file: &dyn File, id: FileId) -> Option<filter::Filter> {
     let parts = Parts::read(file).ok().filter(|parts| parts.report.id == Some(id))?;
     parts.filter.value.filter(|filter| filter.line_count() > 0)
@@ -101,7 +103,8 @@ fn answer(parts: &Parts<'_>, user: &[u8]) -> FilterAnswer {
     }
 }
 
-/// The blocks that may hold the key: by the index, or else by their own keys.
+/// Returns the blocks that may hold the key, using the index or, without an index, the blocks' own
+/// keys.
 fn candidates(parts: &Parts<'_>, user: &[u8]) -> Result<Vec<(u64, Handle)>> {
     let mut places = Vec::new();
     if let Some(index) = parts.index.value.as_ref().map(Index::block) {

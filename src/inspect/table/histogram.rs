@@ -1,4 +1,4 @@
-//! The distribution of key and value sizes over tables.
+//! The distribution of key and value sizes in SSTables.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,20 @@ use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
 use crate::vfs::File;
 
-/// The most prefixes to count separately; entries with others are counted together.
+/// The maximum number of prefixes to count separately. Entries with further prefixes are counted
+/// together.
 const PREFIXES_MAX: usize = 1 << 16;
 
-/// Counts in powers of two: bucket 0 is for 0, bucket *n* for 2^(n-1) up to 2^n - 1.
+/// A histogram with power-of-two buckets: bucket 0 is for 0, and bucket *n* for 2^(n-1) up to 2^n -
+/// 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     buckets: Vec<u64>,
-    /// How many were counted.
+    /// The number of samples.
     pub count: u64,
-    /// Their sum.
+    /// The sum of the samples.
     pub sum: u64,
-    /// The smallest and the largest.
+    /// The smallest and the largest sample.
     pub bounds: Option<(u64, u64)>,
 }
 
@@ -36,7 +38,8 @@ impl Sizes {
         self.bounds = Some((low.min(size), high.max(size)));
     }
 
-    /// The buckets from the first to the last non-empty one: smallest and largest size, count.
+    /// Returns the buckets from the first to the last non-empty one, as (smallest size, largest
+    /// size, count).
     #[must_use]
     pub fn buckets(&self) -> Vec<(u64, u64, u64)> {
         let bounds = |bucket: usize| match bucket {
@@ -48,7 +51,7 @@ impl Sizes {
     }
 }
 
-/// Counts over one or several tables.
+/// Size and prefix statistics for one or more SSTables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
     /// Size of each entry's user key.
@@ -64,7 +67,8 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Adds the entries of a table, also by the first `prefix_size` bytes of their keys.
+    /// Adds the entries of an SSTable. Their prefixes are the first `prefix_size` bytes of their
+    /// keys.
     pub fn add<E: From<Error>>(
         &mut self,
         file: &dyn File,

@@ -1,4 +1,4 @@
-//! Explains each byte of a table.
+//! Explains each byte of an SSTable.
 
 use std::ops::Range;
 
@@ -18,7 +18,8 @@ use crate::vfs::File;
 /// data is stored uncompressed, larger regions elsewhere. With `unpack`, each compressed block is
 /// followed by the fields of its content.
 ///
-/// A part that one flipped bit explains is described with that bit restored; an unreadable part is one region.
+/// A part with a single flipped bit is described with that bit corrected. An unreadable part is a
+/// single region.
 pub fn layout<E: From<Error>>(
     file: &dyn File,
     unpack: bool,
@@ -81,24 +82,25 @@ fn footer<E: From<Error>>(
     regions.damaged(appended, "these bytes are not of the table")
 }
 
-/// A part of a table with all its bytes.
+/// A part of an SSTable with all its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartBytes {
-    /// Which part.
+    /// The part's name.
     pub name: PartName,
-    /// Where it is.
+    /// The part's location.
     pub handle: Handle,
     /// Its bytes as they are in the file.
     pub bytes: Vec<u8>,
     /// Its regions, with offsets from the start of the file.
     pub regions: Vec<Region>,
-    /// For a compressed block, its content and the regions of that, with offsets from the start of the content.
+    /// For a compressed block, the decompressed content and its regions, with offsets from the
+    /// start of the content.
     pub content: Option<(Vec<u8>, Vec<Region>)>,
-    /// Whether its columns were arranged before it was compressed.
+    /// Whether the block's content was rearranged by columns before it was compressed.
     pub is_arranged: bool,
-    /// What is wrong with it.
+    /// The problem with the part, if any.
     pub finding: Option<Finding>,
-    /// The flipped bit that explains it: (offset in the file, bit).
+    /// The single flipped bit that explains the corruption: (offset in the file, bit).
     pub flipped: Option<(u64, u8)>,
 }
 
@@ -148,7 +150,7 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
     Ok(Some(PartBytes { is_arranged, name, handle, bytes, regions, content, finding, flipped }))
 }
 
-/// The most fields of a compressed block to list for one byte.
+/// The maximum number of fields to list for one byte of a compressed block.
 const FIELDS_MAX: usize = 8;
 
 /// The meaning of a byte.
@@ -160,14 +162,15 @@ pub struct BytePlace {
     pub byte: u8,
     /// The field it belongs to.
     pub region: Region,
-    /// In a compressed block: its role in the LZ4 format, and which bytes of the content it produces, as they were
-    /// compressed: a trailer's bytes may have been apart.
+    /// In a compressed block: the byte's role in the LZ4 format, and the range of decompressed
+    /// bytes that it produces. The range refers to the content as it was compressed, in which a key
+    /// trailer's bytes may not be adjacent.
     pub packed: Option<(&'static str, Range<u64>)>,
-    /// The fields that contain those bytes, at most eight.
+    /// The fields that contain the decompressed bytes in `packed`; at most eight.
     pub fields: Vec<Region>,
-    /// The entry it belongs to, and its key.
+    /// The position and key of the entry that the byte belongs to.
     pub entry: Option<(u64, InternalKey)>,
-    /// What is wrong with its part.
+    /// The problem with the part that contains the byte, if any.
     pub finding: Option<Finding>,
 }
 

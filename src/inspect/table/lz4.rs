@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// The role of the byte at `at`, and which bytes of the content it produces.
 ///
-/// None if the bytes are not an LZ4 block, or end earlier.
+/// Returns `None` if `stored` is not an LZ4 block, or ends before `at`.
 pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u64>)> {
     let (mut next, mut made) = (0, 0u64);
     loop {
@@ -42,7 +42,8 @@ pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u
     }
 }
 
-/// A length whose lowest part is in four bits of the token; 15 means that more bytes follow.
+/// Decodes a length that starts with four bits of the token. The value 15 means that more bytes
+/// follow.
 fn length(stored: &[u8], next: &mut usize, nibble: u8) -> Option<u64> {
     let mut length = u64::from(nibble);
     if nibble == 15 {

@@ -1,8 +1,8 @@
-//! Reads a table part by part: footer, properties, filter, index, and data blocks.
+//! Reads an SSTable part by part: footer, properties, Bloom filter, index, and data blocks.
 //!
 //! Invariants:
-//! - Each part is checked on its own, and reading continues with the next. A part that one flipped
-//!   bit explains is used with that bit restored, and is damage all the same.
+//! - Each part is checked on its own, and reading continues after a corrupt part. A part with a
+//!   single flipped bit is used with that bit corrected, but is still reported as corrupt.
 //! - Without a usable index or footer, data blocks are found by their trailers.
 //! - Memory holds the index and filter, as for any open table, plus a window of the file and one
 //!   block.
@@ -38,7 +38,7 @@ pub use parts::PartName;
 pub use reading::read_table;
 pub(super) use walk::TableWalk;
 
-/// A part of a table.
+/// A part of an SSTable.
 #[derive(Debug)]
 pub enum TableItem<'a> {
     /// The file and its footer; always first.
@@ -53,14 +53,14 @@ pub enum TableItem<'a> {
     Root(Handle, u64),
     /// A data block.
     Block(BlockReport),
-    /// An entry of the data block before it.
+    /// An entry of the most recently reported data block.
     Entry(EntryReport<'a>),
     /// A part that cannot be read, or that contradicts another.
     Damage(Finding),
 }
 
 impl TableItem<'_> {
-    /// What is wrong with this part.
+    /// Returns the finding about this part, if any.
     #[must_use]
     pub fn finding(&self) -> Option<&Finding> {
         match self {
@@ -75,17 +75,17 @@ impl TableItem<'_> {
 /// A data block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockReport {
-    /// Its position in the index or, without one, among the blocks found.
+    /// The block's position in the index or, without an index, among the blocks found.
     pub position: u64,
-    /// Where it is.
+    /// The block's location.
     pub handle: Handle,
-    /// How it is stored, and its uncompressed size; none if its checksum is wrong.
+    /// The block's compression and uncompressed size; `None` if its checksum is wrong.
     pub stored: Option<(Compression, u32)>,
     /// Number of entries; 0 if it is unreadable.
     pub entries: u64,
     /// Its first and last key, if it is readable.
     pub bounds: Option<(InternalKey, InternalKey)>,
-    /// What is wrong with it.
+    /// The problem with the block, if any.
     pub damage: Option<Finding>,
 }
 
@@ -100,16 +100,16 @@ pub struct EntryReport<'a> {
     pub value: &'a [u8],
 }
 
-/// The result of reading a table.
+/// The result of reading an SSTable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableTotals {
     /// Data blocks listed in the index or, without one, found in the file.
     pub blocks: u64,
     /// Entries that could be read.
     pub entries: u64,
-    /// Tombstones among them.
+    /// The number of readable entries that are tombstones.
     pub tombstones: u64,
-    /// Distinct user keys among them.
+    /// The number of distinct user keys in the readable entries.
     pub distinct_keys: u64,
     /// Total size of user keys and of values, in bytes.
     pub raw_bytes: (u64, u64),
@@ -117,9 +117,9 @@ pub struct TableTotals {
     pub seqnos: Option<(SeqNo, SeqNo)>,
     /// The first and the last key, if all data blocks could be read.
     pub bounds: Option<(InternalKey, InternalKey)>,
-    /// Damaged parts.
+    /// The number of corrupt parts.
     pub damaged: u64,
 }
 
-/// What [`read_table`] calls with each part.
+/// The callback that [`read_table`] calls with each part.
 pub type TableVisitor<'v, E> = dyn FnMut(TableItem<'_>) -> Result<(), E> + 'v;

@@ -1,7 +1,7 @@
-//! The parts of a table: properties, filter, index, and the location of its data blocks.
+//! The parts of an SSTable: properties, Bloom filter, index, and the locations of the data blocks.
 //!
-//! Each is opened on its own. A part that a single flipped bit explains is used with that bit
-//! restored, and reported as damaged all the same.
+//! Each part is opened on its own. A part with a single flipped bit is used with that bit
+//! corrected, but is still reported as corrupt.
 
 use std::str::FromStr;
 
@@ -31,7 +31,7 @@ pub enum PartName {
     Properties,
     /// The index block.
     Index,
-    /// The root block, which leads to the parts of filter and index.
+    /// The root block, which locates the partitions of the Bloom filter and the index.
     Root,
     /// The footer.
     Footer,
@@ -67,10 +67,10 @@ impl FromStr for PartName {
     }
 }
 
-/// A part as far as it is usable, and what is wrong with it.
+/// A decoded part, if it is usable, and the finding about it.
 #[derive(Debug)]
 pub(super) struct Part<T> {
-    /// Its decoded content, with a flipped bit restored.
+    /// The decoded content, with a flipped bit corrected.
     pub(super) value: Option<T>,
     pub(super) finding: Option<Finding>,
 }
@@ -113,7 +113,8 @@ impl<'f> Parts<'f> {
         Ok(Parts { file, report, properties, filter, index, root })
     }
 
-    /// What is wrong with the root block if all parts that it is made of are sound, and it is itself.
+    /// Checks that the root block matches the Bloom filter and the index. Skipped if any of the
+    /// three is corrupt.
     pub(super) fn wrong_root(&self) -> Result<Option<Finding>> {
         if self.root.finding.is_some()
             || self.index.finding.is_some()
@@ -128,7 +129,8 @@ impl<'f> Parts<'f> {
         Ok((self.made_root()? != stored).then_some(finding))
     }
 
-    /// The content of the root block that filter and index have, if both are readable.
+    /// Builds the expected content of the root block from the Bloom filter and the index, if both
+    /// are readable.
     pub(super) fn made_root(&self) -> Result<Option<Vec<u8>>> {
         let Some(footer) = self.report.footer else { return Ok(None) };
         let filter = self.content(PartName::Filter, footer.filter)?;
@@ -139,13 +141,14 @@ impl<'f> Parts<'f> {
         }))
     }
 
-    /// The block with this name, as stored at this place; none if nothing can be verified, and for the footer.
+    /// Reads the named block at `handle`. Returns `None` for the footer, and if there is no file id
+    /// to verify the block with.
     pub(super) fn block(&self, name: PartName, handle: Handle) -> Result<Option<StoredBlock>> {
         let Some((id, kind)) = self.report.id.zip(name.kind()) else { return Ok(None) };
         Ok(Some(StoredBlock::of(read_part(self.file, handle)?, id, kind, handle)))
     }
 
-    /// Its content, if it is readable.
+    /// Returns the content of the named block at `handle`, if it is readable.
     pub(super) fn content(&self, name: PartName, handle: Handle) -> Result<Option<Vec<u8>>> {
         Ok(self.block(name, handle)?.and_then(|block| block.content))
     }
@@ -160,7 +163,7 @@ impl<'f> Parts<'f> {
         Some(index.handle(position))
     }
 
-    /// The block that contains this offset, by the index.
+    /// Returns the index position of the data block that contains `offset`.
     pub(super) fn position_of(&self, offset: u64) -> Option<usize> {
         let index = self.index.value.as_ref()?;
         (0..index.count()).find(|position| index.handle(*position).end() > Some(offset))
@@ -171,7 +174,7 @@ impl<'f> Parts<'f> {
         self.report.footer.map_or(self.report.offset, |footer| footer.filter.offset)
     }
 
-    /// What is in the data area: by the index or, without one, by searching.
+    /// Lists the blocks and gaps in the data area, using the index or, without an index, a scan.
     pub(super) fn data_blocks(&self) -> Result<Vec<Stretch>> {
         if let Some(index) = &self.index.value {
             let places = (0..index.count()).map(|position| index.handle(position));
@@ -186,7 +189,7 @@ impl<'f> Parts<'f> {
         Ok(all)
     }
 
-    /// The locations of the data blocks, and whether there is nothing else between them.
+    /// Returns the locations of the data blocks, and whether they are contiguous.
     pub(super) fn data_places(&self) -> Result<(Vec<Handle>, bool)> {
         let (mut places, mut is_whole) = (Vec::new(), true);
         for found in self.data_blocks()? {
@@ -218,7 +221,7 @@ impl<'f> Parts<'f> {
         })
     }
 
-    /// Adds to a finding the keys that the data block at this position can hold, judging by its neighbours.
+    /// Sets a finding's keys to the range that the index assigns to the data block at `position`.
     pub(super) fn with_keys(&self, finding: Finding, position: usize) -> Finding {
         let smallest = self.properties.value.as_ref().map(|it| &*it.smallest.user);
         match &self.index.value {
@@ -227,7 +230,7 @@ impl<'f> Parts<'f> {
         }
     }
 
-    /// What is wrong with a block, and which keys are affected.
+    /// Returns the finding about a block, if any, with the affected keys.
     pub(super) fn finding_of(&self, name: PartName, block: &StoredBlock) -> Option<Finding> {
         let finding = block.finding(self.file.path())?;
         let PartName::Data(position) = name else { return Some(finding) };
@@ -235,8 +238,8 @@ impl<'f> Parts<'f> {
     }
 }
 
-/// Adds to a finding the keys that the data block at this position can hold. For the first block,
-/// they start at the table's smallest key, if that is known.
+/// Sets a finding's keys to the range that the index assigns to the data block at `position`. For
+/// the first block, the range starts at the SSTable's smallest key, if that is known.
 pub(super) fn with_keys(
     finding: Finding,
     index: &Index,
@@ -282,8 +285,8 @@ pub(super) fn contradiction(properties: &Properties, id: FileId) -> Option<Strin
     })
 }
 
-/// Finds contradictions in a data block: in its order, with its neighbours, or with the index.
-/// Without an index, it has to follow the last key before it.
+/// Checks a data block's key order, and its consistency with the previous block and the index.
+/// Without an index, the block must start after the key `before`.
 pub(super) fn doubts(
     block: &Block,
     place: Option<(&Index, usize)>,

@@ -1,4 +1,4 @@
-//! Reads a table from end to end.
+//! Reads an SSTable from end to end.
 
 use super::data::{DataBlock, DataReader};
 use super::parts::{self, Parts};
@@ -12,7 +12,7 @@ use crate::format::table::{Footer, Handle, Properties};
 use crate::inspect::finding::{Code, Finding};
 use crate::vfs::File;
 
-/// Reads a table, calling `visit` with each part; with `with_entries`, also with each entry.
+/// Reads an SSTable, calling `visit` with each part and, if `with_entries` is set, with each entry.
 pub fn read_table<E: From<Error>>(
     file: &dyn File,
     with_entries: bool,
@@ -70,7 +70,7 @@ struct TableReader<'r, 'f, 'v, E> {
     /// The first and the last key read.
     first: Option<InternalKey>,
     last: Option<InternalKey>,
-    /// Something was unreadable, so the totals do not cover the whole table.
+    /// Whether a part was unreadable, so that the totals do not cover the whole SSTable.
     is_partial: bool,
 }
 
@@ -84,7 +84,8 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         (self.visit)(TableItem::Damage(finding))
     }
 
-    /// Reports properties, filter, index and root: first what is wrong with each, then its content.
+    /// Reports the properties, Bloom filter, index and root block. Each part's finding precedes its
+    /// content.
     fn other_parts(&mut self, footer: &Footer) -> Result<(), E> {
         let Parts { properties, filter, index, root, .. } = self.parts;
         properties.finding.clone().map_or(Ok(()), |found| self.damage(found))?;
@@ -148,7 +149,8 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         Ok(())
     }
 
-    /// How many of a block's keys the filter hides, and the first of them.
+    /// Returns how many of a block's keys the Bloom filter wrongly excludes, and the first such
+    /// key.
     fn hidden(&mut self, block: &Block) -> Option<(u64, String)> {
         let filter = self.parts.filter.value.as_ref()?;
         let mut hidden: Option<(u64, String)> = None;

@@ -1,8 +1,8 @@
-//! Finds blocks without an index: from where one begins, its end is where a trailer fits.
+//! Finds blocks without an index, by scanning from a block's start for a matching trailer.
 //!
-//! A trailer records the kind, the compression and the content's size, and its checksum covers the
-//! whole block. So few places can be a block's end, and the checksum tells which one is. After
-//! bytes that are not a block, the search continues where a trailer may end.
+//! A trailer records the block's kind, compression and content size, and its checksum covers the
+//! whole block. So only a few offsets can be a block's end, and the checksum identifies the right
+//! one. After a corrupt region, the search resumes at the end of each plausible trailer.
 
 use super::block::PieceReader;
 use super::data::{DataBlock, DataReader};
@@ -21,10 +21,10 @@ const STRIDE: usize = 256 << 10;
 /// How far to look for the end of a block after its possible start.
 const REACH_MAX: u64 = 16 << 20;
 
-/// How many possible starts to try after a damaged block.
+/// The maximum number of candidate start offsets to try after a corrupt block.
 const TRIES_MAX: u32 = 4096;
 
-/// What comes next in a file.
+/// A region found by scanning an SSTable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stretch {
     /// An intact block.
@@ -33,8 +33,9 @@ pub(super) enum Stretch {
     Gap(Handle),
 }
 
-/// The folded id mixed into the checksums, if the file begins with a data block; and whether two blocks agree on it. One alone
-/// proves nothing: whatever its bytes are, some id makes its checksum match.
+/// Derives the folded (32-bit) id that is mixed into the checksums, if the file begins with a data
+/// block. Also returns whether two blocks agree on the id. A single block proves nothing: for any
+/// bytes, some id makes the checksum match.
 pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
     let Some((first, end)) = data_block_at(file, 0)? else { return Ok(None) };
     let has_block = |id, start| -> Result<bool> {
@@ -55,7 +56,7 @@ pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
     }))
 }
 
-/// The folded id with which a data block begins here, and its end.
+/// If a data block begins at `start`, returns the folded id that verifies it, and its end offset.
 fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
     let size = (file.size()? - start).min(REACH_MAX);
     let mut window = PieceReader::new(file, start + size);
@@ -73,17 +74,17 @@ fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
     }))
 }
 
-/// The data blocks of a table without a usable index.
+/// The data blocks of an SSTable without a usable index.
 pub(super) struct FoundBlocks {
-    /// The id that their checksums contain.
+    /// The id mixed into the blocks' checksums.
     pub(super) id: FileId,
-    /// Lists them, and what is between them as if it were a block.
+    /// An index of the blocks found. Each gap between them is listed as if it were a block.
     pub(super) index: Index,
-    /// The end of the last one, if nothing shows that it was the last.
+    /// The end of the last block found, if more data blocks may have followed it.
     pub(super) cut_at: Option<u64>,
 }
 
-/// Finds the data blocks before `limit`; none if there are none.
+/// Finds the data blocks before `limit`. Returns `None` if there are none.
 pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Option<FoundBlocks>> {
     let mut search = BlockSearch::new(file, id, 0, limit);
     let mut data = DataReader::new(file, id, limit);
@@ -102,7 +103,7 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
         let Some(block) = block.filter(|_| findings.is_empty()) else { continue };
         let first = block.key(0);
         if end < handle.offset {
-            // The last key that can be in between.
+            // Index the gap under the largest internal key that it can hold.
             let trailer = Trailer(first.trailer.0.saturating_add(1));
             let between = Handle { offset: end, size: (handle.offset - end) as u32 };
             let place = BlockPlace { handle: between, expires_ms: None };
@@ -190,7 +191,7 @@ impl<'f> BlockSearch<'f> {
         Ok(None)
     }
 
-    /// The gap between `start`, where no intact block begins, and the next place where one does.
+    /// Returns the gap from `start`, where no intact block begins, to the next intact block.
     fn gap_at(&mut self, start: u64) -> Result<Handle> {
         let mut tries = 0;
         let mut at = start;
@@ -220,7 +221,7 @@ impl<'f> BlockSearch<'f> {
 pub(super) struct BlockTrailer(pub(super) BlockKind, pub(super) bool, pub(super) u32);
 
 impl BlockTrailer {
-    /// Whether this many stored bytes can precede it.
+    /// Whether the trailer is plausible for a block with `stored` bytes before the trailer.
     fn fits(&self, stored: u64) -> bool {
         let size = u64::from(self.2);
         if self.1 { size <= stored.saturating_mul(256) } else { size == stored }

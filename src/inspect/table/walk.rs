@@ -1,10 +1,10 @@
-//! Iterates over a table's entries in order, past bad blocks. All tools that read tables for their
-//! data use this.
+//! Iterates over an SSTable's entries in order, skipping corrupt blocks. All tools that read data
+//! from SSTables use this iterator.
 //!
-//! The filter is not used. A block counts only if it is whole, ascending, and where the index says;
-//! any other is a finding with the keys that it may hold. In a table that was surveyed before, it
-//! is enough that a block's keys follow the previous ones. Without a usable index or footer, the
-//! blocks are found by their trailers.
+//! The Bloom filter is not used. A block is used only if it is intact, sorted, and consistent with
+//! the index. Any other block yields a finding with the keys that it may hold. In an SSTable that
+//! was already surveyed, a block's keys only have to follow the previous block's keys. Without a
+//! usable index or footer, the blocks are found by their trailers.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ use crate::types::FileId;
 use crate::vfs::File;
 
 impl StoreTable {
-    /// Its footer; if that is damaged, the one that the manifest describes.
+    /// Returns the SSTable's footer or, if that is unrecoverable, a footer built from the
+    /// manifest's metadata.
     fn footer(&self, findings: &mut Vec<Finding>) -> Result<Option<Footer>> {
         if self.surveyed.is_some() {
             return Ok(self.surveyed);
@@ -49,7 +50,8 @@ impl StoreTable {
         }
     }
 
-    /// The footer that the manifest describes, if it can be this file's.
+    /// Builds a footer from the manifest's metadata, if that metadata is valid and matches the
+    /// file's size.
     pub(in crate::inspect) fn described_footer(&self) -> Result<Option<Footer>> {
         let size = self.file.size()?;
         let meta = self.meta.as_ref().filter(|meta| meta.size == size && meta.check().is_ok());
@@ -62,7 +64,7 @@ impl StoreTable {
         }))
     }
 
-    /// Its data blocks, found without an index.
+    /// Finds the SSTable's data blocks without an index.
     fn found_blocks(&self, footer: Option<&Footer>) -> Result<Option<FoundBlocks>> {
         let (id, end) = match (footer, &self.meta) {
             (Some(footer), _) => (Some(footer.id), footer.filter.offset),
@@ -94,27 +96,28 @@ impl StoreTable {
         Ok(part.value)
     }
 
-    /// Its properties, if they are readable.
+    /// Returns the SSTable's properties, if they are readable.
     pub fn properties(&self, findings: &mut Vec<Finding>) -> Result<Option<Properties>> {
         let Some(footer) = self.footer(&mut Vec::new())? else { return Ok(None) };
         let place = (BlockKind::Properties, footer.properties);
         self.part(footer.id, place, Properties::decode, findings)
     }
 
-    /// Its filter, if it is readable.
+    /// Returns the SSTable's Bloom filter, if it is readable.
     pub fn filter(&self, findings: &mut Vec<Finding>) -> Result<Option<Filter>> {
         let Some(footer) = self.footer(&mut Vec::new())? else { return Ok(None) };
         self.part(footer.id, (BlockKind::Filter, footer.filter), Filter::decode, findings)
     }
 }
 
-/// An iterator over a table; at the start and at the end it is at no entry.
+/// An iterator over an SSTable. It has no current entry before the first move and after the last
+/// entry.
 #[derive(Debug)]
 pub(in crate::inspect) struct TableWalk {
     pub(in crate::inspect) table: StoreTable,
-    /// The id that its checksums contain.
+    /// The id mixed into the SSTable's checksums.
     pub(in crate::inspect) id: FileId,
-    /// Where its data breaks off, if it does.
+    /// The offset at which the data blocks are truncated, if they are.
     pub(in crate::inspect) cut_at: Option<u64>,
     index: Index,
     data: DataReader<Arc<dyn File>>,
@@ -126,14 +129,15 @@ pub(in crate::inspect) struct TableWalk {
     /// The last key of the last valid block.
     last: Option<InternalKey>,
     share: BlockShare,
-    /// Bytes that hold no versions, by use.
+    /// The bytes that hold no key versions, by usage category.
     pub(in crate::inspect) overhead: ByteSums,
     /// Bytes read, or known not to be needed.
     pub(in crate::inspect) read: u64,
 }
 
 impl TableWalk {
-    /// Opens a table; none if nothing in it can be found, which is reported.
+    /// Opens an SSTable. If no data block can be found, returns `None` and reports the problem in
+    /// `findings`.
     pub(in crate::inspect) fn open(
         table: StoreTable,
         findings: &mut Vec<Finding>,
@@ -227,7 +231,7 @@ impl TableWalk {
         Ok(true)
     }
 
-    /// Reads the next block; a bad one is reported and skipped.
+    /// Reads the next block. A corrupt block is reported and skipped.
     fn enter(&mut self, findings: &mut Vec<Finding>) -> Result<()> {
         let position = self.next;
         self.next += 1;
@@ -294,7 +298,7 @@ impl TableWalk {
 struct BlockShare {
     stored: u64,
     total: u64,
-    /// The total for all entries so far.
+    /// The total weight of the entries visited so far.
     upto: u64,
     bytes: u64,
 }

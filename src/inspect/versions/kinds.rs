@@ -1,4 +1,4 @@
-//! What is known about a version, and about the files that hold versions.
+//! Types that describe a key version and its location.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::format::ranges;
 use crate::inspect::view::StoreTable;
 use crate::types::{Level, SeqNo, ValueKind};
 
-/// A range of keys, from inclusive, to exclusive; by default all keys.
+/// A range of keys with an inclusive start and an exclusive end. The default contains all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRange {
     /// The first key; none means no lower bound.
@@ -42,7 +42,8 @@ impl KeyRange {
         self.to.as_deref().is_some_and(|to| to <= key)
     }
 
-    /// Whether it may contain keys from `smallest` to `largest`, both inclusive. The range must not be empty.
+    /// Whether this range overlaps the keys from `smallest` to `largest`, both inclusive. The range
+    /// must not be empty.
     pub(crate) fn touches(&self, smallest: &[u8], largest: &[u8]) -> bool {
         self.from.as_deref().is_none_or(|from| from <= largest) && !self.is_passed(smallest)
     }
@@ -52,46 +53,47 @@ impl KeyRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dead {
-    /// The manifest does not name its table.
+    /// The manifest does not reference the version's SSTable.
     #[strum(to_string = "the manifest does not name the table")]
     Orphan,
-    /// The manifest does not name its log.
+    /// The manifest does not reference the version's WAL.
     #[strum(to_string = "the manifest does not name the log")]
     DroppedLog,
-    /// It is in a log that was flushed; a table has it only if it is still needed.
+    /// The version is in a retained WAL. An SSTable also has it only if it is still needed.
     #[strum(to_string = "only in an old log")]
     OldLog,
-    /// It follows a torn tail, so recovery drops it.
+    /// The version follows a torn tail, so recovery drops it.
     #[strum(to_string = "after a torn tail")]
     BehindTail,
-    /// It follows a damaged place in the log.
+    /// The version follows a corrupt region of the WAL.
     #[strum(to_string = "after damage")]
     BehindDamage,
-    /// It follows the end that recovery found.
+    /// The version follows the end of the WAL that recovery determined.
     #[strum(to_string = "after the recovered end")]
     BehindEnd,
-    /// This part of its log was flushed, so it is in a table.
+    /// This part of the WAL was flushed, so the version is in an SSTable.
     #[strum(to_string = "a table has it")]
     Flushed,
-    /// No manifest says which files count.
+    /// There is no reliable manifest to determine the live files.
     #[strum(to_string = "no manifest says whether it counts")]
     NoManifest,
-    /// Its column family was dropped.
+    /// The version's column family was dropped.
     #[strum(to_string = "its column family was dropped")]
     DroppedFamily,
-    /// Its transaction was prepared, and has not ended.
+    /// The version's transaction was prepared, but not yet committed or rolled back.
     #[strum(to_string = "its transaction is pending")]
     Pending,
-    /// Its transaction was rolled back.
+    /// The version's transaction was rolled back.
     #[strum(to_string = "its transaction was rolled back")]
     RolledBack,
-    /// It counts, and hides older versions, but its value is damaged or missing.
+    /// The version is live and hides older versions, but its value is corrupt or missing.
     #[strum(to_string = "its value cannot be read")]
     ValueLost,
 }
 
 impl Dead {
-    /// Whether it is read all the same in another engine's store: that cannot be repaired, so all that is intact is read.
+    /// Whether such a version is still read in another engine's store. Those stores cannot be
+    /// repaired, so all intact data is read.
     pub(crate) fn counts_if_foreign(self) -> bool {
         matches!(self, Dead::NoManifest | Dead::BehindDamage | Dead::ValueLost)
     }
@@ -112,30 +114,31 @@ pub struct KeyVersion<'a> {
     pub value_size: u64,
     /// The value's attributes.
     pub attributes: Attributes,
-    /// It has expired.
+    /// Whether the value has expired.
     pub is_expired: bool,
-    /// Bytes it takes in its file: key and value in a log, its share of the stored block in a table.
+    /// The space that the version takes in its file: key and value in a WAL, or its share of the
+    /// stored block in an SSTable.
     pub bytes: u64,
-    /// Why no read sees it; none if reads do.
+    /// Why no read sees the version; `None` if reads can reach it.
     pub dead: Option<Dead>,
-    /// The newest range tombstone that deletes it.
+    /// The sequence number of the newest range tombstone that deletes the version.
     pub deleted_by: Option<SeqNo>,
-    /// Where it is.
+    /// The version's location.
     pub place: VersionPlace<'a>,
-    /// What only other engines have.
+    /// Details that only versions from other engines have.
     pub detail: VersionDetail<'a>,
 }
 
-/// What a version of RocksDB or Pebble may have besides.
+/// The additional details that a version from RocksDB or Pebble may have.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct VersionDetail<'a> {
-    /// Its value is an operand, which the program merges with the older versions.
+    /// Whether the value is a merge operand, which the application merges with older versions.
     pub is_operand: bool,
-    /// The program's own time, which is not part of the key here.
+    /// The user-defined timestamp, which has been split off from the key.
     pub timestamp: Option<u64>,
-    /// Names and values of its wide columns, other than the one that is its value.
+    /// The names and values of the wide columns, except for the default column, which is the value.
     pub columns: &'a [(Vec<u8>, Vec<u8>)],
-    /// The blob file that has its value, and the offset there.
+    /// The blob file that holds the value, and the value's offset in that file.
     pub blob: Option<(&'a Path, u64)>,
 }
 
@@ -144,13 +147,14 @@ pub struct VersionDetail<'a> {
 pub struct VersionPlace<'a> {
     /// The file.
     pub path: &'a Path,
-    /// Where its frame or block begins.
+    /// The offset of the frame or block that holds the version.
     pub offset: u64,
     /// Size of the frame or block in bytes.
     pub size: u64,
-    /// Its position in the batch or block, from 0.
+    /// The version's position in the batch or block, from 0.
     pub position: u64,
-    /// The table, if it is in one, and the position of the block in the index, from 0.
+    /// If the version is in an SSTable: that SSTable, and the block's position in the index, from
+    /// 0.
     pub table: Option<(&'a StoreTable, u64)>,
 }
 
@@ -166,7 +170,7 @@ impl KeyVersion<'_> {
         }
     }
 
-    /// Whether it is a value that reads return unless something newer hides it.
+    /// Whether the version is a value that reads return unless a newer version hides it.
     #[must_use]
     pub fn is_value(&self) -> bool {
         let is_gone = self.is_expired || self.dead == Some(Dead::ValueLost);

@@ -1,5 +1,6 @@
-//! The logs of a store as a single sorted source of versions. They are read whole for each [`SortWindow`]; for logs of the usual
-//! size one is enough. For larger logs the window grows, so that the time stays proportional to their size.
+//! Presents the WALs of a store as a single sorted source of versions. The WALs are read completely
+//! for each [`SortWindow`], and one window is enough for WALs of the usual size. For larger WALs
+//! the window grows, so that the time stays proportional to their size.
 
 use std::cmp::Reverse;
 
@@ -24,10 +25,10 @@ use crate::record::{Item, Scanner};
 use crate::types::{FileId, SeqNo, ValueKind};
 use crate::vfs::File;
 
-/// Size in bytes of the operations kept in memory.
+/// The memory budget in bytes for buffered operations.
 pub(super) const BUDGET: u64 = 24 << 20;
 
-/// After the first pass, the logs are read about this many times at most.
+/// The approximate maximum number of passes over the WALs after the first pass.
 const PASSES_MAX: u64 = 12;
 
 /// Overhead of an operation beyond its key and value.
@@ -38,7 +39,7 @@ pub(super) struct Logs {
     logs: Vec<StoreLog>,
     range: KeyRange,
     with_values: bool,
-    /// Operations up to this one are in tables, so recovery skips them.
+    /// Operations up to this sequence number are in SSTables, so recovery skips them.
     in_tables: SeqNo,
     window: SortWindow<OpKey, OpAt>,
     /// The memory that all operations of this pass would take, in bytes.
@@ -61,7 +62,7 @@ impl OpKey {
     }
 }
 
-/// The rest of an operation.
+/// The data of an operation that is not part of its sort key.
 #[derive(Clone, Debug)]
 pub(super) struct OpAt {
     pub(super) frame_size: u64,
@@ -82,7 +83,7 @@ impl Logs {
         Logs { logs, range, with_values, in_tables, window: SortWindow::new(budget), offered: 0 }
     }
 
-    /// Adds the logs that are not among them yet, before the first is read.
+    /// Adds the WALs in `more` that are not included yet. Must be called before the first read.
     pub(super) fn add(&mut self, mut more: Vec<StoreLog>) {
         more.retain(|log| self.logs.iter().all(|known| known.number != log.number));
         self.logs.append(&mut more);
@@ -107,7 +108,7 @@ impl Logs {
 
     /// Fills the window.
     pub(super) fn read(&mut self, search: &mut VersionSearch) -> Result<()> {
-        // Why nothing in later logs counts.
+        // The reason why all later live WALs are dead, if they are.
         let mut broken_off = None;
         let logs = std::mem::take(&mut self.logs);
         for (log, source) in logs.iter().enumerate() {
@@ -126,7 +127,8 @@ impl Logs {
         Ok(())
     }
 
-    /// Reads a log, in which nothing counts if it is `dead`; returns why nothing after it counts.
+    /// Reads one WAL. If `dead` is set, all its operations are dead for that reason. Returns the
+    /// reason why later WALs are dead, if they are.
     fn log_of(
         &mut self,
         log: usize,
@@ -199,7 +201,8 @@ impl Logs {
         Ok(broken_off)
     }
 
-    /// Reads what follows the recovered end, where nothing counts; returns how many bytes are not unused.
+    /// Reads the dead operations after the recovered end of a WAL. Returns the number of bytes
+    /// there that are not unused space.
     fn after_end(
         &mut self,
         file: &dyn File,
@@ -224,8 +227,8 @@ impl Logs {
         Ok(given_up)
     }
 
-    /// Keeps the operations of a record, whose frame has this offset and size; returns the total
-    /// size of their keys and values.
+    /// Offers a record's operations to the window, and returns the total size of their keys and
+    /// values. `offset` and `frame_size` locate the record's frame.
     fn ops(
         &mut self,
         record: &LogRecord<'_>,
@@ -242,7 +245,7 @@ impl Logs {
             let flushed = (seqno <= self.in_tables).then_some(Dead::Flushed);
             let value = match content.kind() {
                 _ if self.with_values => content.value(),
-                // The content of a range tombstone is its end.
+                // The value of a range tombstone is its end key.
                 ValueKind::DeleteRange => content.value(),
                 ValueKind::PutWith => &content.value()[..ATTRIBUTES_SIZE],
                 ValueKind::Put | ValueKind::Delete => &[],
@@ -270,7 +273,7 @@ impl Logs {
     }
 }
 
-/// Collects the range tombstones of a record that come after a sequence number.
+/// Collects the range tombstones of a record whose sequence numbers are greater than `after`.
 fn ranges(record: &LogRecord<'_>, after: SeqNo, ranges: &mut RangeTombstones) {
     for (seqno, op) in record.ops().filter(|(seqno, _)| *seqno > after) {
         if let Op::DeleteRange { from, to } = op {

@@ -1,4 +1,4 @@
-//! Iterates over tables that do not overlap, one after the other.
+//! Iterates over non-overlapping SSTables, one after the other.
 
 use std::collections::VecDeque;
 
@@ -11,30 +11,32 @@ use crate::inspect::finding::Finding;
 use crate::inspect::table::TableWalk;
 use crate::inspect::view::StoreTable;
 
-/// Tables that do not overlap, in key order.
+/// Non-overlapping SSTables, in key order.
 #[derive(Debug)]
 pub(super) struct SortedRun {
-    /// The next table is first.
+    /// The SSTables that are not opened yet, with the next one first.
     pub(super) tables: VecDeque<StoreTable>,
     pub(super) walk: Option<TableWalk>,
 }
 
-/// What to look for, and what was found on the way.
+/// The key range of an iteration, and the findings and totals collected so far.
 #[derive(Debug, Default)]
 pub(super) struct VersionSearch {
     pub(super) range: KeyRange,
     pub(super) findings: Vec<Finding>,
-    /// Bytes that hold no versions, by use: those of logs, and of tables read to their end.
+    /// The bytes that hold no key versions, by usage category. Covers the WALs and the SSTables
+    /// that have been read to their end.
     pub(super) overhead: ByteSums,
     pub(super) read: u64,
-    /// The range tombstones that count; those of logs are added once the logs are read.
+    /// The live range tombstones. Tombstones in WALs are added when the WALs are read.
     pub(super) ranges: RangeTombstones,
-    /// Those of old logs.
+    /// The range tombstones in retained WALs.
     pub(super) old_ranges: RangeTombstones,
 }
 
 impl VersionSearch {
-    /// Problems in a file that is not live lose nothing.
+    /// Records the findings for a live file. Problems in other files lose no data, so they are
+    /// ignored.
     pub(super) fn found(&mut self, findings: Vec<Finding>, is_live: bool) {
         self.findings.extend(findings.into_iter().filter(|_| is_live));
     }
@@ -92,13 +94,14 @@ impl SortedRun {
 /// A table with its first and last user key, if they are known.
 type Bounded = (Option<(Vec<u8>, Vec<u8>)>, StoreTable);
 
-/// Arranges the tables that touch the range in as few runs as possible.
+/// Arranges the SSTables that overlap the range into as few runs as possible.
 pub(super) fn of(tables: Vec<StoreTable>, range: &KeyRange) -> Result<Vec<SortedRun>> {
     let mut bounded: Vec<Bounded> = Vec::new();
     for table in tables {
         let bounds = match &table.meta {
             Some(meta) => Some((meta.smallest.user.clone(), meta.largest.user.clone())),
-            // If its keys are unreadable, the table is a run of its own; the problem is reported elsewhere.
+            // An SSTable with unreadable bounds forms its own run. The problem is reported
+            // elsewhere.
             None => table
                 .properties(&mut Vec::new())?
                 .map(|properties| (properties.smallest.user, properties.largest.user)),

@@ -1,4 +1,4 @@
-//! The window over the logs, and runs of tables.
+//! Tests of the sort window over the WALs, and of runs of SSTables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use super::*;
 use crate::vfs::sim::SimVfs;
 use crate::{Durability, Options, WriteBatch};
 
-/// A store with several live logs and no tables, and a view of it.
+/// Creates a store whose data is only in WALs, and returns a view of it.
 fn of_logs(count: u64) -> (Arc<SimVfs>, View) {
     let vfs = Arc::new(SimVfs::new());
     let dir = Path::new("sand");
@@ -24,7 +24,7 @@ fn of_logs(count: u64) -> (Arc<SimVfs>, View) {
     (vfs, view)
 }
 
-/// All operations, through a window of `budget` bytes: key, sequence number, value.
+/// Reads all operations through a window of `budget` bytes, as (key, sequence number, value).
 fn through(view: &View, budget: u64, range: &KeyRange) -> Vec<(Vec<u8>, SeqNo, Vec<u8>)> {
     let mut logs = Logs::new(view.logs.clone(), range.clone(), true, SeqNo::ZERO, budget);
     let mut search = VersionSearch::default();
@@ -38,7 +38,8 @@ fn through(view: &View, budget: u64, range: &KeyRange) -> Vec<(Vec<u8>, SeqNo, V
     all
 }
 
-/// The same operations in the same order, whether the window holds all, a few, or one at a time.
+/// The operations and their order do not depend on whether the window holds all of them, a few, or
+/// only one.
 #[test]
 fn a_small_window_shows_what_a_large_one_does() {
     let (_vfs, view) = of_logs(120);
@@ -56,7 +57,7 @@ fn a_small_window_shows_what_a_large_one_does() {
     assert_eq!(through(&view, 2000, &range), within);
 }
 
-/// Prefixes that end in the highest byte, and one that consists of it.
+/// Includes a prefix that ends in 0xff, and a prefix that consists only of 0xff bytes.
 #[test]
 fn a_prefix_is_a_range() {
     for prefix in [&b""[..], b"a", b"a\xff", b"\xff\xff"] {
@@ -69,8 +70,8 @@ fn a_prefix_is_a_range() {
     assert!(KeyRange::key(b"a").contains(b"a") && !KeyRange::key(b"a").contains(b"a\0"));
 }
 
-/// Tables from an ascending fill do not overlap, so they form one run with one open table at a
-/// time; overlapping tables do not.
+/// SSTables from an ascending fill do not overlap, so they form one run with one SSTable open at a
+/// time. Overlapping SSTables form separate runs.
 #[test]
 fn tables_that_do_not_overlap_are_one_run() {
     let vfs = Arc::new(SimVfs::new());

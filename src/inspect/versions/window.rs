@@ -1,15 +1,16 @@
-//! Sorts any amount in bounded memory: everything is offered, and what comes first is kept, as much as fits the budget. Once that
-//! is consumed, everything is offered again for the next part.
+//! Sorts any number of items in bounded memory, using multiple passes. The caller offers all items,
+//! and the window keeps the smallest ones that fit the budget. After consuming them, the caller
+//! offers all items again to fill the next window.
 
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(in crate::inspect) struct SortWindow<K, V> {
-    /// With the bytes of memory that each takes.
+    /// The items in the window, each with its memory size in bytes.
     kept: BTreeMap<K, (V, u64)>,
     size: u64,
     budget: u64,
-    /// What is before the floor was in an earlier window; what is from the limit on comes in a later one.
+    /// Keys below `floor` were in an earlier window. Keys from `limit` on belong to a later window.
     pub(in crate::inspect) floor: Option<K>,
     pub(in crate::inspect) limit: Option<K>,
 }
@@ -19,7 +20,8 @@ impl<K: Ord, V> SortWindow<K, V> {
         SortWindow { kept: BTreeMap::new(), size: 0, budget, floor: None, limit: None }
     }
 
-    /// Keeps it if it is its turn; only then is `value` called.
+    /// Keeps the item if its key belongs to the current window. `value` is called only in that
+    /// case.
     pub(in crate::inspect) fn offer(&mut self, key: K, size: u64, value: impl FnOnce() -> V) {
         let is_late = self.limit.as_ref().is_some_and(|limit| key >= *limit);
         if is_late || self.floor.as_ref().is_some_and(|floor| key < *floor) {
@@ -44,7 +46,7 @@ impl<K: Ord, V> SortWindow<K, V> {
         self.kept.first_key_value().map(|(key, (value, _))| (key, value))
     }
 
-    /// Drops the first, and returns whether everything must be offered again.
+    /// Drops the first item, and returns whether the caller must offer all items again.
     pub(in crate::inspect) fn advance(&mut self) -> bool {
         self.kept.pop_first();
         let is_used_up = self.kept.is_empty() && self.limit.is_some();

@@ -20,16 +20,16 @@ const SECTOR_SIZE: u64 = 512;
 
 const PAGE_SIZE: u64 = 4096;
 
-/// The length of a run of equal bytes that is no coincidence.
+/// The minimum length of a run of equal bytes that is unlikely to be a coincidence.
 const RUN_MIN: usize = 64;
 
-/// How far to follow such a run beyond a block.
+/// How far to follow a run of equal bytes beyond a block.
 const EXTENT_MAX: u64 = 1 << 20;
 
-/// How many bytes of damaged parts to search for elsewhere.
+/// The maximum number of corrupt bytes to search for in other locations.
 const SEARCHED_MAX: u64 = 64 << 20;
 
-/// Explains a part that no single flipped bit explains.
+/// Finds the causes of corruption in a part that no single flipped bit explains.
 pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Vec<DamageCause>> {
     let (file, report) = (parts.file, &parts.report);
     let bytes = read_part(file, handle)?;
@@ -47,7 +47,8 @@ pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Ve
     Ok(causes)
 }
 
-/// Finds data overwritten with zeros or ones: the longest run of whole sectors, even beyond the block.
+/// Detects data that was overwritten with zeros or ones. Reports the longest such run, in whole
+/// sectors if possible, even where it extends beyond the block.
 fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<DamageCause>> {
     let Some((at, size, byte)) = run(bytes) else { return Ok(None) };
     let (mut start, mut end) = (base + at as u64, base + (at + size) as u64);
@@ -79,7 +80,8 @@ fn run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
     best
 }
 
-/// The whole pages between `start` and `end`, or else sectors: their offset, total size, and unit size.
+/// Returns the whole sectors between `start` and `end` as (offset, total size, unit size). The unit
+/// is a page if the sectors form whole pages.
 fn filled(start: u64, end: u64) -> Option<(u64, u64, u32)> {
     let whole = |unit: u64| {
         let (first, last) = (start.next_multiple_of(unit), end / unit * unit);
@@ -92,10 +94,10 @@ fn filled(start: u64, end: u64) -> Option<(u64, u64, u32)> {
     }
 }
 
-/// Whether the block is intact in itself, but in the wrong place or file.
+/// Detects a block that is intact, but was written for another offset or file.
 ///
-/// The checksum is mixed with both, so the difference between the actual and the expected checksum
-/// reveals the original offset, if the block is from this file.
+/// The checksum is mixed with the file id and the offset. So for a block from this file, the
+/// difference between the actual and the expected checksum reveals the original offset.
 fn displaced(
     bytes: &[u8],
     (id, offset): (FileId, u64),
@@ -111,8 +113,8 @@ fn displaced(
         let size = bytes.len() as u64;
         return Some(DamageCause::Elsewhere { offset, size, from_offset: from, from_path: None });
     }
-    // Some id always makes the checksum match, whatever the bytes. So the content must be valid, and no key in it
-    // may belong here: a block that was overwritten in part still has some.
+    // For any bytes, some id makes the checksum match. So also require valid content in which no
+    // key belongs here. A partly overwritten block would still have some of its own keys.
     let stranger = FileId(u64::from(difference ^ mix(id, 0)));
     let content = block::unseal(kind, bytes.to_vec(), stranger, offset).ok()?;
     let block = Block::new(content).ok().filter(|block| block.verify_order().is_ok())?;
@@ -123,7 +125,8 @@ fn displaced(
         let is_late = position == 0 || index.compare(position - 1, &user, Trailer::LAST).is_lt();
         is_late && index.compare(position, &user, Trailer::FIRST).is_ge()
     });
-    // What all its keys begin with is stored once. If that was overwritten, the sequence numbers are still this table's.
+    // The keys' common prefix is stored once. If only the prefix was overwritten, the sequence
+    // numbers still fit this SSTable.
     let table = parts.properties.value.as_ref()?;
     let is_strange = (0..block.count()).map(|entry| block.trailer(entry)).all(|trailer| {
         trailer.kind().is_some() && !(table.min_seqno..=table.max_seqno).contains(&trailer.seqno())
@@ -190,7 +193,8 @@ fn sectors(
     Ok(())
 }
 
-/// Adds a sector, and joins it to the previous one if they are adjacent in both files.
+/// Records that a sector was found elsewhere. Extends the previous cause if the sectors are
+/// adjacent in both files.
 fn found_at(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Path>) {
     if let Some(DamageCause::Elsewhere { offset, size, from_offset, from_path }) = causes.last_mut()
         && (*offset + *size, *from_offset + *size, from_path.as_deref()) == (place, at, path)
@@ -207,7 +211,8 @@ fn found_at(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Pa
 mod tests {
     use super::*;
 
-    /// Short runs and runs of other bytes do not count; of the rest, the longest, rounded down to whole units.
+    /// Short runs and runs of other bytes are ignored. The longest remaining run is rounded down to
+    /// whole sectors or pages.
     #[test]
     fn overwritten_sectors_are_told() {
         let mut bytes: Vec<u8> = (0..20_000u32).map(|n| (n % 200) as u8 | 1).collect();

@@ -1,8 +1,8 @@
-//! Diagnoses a damaged table, and finds fixes for it.
+//! Diagnoses a corrupt SSTable, and finds patches that fix it.
 //!
-//! A fix must be certain: it restores the one flipped bit that explains a checksum, or rebuilds a
-//! part from others so that the part's own checksum matches. If that checksum is lost too, the
-//! properties' counts must match.
+//! A patch must be provably correct. It either corrects the single flipped bit that explains a
+//! checksum mismatch, or rebuilds a part from other parts so that the part's stored checksum
+//! matches. If that checksum is lost too, the counts in the properties must match.
 
 mod causes;
 mod rebuild;
@@ -21,7 +21,7 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::salvage::write_new;
 use crate::vfs::{File, Vfs};
 
-/// What damaged a part.
+/// The cause of corruption in a part of an SSTable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "cause", rename_all = "snake_case")]
 pub enum DamageCause {
@@ -29,29 +29,30 @@ pub enum DamageCause {
     FlippedBit {
         /// The byte's offset in the file.
         offset: u64,
-        /// The bit.
+        /// The bit's position in the byte.
         bit: u8,
     },
     /// Bytes were overwritten with zeros or ones.
     Overwritten {
-        /// The offset of the first.
+        /// The offset of the first overwritten byte.
         offset: u64,
-        /// How many.
+        /// The number of overwritten bytes.
         size: u64,
-        /// With what.
+        /// The value that they were overwritten with.
         byte: u8,
-        /// The size of the sectors or pages that were overwritten; 1 if they are not whole.
+        /// The size of the sectors or pages that were overwritten; 1 if the run covers no whole
+        /// sector.
         sector_size: u32,
     },
-    /// Bytes from another place.
+    /// The bytes are a copy of bytes from another location.
     Elsewhere {
-        /// The offset of the first.
+        /// The offset of the first affected byte.
         offset: u64,
-        /// How many.
+        /// The number of affected bytes.
         size: u64,
-        /// Their offset in the file they came from.
+        /// The offset of the bytes in their source file.
         from_offset: u64,
-        /// That file; none if it is this one.
+        /// The source file; `None` if it is this file.
         #[serde(serialize_with = "crate::types::maybe_path")]
         from_path: Option<PathBuf>,
     },
@@ -59,14 +60,14 @@ pub enum DamageCause {
     Foreign,
     /// The file is truncated.
     Cut {
-        /// How many bytes are left.
+        /// The remaining file size in bytes.
         size: u64,
     },
     /// Bytes were appended.
     Appended {
-        /// Where they begin.
+        /// The offset of the appended bytes.
         offset: u64,
-        /// How many there are.
+        /// The number of appended bytes.
         size: u64,
     },
     /// More than one bit is wrong.
@@ -105,14 +106,14 @@ impl std::fmt::Display for DamageCause {
     }
 }
 
-/// Bytes that fix a part.
+/// Replacement bytes that fix a corrupt part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cure {
-    /// Their offset.
+    /// The file offset to write the bytes at.
     pub offset: u64,
-    /// The bytes; none if the file must end there.
+    /// The replacement bytes. If empty, the file must be truncated at `offset`.
     pub bytes: Vec<u8>,
-    /// Their source.
+    /// A description of the data that the bytes were derived from.
     pub from: &'static str,
 }
 
@@ -127,7 +128,8 @@ pub struct Diagnosis {
     pub cure: Option<Cure>,
 }
 
-/// Diagnoses all problems of a table. `others` are tables whose blocks may have ended up in it.
+/// Diagnoses all problems of an SSTable. `others` are SSTables whose blocks may have been written
+/// into it by mistake.
 pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
     let mut findings = Vec::new();
     read_table(file, false, &mut |item: TableItem<'_>| {
@@ -142,7 +144,7 @@ pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
     causes::search_elsewhere(file, others, &mut diagnoses)?;
     rebuild::rebuild(&parts, &mut diagnoses)?;
     if parts.report.is_id_guessed {
-        // Under a wrong id, sound blocks seem to have the first one's flipped bit.
+        // With a wrong id, intact blocks would appear to have the first block's flipped bit.
         diagnoses.iter_mut().for_each(|it| it.cure = None);
     }
     Ok(diagnoses)
@@ -173,7 +175,7 @@ fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
     Ok(Diagnosis { finding, causes, cure })
 }
 
-/// The part that a finding concerns, if it is one with a checksum.
+/// Returns the part that a finding refers to, if that part has a checksum.
 fn part_of(finding: &Finding, parts: &Parts<'_>) -> Option<(PartName, Handle)> {
     let name = match finding.code {
         Code::FooterDamaged => PartName::Footer,
@@ -195,16 +197,16 @@ fn part_of(finding: &Finding, parts: &Parts<'_>) -> Option<(PartName, Handle)> {
     Some((name, handle))
 }
 
-/// The changes of all fixes, by offset.
+/// Returns the bytes of all patches, by offset.
 #[must_use]
 pub fn changes(diagnoses: &[Diagnosis]) -> BTreeMap<u64, Vec<u8>> {
     let cures = diagnoses.iter().filter_map(|diagnosis| diagnosis.cure.as_ref());
     cures.map(|cure| (cure.offset, cure.bytes.clone())).collect()
 }
 
-/// Copies a table to `copy` with `changes`, which are bytes by offset; an empty one ends the copy
-/// there. The copy is checked before it gets its name, and the table itself is only read. Returns
-/// how many damaged places are left in the copy.
+/// Copies an SSTable to `copy` and applies `changes`, which are replacement bytes by offset. An
+/// empty change truncates the copy at its offset. The copy is checked before it gets its final
+/// name, and the original is only read. Returns the number of corrupt parts left in the copy.
 ///
 /// # Errors
 /// [`Error::InvalidArgument`] if `copy` exists; I/O errors.
@@ -217,7 +219,7 @@ pub fn write_fixed(
     write_new(vfs, (copy, file.path()), |copy| copy_checked(file, changes, &**copy))
 }
 
-/// Like [`write_fixed`], into a file that is there and is not synced.
+/// Like [`write_fixed`], but writes into an open file and does not sync it.
 pub(in crate::inspect) fn copy_checked(
     file: &dyn File,
     changes: &BTreeMap<u64, Vec<u8>>,

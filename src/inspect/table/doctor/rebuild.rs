@@ -1,4 +1,4 @@
-//! Rebuilds parts of a table from its other parts: footer, index, filter.
+//! Rebuilds an SSTable's footer, index or Bloom filter from its other parts.
 
 use super::{Cure, Diagnosis};
 use crate::error::Result;
@@ -38,7 +38,7 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
     Ok(())
 }
 
-/// The first candidate that matches the original.
+/// Returns a patch with the first candidate that matches the original part.
 fn proven(
     parts: &Parts<'_>,
     handle: Handle,
@@ -54,8 +54,8 @@ fn proven(
     Ok(None)
 }
 
-/// Whether a rebuilt part matches the original: its size does, and so does the stored checksum. If
-/// that was overwritten too, the counts in the properties are compared instead.
+/// Whether a rebuilt part matches the original in size and stored checksum. If the checksum was
+/// overwritten too, the counts in the properties are relied on instead.
 fn agrees(parts: &Parts<'_>, handle: Handle, made: &[u8]) -> Result<bool> {
     let mut stored = [0; 4];
     parts.file.read_at(&mut stored, handle.end().unwrap_or(0).saturating_sub(4))?;
@@ -65,7 +65,8 @@ fn agrees(parts: &Parts<'_>, handle: Handle, made: &[u8]) -> Result<bool> {
     Ok(fits && (made.ends_with(&stored) || (is_lost && counts)))
 }
 
-/// Visits all data blocks, with flipped bits restored; returns where they end, if all are readable.
+/// Visits all data blocks, with flipped bits corrected. Returns their end offset if all are
+/// readable.
 fn data(parts: &Parts<'_>, visit: &mut dyn FnMut(Handle, &Block)) -> Result<Option<u64>> {
     let (places, is_whole) = parts.data_places()?;
     let mut end = 0;
@@ -78,7 +79,7 @@ fn data(parts: &Parts<'_>, visit: &mut dyn FnMut(Handle, &Block)) -> Result<Opti
     Ok(Some(end).filter(|_| is_all && is_whole))
 }
 
-/// The original index, in one of the forms of its version.
+/// Rebuilds the index, trying each index form of the SSTable's format version.
 fn index_at(parts: &Parts<'_>, footer: Footer) -> Result<Option<Cure>> {
     let Footer { id, index: handle, version, .. } = footer;
     let contents = IndexForm::of_version(version).iter().map(|form| {
@@ -88,14 +89,14 @@ fn index_at(parts: &Parts<'_>, footer: Footer) -> Result<Option<Cure>> {
     proven(parts, handle, contents)
 }
 
-/// The original root block, from filter and index.
+/// Rebuilds the root block from the Bloom filter and the index.
 fn root_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<Cure>> {
     let content = parts.made_root()?.zip(parts.report.id);
     let made = content.map(|(content, id)| sealed(id, BlockKind::Root, &content, handle.offset));
     proven(parts, handle, [Ok(made)].into_iter())
 }
 
-/// The content of an index for the data blocks.
+/// Builds the content of an index from the data blocks.
 fn index(parts: &Parts<'_>, form: IndexForm) -> Result<Option<Vec<u8>>> {
     let (mut builder, mut blocks) = (IndexBuilder::new(form), 0);
     let end = data(parts, &mut |handle, block| {
@@ -143,7 +144,7 @@ fn filter_of(parts: &Parts<'_>, handle: Handle, probes: u8) -> Result<Option<Vec
     Ok(end.map(|_| sealed(id, BlockKind::Filter, &content, handle.offset)))
 }
 
-/// Rebuilds index and footer of a table that was truncated after its properties.
+/// Rebuilds the index and footer of an SSTable that was truncated after its properties.
 fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
     let Some(id) = parts.report.id else { return Ok(None) };
     let Some(filter_at) = data(parts, &mut |_, _| ())? else { return Ok(None) };
@@ -164,7 +165,8 @@ fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
     let (id, version) = (said.id, said.format_version);
     let Some(form) = IndexForm::of_version(version).first() else { return Ok(None) };
     let Some(content) = self::index(parts, *form)? else { return Ok(None) };
-    // The blocks were verified with a folded id, which must not be written.
+    // Use the full id from the properties. The blocks were verified with a folded 32-bit id, which
+    // must not be written.
     let mut bytes = sealed(id, BlockKind::Index, &content, offset);
     let index = Handle { offset, size: bytes.len() as u32 };
     if version > 1 {
