@@ -1,4 +1,5 @@
-//! Servers that hold the same store, from the point of view of an administrator who runs and loses them.
+//! Raft clusters, from the point of view of an administrator who runs servers and sometimes loses
+//! them.
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
 mod scripts;
@@ -19,7 +20,7 @@ use crate::server::doors::ask;
 use crate::server::logs::{append, entry, follow};
 use crate::server::{Connection, ServerProcess, free_port, until};
 
-/// A cluster in one directory, with stores `n1` and so on.
+/// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.
 struct Servers {
     home: tempfile::TempDir,
     peer_ports: Vec<u16>,
@@ -39,7 +40,8 @@ impl Servers {
         self.home.path().join(format!("n{number}"))
     }
 
-    /// Adds a server, with the next number.
+    /// Starts a new server with the next node number. The first server bootstraps the cluster, and
+    /// the others join it.
     fn join(&mut self) {
         self.peer_ports.push(free_port());
         self.running.push(None);
@@ -61,7 +63,7 @@ impl Servers {
         fs::remove_dir_all(self.dir(number)).expect("a lost disk");
     }
 
-    /// With SIGKILL.
+    /// Kills a server with SIGKILL.
     fn kill(&mut self, number: usize) {
         self.running[number - 1] = None;
     }
@@ -70,7 +72,8 @@ impl Servers {
         self.running[number - 1].as_ref().expect("it runs").connect()
     }
 
-    /// Runs `beach` on a server's store: status, standard output, standard error.
+    /// Runs `beach` on a server's store, and returns the exit status, standard output and standard
+    /// error.
     fn beach(&self, number: usize, words: &[&str]) -> (i32, String, String) {
         beach(&self.dir(number), words)
     }
@@ -81,7 +84,7 @@ impl Servers {
         out.lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default()
     }
 
-    /// The leader, once a running server says that it leads.
+    /// Waits until a running server reports that it is the leader, and returns its number.
     fn leader(&self) -> usize {
         until("somebody leads", || {
             let running = (1..=self.running.len()).filter(|it| self.running[it - 1].is_some());
@@ -97,7 +100,8 @@ impl Servers {
         });
     }
 
-    /// Sends a server a command until it replies.
+    /// Sends a command to a server, and retries while the connection is closed or the reply is
+    /// `-TRYAGAIN`.
     fn ask(&self, number: usize, words: &[&str]) -> String {
         until("an answer", || {
             let answer = self.connect(number).try_ask(words);
@@ -120,7 +124,8 @@ fn beach(dir: &Path, words: &[&str]) -> (i32, String, String) {
     (output.status.code().expect("an exit"), text(output.stdout), text(output.stderr))
 }
 
-/// Every server gives access to the same store, also after the leader is killed, and for a server that returns.
+/// Every server serves the same data, even after the leader is killed, and so does the old leader
+/// once it restarts.
 #[test]
 fn three_servers_are_one_store() {
     let mut servers = Servers::begin(3);
@@ -166,7 +171,8 @@ fn a_store_that_was_there_is_everybodys() {
     assert_eq!(found, "ada\t2\n");
 }
 
-/// A client stays in the keyspace that it chose, even if that never had a key, while others lead.
+/// A client keeps its selected keyspace across a change of leader, even if that keyspace never had
+/// a key.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_client_stays_in_its_keyspace_whoever_leads() {
@@ -193,7 +199,7 @@ fn a_client_stays_in_its_keyspace_whoever_leads() {
     assert_eq!(answer(&mut moon), "$4\r\nfull\r\n");
 }
 
-/// What has expired for one client has expired for all, whoever leads.
+/// A key that has expired for one client stays expired for all clients, even under a new leader.
 #[test]
 fn what_has_expired_stays_so() {
     let mut servers = Servers::begin(3);
@@ -207,7 +213,8 @@ fn what_has_expired_stays_so() {
     assert_eq!(servers.ask(other, &["SET", "tide", "high", "NX"]), "+OK\r\n");
 }
 
-/// Whoever led before had a clock that was a day ahead. Times since 1970 still mean what the leader's own clock says.
+/// The previous leader's clock was a day ahead. Absolute expiry times are still interpreted by the
+/// current leader's system clock.
 #[test]
 fn a_deadline_is_by_the_clock_of_whoever_leads() {
     let home = tempfile::tempdir().expect("a directory");
@@ -231,14 +238,15 @@ fn a_deadline_is_by_the_clock_of_whoever_leads() {
     }
 }
 
-/// Mistakes of an administrator with a store that belongs to a cluster, and the advice they get.
+/// Each mistake that an administrator can make with a cluster's store is refused with advice.
 #[test]
 fn mistakes_are_told_and_change_nothing() {
     let mut servers = Servers::begin(1);
     assert_eq!(servers.ask(1, &["SET", "k", "v"]), "+OK\r\n");
     let own = format!("127.0.0.1:{}", free_port());
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
-    // A new disk under an old number; a store that has keys; no server to join.
+    // Joining fails for an empty store with a used node number, for a store that has keys, and
+    // without `--join`.
     let new = servers.home.path().join("new");
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--join", &first];
     let (status, _, why) = beach(&new, &[&joins[..], &["--node", "1"]].concat());
@@ -270,8 +278,8 @@ fn mistakes_are_told_and_change_nothing() {
     assert!(status == 2 && why.contains("bypass the passwords"), "{why}");
 }
 
-/// Servers on several machines: one without a trusted certificate is refused, and so is one that
-/// admits clients without a password.
+/// With TLS between servers, a server cannot join without a trusted certificate, or if it admits
+/// clients without a password.
 #[test]
 fn servers_know_each_other_by_certificates() {
     let home = tempfile::tempdir().expect("a directory");
@@ -305,7 +313,7 @@ fn servers_know_each_other_by_certificates() {
     assert_eq!(servers.beach(1, &["get", "k"]).1, "v\n");
 }
 
-/// Without a word about it, nobody finds out why a cluster does not form.
+/// Without this log line, an administrator could not find out why a cluster does not form.
 #[test]
 fn a_failed_handshake_between_servers_is_logged() {
     let home = tempfile::tempdir().expect("a directory");
@@ -326,8 +334,8 @@ fn a_failed_handshake_between_servers_is_logged() {
     });
 }
 
-/// Certificates with a host name only, as authorities issue them, and new ones before the old ones end: a server that restarts
-/// then has to be let in by one that does not.
+/// The certificates have only a host name, as those from a certificate authority do. After they are
+/// renewed, a restarted server must be accepted by a server that has only reloaded its certificate.
 #[test]
 fn certificates_with_names_are_renewed_between_servers() {
     let home = tempfile::tempdir().expect("a directory");
@@ -370,8 +378,10 @@ fn certificates_with_names_are_renewed_between_servers() {
     has(2, "2");
 }
 
-/// A directory restored from an earlier state lacks writes that its server had acknowledged: with a server that was away, it would be
-/// a majority without them. It notices that itself, or is told by the others if its files were written over in place.
+/// A directory restored from an earlier copy lacks writes that its server had acknowledged.
+/// Together with a server that was down, it would form a majority without those writes. The server
+/// detects a replaced directory itself. If the files were overwritten in place, the other servers
+/// detect it.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_server_put_back_in_time_is_refused() {
@@ -404,7 +414,7 @@ fn a_server_put_back_in_time_is_refused() {
     servers.start(back, &[]);
     servers.start(leader, &[]);
     assert_eq!(servers.ask(leader, &["GET", "k"]), "$3\r\nnew\r\n");
-    // The same in place, of one that the leader has heard from.
+    // Now overwrite the files in place, on a follower that has replied to the current leader.
     let leader = servers.leader();
     let back = leader % 3 + 1;
     let (dir, copy) = (servers.dir(back), servers.home.path().join("older"));
@@ -422,14 +432,16 @@ fn a_server_put_back_in_time_is_refused() {
         assert!(status == wanted && why.contains("cluster remove"), "{status}: {why}");
     }
     assert_eq!(servers.ask(leader, &["GET", "k"]), "$6\r\nnewest\r\n");
-    // And the last one, left alone, does not keep its clients waiting for ever.
+    // A server without a quorum returns an error instead of making its clients wait forever.
     (1..=3).for_each(|number| servers.kill(number));
     servers.start(leader, &[]);
     let answer = servers.connect(leader).ask(&["GET", "k"]);
     assert!(answer.starts_with("-CLUSTERDOWN there is no leader"), "{answer}");
 }
 
-/// If nobody could notice that, the others go on without some writes. Who has them does not follow as if nothing had happened.
+/// If no running server can detect that a directory was restored, the cluster continues without
+/// some writes. The server that still has those writes must stop instead of silently following the
+/// new leader.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_server_with_writes_that_the_others_lost_ends() {
@@ -461,7 +473,8 @@ fn a_server_with_writes_that_the_others_lost_ends() {
     assert_eq!(servers.beach(leader, &["scan"]).1, "lost\t1\n");
 }
 
-/// The others find a server at its new address, even if it leads; and a removed server notices that, and stops.
+/// The other servers find a server at its new address, even if it is the leader. A removed server
+/// detects its removal and stops.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn servers_that_move_or_leave_say_so() {
@@ -479,7 +492,7 @@ fn servers_that_move_or_leave_say_so() {
         why.contains("no server has").then_some(())
     });
     assert_eq!(servers.ask(3 - leader, &["GET", "k"]), "$1\r\nv\r\n");
-    // Its log belongs to it even when it is not running.
+    // The Raft log is protected from command-line writes even when its server is not running.
     let log = servers.dir(leader).join("raft");
     let (status, _, why) = beach(&log, &["del", "node"]);
     assert!(status == 2 && why.contains("belongs to a cluster"), "{why}");
@@ -503,8 +516,8 @@ fn a_store_is_at_work_once_and_in_its_own_cluster() {
     assert!(status == 2 && why.contains("this is a server of another cluster"), "{status} {why}");
 }
 
-/// Writers at a follower, whose leader is killed: what was refused is not there, and what was acknowledged is.
-/// A follower of the cluster tells its own history, through a change of leader; another server's position is refused.
+/// A Raft follower serves its own change feed, which continues across a change of leader. It
+/// refuses a position from another server's feed.
 #[test]
 fn each_server_tells_its_own_changes() {
     use crate::server::changes::{follow, position};
@@ -534,7 +547,8 @@ fn http_statuses_are_true_when_the_leader_fails() {
     let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
     let follower = servers.running[number - 1].as_ref().expect("it runs");
     assert!(follower.connect().ask(&["INFO", "replication"]).contains("role:master"));
-    // One connection, as a proxy has it: the figures are the follower's own, also after a key has come from the leader.
+    // Reuse one connection, as a proxy does. The metrics are the follower's own, even after a read
+    // was forwarded to the leader.
     let mut proxy =
         TcpStream::connect(("127.0.0.1", follower.http.expect("HTTP"))).expect("a connection");
     let head = "HTTP/1.1\r\nHost: localhost\r\n";
@@ -570,8 +584,9 @@ fn http_statuses_are_true_when_the_leader_fails() {
     assert_eq!(ask(alone, "GET /v1/keys/0", "").status, 503);
 }
 
-/// Through a server that does not lead, whose leader is then killed: a follower waits there all the time, a batch that comes again
-/// is refused, and the key of a deleted entry is not used again.
+/// All requests go through a follower, and the leader is killed. A consumer of the append log keeps
+/// waiting throughout, a repeated conditional batch is refused, and the key of a deleted entry is
+/// not reused.
 #[test]
 fn conditions_and_logs_outlive_their_leader() {
     let mut servers = Servers::begin(3);
@@ -588,7 +603,7 @@ fn conditions_and_logs_outlive_their_leader() {
     let apply = || servers.beach(number, &["apply", file.to_str().expect("text")]);
     std::thread::scope(|scope| {
         let follower = scope.spawn(|| follow(server, 2));
-        // More than a cluster takes at once: nothing of it may stay.
+        // This batch is too large for one Raft proposal, so none of it may be written.
         let large = format!(r#"{{"op":"put","key":"done","value":"{}"}}"#, "v".repeat(11 << 20));
         assert_eq!(ask(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 400);
         assert_eq!(apply().1, format!("{}\n{}\n", entry(1), entry(2)));
@@ -604,7 +619,8 @@ fn conditions_and_logs_outlive_their_leader() {
     }
 }
 
-/// Puts files back into the directories that they had.
+/// Replaces the files of a store and its Raft log with those in `copy`, but keeps the directories
+/// themselves.
 fn put_back(copy: &Path, dir: &Path) {
     for place in ["", "raft"] {
         let files = |dir: &Path| fs::read_dir(dir.join(place)).expect("files").flatten();
@@ -629,7 +645,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// `docs/cluster.md`, "When something is lost".
+/// Follows the procedures in `docs/cluster.md`, "When something is lost".
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_recipes_help() {

@@ -1,4 +1,5 @@
-//! The server from its clients' point of view: a separate process, and bytes over a socket.
+//! Tests the server as its clients see it: it runs as a separate process and is reached over a
+//! socket.
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and talk to them")]
 
 mod backup;
@@ -37,7 +38,7 @@ use crate::support::skips::{Need, probe, skip};
 pub(crate) struct ServerProcess {
     pub(crate) process: Child,
     pub(crate) port: u16,
-    /// The port for HTTP, if it has one.
+    /// The HTTP port, if the server listens for HTTP.
     pub(crate) http: Option<u16>,
 }
 
@@ -74,7 +75,8 @@ impl ServerProcess {
     }
 }
 
-/// Makes a process's standard error, if it is a pipe, part of the test's output, which is shown only if the test fails.
+/// Forwards a process's standard error, if it is piped, to the test's captured output, which is
+/// shown only if the test fails.
 pub(crate) fn keep_errors(process: &mut Child) {
     if let Some(errors) = process.stderr.take() {
         let lines = BufReader::new(errors).lines().map_while(Result::ok);
@@ -82,24 +84,26 @@ pub(crate) fn keep_errors(process: &mut Child) {
     }
 }
 
-/// A server with a new store, `sand` in the directory.
+/// Starts a server on a new store, named `sand` in the returned temporary directory.
 fn served(options: &[&str]) -> (tempfile::TempDir, ServerProcess) {
     let home = tempfile::tempdir().expect("a directory");
     let server = ServerProcess::start(&home.path().join("sand"), options);
     (home, server)
 }
 
-/// A port that no other test gets, below those that the system hands out to connections.
+/// Returns an unused port that no other test is given. It lies below the ephemeral port range.
 pub(crate) fn free_port() -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let next =
         || 10_000 + (std::process::id() * 211 + TAKEN.fetch_add(1, Ordering::Relaxed)) % 10_000;
     let mut ports = std::iter::repeat_with(|| next() as u16).take(10_000);
-    // Not by listening: a process that another test starts just then would keep the port for a moment.
+    // Probe by connecting, not by binding: a process that another test spawns at that moment would
+    // inherit the socket and briefly keep the port.
     ports.find(|port| TcpStream::connect(("127.0.0.1", *port)).is_err()).expect("a port")
 }
 
-/// Waits until a condition holds, long enough for a slow machine.
+/// Polls until the closure returns `Some`, and panics after a minute, which is long enough for a
+/// slow machine.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
@@ -115,7 +119,8 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 struct Companion(Child);
 
 impl Companion {
-    /// Starts it, if it is installed, and waits until it listens on the port.
+    /// Starts the program and waits until it listens on `port`. Returns `None` if the program is
+    /// not installed.
     fn start(need: Need, command: &mut Command, port: u16) -> Option<Companion> {
         let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         let process = started.inspect_err(|_| skip(need)).ok().map(Companion)?;
@@ -132,10 +137,11 @@ impl Drop for Companion {
     }
 }
 
-/// A user without privileges.
+/// The user and group id of the unprivileged user `nobody`.
 const NOBODY: u32 = 65534;
 
-/// Gives a directory, with everything in it, to that user. Only root can do that, and other users skip the test.
+/// Recursively changes a directory's owner to `nobody`. This needs root; without it, returns false
+/// so that the test is skipped.
 fn give_away(path: &Path) -> bool {
     let mut command = Command::new("chown");
     command.args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(path);
@@ -150,7 +156,7 @@ impl Drop for ServerProcess {
     }
 }
 
-/// A client that sees every byte.
+/// A minimal RESP client that returns replies as raw bytes.
 pub(crate) struct Connection {
     stream: BufReader<TcpStream>,
 }
@@ -167,7 +173,8 @@ impl Connection {
         self.stream.get_mut().write_all(bytes).expect("sent");
     }
 
-    /// The reply of a server that may close the connection; empty if it has.
+    /// Sends a command and returns its reply, or an empty string if the server has closed the
+    /// connection.
     pub(crate) fn try_ask(&mut self, words: &[&str]) -> String {
         match self.stream.get_mut().write_all(&request(words)) {
             Ok(()) => String::from_utf8_lossy(&self.answer()).into_owned(),
@@ -175,7 +182,7 @@ impl Connection {
         }
     }
 
-    /// The next reply in raw form; empty if the connection has ended.
+    /// Reads the next raw reply. It is empty if the connection is closed.
     pub(crate) fn answer(&mut self) -> Vec<u8> {
         read_answer(&mut self.stream)
     }
@@ -187,7 +194,7 @@ impl Connection {
     }
 }
 
-/// One complete reply; empty at the end.
+/// Reads one complete RESP reply. It is empty at the end of the stream.
 fn read_answer(stream: &mut impl BufRead) -> Vec<u8> {
     let (mut answer, mut left) = (Vec::new(), 1);
     while left > 0 {
@@ -214,7 +221,7 @@ fn read_answer(stream: &mut impl BufRead) -> Vec<u8> {
     answer
 }
 
-/// Encodes a command as clients send it.
+/// Encodes a command as a RESP array of bulk strings.
 pub(crate) fn request<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {

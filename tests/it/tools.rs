@@ -1,7 +1,8 @@
 //! `beach` as people and scripts use it: run as a process, in its own directory.
 //!
-//! These tests check the contract: exit statuses, which stream has what, bytes that come back
-//! unchanged, and the contents of the store's directory before and after.
+//! These tests check the command line's contract: exit statuses, what goes to standard output and
+//! to standard error, that bytes round-trip unchanged, and the contents of the store's directory
+//! before and after.
 #![allow(clippy::disallowed_methods, reason = "these tests look at files as their owner does")]
 
 mod apply;
@@ -47,16 +48,16 @@ use std::time::Duration;
 use assert_cmd::Command;
 use tempfile::TempDir;
 
-/// Longer than anything here takes on a busy machine.
+/// A timeout that is longer than any of these tests needs on a busy machine.
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The program under test.
 const BEACH: &str = env!("CARGO_BIN_EXE_beach");
 
-/// A test's own directory, in which `db` is the store.
+/// A test's temporary directory. The store is its subdirectory `db`.
 pub(crate) struct Place(TempDir);
 
-/// How a process ended, and its output.
+/// The exit status and output of a finished process.
 #[derive(Debug)]
 pub(crate) struct Ran {
     code: i32,
@@ -96,7 +97,7 @@ impl Place {
         Ran::of(self.beach().args(words))
     }
 
-    /// The same with standard input.
+    /// Runs `beach --db db` with these arguments and this standard input.
     fn feed(&self, words: &[&str], input: impl AsRef<[u8]>) -> Ran {
         Ran::of(self.beach().args(words).write_stdin(input.as_ref()))
     }
@@ -122,7 +123,7 @@ impl Place {
         running
     }
 
-    /// A store with these pairs, written by one `apply`.
+    /// Creates a store with these pairs, written as one batch.
     fn with(pairs: &[(&str, &str)]) -> Place {
         let place = Place::new();
         let lines = pairs.iter().map(|(key, value)| operation(key, value)).collect::<String>();
@@ -130,7 +131,7 @@ impl Place {
         place
     }
 
-    /// Name, size, content and times of every file in the store.
+    /// Returns the path, content and modification time of every file in the store.
     fn picture(&self) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
         picture(&self.db())
     }
@@ -146,7 +147,7 @@ fn picture(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
     entries.map(look).collect()
 }
 
-/// `beach` without a store.
+/// The command `beach`, without `--db`.
 fn bare() -> Command {
     let mut command = Command::new(BEACH);
     command.env_remove("BEACH_DB").env_remove("NO_COLOR");
@@ -154,7 +155,7 @@ fn bare() -> Command {
     command
 }
 
-/// A line of `apply`'s input.
+/// Returns a put operation as a line of input for `apply`.
 fn operation(key: &str, value: &str) -> String {
     format!("{}\n", serde_json::json!({"op": "put", "key": key, "value": value}))
 }
@@ -165,7 +166,8 @@ impl Ran {
         Ran::from(output)
     }
 
-    /// With the status that a shell reports: 128 + signal if the process was ended by one.
+    /// Converts a process's output. If a signal ended the process, the status is 128 + the signal,
+    /// as in a shell.
     fn from(output: std::process::Output) -> Ran {
         let signal = output.status.signal().map(|signal| 128 + signal);
         let code = output.status.code().or(signal).unwrap_or(-1);
@@ -206,7 +208,8 @@ impl Ran {
         str::from_utf8(&self.out).expect("text")
     }
 
-    /// The objects of NDJSON output: each line has a kind, and the last is a complete summary.
+    /// Parses standard output as NDJSON. Requires that each object has a kind, and that only the
+    /// last is a summary, marked as complete.
     #[track_caller]
     fn objects(&self) -> Vec<serde_json::Value> {
         assert!(self.text().ends_with('\n'), "{}", self.err);
@@ -257,7 +260,7 @@ impl Running {
         rustix::process::kill_process(pid, signal).expect("it is alive");
     }
 
-    /// Closes its standard input, and waits until it exits.
+    /// Closes the process's standard input, and waits until it exits.
     fn wait(mut self) -> Ran {
         let child = self.0.take().expect("it was not waited for yet");
         Ran::from(child.wait_with_output().expect("its end"))

@@ -3,8 +3,9 @@
 use super::*;
 use crate::server::request;
 
-/// A script that was loaded through one server runs through the others. What it drew by chance is the same after a failover; one
-/// that hangs holds up neither readers nor the leader's heartbeats, and is ended through any server.
+/// A script loaded through one server can be run through the others. A random value that it wrote
+/// is the same after a failover. A script that hangs blocks neither readers nor the leader's
+/// heartbeats, and can be killed through any server.
 #[test]
 fn scripts_are_replicated_by_their_effects() {
     let mut servers = Servers::begin(3);
@@ -29,7 +30,7 @@ fn scripts_are_replicated_by_their_effects() {
     servers.kill(leader);
     assert_eq!(servers.ask(other, &["GET", "drawn"]), drawn);
     assert!(servers.ask(other, &["EVALSHA", &name, "0"]).starts_with("-NOSCRIPT"));
-    // What one proposal cannot hold is undone whole.
+    // A script whose writes do not fit in one Raft proposal is undone completely.
     let much =
         "redis.call('del', 'drawn') for i = 1, 30 do redis.pcall('setrange', i, 1e6, 'x') end";
     assert!(servers.ask(other, &["EVAL", much, "0"]).contains("writes too much"));

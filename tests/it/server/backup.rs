@@ -1,4 +1,5 @@
-//! Backups: what they hold if the server is busy, what they cost, and what counts as one.
+//! Backups: their consistency on a busy server, the space they take, and which directories are
+//! recognised as backups.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -15,7 +16,7 @@ use super::service::beach;
 use super::{NOBODY, give_away, served};
 use crate::support::skips::{Need, skip};
 
-/// A store with one table, and one pair that is only in its log, in its own directory.
+/// Creates a store in a temporary directory, with one SSTable and one pair that is only in the WAL.
 pub(super) fn store() -> (tempfile::TempDir, PathBuf) {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
@@ -45,14 +46,16 @@ fn names(dir: &Path) -> Vec<String> {
     names
 }
 
-/// A store's only table that is larger than those made from its log.
+/// Returns the path of the store's largest SSTable. In a backup, the SSTables made from the WAL are
+/// smaller.
 fn table(store: &Path) -> PathBuf {
     let tables = names(store).into_iter().filter(|name| name.ends_with(".sst"));
     let size = |path: &PathBuf| fs::metadata(path).expect("a table").len();
     tables.map(|name| store.join(name)).max_by_key(size).expect("a table")
 }
 
-/// Flips bits in the middle of a file, whose other hard links keep the old content.
+/// Flips the bits of a file's middle byte. The file is replaced, so other hard links to it keep the
+/// old content.
 fn damage(file: &Path) {
     let mut bytes = fs::read(file).expect("a file");
     let middle = bytes.len() / 2;
@@ -116,7 +119,8 @@ fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
     writer.join().expect("the writer");
 }
 
-/// On another disk, where hard links to the store are impossible, unchanged files are linked to the last backup.
+/// Unchanged SSTables are hard links to the store's files. On another file system, they are hard
+/// links to the previous backup's files.
 #[test]
 fn a_backup_takes_the_space_of_what_is_new() {
     let (home, dir) = store();
@@ -141,8 +145,9 @@ fn a_backup_takes_the_space_of_what_is_new() {
     }
 }
 
-/// Damage in a backup, in its table or its manifest, is reported with the file, and an older backup
-/// that has its own copy; damage in the store is found before it gets into a backup.
+/// If a backup's SSTable or `CURRENT` file is corrupt, the restore fails. For an SSTable, the error
+/// names the file and suggests an older backup with an intact copy. Corruption in the store is
+/// detected before it gets into a backup.
 #[test]
 fn what_is_damaged_is_neither_restored_nor_backed_up() {
     let (home, dir) = store();
@@ -168,13 +173,14 @@ fn what_is_damaged_is_neither_restored_nor_backed_up() {
     back_up(&dir, &fresh, &["--no-verify"]);
 }
 
-/// Processes are killed at many points of a backup: what has its final name is complete, and the next backup removes the rest.
+/// Kills the backup process at many points. Every backup that has its final name is complete, and
+/// the next backup removes the unfinished one.
 #[test]
 fn an_interrupted_backup_is_none() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let mut was_cut = false;
-    // If processes start slowly, it takes longer to catch one at work.
+    // If processes start slowly, longer delays are needed to kill one in the middle of a backup.
     for delay in 0..400 {
         if was_cut && delay >= 40 {
             break;
@@ -188,7 +194,7 @@ fn an_interrupted_backup_is_none() {
         was_cut |= backups.join("unfinished").exists();
     }
     assert!(was_cut);
-    // One that lacks only its verification.
+    // Simulate an unfinished backup that is complete but was never verified.
     let left = backups.join("unfinished");
     let _ = fs::remove_dir_all(&left);
     assert_eq!(beach(&dir, &["checkpoint", text(&left)]).0, 0);
@@ -205,7 +211,8 @@ fn an_interrupted_backup_is_none() {
     );
 }
 
-/// Of five backups, the latest two stay. A directory with a backup's name and a foreign file is not one, and stays.
+/// With `--keep 2`, only the latest two backups stay. A directory that is named like a backup but
+/// holds an unrelated file is not a backup, and stays too.
 #[test]
 fn only_old_backups_are_removed() {
     let (home, dir) = store();
@@ -224,15 +231,15 @@ fn only_old_backups_are_removed() {
         stay
     );
     assert_eq!(names(&foreign), ["CURRENT", "notes.txt"]);
-    // Backups of another store are counted separately.
+    // Rotation on behalf of another store is refused, and removes none of these backups.
     let (_other_home, other) = store();
     let (code, _, error) = beach(&other, &["backup", text(&backups), "--keep", "1"]);
     assert!(code == 2 && error.contains("choose another directory"), "{error}");
     assert!(made[4].exists());
 }
 
-/// Root has made backups in a service's directory, and was interrupted once. The service can remove neither, says so, and makes its
-/// backups all the same.
+/// Root has left a finished and an interrupted backup in a service's backup directory. The
+/// service's user cannot remove either. It reports that and still makes its own backups.
 #[test]
 fn a_backup_is_made_beside_what_others_left() {
     let (home, dir) = store();
@@ -264,7 +271,8 @@ fn a_backup_is_made_beside_what_others_left() {
     assert_eq!(names(&backups).len(), 2, "{:?}", names(&backups));
 }
 
-/// Whoever runs it by hand learns that it shares files with the store, and is no help if the disk breaks.
+/// An interactive user is warned that the backup shares files with the store, and so does not
+/// protect against a disk failure.
 #[test]
 fn a_backup_on_the_disk_of_its_store_says_so() {
     let (home, dir) = store();
@@ -303,12 +311,12 @@ fn a_client_does_not_choose_the_directory() {
     let mut owner = Caller::beside(&home.path().join("sand")).expect("the socket");
     let refused = owner.ask(&["BACKUP", "aim"]).expect("an answer");
     assert_eq!(refused, Answer::Refusal("ERR the directory must be an absolute path".to_owned()));
-    // The client keeps its rights.
+    // The Unix socket client keeps its permissions after `RESET`.
     owner.ask(&["RESET"]).expect("an answer");
     assert!(matches!(owner.ask(&["BACKUP", text(&aim)]), Ok(Answer::Bytes(Some(_)))));
 }
 
-/// An error is reported, and everything stays unchanged.
+/// Each attempt reports an error and changes nothing.
 #[test]
 fn a_backup_and_a_restore_take_no_place_that_is_taken() {
     let (home, dir) = store();

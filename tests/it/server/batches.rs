@@ -1,4 +1,5 @@
-//! A batch means the same to `beach apply`, to `apply` through a server, and to `POST /v1/batch`.
+//! A batch has the same effect with a local `beach apply`, with `apply` through a server, and with
+//! `POST /v1/batch`.
 
 use std::path::Path;
 
@@ -10,7 +11,8 @@ use super::served;
 use super::service::beach;
 use crate::support::by_tier;
 
-/// A random operation. Keys and values are few, so that conditions hold and ranges meet keys.
+/// Generates a random operation. There are few keys and values, so that conditions often hold and
+/// ranges often cover keys.
 fn operation(random: &mut SplitMix64, is_first: bool) -> Value {
     let mut pick = |choices: &[&'static str]| choices[random.below(choices.len() as u64) as usize];
     let keys = ["", "a", "b", "c", "log:", "z"];
@@ -43,7 +45,7 @@ fn operation(random: &mut SplitMix64, is_first: bool) -> Value {
     operation
 }
 
-/// The records of all keyspaces but the server's own.
+/// Returns the sorted records of all keyspaces except the server's internal one.
 fn contents(dir: &Path) -> Vec<String> {
     let (status, dump, errors) = beach(dir, &["dump"]);
     assert_eq!(status, 0, "{errors}");
@@ -85,7 +87,8 @@ fn random_batches_have_the_same_effect_on_every_path() {
     assert!(!seen.contains(&0), "written, unmet and refused: {seen:?}");
 }
 
-/// A served copy follows a dropped keyspace, and continues an append log whose entries are all deleted.
+/// Applies a change feed to a copy through the copy's server. The copy drops a dropped keyspace,
+/// and continues the numbering of an append log whose entries were all deleted.
 #[test]
 fn a_served_copy_takes_everything_that_the_feed_prints() {
     let (home, _server) = served(&[]);

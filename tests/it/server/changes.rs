@@ -1,4 +1,4 @@
-//! Following changes from outside: over HTTP, and with `beach changes`.
+//! The change feed, consumed over HTTP and with `beach changes`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -12,20 +12,20 @@ use super::{Companion, ServerProcess, served};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
-/// Runs a line of the shell in a directory: status and standard output.
+/// Runs a shell command line in `dir`, and returns its exit status and standard output.
 fn shell(dir: &Path, line: &str) -> (i32, String) {
     let line = line.replace("beach ", concat!(env!("CARGO_BIN_EXE_beach"), " -q "));
     let ran = Command::new("sh").args(["-c", &line]).current_dir(dir).output().expect("a shell");
     (ran.status.code().expect("a status"), String::from_utf8(ran.stdout).expect("text"))
 }
 
-/// The position in the last line.
+/// Returns the change feed position in the last of these lines.
 pub(crate) fn position(lines: &str) -> String {
     let last: Value = serde_json::from_str(lines.lines().last().expect("a line")).expect("JSON");
     last["position"].as_str().unwrap_or_else(|| panic!("{lines}")).to_owned()
 }
 
-/// The lines of an answer that does not end.
+/// Follows the change feed over HTTP, and returns the JSON lines of the endless response.
 pub(crate) fn follow(server: &ServerProcess, query: &str) -> impl Iterator<Item = String> + use<> {
     let mut stream =
         TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("a server");
@@ -34,7 +34,8 @@ pub(crate) fn follow(server: &ServerProcess, query: &str) -> impl Iterator<Item 
     BufReader::new(stream).lines().map(|it| it.expect("a line")).filter(|it| it.starts_with('{'))
 }
 
-/// With keyspaces, deadlines, ranges, a large value and a load; through a kill, and whatever the server's durability.
+/// The feed covers keyspaces, TTLs, range deletes, a large value and a bulk load. It is resumed
+/// after the server is killed, with durability `sync` and `none`.
 #[test]
 fn what_is_printed_makes_a_copy() {
     for durability in ["sync", "none"] {
@@ -104,7 +105,7 @@ fn followers_are_told_each_transaction_as_it_happens() {
     }
 }
 
-/// After a restore and a repair, also for a follower that runs meanwhile.
+/// A consumer must resync after a repair or a restore, even if it is running during the restore.
 #[test]
 fn a_follower_is_told_to_begin_again() {
     let home = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,5 @@
-//! Clients as applications use them: `tests/clients` connects to a server from Python, Node and Go.
+//! Real Redis client libraries. The programs in `tests/clients` connect to a server from Python,
+//! Node and Go.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -46,7 +47,7 @@ fn a_client_in_rust_finds_nothing_missing() -> redis::RedisResult<()> {
     Ok(())
 }
 
-/// What people type to look at a server, to fill it and to measure it.
+/// Runs the `redis-cli` modes that inspect, fill and measure a server.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_modes_of_redis_cli_work() {
@@ -74,8 +75,8 @@ fn the_modes_of_redis_cli_work() {
     assert!(run("--latency -i 1 --raw").split_whitespace().count() >= 4);
 }
 
-/// Each part reports that it ran. If an interpreter or its packages are missing, that is reported
-/// instead; `docs/testing.md` says how to get them.
+/// Each part of a client program prints a line when it has passed. If an interpreter or its
+/// packages are missing, the skip is reported; `docs/testing.md` explains how to install them.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn applications_find_nothing_missing() {
@@ -106,8 +107,9 @@ fn applications_find_nothing_missing() {
     }
 }
 
-/// redis-py's `Lock`, `limits`, Redlock, rate-limit-redis and rate-limiter-flexible, as they are installed. Each job asks for the
-/// server to be killed while its workers are busy, and checks that the lock was kept, or the limit.
+/// Uses the unmodified libraries: redis-py's `Lock`, `limits`, Redlock, rate-limit-redis and
+/// rate-limiter-flexible. Each script asks this test to kill the server while its workers are busy,
+/// and then checks that the lock or the rate limit held.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn locks_and_rate_limits_hold_through_a_kill() {
@@ -150,7 +152,7 @@ fn locks_and_rate_limits_hold_through_a_kill() {
     }
 }
 
-/// The need that stands for an interpreter together with its client libraries.
+/// Returns the `Need` for an interpreter together with its client libraries.
 pub(super) fn clients_of(interpreter: &str) -> Need {
     match interpreter {
         "python3" => Need::PythonClients,

@@ -1,4 +1,4 @@
-//! Batches with conditions, and what they are for: counting exactly once.
+//! Conditional batches, and their main use: exactly-once counting.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use super::service::beach;
 use crate::inspect::schema::assert_valid;
 use crate::support::skips::{Need, has, require};
 
-/// Lines of JSON from a shorter notation: `put key=a value=1; commit`.
+/// Expands a short notation such as `put key=a value=1; commit` into JSON lines.
 fn operations(short: &str) -> String {
     let field = |(name, value): (&str, &str)| match name {
         "by" | "absent" => format!(",\"{name}\":{value}"),
@@ -27,7 +27,8 @@ fn operations(short: &str) -> String {
     short.split("; ").map(line).collect()
 }
 
-/// `beach apply`, with a server and without: status, output, and what is in the store afterwards.
+/// Runs `beach apply` with and without a server, and checks the exit status, the output and the
+/// store's final contents.
 #[test]
 fn batches_with_conditions_are_the_same_everywhere() {
     let (home, _server) = served(&[]);
@@ -41,14 +42,16 @@ fn batches_with_conditions_are_the_same_everywhere() {
         for (short, status, printed, told) in [
             (first, 0, "5\n", "3 operations in 1 batch"),
             (first, 1, "", "line 1: at is not as expected"),
-            // An empty value is not an absent one; later batches still run, in their own keyspace.
+            // An absent key does not match an empty value. Later batches still run, and do not
+            // inherit the failed batch's keyspace.
             (
                 "expect key=at value=1; expect keyspace=side key=e value=; del key=at; del key=n; commit; incr key=n",
                 1,
                 "6\n",
                 "line 2: e is not",
             ),
-            // An operation sees those before it, and takes them along if it fails.
+            // An operation sees the earlier operations of its batch. If it fails, they are
+            // discarded too.
             ("expect key=n value=6; put key=n value=10; incr key=n by=-3; del key=x", 0, "7\n", ""),
             (
                 "expect key=n value=7; append prefix=l value=lost; put key=x value=w; incr key=x",
@@ -84,7 +87,7 @@ fn batches_with_conditions_are_the_same_everywhere() {
     }
 }
 
-/// Over HTTP, with keys that are not in memory; and for Redis clients.
+/// Checks the error over HTTP, with keys that are only on disk, and then over RESP.
 #[test]
 fn a_batch_says_which_condition_failed() {
     let (home, server) = served(HTTP);
@@ -115,7 +118,7 @@ fn a_batch_says_which_condition_failed() {
     assert_eq!(run("MULTI; EXPECT c; SET c 1; EXEC"), "*2\r\n+OK\r\n+OK\r\n");
 }
 
-/// Eight clients try to take each step, and their batches share commits.
+/// Eight clients race for each increment of a counter, and their batches share group commits.
 #[test]
 fn of_batches_that_expect_the_same_one_is_written() {
     let (_home, server) = served(HTTP);
@@ -130,8 +133,8 @@ fn of_batches_that_expect_the_same_one_is_written() {
     assert_eq!((won, &*ask(&server, "GET /v1/keys/at", "").body), (40, "40"));
 }
 
-/// Passes connections on to a port, and returns its own. Every fourth request that commits is done, but its answer is lost
-/// with the connection.
+/// Starts a proxy to `port` and returns the proxy's port. Every fourth committing request reaches
+/// the server, but the proxy drops its reply and closes the connection.
 fn lossy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (own, commits) = (listener.local_addr().expect("a port").port(), Arc::clone(commits));
@@ -160,7 +163,7 @@ fn lossy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
                 }
                 let _ = (&server).write_all(&bytes[..size]);
             }
-            // The server answers what it has got, and only then ends the connection.
+            // The server processes the requests it has received before it closes the connection.
             server.shutdown(Shutdown::Write)
         })
     };
@@ -173,8 +176,9 @@ fn lossy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
     own
 }
 
-/// Each client adds up the numbers from 1 to 12, with the retries that it has by default, in each way that it has: those in
-/// Python are the manual's. Without a condition, the same losses make it count too much.
+/// Each client library adds up the numbers from 1 to 12, with its default retries, once for each
+/// technique that it supports. The Python techniques are those in the manual. Without a condition,
+/// the same lost replies make the sum too large.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn nothing_is_counted_twice_when_answers_are_lost() {
@@ -220,7 +224,8 @@ fn nothing_is_counted_twice_when_answers_are_lost() {
     }
 }
 
-/// The commands in the manual's sections print what the comments under them say.
+/// The shell examples in two sections of `docs/server.md` print the output that their comments
+/// show.
 #[test]
 fn the_manual_counts_and_appends_as_it_says() {
     if !has(Need::Curl, "curl --version") {

@@ -1,5 +1,5 @@
-//! What administrators rely on: options from a file and the environment, the log, and how systemd
-//! starts and monitors a server.
+//! Server administration: options from a file and the environment, logging, and the systemd
+//! integration.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -29,7 +29,8 @@ fn ran(command: &mut Command) -> (Option<i32>, String, String) {
 
 const CHECK: &[&str] = &["serve", "--config", "beach.conf", "--check-config"];
 
-/// Each option is given in one more place than the previous one.
+/// One option is set only in the file, the next also in the environment, and the third also on the
+/// command line.
 #[test]
 fn the_command_line_counts_before_the_environment_and_that_before_the_file() {
     let home = tempfile::tempdir().expect("a directory");
@@ -43,12 +44,12 @@ fn the_command_line_counts_before_the_environment_and_that_before_the_file() {
                     http 127.0.0.1:7380\npage watch\ndb sand\n";
     assert_eq!(out, expected);
     assert!(!home.path().join("sand").exists());
-    // Its output is itself a valid file.
+    // The output of `--check-config` is itself a valid config file.
     fs::write(home.path().join("beach.conf"), &out).expect("written");
     assert_eq!(ran(&mut beach(CHECK, home.path())).1, out);
 }
 
-/// The error has the file, the line, and the problem.
+/// The error names the file, the line and the problem.
 #[test]
 fn a_mistake_in_a_file_of_options_is_told_with_its_line() {
     let home = tempfile::tempdir().expect("a directory");
@@ -62,7 +63,7 @@ fn a_mistake_in_a_file_of_options_is_told_with_its_line() {
     ] {
         let text = format!("db sand\nmemory 32M\n\n{line}\n");
         fs::write(home.path().join("beach.conf"), text).expect("written");
-        // Even if the option is also given elsewhere.
+        // The error is reported even if the command line overrides the option.
         for words in [&[][..], &["--listen", "127.0.0.1:0"]] {
             let (code, out, err) = ran(beach(CHECK, home.path()).args(words));
             assert_eq!((code, &*out), (Some(2), ""), "{line}: {err}");
@@ -74,7 +75,8 @@ fn a_mistake_in_a_file_of_options_is_told_with_its_line() {
     assert!(code == Some(2) && err.starts_with("error: beach.conf: "), "{err}");
 }
 
-/// Works while a server has the store open; problems that would keep a server from starting give the same status.
+/// `--check-config` works while a server has the store open. A problem that would keep a server
+/// from starting gives the same exit status as the failed start.
 #[test]
 fn a_configuration_is_checked_without_a_server() {
     let (home, _server) = served(&[]);
@@ -106,8 +108,8 @@ fn a_configuration_is_checked_without_a_server() {
     }
 }
 
-/// Where a server would not start, its configuration is not good, for the same reason: the service's log is root's, or the store
-/// would be at the top of a volume.
+/// `--check-config` fails with the same error as a real start, in two cases: root owns the
+/// service's WAL, or the store would be in the root directory of a volume.
 #[test]
 fn a_configuration_is_good_only_if_the_server_starts() {
     let home = tempfile::tempdir().expect("a directory");
@@ -142,8 +144,8 @@ fn a_refused_start_makes_no_store_of_a_cluster() {
     assert_eq!(put("b"), Some(0));
 }
 
-/// Many logins with wrong passwords, and commands that are all slow: each kind gets a few lines,
-/// which together with the omitted ones add up.
+/// Makes many logins with a wrong password, then a slow command. Only some refused logins are
+/// logged individually; those lines and the logged count of omitted ones add up to the total.
 #[test]
 fn the_log_tells_refused_logins_and_slow_commands_with_their_reasons() {
     let home = tempfile::tempdir().expect("a directory");
@@ -190,7 +192,7 @@ fn the_log_tells_refused_logins_and_slow_commands_with_their_reasons() {
     assert!(keys["wait_us"].as_u64() <= keys["took_us"].as_u64());
 }
 
-/// The log's reader is gone: that is no reason to stop.
+/// The server keeps running after the pipe that it logs to is closed.
 #[test]
 fn a_server_outlives_the_reader_of_its_log() {
     let home = tempfile::tempdir().expect("a directory");
@@ -210,7 +212,7 @@ fn a_server_outlives_the_reader_of_its_log() {
     assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
 }
 
-/// The log's reader exists but does not read: the pipe is full from the start.
+/// The server logs to a pipe that is full from the start and is never read.
 #[test]
 fn a_log_that_nobody_reads_holds_up_nobody() {
     let home = tempfile::tempdir().expect("a directory");
@@ -229,7 +231,7 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
 }
 
-/// Plays the role of systemd, with a socket path and with an abstract name.
+/// Acts as systemd's notification socket, once with a path and once with an abstract name.
 #[cfg(target_os = "linux")]
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -267,7 +269,7 @@ fn systemd_is_told_that_a_server_is_ready_lives_reloads_and_ends() {
         assert!(since.parse::<u64>().is_ok_and(|us| us > 0), "{reloading}");
         let reloaded = "READY=1\nSTATUS=reloaded users, certificate and key";
         assert_eq!(not_alive().as_deref(), Some(reloaded));
-        // A hanging event loop sends no sign of life.
+        // A hung event loop sends no watchdog messages.
         signal("-STOP");
         socket.set_read_timeout(Some(Duration::from_millis(2500))).expect("an option");
         let mut bytes = [0; 200];

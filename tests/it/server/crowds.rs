@@ -1,4 +1,4 @@
-//! Many clients at once: they all get in, and each is answered.
+//! Many clients at once: all of them can connect and log in, and all get their replies.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use super::{Connection, ServerProcess, request, served};
 use crate::support::skips::{Need, require};
 
-/// A thousand clients of one user come at once, as after a restart, and each gives up after a few seconds.
+/// A thousand clients log in as the same user at once, as after a restart. Real clients time out
+/// after a few seconds.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_thousand_clients_log_in_at_once() {
@@ -28,17 +29,18 @@ fn a_thousand_clients_log_in_at_once() {
         assert_eq!(client.answer(), b"+OK\r\n");
     }
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
-    // The right password has not opened the door to others.
+    // The successful logins do not let in a client with the wrong password or user name.
     let mut client = server.connect();
     assert!(client.ask(&["AUTH", "app", "x"]).starts_with("-WRONGPASS"));
     assert!(client.ask(&["AUTH", "ap", password]).starts_with("-WRONGPASS"));
     assert!(client.ask(&["GET", "a"]).starts_with("-NOAUTH"));
-    // Wrong passwords are slow each time: 500 take twenty seconds of a processor. But not if their clients have left,
+    // Each wrong password is hashed anew, and 500 take twenty seconds of CPU time. The hashing is
+    // skipped for clients that have disconnected.
     let mut guesses = (0..).map(|n| request(&["AUTH", "app", &format!("guess {n}")]));
     let began = Instant::now();
     clients.drain(500..).zip(&mut guesses).for_each(|(mut client, guess)| client.send(&guess));
     assert!(client.ask(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
-    // and not once the server is to end.
+    // The hashing is also skipped once the server is shutting down.
     clients.iter_mut().zip(guesses).for_each(|(client, guess)| client.send(&guess));
     let process = rustix::process::Pid::from_child(&server.process);
     rustix::process::kill_process(process, rustix::process::Signal::TERM).expect("it is alive");
@@ -46,7 +48,7 @@ fn a_thousand_clients_log_in_at_once() {
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
-/// More searches than there are threads for them, and each takes minutes.
+/// Starts more `KEYS` searches than there are worker threads. Each would take minutes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_login_does_not_wait_for_long_commands() {
@@ -84,7 +86,7 @@ fn a_pipeline_is_answered_however_long_it_is() {
     let mut client = server.connect();
     let value = "v".repeat(100);
     const COUNT: usize = 250_000;
-    // Over 30 MB, more than all buffers on the way take.
+    // Over 30 MB in total, which is more than all buffers between client and server hold.
     for part in 0..COUNT / 1000 {
         let requests = (0..1000).flat_map(|n| request(&["SET", &format!("{part}:{n}"), &value]));
         client.send(&requests.collect::<Vec<u8>>());
@@ -93,7 +95,7 @@ fn a_pipeline_is_answered_however_long_it_is() {
         assert_eq!(client.answer(), b"+OK\r\n");
     }
     assert_eq!(client.ask(&["DBSIZE"]), format!(":{COUNT}\r\n"));
-    // These answers, too, are more than all buffers take, and none is read before the last request is sent.
+    // These replies also exceed all buffers, and none is read before the last request is sent.
     let part = request(&["ECHO", &value]).repeat(1000);
     for _ in 0..COUNT / 1000 {
         client.send(&part);
@@ -104,8 +106,8 @@ fn a_pipeline_is_answered_however_long_it_is() {
     }
 }
 
-/// While the server is busy, the system accepts connections for it; without room for them, clients would try again only after a
-/// second.
+/// While the server is busy, the kernel queues new connections in the listen backlog. If the
+/// backlog were too small, clients would retry only after a second.
 #[test]
 fn hundreds_connect_at_the_same_moment() {
     let (_home, server) = served(&[]);
@@ -121,7 +123,8 @@ fn hundreds_connect_at_the_same_moment() {
     assert_eq!(super::read_answer(&mut std::io::BufReader::new(&clients[599])), b"+PONG\r\n");
 }
 
-/// A connection whose client is gone without a word ends some time, and one that is only idle does not look dead.
+/// With TCP keepalive, a connection to a vanished client is eventually closed, and an idle
+/// connection does not appear dead.
 #[test]
 fn idle_connections_are_kept_alive() {
     let (_home, server) = served(&["--http", "127.0.0.1:0"]);
@@ -143,7 +146,7 @@ fn idle_connections_are_kept_alive() {
     drop((client, web));
 }
 
-/// What libraries and dashboards take for granted.
+/// Checks details of replies that client libraries and dashboards assume.
 #[test]
 fn answers_are_what_libraries_rely_on() {
     let (_home, server) = served(&[]);
@@ -152,7 +155,8 @@ fn answers_are_what_libraries_rely_on() {
         client.ask(&["SET", &format!("user:{key:02}"), "1"]);
         client.ask(&["SET", &format!("zone:{key:02}"), "1"]);
     }
-    // JavaScript's numbers are exact up to 2^53. Only keys that can match count.
+    // A cursor must be below 2^53, so that it is exact as a JavaScript number. Only keys with the
+    // pattern's prefix count towards `COUNT`.
     let (mut cursor, mut found, mut pages) = ("0".to_owned(), 0, 0);
     while pages == 0 || cursor != "0" {
         let page = client.ask(&["SCAN", &cursor, "MATCH", "user:*", "COUNT", "10"]);

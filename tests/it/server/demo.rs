@@ -1,4 +1,5 @@
-//! `beach cluster demo`: three servers, what its page learns about them, and what it may do to them.
+//! `beach cluster demo`: its three servers, the state that its web UI receives, and the faults that
+//! the web UI can inject.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -10,7 +11,7 @@ use super::doors::ask_anybody;
 use super::events::EventLines;
 use super::page::{PageProcess, visit};
 
-/// A demo, and the events that its page receives.
+/// A running demo, and the event stream that its web UI receives.
 struct WatchedDemo {
     demo: PageProcess,
     port: u16,
@@ -52,14 +53,15 @@ fn servers(state: &Value) -> impl Iterator<Item = &Value> {
     state["servers"].as_array().expect("servers").iter()
 }
 
-/// The leader among the running servers, and its term.
+/// Returns the term and node id of the leader among the running, connected servers.
 fn leader(state: &Value) -> Option<(u64, u64)> {
     let running = servers(state).filter(|it| it["process"] == "up" && it["is_cut"] == false);
     let leading = running.filter(|it| it["status"]["leader"] == it["node"]);
     leading.map(|it| (figure(it, "/status/term"), figure(it, "/node"))).max()
 }
 
-/// Three ways to lose the leader. Each time another takes over, writes continue, and the old one catches up.
+/// Kills, pauses and disconnects the leader in turn. Each time another server takes over, writes
+/// continue, and the old leader catches up.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_cluster_goes_on_without_its_leader() {
@@ -111,7 +113,8 @@ fn nothing_runs_on_when_a_demo_is_killed() {
     }
 }
 
-/// In a browser: a write in slow motion, the leader, and an explanation of what happens when it is killed.
+/// Checks in a browser that the web UI shows a write in slow motion and the leader, and explains
+/// what happens when the leader is killed.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_cluster_is_shown_and_explained() {

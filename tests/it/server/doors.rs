@@ -1,4 +1,4 @@
-//! HTTP and TLS: other ways to reach the same keys.
+//! The HTTP API, and TLS connections.
 
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
@@ -28,14 +28,15 @@ impl HttpAnswer {
     }
 }
 
-/// Sends a request whose first line and headers are `head`.
+/// Sends an HTTP request and checks that the response's status is documented. `head` holds the
+/// request line and the headers.
 pub(crate) fn ask(server: &ServerProcess, head: &str, body: &str) -> HttpAnswer {
     let answer = ask_anybody(server.http.expect("HTTP"), head, body).expect("an answer");
     check_documented(head.lines().next().unwrap_or_default(), answer.status);
     answer
 }
 
-/// The same for any HTTP server, if there is one.
+/// Sends an HTTP request to any server on a local port. Fails if the port is closed.
 pub(crate) fn ask_anybody(port: u16, head: &str, body: &str) -> std::io::Result<HttpAnswer> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     let (line, headers) = head.split_once('\n').unwrap_or((head, ""));
@@ -83,7 +84,7 @@ fn the_description_for_programs_is_complete() {
             let query: String = names.map(|name| format!("{name}=1&")).collect();
             let method = method.to_uppercase();
             if path == "/v1/events" && method == "GET" {
-                // It accepts none, and has no end.
+                // This endpoint accepts no parameters, and a successful response never ends.
                 assert_eq!(ask(&server, "GET /v1/events?other=1", "").status, 400);
                 continue;
             }
@@ -185,7 +186,7 @@ fn a_batch_is_done_whole_or_not_at_all() {
     assert_eq!(ask(&server, "GET /v1/keys/a", "").body, "1");
 }
 
-/// What RFC 9110 asks of a server.
+/// Checks requirements of RFC 9110.
 #[test]
 fn statuses_are_what_http_clients_expect() {
     let (_home, server) = served(HTTP);
@@ -213,7 +214,8 @@ fn statuses_are_what_http_clients_expect() {
     assert_eq!(answer("GET /v1/keys/x", "").status, 404);
     assert_eq!(answer("GET /v1/keys/tide", "").body, "low");
 
-    // Too large, which the server knows before it has arrived; and without a host.
+    // An oversized body is refused before it has arrived. A request without a `Host` header is
+    // refused too.
     let half = "PUT /v1/keys/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 300000000\r\n\r\nx";
     for (sent, wanted) in [(half, b"HTTP/1.1 413"), ("GET / HTTP/1.1\r\n\r\n", b"HTTP/1.1 400")] {
         let mut stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
@@ -224,7 +226,8 @@ fn statuses_are_what_http_clients_expect() {
     }
 }
 
-/// `If-Match: *` asks only that the key exists, whoever writes it meanwhile.
+/// `If-Match: *` requires only that the key exists, so concurrent writes to the key do not make it
+/// fail.
 #[test]
 fn a_key_that_others_write_still_exists() {
     let (_home, server) = served(&["--http", "127.0.0.1:0", "--durability", "none"]);
@@ -236,7 +239,7 @@ fn a_key_that_others_write_still_exists() {
     assert_eq!([status("DELETE"), status("DELETE")], [204, 412]);
 }
 
-/// A refusal that comes while the client is still sending leaves the connection usable.
+/// The connection stays usable if a request is refused while the client is still sending its body.
 #[test]
 fn a_refused_body_is_read_to_its_end() {
     let (_home, server) = served(HTTP);
@@ -263,7 +266,7 @@ fn a_refused_body_is_read_to_its_end() {
         }
         stream.read_exact(&mut vec![0; size]).expect("its body");
     }
-    // If the body takes too long, the answer says that the connection ends.
+    // If the body takes too long, the response has `Connection: close`.
     let head = "PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: *\r\nContent-Length: 1\r\n\r\n";
     stream.get_mut().write_all(head.as_bytes()).expect("sent");
     let answer = std::io::read_to_string(stream).expect("an answer");
@@ -296,7 +299,8 @@ fn small_requests_pass_large_ones_that_wait() {
     assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
 }
 
-/// Together they are larger than the memory for them, and none is complete before the others have begun.
+/// Together the batches exceed the memory for requests, and none is complete before the others have
+/// begun.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn batches_that_arrive_together_take_turns() {
@@ -317,7 +321,8 @@ fn batches_that_arrive_together_take_turns() {
     std::thread::scope(|scope| (0..12).for_each(|_| drop(scope.spawn(post))));
 }
 
-/// Beyond the limit, a client is told so over TLS as well, and the limit is the one that `INFO` names.
+/// The connection limit applies to TLS clients too, and equals the `maxclients` that `INFO`
+/// reports.
 #[test]
 fn too_many_clients_are_told_over_tls() {
     let home = tempfile::tempdir().expect("a directory");
@@ -350,7 +355,8 @@ fn too_many_clients_are_told_over_tls() {
     secured(server.port, &certificate).expect("a place");
 }
 
-/// After a minute, or sooner with a `timeout`; its socket goes as well.
+/// The client is disconnected after a minute, or sooner if `timeout` is set. The server also closes
+/// its sockets.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_client_that_reads_nothing_is_disconnected_over_tls() {
@@ -375,7 +381,7 @@ fn a_client_that_reads_nothing_is_disconnected_over_tls() {
     client = secured(server.port, &certificate).expect("TLS");
     client.write_all(&request(&["GET", "k"]).repeat(200)).expect("sent");
     let began = std::time::Instant::now();
-    // A client has its own socket, and a pair on the way to the event loop.
+    // Each TLS client uses three sockets: its own, and a socket pair to the event loop.
     until("its sockets are closed", || (sockets() == with_one_client - 3).then_some(()));
     assert!(began.elapsed().as_secs() < 8, "twice the time: {:?}", began.elapsed());
 }
@@ -394,7 +400,8 @@ fn a_body_that_ends_early_changes_nothing() {
     assert_eq!(ask(&server, "GET /v1/keys/tide", "").body, "low");
 }
 
-/// A page from another site, and a host name that was just pointed at this machine.
+/// Covers cross-origin requests and DNS rebinding, where a foreign host name resolves to this
+/// machine.
 #[test]
 fn other_peoples_pages_have_no_business_here() {
     let (_home, server) = served(HTTP);
@@ -450,7 +457,7 @@ fn made_certificate(home: &Path, name: &str) -> [String; 2] {
 
 type Secured = StreamOwned<ClientConnection, TcpStream>;
 
-/// A connection to a server that must have this certificate.
+/// Opens a TLS connection that trusts only this certificate, and checks it with `PING`.
 fn secured(port: u16, certificate: &str) -> std::io::Result<Secured> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).expect("PEM")).expect("a certificate");
@@ -479,7 +486,7 @@ fn tls_is_for_both_doors_and_its_key_is_changed_while_it_runs() {
     before.write_all(&request(&["SET", "k", &value])).expect("sent");
     let mut reader = std::io::BufReader::new(&mut before);
     assert_eq!(read_answer(&mut reader), b"+OK\r\n");
-    // Unencrypted input is not understood, and blocks nobody.
+    // A plaintext request gets no value back, and does not block other clients.
     let mut plain = TcpStream::connect(("127.0.0.1", server.port)).expect("a connection");
     plain.write_all(&request(&["GET", "k"])).expect("sent");
     let mut said = Vec::new();
@@ -499,7 +506,7 @@ fn tls_is_for_both_doors_and_its_key_is_changed_while_it_runs() {
     assert_eq!(read_answer(&mut std::io::BufReader::new(&mut before)), b":3000000\r\n");
 }
 
-/// Every page says where the next one begins, however large the pairs are.
+/// Every page of results links to the next one, however large the pairs are.
 #[test]
 fn pages_lead_to_the_last_key() {
     let (_home, server) = served(HTTP);
@@ -527,7 +534,8 @@ fn pages_lead_to_the_last_key() {
     assert_eq!(count, 2000);
 }
 
-/// Everything invalid is rejected before any change, and each operation reaches the keyspace that it names.
+/// A batch with an invalid operation is rejected before anything is written. In a valid batch, each
+/// operation goes to the keyspace that it names.
 #[test]
 fn what_can_be_refused_of_a_batch_is_refused_first() {
     let (_home, server) = served(HTTP);

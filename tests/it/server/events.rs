@@ -13,7 +13,7 @@ use super::{ServerProcess, served};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
-/// The lines from `/v1/events`, which end with the server.
+/// Iterates over the events from `/v1/events`. The stream ends when the server stops.
 pub(super) struct EventLines(BufReader<TcpStream>);
 
 impl EventLines {
@@ -40,12 +40,12 @@ impl Iterator for EventLines {
     }
 }
 
-/// A stream of events, and the tree that results from them.
+/// A stream of events, and the LSM tree rebuilt from them.
 struct EventStream {
     lines: EventLines,
-    /// Level of each table, by number.
+    /// The level of each SSTable, by file number.
     tables: BTreeMap<u64, usize>,
-    /// The kinds of events so far.
+    /// The kinds of events received so far.
     kinds: BTreeSet<String>,
 }
 
@@ -59,7 +59,7 @@ impl EventStream {
         events
     }
 
-    /// Reads and applies the next event; none if the stream has ended.
+    /// Reads and applies the next event. Returns `None` if the stream has ended.
     fn next(&mut self) -> Option<Value> {
         self.lines.next().inspect(|event| self.draw(event))
     }
@@ -108,7 +108,8 @@ fn stats(dir: &std::path::Path) -> Value {
     serde_json::from_slice(line).expect("JSON")
 }
 
-/// A put, a delete and a flush, step by step, with everything that a page shows of them.
+/// Follows a put, a delete and a flush step by step, and checks the event fields that the web UI
+/// shows.
 #[test]
 fn each_step_of_a_write_is_told() {
     let (_home, server) = served(HTTP);
@@ -124,7 +125,7 @@ fn each_step_of_a_write_is_told() {
     assert!(synced["seq"].as_u64() >= write["seq"].as_u64(), "{synced} after {write}");
     assert!(synced["upto"].as_u64() >= write["at"].as_u64(), "{synced} after {write}");
     assert_eq!(events.until("write")["value"], Value::Null);
-    // Deleting a whole database frees disk space at once.
+    // `FLUSHDB` triggers a memtable flush, to free disk space at once.
     redis.ask(&["SELECT", "5"]);
     redis.ask(&["FLUSHDB"]);
     events.until("rotated");
@@ -135,26 +136,26 @@ fn each_step_of_a_write_is_told() {
     let find = |key: &str| list.iter().find(|entry| entry["key"] == key).expect("an entry");
     assert_eq!(find("fig")["value"], "<b>12</b>");
     assert_eq!(find("kiwi")["value"], Value::Null);
-    // A new observer sees the same.
+    // A new observer starts with the same SSTables.
     let again = EventStream::open(&server);
     assert_eq!(again.tables, events.tables);
 }
 
-/// After flushes and compactions, the tree built from the events is the actual one.
+/// After flushes and compactions, the tree rebuilt from the events matches the store's statistics.
 #[test]
 fn the_tree_that_is_drawn_is_the_tree_that_is_there() {
     let (home, server) = served(&["--http", "127.0.0.1:0", "--durability", "none"]);
     let mut events = EventStream::open(&server);
     let (mut redis, mut other) = (server.connect(), server.connect());
     other.ask(&["SELECT", "5"]);
-    // Flushed, it must still be large enough for a merge to tell how far it is.
+    // Random values keep the flushed SSTables large enough for a compaction to report its progress.
     let mut dice = beachdb::runtime::inline::SplitMix64::new(1);
     let value: String = (0..250).map(|_| format!("{:016x}", dice.next_u64())).collect();
     for round in 0..8 {
         let pairs = (0..200).flat_map(|key| [format!("{key:04}-{round}"), value.clone()]);
         let words: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
         assert_eq!(redis.ask(&words.iter().map(String::as_str).collect::<Vec<_>>()), "+OK\r\n");
-        // Deleting a whole database frees disk space at once.
+        // `FLUSHDB` triggers a memtable flush, to free disk space at once.
         other.ask(&["FLUSHDB"]);
         events.until("flush_ended");
     }
@@ -203,6 +204,6 @@ fn only_who_may_read_everything_watches() {
     user(&["ann", "--remove"]);
     let reload = Command::new("kill").args(["-HUP", &server.process.id().to_string()]).status();
     assert!(reload.expect("kill").success());
-    // Until the stream ends.
+    // Counting the lines blocks until the server ends the stream.
     assert!(lines.count() < 100);
 }

@@ -11,7 +11,7 @@ use super::service::beach;
 use super::{Companion, Connection, ServerProcess, free_port, until};
 use crate::support::skips::{Need, skip};
 
-/// A server whose store has a table to read.
+/// Starts a server with HTTP on a store that has an SSTable to read from.
 fn watched() -> (tempfile::TempDir, ServerProcess) {
     let home = tempfile::tempdir().expect("a directory");
     let (store, pairs) = (home.path().join("sand"), home.path().join("pairs.tsv"));
@@ -23,7 +23,7 @@ fn watched() -> (tempfile::TempDir, ServerProcess) {
     (home, server)
 }
 
-/// Causes something of each kind that is counted.
+/// Sends a write, a read and a failing command, so that each kind of metric has data.
 fn load(client: &mut Connection, round: usize) {
     client.ask(&["SET", "k", "v"]);
     client.ask(&["GET", &format!("key:{:04}", round % 1000)]);
@@ -47,7 +47,7 @@ fn prometheus_has_nothing_to_complain_about() {
     assert!(said.status.success() && said.stderr.is_empty(), "{said:?}\n{page}");
 }
 
-/// All queries of the dashboard, by panel title.
+/// Returns every query of the Grafana dashboard, with the title of its panel.
 fn questions() -> Vec<(String, String)> {
     let board: serde_json::Value =
         serde_json::from_str(include_str!("../../../docs/grafana.json")).expect("JSON");
@@ -70,7 +70,7 @@ fn the_dashboard_asks_only_for_what_there_is() {
     let (_home, server) = watched();
     load(&mut server.connect(), 0);
     let page = ask(&server, "GET /metrics", "").body;
-    // Added by Prometheus itself.
+    // Prometheus itself adds the `up` metric.
     let mut figures = BTreeMap::from([("up", BTreeSet::new())]);
     for line in page.lines().filter(|line| !line.starts_with('#')) {
         let end = line.find(['{', ' ']).expect("a value");
@@ -80,7 +80,7 @@ fn the_dashboard_asks_only_for_what_there_is() {
     let questions = questions();
     assert!(questions.len() > 16, "{questions:?}");
     for (panel, question) in questions {
-        // Without its string literals and durations.
+        // Strip the query's string literals and durations.
         let bare: String = question.split('"').step_by(2).collect();
         let bare: String = bare.split('[').map(|it| it.rsplit(']').next().unwrap_or(it)).collect();
         let words = bare.split(|c: char| !c.is_alphanumeric() && c != '_');
@@ -117,7 +117,7 @@ impl Prometheus {
         Some(Prometheus { _process: Companion::start(Need::Prometheus, &mut command, port)?, port })
     }
 
-    /// The current result of a query, if it is not empty.
+    /// Runs a query and returns its result, or `None` if it has no numeric sample yet.
     fn answer(&self, question: &str) -> Option<String> {
         let coded: String = question.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let answer =
@@ -152,7 +152,7 @@ fn every_panel_of_the_dashboard_shows_something() {
     }
 }
 
-/// The usual dashboards for Redis get their figures from `redis_exporter`.
+/// The usual Redis dashboards get their metrics from `redis_exporter`.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_exporter_for_redis_feeds_prometheus() {

@@ -1,4 +1,4 @@
-//! Clients that are slow, wrong or numerous: they get clear errors, and other clients notice nothing.
+//! Slow, malformed and very numerous clients get clear errors, and do not affect other clients.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,12 +10,12 @@ use super::doors::ask;
 use super::{Connection, ServerProcess, request, served};
 use crate::support::skips::{Need, require};
 
-/// Memory of the server's process in bytes.
+/// Returns the resident memory of the server's process, in bytes.
 fn memory(server: &ServerProcess) -> u64 {
     status(server, "VmRSS:")
 }
 
-/// A figure about the server's memory from the system.
+/// Returns a memory size from the server's `/proc/PID/status`, in bytes.
 fn status(server: &ServerProcess, name: &str) -> u64 {
     let path = format!("/proc/{}/status", server.process.id());
     if !require(Need::Linux, cfg!(target_os = "linux")) {
@@ -26,7 +26,7 @@ fn status(server: &ServerProcess, name: &str) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
 
-/// The server's output until it closes the connection.
+/// Sends `bytes` and returns everything that the server writes until it closes the connection.
 fn last_words(port: u16, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("an option");
@@ -46,7 +46,8 @@ fn nonsense_gets_a_clear_answer_and_ends_the_connection() {
         (b"*1\r\n*1\r\n*1\r\n*1\r\n", "-ERR Protocol error: expected '$', got '*'\r\n"),
         (b"set k \"v\r\n", "-ERR Protocol error: unbalanced quotes in request\r\n"),
         (&[b'a'; 70_000], "-ERR Protocol error: too big inline request\r\n"),
-        // A web page submits a form to the server: none of its lines is a command.
+        // A web page submits a form to the RESP port. None of the request's lines may run as a
+        // command.
         (b"POST / HTTP/1.1\r\nHost: here\r\n\r\nFLUSHALL\r\n", ""),
     ] {
         assert_eq!(last_words(server.port, bytes), wanted);
@@ -56,7 +57,7 @@ fn nonsense_gets_a_clear_answer_and_ends_the_connection() {
     assert_eq!(server.connect().ask(&["PING"]), "+PONG\r\n");
 }
 
-/// One byte at a time, and half a request that never ends.
+/// One client sends a request byte by byte, and another never finishes its request.
 #[test]
 fn pieces_of_requests_hold_up_nobody() {
     let (_home, server) = served(&[]);
@@ -70,8 +71,8 @@ fn pieces_of_requests_hold_up_nobody() {
     assert_eq!(server.connect().ask(&["GET", "k"]), "$6\r\nslowly\r\n");
 }
 
-/// A hundred thousand requests are sent before the first reply is read. The replies for the second
-/// client would take far more memory than a client may use.
+/// A hundred thousand requests are sent before the first reply is read. The replies to a second
+/// pipeline would take far more memory than a client may use.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn whoever_reads_late_gets_everything_and_takes_little_memory() {
@@ -153,7 +154,8 @@ fn without_the_password_there_is_nothing() {
     assert!(greeting.ask(&["HELLO", "3", "AUTH", "default", "open sesame"]).starts_with("%7"));
 }
 
-/// A hundred clients request a gigabyte each and read nothing: they wait, and get everything once they read.
+/// A hundred clients each request a gigabyte and read nothing. Their requests wait, and a client
+/// gets all its replies once it reads.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn stuck_clients_are_no_ones_problem() {
@@ -189,7 +191,7 @@ fn who_takes_too_much_memory_is_sent_away() {
     let halves: Vec<TcpStream> = (0..40)
         .map(|_| {
             let mut stream = TcpStream::connect(("127.0.0.1", server.port)).expect("a connection");
-            // The server may have disconnected it before everything is sent.
+            // The server may disconnect this client before everything is sent.
             let _ = stream.write_all(&begin);
             stream
         })
@@ -202,11 +204,12 @@ fn who_takes_too_much_memory_is_sent_away() {
     assert_eq!(kept.answer(), b"+QUEUED\r\n");
     assert_eq!(kept.ask(&["EXEC"]).matches("+OK").count(), 4);
     drop(halves);
-    // A single client may use more than the common limit.
+    // A single client may exceed the limit for all clients together.
     assert_eq!(server.connect().ask(&["SET", "large", &"x".repeat(100 << 20)]), "+OK\r\n");
 }
 
-/// Clients that send as fast as the network allows, and read replies without ever waiting for one.
+/// Runs clients that send as fast as the network allows, and read replies without ever waiting for
+/// one.
 fn flood(port: u16, clients: usize, is_enough: &AtomicBool) {
     let requests: Vec<u8> = (0..1000)
         .flat_map(|number| {
@@ -223,7 +226,7 @@ fn flood(port: u16, clients: usize, is_enough: &AtomicBool) {
         ((0..clients).map(connect).collect(), [0; 65_536]);
     while !is_enough.load(Ordering::Acquire) {
         for (stream, sent) in &mut streams {
-            // Whatever does not fit is left for the next round.
+            // Bytes that do not fit in the socket buffer are sent in the next round.
             *sent = (*sent + stream.write(&requests[*sent..]).unwrap_or(0)) % requests.len();
             let _ = stream.read(&mut answers);
         }
@@ -231,8 +234,9 @@ fn flood(port: u16, clients: usize, is_enough: &AtomicBool) {
     }
 }
 
-/// Far more requests arrive than can be answered. A client that sends one request at a time waits for a round of short turns, not for
-/// everything that others have pipelined; memory stays within its limits, and after the flood everything is as before.
+/// Far more requests arrive than the server can answer. A client that sends one request at a time
+/// waits only for one short turn of each other client, not for their whole pipelines. Memory stays
+/// within its limits, and the server is still responsive after the flood.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_flood_is_survived() {
@@ -266,7 +270,8 @@ fn a_flood_is_survived() {
     assert!(most < 200 << 20, "{most} bytes");
 }
 
-/// More idle browsers than the server has file descriptors: other clients and the store still get theirs.
+/// There are more idle HTTP connections than the server's file descriptor limit allows for. Other
+/// clients and the store still get descriptors.
 #[test]
 fn idle_browsers_leave_descriptors_to_others() {
     let home = tempfile::tempdir().expect("a directory");
@@ -286,7 +291,8 @@ fn idle_browsers_leave_descriptors_to_others() {
     assert_eq!(ask(&server, "GET /v1/keys/k", "").body, "v");
 }
 
-/// Each requests a large value and reads none of it, gigabytes in all: they wait for each other, others are served.
+/// Each HTTP client requests a large value and reads none of it, which adds up to gigabytes. These
+/// clients wait for each other, while other clients are served.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn browsers_that_do_not_read_take_little_memory() {
@@ -307,7 +313,8 @@ fn browsers_that_do_not_read_take_little_memory() {
         .collect();
     std::thread::sleep(Duration::from_millis(700));
     let taken = || memory(&server).saturating_sub(before);
-    // Many replies were in progress at once; most of the later clients are told to retry.
+    // Many responses were in progress at once. Most of the later clients get a response that asks
+    // them to retry.
     let is_little = (0..30).any(|_| {
         taken() < 200 << 20 || {
             std::thread::sleep(Duration::from_millis(100));
@@ -319,7 +326,7 @@ fn browsers_that_do_not_read_take_little_memory() {
     assert!(most < 800 << 20, "{most} bytes at a time for {} who do not read", stuck.len());
     assert_eq!(client.ask(&["STRLEN", "large"]), format!(":{}\r\n", 8 << 20));
     drop(stuck);
-    // Until those clients time out, others are told to retry.
+    // Until the stuck clients time out, other requests for the large value must be retried.
     let is_back = || ask(&server, "GET /v1/keys/large", "").body.len() == 8 << 20;
     let is_back_soon = (0..50).any(|_| {
         is_back() || {
@@ -330,7 +337,7 @@ fn browsers_that_do_not_read_take_little_memory() {
     assert!(is_back_soon);
 }
 
-/// Keys and a pattern for which matching takes minutes.
+/// Sends SIGTERM during a `KEYS` command whose pattern takes minutes to match.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_long_search_does_not_hold_up_the_end() {
@@ -348,7 +355,8 @@ fn a_long_search_does_not_hold_up_the_end() {
     assert!(began.elapsed() < Duration::from_secs(12), "{:?}", began.elapsed());
 }
 
-/// What a client says about itself is kept while it is connected, and appears in lists.
+/// A client's name and library name are kept while it is connected and appear in `CLIENT LIST`, so
+/// their length is limited.
 #[test]
 fn a_client_cannot_say_much_of_itself() {
     let (_home, server) = served(&[]);

@@ -1,4 +1,5 @@
-//! Large values: clients take turns, nobody is turned away, and the server stays within its memory.
+//! Large values: clients take turns, no request is rejected, and the server stays within its memory
+//! limit.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use super::{Connection, ServerProcess, request, served};
 const MIB: usize = 1 << 20;
 const MEMORY: &[&str] = &["--memory", "64M", "--durability", "none"];
 
-/// Bytes that cannot be compressed.
+/// Returns incompressible bytes.
 fn noise(size: usize) -> Vec<u8> {
     let mut random = SplitMix64::new(1);
     (0..size / 8).flat_map(|_| random.next_u64().to_le_bytes()).collect()
@@ -20,7 +21,8 @@ fn is_reply(reply: &[u8], value: &[u8]) -> bool {
     reply.strip_suffix(b"\r\n").is_some_and(|reply| reply.ends_with(value))
 }
 
-/// The most memory that the server has had, without the pages of its program, in MiB.
+/// Returns the server's peak resident memory in MiB, excluding file-backed pages such as its
+/// executable.
 fn peak_mib(server: &ServerProcess) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.process.id()))
         .expect("its state");
@@ -40,7 +42,7 @@ fn at_once(server: &ServerProcess, clients: usize, work: impl Fn(&str, Connectio
     });
 }
 
-/// A server that has to read this value of `large` from its disk.
+/// Starts a server on a store in which the key `large` has this value and is only in an SSTable.
 fn served_from_disk(store: &Path, value: &[u8]) -> beachdb::Result<ServerProcess> {
     let db = Db::open(store)?;
     db.put("large", value)?;
@@ -49,7 +51,8 @@ fn served_from_disk(store: &Path, value: &[u8]) -> beachdb::Result<ServerProcess
     Ok(ServerProcess::start(store, MEMORY))
 }
 
-/// Also if the value is small on disk, and whichever command reads it.
+/// The limit holds for `GET` and `MGET`, and also for a value that is small on disk because it
+/// compresses well.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
@@ -66,7 +69,8 @@ fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// Over HTTP, a page of pairs with a large value counts like the value alone.
+/// An HTTP page of pairs that contains a large value is subject to the same memory limit as a read
+/// of that value.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn pages_that_nobody_reads_wait_for_memory() {
@@ -82,7 +86,7 @@ fn pages_that_nobody_reads_wait_for_memory() {
     assert!(peak_mib(&server) < 192, "{} MiB", peak_mib(&server));
 }
 
-/// A write first fetches what it will look at.
+/// A write command first fetches the values that it needs to examine.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
@@ -96,7 +100,7 @@ fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// Through log, memtables, flushes and merges, and back.
+/// The values pass through the WAL, memtables, flushes and compactions, and are read back.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_of_large_values_wait_for_memory() {
@@ -127,7 +131,8 @@ fn a_request_that_stops_half_way_gives_way() {
     assert_eq!((next.answer(), stuck.answer()), (b"+OK\r\n".to_vec(), Vec::new()));
 }
 
-/// Twelve tables that overlap, each with a value of 16 MiB in front: scanned in both directions, and merged.
+/// Twelve overlapping SSTables each begin with a 16 MiB value. They are scanned in both directions
+/// and then compacted.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn scans_and_merges_hold_one_huge_value_at_a_time() -> beachdb::Result<()> {

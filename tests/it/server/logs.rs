@@ -1,4 +1,4 @@
-//! Logs: the store hands out their keys, and followers wait for them.
+//! Append logs: the store assigns the keys of entries, and consumers wait for new entries.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -19,7 +19,8 @@ pub(crate) fn append(server: &ServerProcess, query: &str, value: &str) -> Option
     body["key"].as_str().filter(|_| answer.status == 201).map(str::to_owned)
 }
 
-/// Follows the log until it has this many entries, and returns their keys and values. It asks again if the server says so.
+/// Long-polls the append log until it has read `count` entries, and returns their keys and values.
+/// Retries on status 503.
 pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, String)> {
     let (mut next, mut seen) = ("/v1/keys?prefix=log:&wait=60s".to_owned(), Vec::new());
     while seen.len() < count {
@@ -44,13 +45,14 @@ pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, Strin
     seen
 }
 
-/// A figure of `INFO`.
+/// Returns a counter from `INFO stats`.
 fn figure(client: &mut Connection, name: &str) -> usize {
     let all = client.ask(&["INFO", "stats"]);
     all.lines().find_map(|line| line.strip_prefix(name)?[1..].parse().ok()).expect(name)
 }
 
-/// Eight writers, through both doors: each follower sees every value once, under the key that its writer was told.
+/// Eight writers append, over HTTP and RESP. Each consumer sees every value once, under the key
+/// that was returned to its writer.
 #[test]
 fn followers_miss_no_entry() {
     let (_home, server) = served(HTTP);
@@ -74,7 +76,8 @@ fn followers_miss_no_entry() {
     });
 }
 
-/// After each way to lose the newest entries, and the server.
+/// Keys keep increasing after the newest entries are deleted or expire, and after the server is
+/// killed.
 #[test]
 fn no_key_of_a_log_comes_twice() {
     let (home, mut server) = served(HTTP);
@@ -84,7 +87,7 @@ fn no_key_of_a_log_comes_twice() {
         number += 1;
         assert_eq!(append(server, query, "v"), Some(entry(number)));
     };
-    // Neighbours that are no entries.
+    // These keys have the prefix but are not entries of the append log.
     server.connect().ask(&["MSET", "log:", "", "log:2026-01-01", "", "log:0000x", "", "log:z", ""]);
     add(&server, "");
     for loss in [&["DEL", &entry(1)][..], &["DELRANGE", "log:", "log;"], &["FLUSHALL"]] {
@@ -99,7 +102,7 @@ fn no_key_of_a_log_comes_twice() {
         server = ServerProcess::start(&dir, HTTP);
         add(&server, "");
     }
-    // Each keyspace has its own, and a prefix need not be text.
+    // Each keyspace has its own numbering, and a prefix need not be text.
     let other = ask(&server, "POST /v1/keys/%FF?in=a+b", "there");
     assert_eq!(other.header("location"), "/v1/keys/%FF00000000000000000001?in=a%20b");
     assert_eq!(ask(&server, &format!("GET {}", other.header("location")), "").body, "there");
@@ -107,7 +110,7 @@ fn no_key_of_a_log_comes_twice() {
     assert_eq!(ask(&server, "POST /v1/keys/log:\nIf-None-Match: *", "").status, 400);
     assert!(server.connect().ask(&["LOGADD", &"k".repeat(65_500), "v"]).contains("longer"));
     drop(server);
-    // Without a server; and in a store that has the entries only.
+    // The numbering continues without a server, and also in a copy that has only the entries.
     let (dump, line) = (home.path().join("dump"), home.path().join("line"));
     std::fs::write(&dump, beach(&dir, &["dump"]).1).expect("a file");
     std::fs::write(&line, r#"{"op":"append","prefix":"log:","value":"v"}"#).expect("a file");
@@ -118,7 +121,8 @@ fn no_key_of_a_log_comes_twice() {
     }
 }
 
-/// While others write elsewhere, a follower sends the event loop nothing. An entry ends its wait, and so do time and the server's end.
+/// A waiting consumer sends no commands to the event loop while other keys are written. Its wait
+/// ends with a new entry, a timeout or a server shutdown.
 #[test]
 fn waiting_is_no_polling() {
     let (_home, mut server) = served(&[HTTP, &["--durability", "none"]].concat());

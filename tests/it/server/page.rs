@@ -1,4 +1,5 @@
-//! The page, visited by a browser that uses all of it. Screenshots go to the directory `BEACH_SCREENSHOTS`.
+//! Drives every part of the web UI with a real browser. Screenshots are saved in the directory
+//! named by `BEACH_SCREENSHOTS`.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -12,7 +13,8 @@ use super::service::beach;
 use super::{ServerProcess, request, served};
 use crate::support::skips::{Need, require};
 
-/// The report of `tests/clients/page.mjs`; none if there is no browser, or nothing to control it.
+/// Runs a scenario of `tests/clients/page.mjs` and returns its report, or `None` if Chromium or
+/// Puppeteer is missing.
 pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
     let env = [("BEACH", Path::new(env!("CARGO_BIN_EXE_beach"))), ("BEACH_STORES", home)];
@@ -31,14 +33,15 @@ pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
     Some(serde_json::from_slice(&output.stdout).expect("a report"))
 }
 
-/// `play` or `cluster demo`, which have a page. The process ends with the test, however the test ends.
+/// A `beach play` or `beach cluster demo` process, which serves a web UI. It is stopped when the
+/// test ends, even by a panic.
 pub(super) struct PageProcess {
     pub(super) process: Child,
     pub(super) address: String,
 }
 
 impl PageProcess {
-    /// Starts it, with a directory for its files.
+    /// Starts the process, with `home` as its temporary directory.
     pub(super) fn start(words: &[&str], home: &Path) -> PageProcess {
         let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
         command.args(words).args(["--no-browser", "--http", "127.0.0.1:0"]).env("TMPDIR", home);
@@ -50,7 +53,7 @@ impl PageProcess {
         PageProcess { process, address }
     }
 
-    /// Ends it with Ctrl-C, after which none of its files may be left.
+    /// Stops the process with SIGINT, and checks that it has removed its files.
     pub(super) fn end(mut self, home: &Path) {
         let pid = self.process.id().to_string();
         assert!(Command::new("kill").args(["-INT", &pid]).status().expect("kill").success());
@@ -70,7 +73,8 @@ impl Drop for PageProcess {
     }
 }
 
-/// `beach play`: put, get, delete, a flush, a compaction, a kill, time, the lessons, panels with bytes.
+/// Exercises `beach play`: put, get, delete, a flush, a compaction, a kill, time, the lessons and
+/// the panels that show bytes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_practice_store_does_all_that_the_page_shows() {
@@ -84,8 +88,9 @@ fn a_practice_store_does_all_that_the_page_shows() {
     }
 }
 
-/// What is pressed is shown in the frame after the store has done it; what the page shows is what `beach lsm`,
-/// `beach-walDump` and `beach explain get` say; the recording of it all plays without the server.
+/// An action appears in the first frame after the store has performed it. The web UI agrees with
+/// `beach lsm`, `beach-walDump` and `beach explain get`. A recording of the session plays without
+/// the server.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_page_is_prompt_and_true_and_can_be_kept() {
@@ -95,7 +100,8 @@ fn the_page_is_prompt_and_true_and_can_be_kept() {
     play.end(home.path());
 }
 
-/// Too many keys to draw each, and no table yet: the page still says what is there, and follows a write and a flush.
+/// The store has no SSTable yet, and too many keys to draw each one. The web UI still summarises
+/// the contents, and shows a write and a flush.
 #[test]
 fn a_store_that_is_all_in_memory_shows_itself() {
     let home = tempfile::tempdir().expect("a directory");
@@ -111,7 +117,7 @@ fn a_store_that_is_all_in_memory_shows_itself() {
     visit("memory", &format!("http://127.0.0.1:{}/", server.http.expect("HTTP")), home.path());
 }
 
-/// `--page write`: a store in use can be changed there.
+/// With `--page write`, the web UI can change a served store.
 #[test]
 fn a_server_may_let_its_page_write() {
     let (home, server) = served(&["--http", "127.0.0.1:0", "--page", "write"]);
@@ -123,17 +129,17 @@ fn a_server_may_let_its_page_write() {
     }
 }
 
-/// Thousands of small tables, most of them in one run.
+/// Creates a store with thousands of small SSTables, most of them in one sorted run.
 fn many_tables(dir: &Path, keys: u32) {
     let open = |memtable| Options::new().table_size(8 << 10).memtable_size(memtable).open(dir);
     let write = |db: &Db, numbers: std::ops::Range<u32>| {
         let mut batch = WriteBatch::new();
         for number in numbers {
-            // Mostly repetition, so it is stored compressed.
+            // The value is repetitive, so it is stored compressed.
             let mixed = |by: u64| u64::from(number).wrapping_mul(by);
             let [a, b] = [0x9e37_79b9_7f4a_7c15, 0xbf58_476d_1ce4_e5b9].map(mixed);
             let value = format!("{a:016x}{b:016x}").repeat(3);
-            // Out of order, so that each flush overlaps everything that is there.
+            // Keys are written out of order, so that each flush overlaps all existing SSTables.
             batch.put(format!("user/{:07}", number.wrapping_mul(7919) % keys), value);
         }
         db.write(batch, beachdb::Durability::Buffered).expect("written");
@@ -148,7 +154,8 @@ fn many_tables(dir: &Path, keys: u32) {
     db.close().expect("closed");
 }
 
-/// A store in use: its tables as a profile, the slowest get with its cause, and in the end the figures of `beach stats`.
+/// Under load, the web UI shows the SSTables as a profile, and the slowest get with its cause. Its
+/// final numbers match `beach stats`.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_store_under_load_is_shown_as_it_is() {
@@ -196,7 +203,8 @@ fn a_store_under_load_is_shown_as_it_is() {
     let holds = report["holds"].as_str().expect("a line");
     assert!(holds.contains(" entries from user/0000000 to user/0199999: "), "{holds}");
     let gauges = &report["gauges"];
-    // The page rounds the exact figure, and `stats` has rounded it to hundredths.
+    // Allow for two roundings: the web UI rounds the exact number, and `stats` rounds it to
+    // hundredths.
     for (gauge, name, half_a_digit) in [
         ("write", "write_amplification", 0.005),
         ("read", "read_amplification", 0.0),

@@ -1,4 +1,5 @@
-//! Ranges that are easy to ask for, and that cost what they return.
+//! Range requests: selecting keys by prefix or pattern, at a cost proportional to the result. Also
+//! flushes, compactions and syncs on request.
 
 use std::path::Path;
 
@@ -38,7 +39,7 @@ fn a_range_is_asked_for_by_prefix_and_counted() {
     );
 }
 
-/// Writes a table.
+/// Writes these keys into a new SSTable.
 fn add_table(dir: &Path, keys: impl Iterator<Item = String>) {
     let options = Options::new().strategy(Strategy::Fifo { size_max: u64::MAX });
     let (db, mut batch) = (options.open(dir).expect("a store"), WriteBatch::new());
@@ -48,14 +49,15 @@ fn add_table(dir: &Path, keys: impl Iterator<Item = String>) {
     db.write(batch, Durability::Buffered).and_then(|_| db.flush()).expect("written");
 }
 
-/// The blocks of tables that a server has needed so far.
+/// Returns the number of SSTable blocks that the server has read so far.
 fn blocks(client: &mut Connection) -> u64 {
     let figures = client.ask(&["METRICS"]);
     let lines = figures.lines().filter(|line| line.starts_with("beachdb_block_reads_total"));
     lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }
 
-/// Three keys among hundreds of blocks.
+/// A pattern with a literal prefix finds three keys among hundreds of blocks, and reads only a few
+/// blocks.
 #[test]
 fn a_pattern_goes_straight_to_its_literal_beginning() {
     let home = tempfile::tempdir().expect("a directory");
@@ -76,7 +78,8 @@ fn a_pattern_goes_straight_to_its_literal_beginning() {
     assert!(few < 20 && blocks(&mut client) - before > 200, "{few}");
 }
 
-/// The report is the same as without a server, and its clients go on.
+/// `flush` and `compact` print the same report as without a server, and the server's clients stay
+/// connected.
 #[test]
 fn a_running_server_flushes_and_compacts() {
     let (home, server) = served(&[]);
@@ -98,7 +101,7 @@ fn a_running_server_flushes_and_compacts() {
     ] {
         let words: Vec<_> = words.split(' ').collect();
         let [there, here] = [&there, &here].map(|dir| beach(dir, &words));
-        // Sizes depend on the times in the tables.
+        // Ignore sizes, which depend on the timestamps in the SSTables.
         let steady = |out: &str| out.lines().filter(|it| !it.contains(" B")).collect::<String>();
         assert_eq!((there.0, steady(&there.1)), (0, steady(&here.1)), "{words:?}: {}", there.2);
     }
@@ -108,7 +111,7 @@ fn a_running_server_flushes_and_compacts() {
     assert_eq!(client.ask(&["RANGE", "", ""]), "*2\r\n$1\r\na\r\n$1\r\n2\r\n");
 }
 
-/// One client asks for a sync, on a server that makes none by itself.
+/// A client forces an fsync with `WAITAOF`, on a server that never syncs by itself.
 #[test]
 fn a_write_is_synced_on_demand() {
     let (_home, server) = served(&["--durability", "none"]);

@@ -1,4 +1,4 @@
-//! A disk that fails under a running server, which opens its store again.
+//! The disk fails under a running server, which then reopens its store.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -46,7 +46,7 @@ fn failing_log(times: Times) -> Fault {
     Fault { op: OpKind::Sync, path_contains, after: 0, times, error: FaultError::Eio }
 }
 
-/// Asks until the reply is not that the store has yet to be opened again.
+/// Retries a command for as long as it is refused because the store has not been reopened yet.
 fn ask_patiently(client: &mut Connection, words: &[&str]) -> String {
     let began = Instant::now();
     loop {
@@ -61,20 +61,22 @@ fn ask_patiently(client: &mut Connection, words: &[&str]) -> String {
 
 const UNKNOWN: &str = "-ERR the outcome is unknown";
 
-/// Every few writes a sync of the log fails, which loses what was to be synced; sometimes the store cannot be opened at first
-/// either. What was acknowledged stays, also after a power failure, and what was not is there whole or not at all. Clients stay
-/// connected, with all that they have.
+/// Every few writes an fsync of the WAL fails, which loses the unsynced data. Sometimes the first
+/// attempts to reopen the store fail too. Acknowledged writes survive, even a power failure, and
+/// each unacknowledged write is applied completely or not at all. Clients stay connected and keep
+/// their keyspace and scan cursors.
 #[test]
 fn a_server_opens_its_store_again_after_a_failed_sync() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
-    // The server looks here whether the disk works.
+    // The server uses the real directory to check whether the disk works.
     fs::create_dir(&dir).expect("a directory");
     let sim = SimVfs::new();
     let vfs = FaultVfs::over_sim(sim.clone());
     let server = LocalServer::start(vfs.clone(), &dir);
     let [mut client, mut watcher, mut named] = [(); 3].map(|()| Connection::to(server.port));
-    // Only the second name gets a key, so that the store does not have them in this order.
+    // Only the second keyspace gets a key, so the store does not record the keyspaces in the order
+    // in which they were selected.
     assert_eq!(client.ask(&["KEYSPACE", "empty"]), "+OK\r\n");
     assert_eq!(named.ask(&["KEYSPACE", "names"]), "+OK\r\n");
     assert_eq!(named.ask(&["SET", "ada", "1"]), "+OK\r\n");
@@ -108,7 +110,7 @@ fn a_server_opens_its_store_again_after_a_failed_sync() {
         assert!(before == pair(round) || before == pair(last), "{before:?} after {last}, {round}");
         if round % 5 == 0 {
             assert_eq!(ask_patiently(&mut client, &["SET", "again", &value]), "+OK\r\n");
-            // It may have changed.
+            // The transaction is aborted, because the watched key may have changed.
             assert_eq!(watcher.ask(&["MULTI"]), "+OK\r\n");
             assert_eq!(watcher.ask(&["SET", "left", "mine"]), "+QUEUED\r\n");
             assert_eq!(watcher.ask(&["EXEC"]), "*-1\r\n");
@@ -136,7 +138,7 @@ fn pair(number: u64) -> String {
     format!("*2\r\n{}", value.repeat(2))
 }
 
-/// What opening finds is no longer the store: the server ends and says why.
+/// Reopening finds a corrupt `CURRENT` file, so the server stops with a corruption error.
 #[test]
 fn a_server_ends_when_its_store_turns_out_to_be_damaged() {
     let home = tempfile::tempdir().expect("a directory");
@@ -153,7 +155,8 @@ fn a_server_ends_when_its_store_turns_out_to_be_damaged() {
     assert!(matches!(ended, Err(Error::Corruption(_))), "{ended:?}");
 }
 
-/// `strace`, which fails each sync of a process until it is dropped.
+/// An attached `strace` that makes every `fdatasync` of a process fail, until this value is
+/// dropped.
 struct FailingSyncs(Child);
 
 impl FailingSyncs {
@@ -167,13 +170,13 @@ impl FailingSyncs {
 
 impl Drop for FailingSyncs {
     fn drop(&mut self) {
-        // It detaches from the process.
+        // On SIGINT, `strace` detaches from the process.
         let _ = Command::new("kill").args(["-INT", &self.0.id().to_string()]).status();
         let _ = self.0.wait();
     }
 }
 
-/// As long as the disk fails, keys can be read, and writes are refused; the log says both.
+/// While the disk fails, reads work and writes are refused. The server logs both facts.
 #[test]
 fn keys_can_be_read_while_the_disk_fails() {
     let home = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! Users can do only what their rights allow, whatever they try and however they connect.
+//! Users can do only what their permissions allow, with any command and over any protocol.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -24,22 +24,23 @@ pub(super) fn known(server: &ServerProcess, name: &str, password: &str) -> Conne
 
 const TREASURE: &str = "gold-and-pearls";
 
-/// Arguments that stand for all kinds of keys, options and numbers.
+/// Arguments for random commands: a sample of keys, options and numbers.
 const WORDS: &[&str] = &[
     "shop:1", "shop:2", "shop:", "shop;", "other:1", "other:2", "other:", "", "a", "z", "*", "sh*",
     "o*", "0", "1", "2", "100", "-1", "MATCH", "COUNT", "LIMIT", "REV", "DB", "REPLACE", "GET",
     "NX", "XX", "PX", "AND", "NOT", "ON", "default", "admin", "side", "PREFIX",
 ];
 
-/// Every command, and each subcommand.
+/// Returns every command and subcommand that the server lists.
 fn all_commands(client: &mut Connection) -> Vec<Vec<String>> {
     let listed = client.ask(&["COMMAND", "LIST"]);
     let names = listed.lines().filter(|line| line.starts_with(|c: char| c.is_ascii_lowercase()));
     names.map(|name| name.split('|').map(str::to_owned).collect()).collect()
 }
 
-/// A user with a prefix and a read-only user try each command thousands of times with arbitrary
-/// arguments. Neither learns anything about other keys, and nothing changes that must not.
+/// A user restricted to a prefix and a read-only user try every command many times with random
+/// arguments. The restricted user never sees a value outside the prefix, and neither user changes a
+/// key outside it.
 #[test]
 fn nobody_gets_round_their_rights() {
     let home = tempfile::tempdir().expect("a directory");
@@ -100,7 +101,7 @@ fn nobody_gets_round_their_rights() {
         }
         assert_eq!(others(), before, "{name} has changed what is others'");
     }
-    // Whatever is allowed does work.
+    // Permitted commands do work.
     let mut client = known(&server, "shop", &shop);
     assert_eq!(client.ask(&["SET", "shop:1", "new"]), "+OK\r\n");
     assert_eq!(client.ask(&["RANGE", "shop:1", "shop:2"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
@@ -123,7 +124,8 @@ fn nobody_gets_round_their_rights() {
     assert!(client.ask(&["SCAN", "0", "MATCH", "shop:*", "MATCH", "*"]).starts_with("-NOPERM"));
     assert!(client.ask(&["KEYSPACE", "beach server"]).starts_with("-ERR"));
     assert_eq!(known(&server, "reader", &reader).ask(&["READY"]), "+OK\r\n");
-    // No password is hashed while others wait.
+    // `AUTH` is refused in a transaction, so that other clients never wait for a password to be
+    // hashed.
     client.ask(&["MULTI"]);
     assert!(client.ask(&["AUTH", "shop", &shop]).starts_with("-ERR"));
     client.ask(&["DISCARD"]);
@@ -138,7 +140,7 @@ fn who_somebody_is_counts_at_every_door_and_ends_with_the_file() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
     user(&users, &["alice", "--prefix", "shop:"]);
-    // A new password changes nothing else.
+    // Changing a password keeps the user's prefix and the file's mode.
     std::fs::set_permissions(&users, std::fs::Permissions::from_mode(0o640)).expect("changed");
     let password = user(&users, &["alice"]);
     assert!(std::fs::read_to_string(&users).expect("users").ends_with(" shop:\n"));
@@ -171,7 +173,7 @@ fn who_somebody_is_counts_at_every_door_and_ends_with_the_file() {
     assert!(server.connect().ask(&["AUTH", "alice", &password]).starts_with("-WRONGPASS"));
 }
 
-/// A server that is open to other machines in any way keeps its password.
+/// The password cannot be removed while any listener is reachable from other machines.
 #[test]
 fn a_server_that_others_reach_by_http_keeps_its_password() {
     let home = tempfile::tempdir().expect("a directory");
@@ -185,7 +187,7 @@ fn a_server_that_others_reach_by_http_keeps_its_password() {
     assert!(refused.starts_with("-ERR without a password, other machines"), "{refused}");
 }
 
-/// As Notepad, PowerShell and old Macs save a password and a list of users.
+/// Uses the encodings and line endings that Notepad, PowerShell and old Macs write.
 #[test]
 fn passwords_and_users_are_the_same_whatever_saved_them() {
     let home = tempfile::tempdir().expect("a directory");

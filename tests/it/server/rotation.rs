@@ -1,4 +1,4 @@
-//! What `backup --keep` must not remove, and what it reports.
+//! Backup rotation with `backup --keep`: the backups that it must not remove, and its warnings.
 
 use std::fs;
 use std::path::Path;
@@ -34,7 +34,7 @@ fn the_backups_of_a_replaced_store_are_not_rotated_away() {
         } else {
             assert_eq!(beach(&dir, &["put", "heartbeat", "0"]).0, 0);
         }
-        // Soon the new history is longer than the old one.
+        // After a few rounds, the new store has a longer history than the replaced one.
         for _ in 0..6 {
             let messages = keep_one(&dir, &backups);
             assert!(messages.contains("kept 2 backups from "), "{how}: {messages}");

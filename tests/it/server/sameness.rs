@@ -1,8 +1,8 @@
 //! The same commands sent to this server and to Redis get the same replies, byte for byte.
 //!
-//! `BEACH_COMPARED` sets the number of commands, `BEACH_SEED` selects them. Without a
-//! `redis-server` on the machine there is nothing to compare with, and the test says so. `BEACH_MODELS` names later
-//! versions of Redis and Valkey, with colons between them.
+//! `BEACH_COMPARED` sets the number of commands, and `BEACH_SEED` seeds their generator. If
+//! `redis-server` is not installed, the tests report that they are skipped. `BEACH_MODELS` is a
+//! colon-separated list of newer Redis and Valkey executables to compare with as well.
 
 mod scripts;
 
@@ -17,7 +17,7 @@ use super::{Companion, Connection, ServerProcess, free_port, read_answer, reques
 use crate::support::by_tier;
 use crate::support::skips::{Need, skip};
 
-/// A Redis without persistence, and its port.
+/// Starts Redis without persistence, and returns its process and port.
 fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
     let port = free_port();
     let mut command = Command::new(program);
@@ -33,7 +33,8 @@ fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
     ]);
     command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
     let process = Companion::start(Need::Redis, &mut command, port)?;
-    // Redis removes expired keys at any time, and may notify watchers only then.
+    // Disable active expiry: Redis would remove expired keys at unpredictable times, and may notify
+    // watchers only then.
     Connection::to(port).ask(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     Some((process, port))
 }
@@ -103,7 +104,8 @@ impl Talker {
         }
     }
 
-    /// A time in the past, or far in the future, so that the duration of the test does not matter.
+    /// Returns a time argument that is invalid, in the past or far in the future, so that the
+    /// duration of the test does not matter.
     fn time(&mut self, is_absolute: bool, unit_ms: u64) -> String {
         let far = 1_000_000 + self.below(1000);
         match self.below(8) {
@@ -320,12 +322,13 @@ fn are_same(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
             let tolerance = if name.starts_with('P') { 20_000 } else { 20 };
             number(ours).zip(number(theirs)).is_some_and(|(a, b)| a.abs_diff(b) <= tolerance)
         }
-        // The same goes for comparing two deadlines that were set in the same millisecond.
+        // `GT` and `LT` also depend on the clock, if both expiry times were set in the same
+        // millisecond.
         "EXPIRE" | "PEXPIRE" => {
             let is_compared = |word: &Vec<u8>| matches!(&word[..], b"GT" | b"lt");
             words.iter().any(is_compared) && ours.starts_with(b":") && theirs.starts_with(b":")
         }
-        // The reply has the connection's number.
+        // The reply contains the connection's id.
         "HELLO" => !ours.starts_with(b"-") && !theirs.starts_with(b"-"),
         // The order is undefined.
         "KEYS" => sorted(ours) == sorted(theirs),
@@ -333,17 +336,18 @@ fn are_same(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     }
 }
 
-/// Whether later versions are known to differ from Redis 7.0 like this. The comparison then begins again with no keys.
+/// Whether this difference is a known change since Redis 7.0. After such a difference, the
+/// comparison restarts with empty databases.
 fn has_changed(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     let refuse = (ours.starts_with(b"-"), theirs.starts_with(b"-"));
     match &words[0].to_ascii_uppercase()[..] {
-        // Valkey takes a start without an end.
+        // Valkey accepts a start without an end.
         b"BITCOUNT" if words.len() == 3 => true,
-        // They check the arguments even if there is no such key.
+        // Newer versions validate the arguments even if the key does not exist.
         b"BITCOUNT" | b"BITPOS" | b"GETEX" => refuse.1,
-        // Valkey's Lua has the keys of a table in another order.
+        // Valkey's Lua iterates over the keys of a table in a different order.
         b"EVAL" | b"EVAL_RO" => words[1].windows(5).any(|word| word == b"'IDX'"),
-        // Other words for the same error.
+        // The same error has a different message.
         b"MULTI" | b"WATCH" | b"NOSUCH" => refuse == (true, true),
         _ => false,
     }
@@ -358,7 +362,8 @@ struct Pair {
 }
 
 impl Pair {
-    /// The first command whose replies differ, with both replies: this one, or one that it ran.
+    /// Reads both servers' replies to a command. If they differ, returns the command and both
+    /// replies. For `EXEC`, returns the first queued command whose replies differ.
     fn difference(&mut self, words: &Words) -> Option<(Words, Vec<u8>, Vec<u8>)> {
         let (ours, theirs) = (self.ours.answer(), self.theirs.answer());
         if theirs == b"+QUEUED\r\n" {
@@ -378,7 +383,7 @@ impl Pair {
     }
 }
 
-/// The elements of an array.
+/// Splits a RESP array into its elements.
 fn elements(array: &[u8]) -> Vec<Vec<u8>> {
     let begin = array.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     let (mut elements, mut rest) = (Vec::new(), &array[begin..]);
@@ -400,13 +405,15 @@ fn shown(words: &Words) -> String {
     words.join(" ")
 }
 
-/// Three clients send the same to both servers, several commands at a time, and compare the replies.
+/// Three clients send the same pipelines of random commands to both servers, and compare the
+/// replies.
 #[test]
 fn answers_are_those_of_redis() {
     compare(Talker::words, by_tier(5000, 100_000));
 }
 
-/// The same with random scripts, and other commands between them that see what they have written.
+/// Compares the replies to random Lua scripts. Other commands between the scripts observe the
+/// scripts' writes.
 #[test]
 fn scripts_do_what_they_do_in_redis() {
     compare(Talker::script, by_tier(500, 10_000));

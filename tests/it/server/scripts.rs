@@ -1,4 +1,4 @@
-//! Scripts: their limits, their users, and what is left of them after a crash.
+//! Lua scripts: resource limits, permissions, and atomicity across a crash.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn reply(client: &mut Connection) -> String {
     String::from_utf8_lossy(&client.answer()).into_owned()
 }
 
-/// Ways never to end, most of which try to catch the error that ends them.
+/// Scripts that never finish. Most of them try to catch the error that aborts them.
 const ENDLESS: &[&str] = &[
     "while true do end",
     "while true do pcall(function() while true do end end) end",
@@ -32,7 +32,7 @@ const ENDLESS: &[&str] = &[
     "loadstring('local a return ' .. ('a or '):rep(500000) .. 'a') return 1",
 ];
 
-/// And ways to take all memory.
+/// Scripts that try to use unbounded memory.
 const GREEDY: &[&str] = &[
     "local s = 'x' while true do s = s .. s end",
     "pcall(function() local s = 'x' while true do s = s .. s end end) return 1",
@@ -44,7 +44,8 @@ const GREEDY: &[&str] = &[
     "redis.call('setrange', 'wide', 1e7, 'x') local t = {} for i = 1, 9 do t[i] = redis.pcall('getrange', 'wide', i, -1) end",
 ];
 
-/// Each script writes first, in several databases. Afterwards nothing shows that it ran: no key, no keyspace, no watcher.
+/// Each script first writes to several databases. Afterwards no key or keyspace has changed, and no
+/// `WATCH` was triggered.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_script_that_exceeds_a_limit_is_undone() {
@@ -78,8 +79,9 @@ fn a_script_that_exceeds_a_limit_is_undone() {
     assert_eq!(watcher.ask(&["EXEC"]), "*1\r\n:1\r\n");
 }
 
-/// As in Redis, an error leaves what was written before it, unless `ATOMIC` says otherwise. A limit undoes one script, and not its
-/// neighbours. A script that begins again on another thread counts once.
+/// As in Redis, a script error keeps the script's earlier writes, unless the transaction is
+/// `ATOMIC`. Exceeding a limit undoes only that script, not the others in the transaction. A script
+/// that is restarted on another thread takes effect once.
 #[test]
 fn scripts_within_a_transaction_fail_alone() {
     let (_home, server) = served(&[]);
@@ -99,7 +101,8 @@ fn scripts_within_a_transaction_fail_alone() {
     assert_eq!(client.ask(&["GET", "n"]), "$1\r\n2\r\n");
 }
 
-/// With an hour's time for the script, others read, `SCRIPT KILL` undoes it and lets the writers go on, and a signal ends the server.
+/// The time limit is an hour. While the script hangs, other clients can read. `SCRIPT KILL` undoes
+/// the script and unblocks the writers, and SIGTERM stops the server.
 #[test]
 fn a_script_that_hangs_can_be_stopped() {
     let (home, mut server) = served(&[]);
@@ -126,7 +129,7 @@ fn a_script_that_hangs_can_be_stopped() {
         assert!(reply(&mut client).starts_with("-ERR Script killed by user"));
         assert_eq!(reply(&mut writer), "+OK\r\n");
     }
-    // Nobody waits for one that only reads.
+    // A read-only script does not block writers.
     hangs(&mut client, "EVAL_RO", "", 0);
     is_running(&mut reader);
     assert_eq!(writer.ask(&["INCR", "whole"]), ":2\r\n");
@@ -143,7 +146,8 @@ fn a_script_that_hangs_can_be_stopped() {
     assert_eq!(server.connect().ask(&["MGET", "half", "whole"]), "*2\r\n$-1\r\n$1\r\n2\r\n");
 }
 
-/// Each call is checked, whatever keys the request names; and nobody finds, changes, forgets or ends the scripts of another.
+/// Every call in a script is checked, whichever keys the request declares. Only an administrator
+/// can flush or kill another user's scripts, and other users cannot find or alter them.
 #[test]
 fn a_script_has_the_rights_of_its_user() {
     let home = tempfile::tempdir().expect("a directory");
@@ -188,7 +192,7 @@ fn a_script_has_the_rights_of_its_user() {
     assert!(shop.ask(&["EVALSHA", name, "0"]).starts_with("-NOSCRIPT"));
 }
 
-/// Nothing leads out of the sandbox, changes it, or ends the server.
+/// A script cannot escape the sandbox, modify it, or crash the server.
 #[test]
 fn a_script_stays_in_its_sandbox() {
     let (_home, server) = served(&[]);
@@ -228,13 +232,14 @@ fn a_script_stays_in_its_sandbox() {
         let said = eval(&mut client, script);
         assert!(said.contains(wanted), "{script}: {said:.300}");
     }
-    // The clock for deadlines stands still.
+    // The expiry clock is frozen while a script runs.
     let waits = "redis.call('set', 'brief', 1, 'px', 1) local began = os.clock()
         repeat until os.clock() > began + 0.01 return redis.call('pttl', 'brief')";
     assert_eq!(eval(&mut client, waits), ":1\r\n");
 }
 
-/// A program that puts its data into the text of its scripts fills no memory, and does not push out what was loaded.
+/// A client that embeds its data in the text of its scripts cannot fill the memory, and does not
+/// evict scripts added by `SCRIPT LOAD`.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_scripts_that_are_kept_are_bounded() {
@@ -256,7 +261,8 @@ fn the_scripts_that_are_kept_are_bounded() {
     assert!(eval(&mut client, &data.repeat(5)).contains("at most 4 MiB"));
 }
 
-/// Monitors see a script and then its commands, once, although it began twice.
+/// `MONITOR` shows a script and then its commands exactly once, even though the script is
+/// restarted.
 #[test]
 fn monitors_see_the_commands_of_a_script() {
     let (_home, server) = served(&[]);
@@ -270,7 +276,8 @@ fn monitors_see_the_commands_of_a_script() {
     }
 }
 
-/// Clients move one from a key to another while the server is killed again and again: what was answered is there, and the sum is 0.
+/// Scripts decrement one key and increment another, while the server is killed repeatedly. Every
+/// acknowledged increment survives, and the two keys always add up to 0.
 #[test]
 fn a_script_is_whole_and_durable_through_kills() {
     const MOVE: &str =

@@ -1,5 +1,5 @@
-//! What operators of a server rely on: it shuts down cleanly, the command line keeps working, and a
-//! full disk is survived.
+//! Operating a server: it shuts down cleanly, the command line keeps working beside it, and it
+//! survives a full disk.
 
 use std::fs::File;
 use std::os::unix::net::UnixListener;
@@ -40,8 +40,8 @@ fn a_server_that_is_asked_to_end_answers_what_it_accepted() {
     assert!(!dir.join("SOCKET").exists());
 }
 
-/// Two large values are always written together, in commits so long that others are served
-/// meanwhile: a read of both keys sees both old values or both new ones.
+/// Two large values are always written together, in commits that take long enough for reads to be
+/// served meanwhile. A read of both keys sees either both old values or both new ones.
 #[test]
 fn several_keys_are_read_as_of_one_moment() {
     let (_home, server) = served(&[]);
@@ -66,7 +66,8 @@ fn several_keys_are_read_as_of_one_moment() {
     assert!(seen.len() > 2, "{seen:?}");
 }
 
-/// A field that does not fit is not written, but the string still grows up to it: that counts as written, too.
+/// A `BITFIELD` increment that overflows writes no field, but still pads the string with zeros. The
+/// padding counts towards the transaction's size limit.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_transaction_cannot_fill_the_memory_with_zeros() {
@@ -77,7 +78,7 @@ fn a_transaction_cannot_fill_the_memory_with_zeros() {
         let words = ["BITFIELD", key, "OVERFLOW", "FAIL", "INCRBY", "u1", "1900000000", "2"];
         assert_eq!(client.ask(&words), "+QUEUED\r\n");
     }
-    // There would be room for the first of these.
+    // The first of these two values would still fit within the limit.
     let part = "x".repeat(50_000_000);
     client.ask(&["MSET", "c", &part, "d", &part]);
     let answers = client.ask(&["EXEC"]);
@@ -86,7 +87,7 @@ fn a_transaction_cannot_fill_the_memory_with_zeros() {
     assert_eq!(client.ask(&["EXISTS", "b", "c", "d"]), ":0\r\n");
 }
 
-/// Nor can a reply, whatever the command.
+/// The size of a reply is limited, both for a single command and for a transaction.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn an_answer_cannot_fill_the_memory() {
@@ -103,7 +104,7 @@ fn an_answer_cannot_fill_the_memory() {
     assert!(answers.ends_with(refusal) && answers.len() < 300 << 20);
 }
 
-/// One client's mistakes cost the others nothing, and that client only the failed command.
+/// An invalid command in a pipeline fails alone: the commands before and after it succeed.
 #[test]
 fn nobody_pays_for_the_mistakes_of_others() {
     let (_home, server) = served(&[]);
@@ -145,8 +146,9 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
     assert_eq!(names, ["sand", "sand.checkpoint"]);
 }
 
-/// The store refuses to write before anything has run: all clients get the error, and writes resume by themselves. The log has a
-/// line for each.
+/// The server runs out of file descriptors, so the store refuses a commit before writing anything.
+/// The client gets the error, and writes resume once descriptors are available. The server logs
+/// both transitions.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_refused_commit_is_told() {
@@ -210,13 +212,13 @@ fn a_server_waits_for_the_end_of_a_killed_one() {
     assert_eq!(next.connect().ask(&["PING"]), "+PONG\r\n");
 }
 
-/// Without its socket, the server says at once what will not work.
+/// If it cannot create its Unix socket, the server warns at startup about what will not work.
 #[test]
 fn a_server_without_a_socket_says_so() {
     let home = tempfile::tempdir().expect("a directory");
     let (dir, log) = (home.path().join("sand"), home.path().join("log"));
     assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
-    // Nothing can listen in its place.
+    // A directory at the socket's path keeps the server from binding it.
     std::fs::create_dir(dir.join("SOCKET")).expect("a directory");
     for options in [&[][..], &["--log", "text"]] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
@@ -230,12 +232,13 @@ fn a_server_without_a_socket_says_so() {
     }
 }
 
-/// As on a file system without sockets: commands cannot write, and say where the server listens.
+/// Simulates a file system without Unix sockets. Commands that write fail, and their error gives
+/// the server's TCP address.
 #[test]
 fn a_command_that_cannot_reach_the_server_says_where_it_is() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
-    // The second address that it takes is that of the socket.
+    // The server's second `bind` call is for the Unix socket.
     let mut command = Command::new("strace");
     command.args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=bind"]);
     command.args(["-e", "inject=bind:error=EOPNOTSUPP:when=2", env!("CARGO_BIN_EXE_beach")]);
@@ -255,7 +258,8 @@ fn a_command_that_cannot_reach_the_server_says_where_it_is() {
     assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
 }
 
-/// Each of these requests rewrites 5 MB. A client with a small write waits for one or two of them, not for all.
+/// One client pipelines requests that each rewrite 5 MB. Another client's small write waits for one
+/// or two of them, not for all.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn large_writes_take_turns_with_others() {
@@ -327,7 +331,7 @@ fn point_operations_are_the_same_beside_a_server() {
     );
     server.connect().ask(&["SWAPDB", "0", "1"]);
     drop(server);
-    // A killed server leaves a dead socket, which misleads nobody.
+    // A killed server leaves a stale socket, which does not confuse commands or the next server.
     assert!(there.join("SOCKET").exists());
     assert_eq!(beach(&there, &["get", "c"]), (0, "1\n".to_owned(), String::new()));
     assert_eq!(beach(&there, &["check"]).0, 0);
@@ -335,7 +339,8 @@ fn point_operations_are_the_same_beside_a_server() {
     assert_eq!(again.connect().ask(&["GET", "c"]), "$1\r\n1\r\n");
 }
 
-/// The store is on a 64 MiB file system, which the shell creates in its own namespace.
+/// A shell script that runs a server on a 64 MiB file system, mounted in the script's own
+/// namespace.
 const FULL_DISK: &str = r#"
 mount -t tmpfs -o size=64m none "$DIR" || exit
 "$BEACH" --db "$DIR/db" -q put first 0; "$BEACH" --db "$DIR/db" -q flush >/dev/null
@@ -358,8 +363,8 @@ run put late 3
 run get late
 "#;
 
-/// A disk fills up while the server runs: old logs go, writes are refused, reads and deletes still work, and
-/// once there is space again, so do writes, without intervention.
+/// The disk fills up while the server runs. Retained WALs are deleted and puts are refused, while
+/// reads and deletes still work. Once there is space again, puts succeed without intervention.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_full_disk_is_survived() {
@@ -395,7 +400,8 @@ fn a_server_merges_what_was_left() {
     drop(server);
 }
 
-/// `rewind` reads the files beside the server, and `apply` writes through it: in batches, each whole or not at all.
+/// `rewind` reads the store's files while the server runs, and `apply` writes the result through
+/// the server in atomic batches.
 #[test]
 fn a_deleted_range_is_brought_back_while_the_server_runs() {
     let (home, server) = served(&[]);

@@ -21,8 +21,8 @@ fn acks(out: &str) -> Vec<(u64, u64)> {
     out.lines().map(|line| (field(line, "line"), field(line, "seq"))).collect()
 }
 
-/// The lines where batches end, and the sequence numbers of their last operations, for each way to
-/// split the same five operations.
+/// Splits the same five operations with several batch sizes. Each acknowledgement has the line
+/// where its batch ends and the sequence number of the batch's last operation.
 #[test]
 fn batches_end_where_they_are_told_to() {
     let input = [put("a"), put("b"), COMMIT.to_owned(), del("a"), put("c"), put("d")].concat();
@@ -39,7 +39,7 @@ fn batches_end_where_they_are_told_to() {
     }
 }
 
-/// From a file, without acknowledgements; and the summary in both cases.
+/// Applies a file without `--ack`, and checks the summary as text and as JSON.
 #[test]
 fn operations_come_from_a_file_too() {
     let place = Place::new();
@@ -54,7 +54,7 @@ fn operations_come_from_a_file_too() {
     place.feed(&["apply"], "").expect(0).prints("");
 }
 
-/// Binary keys and values, in and out.
+/// Binary keys and values are given in the `_b64` fields.
 #[test]
 fn bytes_that_are_no_text_stand_in_base64() {
     let place = Place::new();
@@ -65,8 +65,8 @@ fn bytes_that_are_no_text_stand_in_base64() {
     place.run(["scan", "--count"]).expect(0).prints("0\n");
 }
 
-/// An invalid line of each kind in the middle of a batch: its number is reported, earlier batches
-/// stay, and nothing of its own batch is there.
+/// Puts each kind of invalid line in the middle of a batch. Its line number is reported, earlier
+/// batches stay, and nothing of its own batch is written.
 #[test]
 fn a_bad_line_takes_its_batch_with_it_and_no_other() {
     for bad in [
@@ -89,7 +89,7 @@ fn a_bad_line_takes_its_batch_with_it_and_no_other() {
     }
 }
 
-/// An oversized key, which `put` would refuse as well.
+/// `apply` refuses an oversized key, as `put` does.
 #[test]
 fn a_key_beyond_its_limit_is_a_bad_line() {
     let place = Place::new();
@@ -98,8 +98,8 @@ fn a_key_beyond_its_limit_is_a_bad_line() {
     assert!(!place.db().exists(), "a refused apply leaves no store behind");
 }
 
-/// The process is killed right after an acknowledgement, while the next operations are in progress:
-/// what was acknowledged is there, and nothing of the unfinished batch.
+/// The process is killed right after an acknowledgement, while the next batch is half read. The
+/// acknowledged batches survive, and nothing of the unfinished batch is written.
 #[test]
 fn what_was_acknowledged_survives_a_kill_and_half_a_batch_does_not() {
     let place = Place::new();

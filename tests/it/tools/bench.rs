@@ -17,7 +17,7 @@ fn workloads(objects: &[Value]) -> Vec<&Value> {
     objects.iter().filter(|object| object["t"] == "workload").collect()
 }
 
-/// The only workload of a run, as a JSON object.
+/// Returns the JSON object of a run's last workload.
 #[track_caller]
 fn last(ran: Ran) -> Value {
     let objects = ran.expect(0).objects();
@@ -28,8 +28,8 @@ fn entries(dir: &Path) -> usize {
     std::fs::read_dir(dir).expect("a directory").count()
 }
 
-/// All of them in one run on one store, with output as objects and then as tables; the temporary
-/// store's path is reported, and it is removed afterwards.
+/// Runs the workloads one after another on one store, first with JSON output and then with text
+/// output. The temporary store's path is reported, and the store is removed afterwards.
 #[test]
 fn every_workload_runs_and_leaves_nothing() {
     let place = Place::new();
@@ -51,7 +51,8 @@ fn every_workload_runs_and_leaves_nothing() {
     assert_eq!(objects[0]["t"], "setup");
     assert!(objects.iter().any(|object| object["t"] == "level"));
     let summary = objects.last().expect("a summary");
-    // The last workload with an empty store was fillsync, with a thousandth of the keys.
+    // The last workload that started from an empty store was `fillsync`, which writes a thousandth
+    // of the keys.
     assert_eq!((&summary["verdict"], summary["keys"].as_u64() <= Some(2)), (&"sound".into(), true));
 
     let ran = bench(&place, &words).expect(0).says("fillseq: ");
@@ -62,8 +63,8 @@ fn every_workload_runs_and_leaves_nothing() {
     assert_eq!(entries(place.0.path()), 0);
 }
 
-/// Found keys are counted: all after a sequential fill, none of those in between, and at most a
-/// tenth after a fill with other keys.
+/// Checks the number of keys found: all of them after a sequential fill, none for `readmissing`,
+/// and about 63% after a random fill.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn reads_find_what_is_there_and_nothing_else() {
@@ -104,8 +105,8 @@ fn a_seed_gives_one_store() {
     assert!(one == run("1") && one != run("2") && !one.is_empty());
 }
 
-/// An existing store is neither emptied nor written to, unless that is requested; then it is used
-/// as it is.
+/// An existing store is neither emptied nor written to. With `--use-existing`, the benchmark runs
+/// on it and keeps its keys.
 #[test]
 fn a_store_in_use_is_left_alone() {
     let place = Place::with(&[("mine", "1")]);
@@ -124,8 +125,8 @@ fn a_store_in_use_is_left_alone() {
     bench(&place, &["readrandom", "--use-existing"]).expect(2).says("no store named");
 }
 
-/// Ratios to an earlier run, in both output formats; if a workload ran twice, its second run is
-/// compared with the second. A difference in settings is reported.
+/// `--compare` prints ratios to an earlier run, in both output formats. A workload that ran twice
+/// is compared run by run. A difference in settings is reported.
 #[test]
 fn a_run_is_compared_with_an_earlier_one() {
     let place = Place::new();
@@ -157,8 +158,8 @@ fn a_run_is_compared_with_an_earlier_one() {
     bench(&place, &["fillseq", "--compare", "/no/such/file"]).expect(5).prints("");
 }
 
-/// A workload that runs for slightly more than a second: it ends in time, and the trace has a line
-/// for the whole second and one for the rest, which add up.
+/// Runs a workload for slightly more than a second. It ends in time, and the trace has one line for
+/// the whole second and one for the rest. Their operations add up to the total.
 #[test]
 fn the_trace_has_a_line_for_each_second() {
     let place = Place::new();
@@ -198,7 +199,7 @@ fn wrong_usage_is_2() {
     assert_eq!(entries(place.0.path()), 0);
 }
 
-/// A signal in the middle of a run that would take hours: the status is that of the signal, and the
+/// Sends SIGINT during a run that would take an hour. The exit status reflects the signal, and the
 /// temporary store is removed.
 #[test]
 fn a_signal_ends_a_run_and_its_store_goes() {

@@ -9,7 +9,7 @@ use crate::support::by_tier;
 
 const FORMATS: [&str; 3] = ["ndjson", "tsv", "csv"];
 
-/// The Unicode character database as a table: the code point, a tab, the rest.
+/// Returns the Unicode character database as TSV: the code point, a tab, and the rest of the line.
 fn unicode() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data/UnicodeData.txt");
     let text = std::fs::read_to_string(path).expect("the fixture");
@@ -68,8 +68,8 @@ fn real_data_goes_around_byte_for_byte_in_every_format() {
     }
 }
 
-/// The same with bytes that each format must encode in its own way, through files, with the format
-/// detected by content and by name.
+/// Round-trips bytes that each format must encode in its own way, through files. The format is
+/// first detected from the content, then given with `--format`.
 #[test]
 fn any_bytes_go_around_in_every_format() {
     let source = binary();
@@ -90,7 +90,8 @@ fn any_bytes_go_around_in_every_format() {
     assert!(ends[0].contains("\"records\":16") && ends[0].contains(crc) && ends[2].contains(crc));
 }
 
-/// Truncated at every line, and inside lines: the status is never 0, unless nothing at all is left.
+/// Truncates a dump at many offsets. The load always fails, unless only trailing whitespace is
+/// missing.
 #[test]
 fn a_cut_dump_is_noticed_wherever_it_is_cut() {
     let source = Place::with(&[("a", "1"), ("b", "two\nlines"), ("c", "3")]);
@@ -110,7 +111,8 @@ fn a_cut_dump_is_noticed_wherever_it_is_cut() {
     }
 }
 
-/// Truncated, changed and shortened in the middle: damage without `--lenient`, losses with it.
+/// A dump with a missing record, a missing end line or a changed value is corrupt (status 3). With
+/// `--lenient`, one with a missing line loads and reports data loss (status 6).
 #[test]
 fn a_changed_dump_is_damage_and_lenient_makes_it_a_loss() {
     let source = Place::with(&[("a", "1"), ("b", "2"), ("c", "3")]);
@@ -136,8 +138,8 @@ fn a_changed_dump_is_damage_and_lenient_makes_it_a_loss() {
     }
 }
 
-/// An invalid line in the middle: its number is reported, and nothing of its batch is stored;
-/// `--lenient` skips it, says so, and ends with status 6.
+/// The number of an invalid line is reported, and nothing of its batch is stored. `--lenient` skips
+/// the line, reports it, and exits with status 6.
 #[test]
 fn a_bad_line_is_told_by_number_or_skipped_on_demand() {
     for (format, text) in [
@@ -160,8 +162,8 @@ fn a_bad_line_is_told_by_number_or_skipped_on_demand() {
     }
 }
 
-/// There are more records than fit in a batch before the invalid line: exactly what the message
-/// says was stored is there.
+/// Several full batches precede the invalid line. The store holds exactly as many records as the
+/// error message reports.
 #[test]
 fn what_a_failed_load_says_it_stored_is_what_is_there() {
     let place = Place::new();
@@ -171,8 +173,9 @@ fn what_a_failed_load_says_it_stored_is_what_is_there() {
     place.run(["scan", "--count"]).expect(0).prints("2000\n");
 }
 
-/// Input that is not a dump is refused with what it looks like and what a dump is, and no store is created.
-/// Known file types are refused even if a format is given; an empty file is then a table without rows.
+/// Input that is not a dump is refused, and no store is created. The error describes the input and
+/// names the accepted formats. Known file types are refused even with `--format`, but an empty file
+/// then loads as zero records.
 #[test]
 fn an_input_that_is_no_dump_is_refused() {
     let place = Place::new();
@@ -217,8 +220,8 @@ fn an_empty_store_has_a_dump() {
     }
 }
 
-/// Sorted input becomes tables without going through a log: the output of `dump` gives the same
-/// pairs, over existing data, in each format.
+/// `load --sorted` writes SSTables directly and bypasses the WAL. Loading a dump in each format
+/// over existing data gives the same pairs.
 #[test]
 fn sorted_input_is_loaded_as_tables() {
     let source = binary();
@@ -235,8 +238,8 @@ fn sorted_input_is_loaded_as_tables() {
     }
 }
 
-/// A key out of order, a duplicate, an invalid line, a wrong end: each is reported, the first three
-/// with the line number, and nothing at all is stored, however much was read.
+/// Tries a key out of order, a duplicate key, an invalid line and a truncated dump. Each is
+/// reported, the first three with the line number. Nothing is stored, however much was read.
 #[test]
 fn input_that_is_not_sorted_is_refused_as_a_whole() {
     let place = Place::with(&[("a", "old")]);
@@ -262,7 +265,8 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
     }
 }
 
-/// As a spreadsheet saves it: a byte order mark, CRLF, quotes; and the same with tabs.
+/// Loads a CSV file as a spreadsheet saves it, with a byte order mark, CRLF and quotes, and then a
+/// TSV file.
 #[test]
 fn an_ordinary_file_with_a_header_is_loaded_by_the_names_of_its_columns() {
     let place = Place::new();
@@ -296,8 +300,8 @@ fn an_ordinary_file_with_a_header_is_loaded_by_the_names_of_its_columns() {
     load(&place.file("twice.csv", "a,b,b\n1,2,3\n"), &["--key", "a"]).expect(2).says("\"b\"");
 }
 
-/// The machine's clock was a day ahead when the store found something expired, and was then set right. Deadlines still are
-/// milliseconds since 1970, in every format and both ways.
+/// The system clock was a day ahead when the store recorded the time, and was then corrected.
+/// Expiry times are still Unix times in milliseconds, in every format, in input and in output.
 #[test]
 fn a_deadline_is_the_same_moment_after_the_clock_was_wrong() {
     let (_, now_ms) = after_a_wrong_clock();
@@ -319,7 +323,7 @@ fn a_deadline_is_the_same_moment_after_the_clock_was_wrong() {
     }
 }
 
-/// The operations that turn another store into this one have the same deadlines, too.
+/// The operations from `diff --as-ops` keep expiry times too, even after the clock was wrong.
 #[test]
 fn a_difference_is_applied_with_its_deadlines() {
     let (place, now_ms) = after_a_wrong_clock();

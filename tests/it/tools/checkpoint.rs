@@ -1,4 +1,5 @@
-//! `checkpoint`: a copy that is a store, made while others work on the original.
+//! `checkpoint`: copies a store into a new, independent store while other processes use the
+//! original.
 
 use super::{Place, Ran, bare, picture};
 
@@ -6,8 +7,8 @@ fn copy(place: &Place, words: &[&str]) -> Ran {
     Ran::of(bare().arg("--db").arg(place.path("copy")).args(words))
 }
 
-/// With a table and a log, while another process holds the lock: the copy has the same content, the
-/// original is unchanged byte for byte, and both continue independently.
+/// The store has an SSTable and a WAL, and another process holds its lock. The copy has the same
+/// content, the original is unchanged byte for byte, and both can then be written independently.
 #[test]
 fn a_checkpoint_is_made_beside_a_writer_and_is_a_store() {
     let place = Place::with(&[("a", "1"), ("b", "2")]);
@@ -28,7 +29,7 @@ fn a_checkpoint_is_made_beside_a_writer_and_is_a_store() {
     copy(&place, &["scan", "--keys-only"]).expect(0).prints("b\nc\n");
 }
 
-/// A path that exists, or that cannot be created: the error is reported, and everything stays unchanged.
+/// If the destination is occupied or cannot be created, the error is reported and nothing changes.
 #[test]
 fn a_checkpoint_needs_a_place_of_its_own() {
     let place = Place::with(&[("a", "1")]);

@@ -1,4 +1,4 @@
-//! `compact`, and the tree as `lsm` shows it: what is dropped, what stays, and who can read meanwhile.
+//! `compact` and `lsm`: which entries a compaction drops and keeps, and reads during a compaction.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,27 +23,28 @@ fn noise(seed: u64, length: usize) -> String {
     std::iter::repeat_with(&mut word).take(length / 16).collect()
 }
 
-/// Puts these keys in one batch, which stays in the log.
+/// Puts these keys in one batch, which stays in the WAL.
 fn put(place: &Place, keys: std::ops::Range<u64>, round: u64, length: usize) {
     let line = |n: u64| operation(&format!("k{n:06}"), &noise(n * 31 + round, length));
     let lines: String = keys.map(line).collect();
     place.feed(&["apply", "--batch", "0", "--no-sync"], lines).expect(0);
 }
 
-/// The same, followed by a flush. Small tables are not compacted until there are many.
+/// Puts these keys and flushes them to an SSTable. Small SSTables are not compacted until there are
+/// many.
 fn table(place: &Place, keys: std::ops::Range<u64>, round: u64, length: usize) {
     put(place, keys, round, length);
     place.run(["flush"]).expect(0);
 }
 
-/// The numbers of the tables in the tree.
+/// Returns the file numbers of the live SSTables.
 fn live(place: &Place) -> BTreeSet<u64> {
     let objects = place.run(["lsm", "--json"]).expect(0).objects();
     let tables = objects.iter().filter(|it| it["t"] == "table");
     tables.map(|it| it["number"].as_u64().expect("a number")).collect()
 }
 
-/// The numbers of all table files in the directory, including those without their final name.
+/// Returns the file numbers of all SSTables in the directory, including temporary ones.
 fn on_disk(place: &Place) -> BTreeSet<u64> {
     files(place).keys().copied().collect()
 }
@@ -58,8 +59,8 @@ fn summary(ran: Ran) -> Value {
     ran.expect(0).objects().pop().expect("a summary")
 }
 
-/// An empty store, one where everything was deleted, and a range without keys: no table before,
-/// none after, and status 0.
+/// Compacts an empty store, an empty range, and a store in which everything was deleted. Each
+/// succeeds and leaves no SSTable.
 #[test]
 fn a_store_without_pairs_compacts_to_nothing() {
     let place = Place::new();
@@ -80,8 +81,9 @@ fn a_store_without_pairs_compacts_to_nothing() {
     place.run(["get", "k"]).expect(1);
 }
 
-/// Three tables of overwrites and deletes: every entry is there afterwards or counted as dropped,
-/// the pairs are the same, the old files are gone, and a get searches one table.
+/// Compacts two SSTables with overwrites, and a WAL with deletes. Every entry is either kept or
+/// counted as dropped, the pairs are unchanged, the old files are gone, and a get searches one
+/// SSTable.
 #[test]
 fn what_is_dropped_is_counted_and_what_is_read_stays_the_same() {
     let place = Place::new();
@@ -114,8 +116,8 @@ fn what_is_dropped_is_counted_and_what_is_read_stays_the_same() {
     assert_eq!((&again["compactions"], &again["tables"]), (&0.into(), &1.into()));
 }
 
-/// Garbage of every kind, each in a store of its own: what `du` says that a compaction would free is freed by one, and
-/// then there is nothing left to free.
+/// Creates each kind of garbage in its own store. A compaction frees the space that `du` predicts,
+/// and afterwards `du` finds nothing left to free.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_compaction_frees_what_du_says() {
@@ -140,7 +142,7 @@ fn a_compaction_frees_what_du_says() {
             if kind != "expired" {
                 db.compact::<&str, _>(..)?;
             }
-            // Otherwise it might be done before `du` looks.
+            // Otherwise a background compaction might free the garbage before `du` runs.
             db.stop_compactions();
             drop(snapshot);
             match kind {
@@ -158,15 +160,16 @@ fn a_compaction_frees_what_du_says() {
         assert!(expected > 400_000, "{kind}: {expected}");
         let done = summary(place.run(["compact", "--json"]));
         let bytes = |name: &str| done[name].as_u64().expect(name);
-        // Tables are also compressed, and their headers joined.
+        // The prediction is approximate: a compaction also compresses SSTables and merges their
+        // headers.
         let freed = bytes("bytes_before") - bytes("bytes");
         assert!(freed >= expected * 9 / 10, "{kind}: {freed} of {expected}");
         assert_eq!(frees(place.run(["du", "--json"])), 0, "{kind}");
     }
 }
 
-/// Two tables with the same keys and one with others: compacting the range replaces the two and
-/// leaves the third, and `lsm` shows what the range holds.
+/// Two SSTables have the same keys, and a third has different ones. Compacting the range replaces
+/// the first two and keeps the third. `lsm` reports the SSTables and bytes in a range.
 #[test]
 fn a_range_is_compacted_and_nothing_else() {
     let place = Place::new();
@@ -190,13 +193,13 @@ fn a_range_is_compacted_and_nothing_else() {
     assert_eq!((&done["tables_before"], &done["tables"]), (&3.into(), &2.into()));
     assert_eq!(live(&place).intersection(&old).count(), 1);
     place.run(["scan"]).expect(0).prints(&before.out);
-    // Keys may use any encoding that --enc supports; an invalid key is wrong usage.
+    // Keys may use any encoding that `--enc` supports. An invalid key is a usage error.
     place.run(["compact", "--enc", "hex", "--from", "0g"]).expect(2).prints("").says("--from");
     place.run(["lsm", "--enc", "hex", "--to", "0g"]).expect(2).prints("").says("--to");
     place.run(["compact", "--enc", "hex", "--from", "6b"]).expect(0);
 }
 
-/// The picture has one row per level, proportional bars, and a total below.
+/// `lsm` prints one row per level, with proportional bars, and a total below.
 #[test]
 fn the_levels_are_drawn() {
     let place = Place::new();
@@ -208,23 +211,25 @@ fn the_levels_are_drawn() {
     let begins = ["level ", "L0 ", "L6 ", "all "];
     assert!(rows.iter().zip(begins).all(|(row, begin)| row.starts_with(begin)), "{rows:?}");
     let cells = |row: &str| row.chars().filter(|it| *it == '█').count();
-    // A quarter of the entries, possibly uncompressed.
+    // L0 has a quarter as many entries as L6, and may be uncompressed.
     assert_eq!((cells(rows[2]), cells(rows[3])), (24, 0), "{rows:?}");
     assert!((4..=12).contains(&cells(rows[1])), "{rows:?}");
     assert!(rows[2].ends_with("k000000 .. k000399"), "{rows:?}");
 }
 
-/// A running scan continues while its tables are compacted, and prints the state in which it began.
+/// A running scan continues while its SSTables are compacted, and prints the state from when it
+/// began.
 #[test]
 fn a_reader_that_has_begun_keeps_its_tables() {
     let place = Place::new();
     table(&place, 0..4000, 1, 256);
     put(&place, 0..4000, 2, 256);
     let whole = place.run(["scan"]).expect(0);
-    // It cannot finish, since nobody reads the pipe.
+    // The scan cannot finish yet, because its output pipe is not being read.
     let mut scanning = place.start(&["scan"]);
     let first = scanning.read_line();
-    // Not closed cleanly, so that nothing is compacted before it is requested.
+    // With `--no-sync` the store is not closed cleanly, so nothing is compacted before the explicit
+    // `compact`.
     place.run(["del", "k000001", "--no-sync"]).expect(0);
     place.run(["compact"]).expect(0);
     assert_eq!((on_disk(&place), on_disk(&place).len()), (live(&place), 1));
@@ -233,8 +238,8 @@ fn a_reader_that_has_begun_keeps_its_tables() {
     place.run(["scan", "--count"]).expect(0).prints("3999\n");
 }
 
-/// One flipped bit: status 3, with the file named, both times; every table stays as it was, other
-/// keys can be read, and other ranges compacted.
+/// After one bit is flipped, both attempts to compact exit with status 3 and name the file. Every
+/// SSTable stays as it was, other keys can be read, and other ranges can be compacted.
 #[test]
 fn a_damaged_table_is_named_and_left_alone() {
     let place = Place::new();
@@ -256,7 +261,8 @@ fn a_damaged_table_is_named_and_left_alone() {
         assert_eq!(std::fs::read(victim).expect("it is still there"), bytes);
         assert_eq!(on_disk(&place), live(&place), "nothing half-made is left");
     }
-    // Newer versions hide the damaged block from these keys; the third table is a different file.
+    // The first read uses only the third SSTable. The second finds a newer version before it
+    // reaches the corrupt SSTable.
     place.run(["scan", "--from", "k005000", "--count"]).expect(0).prints("999\n");
     place.run(["get", "k000000"]).expect(0);
     place.run(["compact", "--from", "k004000"]).expect(0);
@@ -265,8 +271,8 @@ fn a_damaged_table_is_named_and_left_alone() {
     place.run(["put", "k", "v"]).expect(0);
 }
 
-/// SIGINT and SIGTERM in the middle of a compaction, recognised by its output file: the status is
-/// that of the signal, flushed data and the inputs stay, and no files are left over.
+/// Sends SIGINT or SIGTERM once the compaction's output file appears. The exit status reflects the
+/// signal, the flushed data and the input SSTables stay, and no files are left over.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_signal_ends_a_compaction_and_leaves_the_tree_whole() {
@@ -300,8 +306,8 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_whole() {
     }
 }
 
-/// A process flushes and compacts without a pause, while at least 300 others get and scan: each
-/// ends with status 0 and no messages, and finds every pair as one of the writer's rounds left it.
+/// A writer flushes and compacts continuously, while at least 300 other processes get and scan.
+/// Each reader exits with status 0, prints no messages, and finds every pair that it asks for.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn readers_beside_a_compacting_writer_never_fail() {
@@ -311,7 +317,7 @@ fn readers_beside_a_compacting_writer_never_fail() {
     let (runs, compactions) = (AtomicU64::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let read = || {
-            // Limited, in case the writer fails.
+            // Stop after 5000 runs at most, in case the writer fails.
             let is_enough = |n| n >= 300 && compactions.load(Relaxed) >= 5 || n >= 5000;
             while !is_enough(runs.load(Relaxed)) {
                 let n = runs.fetch_add(1, Relaxed);

@@ -1,4 +1,4 @@
-//! The cost of a put: one sync, no table, few bytes.
+//! The cost of a put: one fsync, no new SSTable, and few bytes.
 
 use std::process::Command;
 
@@ -15,8 +15,8 @@ fn tables(place: &Place) -> usize {
     place.picture().keys().filter(is_table).count()
 }
 
-/// A shell loop of puts, one process each: they share a log, which grows, and the store stays
-/// small.
+/// Runs one process per put, as a shell loop would. All of them append to the same WAL, and the
+/// store stays small.
 #[test]
 fn a_loop_of_puts_makes_no_table_and_stays_small() {
     let place = Place::new();
@@ -31,7 +31,8 @@ fn a_loop_of_puts_makes_no_table_and_stays_small() {
     assert_eq!((&stats[0]["logs"], &stats[0]["tables"]), (&1.into(), &0.into()));
 }
 
-/// Without syncs too, the log is flushed before the next process would have much to replay.
+/// Even with `--no-sync`, the WAL is flushed to an SSTable before the next process would have much
+/// to replay.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loop_of_unsynced_puts_does_not_grow_its_log_forever() {
@@ -43,8 +44,8 @@ fn a_loop_of_unsynced_puts_does_not_grow_its_log_forever() {
     place.run(["scan", "--count"]).expect(0).prints("30\n");
 }
 
-/// The syncs of one more put, counted with the kernel's trace: one, or none with `--no-sync`. A
-/// reader neither syncs nor writes.
+/// Counts system calls with `strace`. A put to an existing store makes one fsync, or none with
+/// `--no-sync`. A reader neither syncs nor writes.
 #[test]
 fn a_put_is_one_sync() {
     if !has(Need::Strace, "strace -f -o /dev/null true") {

@@ -1,10 +1,11 @@
-//! Flipped bits from a script's point of view: status 3, the place is named, and no data is made up.
+//! Corruption as a script sees it: the exit status is 3, the error names the file and offset, and
+//! no wrong data is printed.
 
 use std::path::PathBuf;
 
 use super::{Place, operation};
 
-/// A store with one table of many blocks, and the table's path.
+/// Creates a store with one SSTable of many blocks, and returns it with the SSTable's path.
 fn with_table() -> (Place, PathBuf) {
     let place = Place::new();
     // Incompressible values, so that the table has enough blocks.
@@ -27,8 +28,8 @@ fn flip(path: &PathBuf, at: usize) {
     std::fs::write(path, bytes).expect("the file");
 }
 
-/// One bit in a data block: the scan stops there and reports the place, everything it printed
-/// before is right, a get of a key in the block fails, and keys in other blocks can be read.
+/// Flips one bit in a data block. A scan stops there and reports the location, and its output up to
+/// that point is correct. A get of a key in that block fails, and keys in other blocks can be read.
 #[test]
 fn a_flipped_bit_in_a_table_fails_what_needs_it_and_nothing_else() {
     let (place, table) = with_table();
@@ -52,20 +53,20 @@ fn a_flipped_bit_in_a_table_fails_what_needs_it_and_nothing_else() {
         place.run(["get", key]).expect(0).prints(value(key));
     }
     place.run(["dump"]).expect(3).says(&name);
-    // A dump that ends because of damage has no end line, so it is not mistaken for a complete one.
+    // A dump that stops at corruption has no end line, so it is not mistaken for a complete one.
     let cut = place.run(["dump"]);
     Place::new().feed(&["load", "-"], &cut.out).expect(3);
-    // JSON: without a summary, the output counts as truncated.
+    // JSON output has no summary, which marks it as truncated.
     let json = place.run(["scan", "--json"]).expect(3);
     assert!(!json.text().contains("\"summary\""));
-    // In reverse, up to the damage.
+    // A reverse scan also prints the keys up to the corrupt block.
     let reverse = place.run(["scan", "--reverse", "--keys-only"]).expect(3);
     assert!(reverse.text().starts_with("k1999\nk1998\n"));
     assert!(reverse.text().lines().count() + lines < 2000);
 }
 
-/// One bit in each part of a log with acknowledged records: readers and writers both refuse, and
-/// leave the store as it is.
+/// Flips one bit in each part of a WAL that holds acknowledged records. Both readers and writers
+/// fail, and leave the store unchanged.
 #[test]
 fn a_flipped_bit_in_a_log_refuses_and_changes_nothing() {
     let pristine = Place::with(&[("a", "1")]);
@@ -95,7 +96,7 @@ fn a_flipped_bit_in_a_log_refuses_and_changes_nothing() {
     pristine.run(["scan", "--count"]).expect(0).prints("4\n");
 }
 
-/// The log, the table and the manifest are deleted: each is reported by name.
+/// Deletes the WAL, the SSTable, the manifest or `CURRENT`. The error names the missing file.
 #[test]
 fn a_missing_file_is_missed() {
     for extension in [".wal", ".sst", "MANIFEST", "CURRENT"] {

@@ -1,11 +1,11 @@
-//! Full disks, for standard output and for the store, and file systems that can do less than others.
+//! Full disks, for standard output and for the store, and file systems with missing features.
 
 use std::process::Command;
 
 use super::{BEACH, Place, Ran};
 use crate::support::skips::{Need, probe, require, skip};
 
-/// Every command that prints, with output to a device that accepts nothing: it fails with a message.
+/// With standard output redirected to `/dev/full`, each command fails with a message.
 #[test]
 fn output_that_cannot_be_written_is_trouble() {
     if !require(Need::Linux, std::path::Path::new("/dev/full").exists()) {
@@ -33,8 +33,8 @@ fn output_that_cannot_be_written_is_trouble() {
     }
 }
 
-/// Each line is a scene: an action, and the status it prints. The store is on a 3 MiB file system,
-/// which the shell creates in its own namespace, so that nothing is left behind.
+/// A shell script that fills a disk, and prints the exit status of each command. The store is on a
+/// 3 MiB file system, mounted in the script's own namespace so that nothing is left behind.
 const SCENES: &str = r#"
 mount -t tmpfs -o size=3m none "$DIR" || exit 77
 run() { "$BEACH" --db "$DIR/db" "$@" </dev/null; echo "$? $1 $2"; }
@@ -52,8 +52,8 @@ run put late 3
 run scan --keys-only
 "#;
 
-/// Runs a script that mounts something, in a namespace of its own, if that is possible here. The script exits
-/// with 77 if the machine lacks `need`.
+/// Runs a shell script in its own mount namespace. Returns `None` if mounting is impossible here,
+/// or if the script exits with 77 to report that the machine lacks `need`.
 pub(super) fn with_mounts(place: &Place, need: Need, script: &str) -> Option<Ran> {
     let namespace: &[&str] = match rustix::process::getuid().is_root() {
         true => &["--mount"],
@@ -87,7 +87,8 @@ fn a_full_disk_refuses_a_write_and_harms_nothing() {
     ran.says("error: could not extend").says(".wal: no space left on device");
 }
 
-/// On XFS, a copy shares the blocks of the log, so that each page that is written again needs a new one.
+/// On XFS, a reflink copy shares the WAL's blocks, so rewriting a page of the WAL needs a new
+/// block.
 const SHARED_BLOCKS: &str = r#"
 truncate -s 400M "$DIR/disk" && mkfs.xfs -q "$DIR/disk" && mkdir "$DIR/m" &&
 mount -o loop "$DIR/disk" "$DIR/m" && mkfifo "$DIR/f" || exit 77
@@ -109,8 +110,9 @@ rm filler
 "$BEACH" --db db put late 1; echo "status $?"
 "#;
 
-/// Small buffered writes are copied into a mapping of the log where that is safe. There it is not: the system ends a process
-/// that writes into a mapping for which it has no block.
+/// Small buffered writes go through a memory mapping of the WAL where that is safe. With shared
+/// blocks it is not safe: the kernel kills a process that writes to a mapped page for which no disk
+/// block can be allocated.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_full_disk_ends_nobody_who_shares_blocks() {
@@ -121,7 +123,8 @@ fn a_full_disk_ends_nobody_who_shares_blocks() {
     ran.says("no space left on device");
 }
 
-/// Runs `beach` where a system call fails, if that is possible here.
+/// Runs `beach` under `strace`, which makes the system call `call` fail with `error`. Returns
+/// `None` if `strace` cannot do that here.
 fn where_fails(place: &Place, call: &str, error: &str, words: &[&str]) -> Option<Ran> {
     let (traced, failing) = (format!("trace={call}"), format!("inject={call}:error={error}"));
     let strace = ["-f", "-qq", "-o", "/dev/null", "-e", &traced, "-e", &failing];
@@ -144,7 +147,7 @@ fn a_system_without_statx_is_good_enough() {
     }
 }
 
-/// Some shared folders cannot sync directories. The store is made there, with a warning.
+/// Some shared folders cannot fsync directories. The store is still created, with a warning.
 #[test]
 fn a_store_is_made_where_directories_cannot_be_synced() {
     let place = Place::new();
@@ -153,7 +156,8 @@ fn a_store_is_made_where_directories_cannot_be_synced() {
     place.run(["get", "a"]).expect(0).prints("1\n");
 }
 
-/// Root mends the store of a service in a directory that is its own.
+/// Root checkpoints, restores and repairs a service's store into a directory that root owns. The
+/// new stores belong to the service's user.
 #[test]
 fn what_root_makes_of_a_store_belongs_to_its_owner() {
     use std::os::unix::fs::{MetadataExt, chown};

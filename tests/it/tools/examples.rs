@@ -1,7 +1,8 @@
-//! The examples of every `--help`, typed into bash on a terminal, in an empty directory.
+//! Runs the examples of every `--help` in bash on a terminal, in an empty directory.
 //!
-//! A line's comment tells the reader and this test what to expect. `exit N`: that status, instead of 0. `Ctrl-C`,
-//! `Ctrl-D`: it does not return, and is ended so once it has shown that it works. Addresses get free ports.
+//! The comment on an example line states what to expect. `exit N` means exit status N instead of 0.
+//! `Ctrl-C` or `Ctrl-D` means that the command keeps running, and is stopped with that key once its
+//! output shows that it works. Ports in addresses are replaced with free ones.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,7 +20,8 @@ use super::{BEACH, MINUTE, Place, Ran, terminal};
 use crate::server::free_port;
 use crate::support::skips::{Need, has};
 
-/// What a line that does not return shows once it is at work, by a part of the line; the first that fits.
+/// Pairs of a substring of a long-running command line and the output that shows that the command
+/// has started. The first match is used.
 const SIGNS_OF_LIFE: &[(&str, &str)] = &[
     (" serve ", "listening on"),
     (" play", "Ctrl-C to stop"),
@@ -32,18 +34,19 @@ const SIGNS_OF_LIFE: &[(&str, &str)] = &[
     ("beach-crash ", "\x1b[2K"),
 ];
 
-/// Stands before and after a line's status; no program prints it.
+/// Printed before and after a line's exit status. No program prints this character.
 const MARK: char = '\x1e';
 
-/// Many blocks mostly wait.
+/// The number of example blocks that run in parallel. Many blocks spend most of their time waiting.
 const SHELLS: usize = 4;
 
-/// The directory of the programs.
+/// Returns the directory that holds the built executables.
 fn programs() -> &'static Path {
     Path::new(BEACH).parent().expect("a directory")
 }
 
-/// The examples of a command and of all below it, as a narrow terminal shows them, where clap wraps what it can.
+/// Returns the example blocks of a command and all its subcommands. The help is printed for a
+/// narrow terminal, where clap wraps as much as it can.
 fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
     let [long, short] = ["--help", "-h"].map(|flag| {
         let mut command = assert_cmd::Command::new(programs().join(words[0]));
@@ -59,14 +62,15 @@ fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
     assert_eq!(examples, section(&short, "Examples:"));
     let mut found = vec![(words.join(" "), examples)];
     for line in section(&long, "Commands:") {
-        // Lines that go on with a description are indented further.
+        // Continuation lines of a description are indented further.
         let name = line[2..].split(' ').next().filter(|name| !name.is_empty());
         found.extend(name.into_iter().flat_map(|name| blocks(&[words, &[name]].concat())));
     }
     found
 }
 
-/// Bash, whose commands have a terminal. Dropping it kills all that it has started.
+/// A bash process whose commands run on a terminal. Dropping it kills every process that it has
+/// started.
 struct Shell {
     bash: Child,
     keyboard: File,
@@ -84,7 +88,7 @@ impl Shell {
         for dir in ["empty", "home", "tmp", "bin"] {
             fs::create_dir(place.path(dir)).expect("a directory");
         }
-        // What opens a browser on macOS.
+        // Stub out `open`, which would start a browser on macOS.
         std::os::unix::fs::symlink("/usr/bin/true", place.path("bin/open")).expect("a link");
         let path = std::env::var("PATH").expect("a path");
         let path = format!("{}:{}:{path}", programs().display(), place.path("bin").display());
@@ -106,7 +110,7 @@ impl Shell {
         });
         let (shown, ports) = (String::new(), BTreeMap::new());
         let mut shell = Shell { bash, keyboard, screen, shown, ports, _place: place };
-        // The failure of any command of a line counts, not only that of the last.
+        // A line fails if any of its commands fails, not only the last one.
         shell.send("set -o pipefail; trap 'status=$?' ERR; trap : INT");
         shell
     }
@@ -119,7 +123,7 @@ impl Shell {
         kill_process_group(Pid::from_child(&self.bash), signal)
     }
 
-    /// Reads the terminal until what it shows is enough.
+    /// Reads the terminal's output until it satisfies the predicate, for at most two minutes.
     fn watch(&mut self, is_enough: impl Fn(&str) -> bool) -> Result<(), String> {
         let end = Instant::now() + 2 * MINUTE;
         while !is_enough(&self.shown) {
@@ -129,7 +133,8 @@ impl Shell {
         Ok(())
     }
 
-    /// The line with ports that nobody else has. A server without `--listen` has one from the environment.
+    /// Replaces the ports in a line with free ones. A server without `--listen` gets its address
+    /// from `BEACH_LISTEN`.
     fn with_free_ports(&mut self, line: &str) -> String {
         let words = line.split(' ').map(|word| match word.strip_prefix("127.0.0.1:") {
             Some(port) if port != "0" => {
@@ -141,7 +146,7 @@ impl Shell {
         words.collect::<Vec<_>>().join(" ")
     }
 
-    /// Runs a line as its reader would.
+    /// Runs an example line as a user would, and checks its exit status.
     fn run(&mut self, line: &str) -> Result<(), String> {
         let comment = line.split_once("  # ").map_or("", |(_, comment)| comment);
         let wanted = comment.split_once("exit ").map_or("0", |(_, rest)| &rest[..1]);
@@ -181,7 +186,8 @@ impl Drop for Shell {
     }
 }
 
-/// Runs a block; afterwards no server of it may be running, and nothing but a prompt's history be in `~`.
+/// Runs a block of examples. Afterwards none of its servers may be running, and `~` may hold only
+/// the prompt's history.
 fn run_block(lines: &[String]) -> Result<(), String> {
     let mut shell = Shell::start();
     let lines = lines.iter().map(|line| line.trim_start());
@@ -209,7 +215,7 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
             lines.retain(|line| !line.trim_start().starts_with("man "));
         }
     }
-    // From the end, where the slow ones are.
+    // Blocks are taken from the end of the list, where the slow ones are.
     let (blocks, failures) = (Mutex::new(blocks), Mutex::new(Vec::new()));
     let next = || blocks.lock().expect("no panic").pop();
     let work = || {
@@ -224,7 +230,8 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
     assert!(failures.is_empty(), "\n{}", failures.join("\n\n"));
 }
 
-/// Also a command in the middle of a line or of a pipe, and a server that does not start.
+/// Tests the harness itself. It also detects a failure in the middle of a line or a pipeline, and a
+/// server that does not start.
 #[test]
 fn an_example_that_does_something_else_is_found() {
     if !has(Need::Bash, "bash --version") {

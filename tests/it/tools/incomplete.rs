@@ -1,4 +1,4 @@
-//! Input that is truncated or malformed never becomes data, and the reported counts are true.
+//! Truncated or malformed input is never stored as data, and the reported counts are accurate.
 
 use super::{Place, operation};
 
@@ -15,7 +15,8 @@ fn only_require_commit_drops_the_operations_after_the_last_commit() {
     usual.run(["scan"]).expect(0).prints("a\t1\nb\t2\n");
 }
 
-/// Each batch of the source moves money between two accounts, and the pipe breaks after any line or within it.
+/// The source's second batch moves money between two accounts. The feed is truncated at and near
+/// the end of each of that batch's operations.
 #[test]
 fn a_broken_change_feed_leaves_whole_batches() {
     let source = Place::with(&[("ada", "100"), ("bob", "0")]);

@@ -1,4 +1,4 @@
-//! `--json`: every command, every line.
+//! The `--json` output of every command, checked line by line against its schema.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ fn kinds(objects: &[Value]) -> Vec<&str> {
     objects.iter().map(|object| object["t"].as_str().expect("a kind")).collect()
 }
 
-/// The kinds of objects that each command prints: each line is an object, and the last is a summary that says complete.
+/// Checks the kinds of objects that each command prints. Each line is an object, and the last is a
+/// summary marked as complete.
 #[test]
 fn every_verb_prints_objects_and_a_summary() {
     let place = Place::new();
@@ -69,11 +70,11 @@ fn every_verb_prints_objects_and_a_summary() {
     run(&["completions", "bash"], "", 0, &["page", "summary"]);
 }
 
-/// A field of an object in `docs/json`: the schema, the kind, the name.
+/// Identifies a field in `docs/json` by its schema, its object's kind and its name.
 type Field = (String, String, String);
 
-/// Commands that need unusual stores or several servers to print everything; `inspect` and
-/// `cluster` check their output against the schemas.
+/// Commands that need unusual stores or several servers to print all their fields. The `inspect`
+/// and `cluster` tests check their output against the schemas.
 const INSPECTING: [&str; 9] =
     ["check", "cluster", "diff", "du", "explain-get", "find", "repair", "rewind", "stats-watch"];
 
@@ -92,7 +93,7 @@ fn documented() -> BTreeSet<Field> {
     found
 }
 
-/// The fields that were printed, all of which the command's schema must have.
+/// Validates the output against the command's schema, and returns the fields that it contains.
 fn fields(verb: &str, ran: &super::Ran) -> BTreeSet<Field> {
     valid(verb, ran);
     let mut found = BTreeSet::new();
@@ -104,8 +105,8 @@ fn fields(verb: &str, ran: &super::Ran) -> BTreeSet<Field> {
     found
 }
 
-/// Every command prints everything it can, including binary data; each field must be in the command's
-/// schema, and each field of the schema must occur.
+/// Runs each command so that it prints every field it can, including those for binary data. Each
+/// printed field must be in the command's schema, and each field of the schema must be printed.
 #[test]
 fn every_field_is_documented_and_every_documented_field_is_printed() {
     let place = Place::new();
@@ -154,7 +155,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply"], r#"{"op":"del_range","from":"y","to":"z"}"#);
     run(&["apply"], r#"{"op":"del_range","from_b64":"/A==","to_b64":"/Q=="}"#);
     run(&["changes"], "");
-    // A first copy of this size comes in several pieces.
+    // The change feed's initial copy of a store of this size comes in several chunks.
     let large = Place::with(&[("a", &"v".repeat(1 << 20)), ("b", "")]);
     large.run(["flush"]).expect(0);
     run(&["changes", "--db", large.db().to_str().expect("text")], "");
@@ -188,7 +189,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let second = super::Ran::of(super::bare().args(&bench)).expect(0);
     seen.extend(fields("bench", &second));
 
-    // A server, under load until it is stopped.
+    // Run a server, put it under load, and stop it.
     let mut served = std::process::Command::new(super::BEACH);
     served
         .args(["serve", "--json", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--db"])
@@ -212,10 +213,10 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     seen.extend(fields("serve", &checked));
 
     let is_due = |(verb, kind, name): &&Field| match (verb.as_str(), kind.as_str()) {
-        // The operands in this fixture are text, with nothing under them.
+        // The merge operands in this fixture are text, and have no base value.
         ("get", "base") => false,
         ("get", "operand") | ("tour", "table") => !name.ends_with("_b64"),
-        // These need a cluster's log, and the dump tools.
+        // These need a cluster's Raft log, or the dump tools.
         ("scan", "proposed") | ("tour", "output") => false,
         (verb, _) => name != "engine" && !INSPECTING.contains(&verb),
     };
@@ -243,7 +244,7 @@ fn bytes_are_text_or_base64_and_go_back_in() {
     copy.run(["scan", "--enc", "hex"]).expect(0).prints(&scanned.out);
 }
 
-/// A failed command prints no summary, so its output counts as truncated.
+/// A failed command prints no summary, which marks its output as truncated.
 #[test]
 fn a_failed_command_has_no_summary() {
     let place = Place::new();
@@ -257,7 +258,7 @@ fn a_failed_command_has_no_summary() {
     place.run(["dump", "--json", "--format", "csv"]).expect(2).prints("");
 }
 
-/// The figures for a store with a known history.
+/// Checks the statistics of a store with a known history.
 #[test]
 fn the_figures_of_lsm_and_stats_add_up() {
     let place = Place::with(&[("a", "1"), ("b", "22")]);
@@ -295,7 +296,8 @@ fn the_figures_of_lsm_and_stats_add_up() {
     let write = sum("bytes") as f64 / sum("raw_bytes") as f64;
     assert_eq!(stats["write_amplification"].as_f64(), Some(rounded(write)));
     let largest = tables.iter().filter_map(|table| table["bytes"].as_u64()).max().expect("one");
-    // The tombstone may delete one of the two entries of the largest.
+    // The estimate assumes that the tombstone deletes one of the two entries of the largest
+    // SSTable.
     let space = sum("bytes") as f64 / (largest as f64 / 2.0);
     assert_eq!(summary["space_amplification_max"].as_f64(), Some(rounded(space)));
     assert_eq!(summary["read_amplification"], 3);

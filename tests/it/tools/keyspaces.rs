@@ -1,4 +1,4 @@
-//! `--in`, `keyspaces`, `--ttl` and `ttl`.
+//! Keyspaces (`--in`, `keyspaces`) and TTLs (`--ttl`, `ttl`).
 
 use super::Place;
 
@@ -28,7 +28,8 @@ fn every_verb_knows_the_keyspace_it_is_told() {
     place.run(["keyspaces", "--drop", "users"]).expect(0);
     place.run(["keyspaces"]).expect(0).prints("default\n");
     users(&["get", ""]).expect(1);
-    // Commands without keyspaces refuse the option, and a reader does not create one.
+    // Commands that do not work on a keyspace refuse `--in`, and reading does not create a
+    // keyspace.
     users(&["check"]).expect(2).says("--in does not apply");
     place.run(["--in", "a\nb", "get", "k"]).expect(2).says("cannot name a keyspace");
     let before = place.picture();
@@ -36,7 +37,8 @@ fn every_verb_knows_the_keyspace_it_is_told() {
     assert_eq!(place.picture(), before);
 }
 
-/// A deadline is shown in the form in which it is given, and the next plain `put` removes it.
+/// `ttl` prints the remaining time in a form that `--ttl` accepts, and a later plain `put` removes
+/// the TTL.
 #[test]
 fn a_key_tells_how_long_it_has() {
     let place = Place::new();
@@ -53,7 +55,8 @@ fn a_key_tells_how_long_it_has() {
     place.run(["put", "a", "1", "--ttl", "soon"]).expect(2).says("soon");
 }
 
-/// A dump of the store has everything in each format, and one of a keyspace loads into another; `diff` sees deadlines.
+/// A dump of the store is complete in each format, and a dump of one keyspace loads into another
+/// keyspace. `diff` detects a changed expiry time.
 #[test]
 fn a_dump_restores_keyspaces_deadlines_and_tags() {
     let place = Place::with(&[("a", "1")]);
@@ -81,7 +84,8 @@ fn a_dump_restores_keyspaces_deadlines_and_tags() {
     }
 }
 
-/// The dump tools work without a store, so they identify keyspaces by number, and find keys that way.
+/// The dump tools work on single files, so they identify keyspaces by number, both in their output
+/// and in key lookups.
 #[test]
 fn the_dump_tools_name_keyspaces_by_number() {
     let place = Place::new();
@@ -110,7 +114,7 @@ fn the_dump_tools_name_keyspaces_by_number() {
     let table = table.expect("a table");
     assert!(tool("beach-sstDump", &["get", &table, "ada"]).contains("is not in the table"));
     assert!(tool("beach-sstDump", &["get", "--in", "#2", &table, "ada"]).contains("PUTWITH"));
-    // Of a store, only the tables that may hold the key.
+    // Given a store's directory, `get` searches only the SSTables that may hold the key.
     place.run(["put", "other", "1"]).expect(0);
     place.run(["flush"]).expect(0);
     let found = tool("beach-sstDump", &["get", "--in", "#2", ".", "ada", "--json"]);
@@ -118,7 +122,8 @@ fn the_dump_tools_name_keyspaces_by_number() {
     assert!(found.matches(".sst").count() == 1 && found.contains("put_with"), "{found}");
 }
 
-/// A range with no start, or an empty one, begins at the start of the keyspace, however that is named.
+/// A range with a missing or empty start begins at the start of the default keyspace, with or
+/// without `--in default`.
 #[test]
 fn the_default_keyspace_can_be_named() {
     let place = Place::with(&[("", "0"), ("a", "1"), ("b", "2")]);
@@ -134,8 +139,8 @@ fn the_default_keyspace_can_be_named() {
     assert_eq!(place.run(["find", "--prefix", ""]).expect(0).text().lines().count(), 3);
 }
 
-/// If a keyspace's name is lost, its keys stay: they never mix with those of another, neither here
-/// nor where they are loaded.
+/// If a keyspace's name is lost, its keys stay. They never mix with another keyspace's keys, either
+/// in this store or in one that loads its dump.
 #[test]
 fn a_keyspace_without_a_name_stays_apart() {
     let place = Place::new();
@@ -182,7 +187,8 @@ fn stores_are_compared_by_the_names_of_keyspaces() {
     one.run(["diff", a, b]).expect(0).prints("");
 }
 
-/// An invalid name in a dump is one bad line; commands that put nothing create no keyspace, and a bad name no store.
+/// An invalid keyspace name in a dump makes only that line invalid. A command that puts nothing
+/// creates no keyspace, and an invalid name creates no store.
 #[test]
 fn a_wrong_name_leaves_nothing_behind() {
     let place = Place::new();
@@ -199,7 +205,7 @@ fn a_wrong_name_leaves_nothing_behind() {
     assert!(!nowhere.db().exists());
 }
 
-/// A counter keeps its deadline, and no duration is too long.
+/// `incr` keeps a key's TTL. A huge TTL is accepted, and never expires.
 #[test]
 fn a_counter_keeps_its_deadline() {
     let place = Place::new();
@@ -210,7 +216,7 @@ fn a_counter_keeps_its_deadline() {
     place.run(["ttl", "for ever"]).expect(0).prints("never\n");
 }
 
-/// A key is never printed like one of another keyspace, whatever the names.
+/// Keys from different keyspaces never print the same, whatever the keys and keyspaces are called.
 #[test]
 fn text_tells_keyspaces_from_keys() {
     let (place, empty) =
@@ -223,8 +229,8 @@ fn text_tells_keyspaces_from_keys() {
     place.run(["diff".into(), empty.db(), place.db()]).expect(1).prints(lines);
 }
 
-/// A prefix is one of the default keyspace or of `--in`, also where the stores number their keyspaces differently; the
-/// operations change nothing else.
+/// `diff --prefix` applies to the default keyspace or the one given by `--in`, even if the stores
+/// number their keyspaces differently. The operations from `--as-ops` change no other keys.
 #[test]
 fn a_prefix_is_compared_in_one_keyspace() {
     let one = Place::with(&[("a", "1"), ("o:1", "1"), ("o:2", "1"), ("o;", "1")]);
@@ -245,7 +251,7 @@ fn a_prefix_is_compared_in_one_keyspace() {
     one.run(["--in", "users", "scan", "--keys-only"]).expect(0).prints("o:9\np\n");
 }
 
-/// Keys without a separator, or with fewer, lie between the others and are summed up all the same.
+/// Keys with too few separators sort between the other keys, and are still added to the right row.
 #[test]
 fn prefixes_end_at_a_separator_and_the_largest_come_first() {
     let (long, longer) = ("x".repeat(100), "x".repeat(1000));

@@ -1,4 +1,4 @@
-//! `put`, `get`, `del`: bytes in, the same bytes out.
+//! `put`, `get` and `del`: bytes come back exactly as they were stored.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt as _;
@@ -17,8 +17,8 @@ fn hex(bytes: &[u8]) -> String {
     hex::encode(bytes)
 }
 
-/// Values from standard input, a file and an argument, and a key as a hex argument: each comes back
-/// unchanged, raw, with a line end, and in each of the three encodings.
+/// Values come from standard input, a file and an argument, and a key from a hex argument. Each
+/// comes back unchanged: raw, with a line end, and in each of the three encodings.
 #[test]
 fn every_byte_comes_back_as_it_went_in() {
     let (place, value) = (Place::new(), all_bytes());
@@ -62,7 +62,7 @@ fn arguments_are_literal_bytes() {
     place.run(["scan"]).expect(0).prints("\\xff\\\\n\\x80\tC:\\\\temp\n");
 }
 
-/// Empty, one byte, and more than fits in a pipe, with and without a line end.
+/// Tries an empty value, one byte with and without a line end, and more than fits in a pipe.
 #[test]
 fn standard_input_is_the_value_to_the_byte() {
     let place = Place::new();
@@ -76,7 +76,8 @@ fn standard_input_is_the_value_to_the_byte() {
     place.run(["put", "k", "--value-file", "/no/such"]).expect(5).says("could not open /no/such");
 }
 
-/// For scripts, which check the status; also under the names that other programs use for this command.
+/// `exists` reports through its exit status, for scripts. Also covers the aliases `set`, `rm` and
+/// `ls`.
 #[test]
 fn a_script_asks_whether_keys_are_there() {
     let place = Place::with(&[("a", "1"), ("b", "2")]);
@@ -88,7 +89,7 @@ fn a_script_asks_whether_keys_are_there() {
     place.run(["find", "d"]).expect(1).prints("").says("no version of d in any file");
 }
 
-/// Deleted keys too, and the summary counts only what is shown.
+/// `find --match` also finds deleted keys, and its summary counts only the versions that it prints.
 #[test]
 fn find_takes_a_pattern() {
     let place = Place::with(&[("site:note", "1"), ("site:token", "2"), ("token", "3")]);
@@ -107,7 +108,7 @@ fn find_takes_a_pattern() {
     }
 }
 
-/// A lock that one process gets, a price changed only by its reader, a counter: the value, and the status.
+/// Checks the exit status and the stored value for `--if-absent`, `--if-equals` and `incr`.
 #[test]
 fn a_condition_that_does_not_hold_changes_nothing() {
     let place = Place::new();
@@ -131,7 +132,8 @@ fn a_condition_that_does_not_hold_changes_nothing() {
     place.run(["scan"]).expect(0).prints("lock\tbob\nn\t-4\n");
 }
 
-/// Several keys, a prefix, a range: deleted at once, and every tool shows what deleted them.
+/// Deletes several keys, a prefix and a range, each with one command. `find` shows which range
+/// delete hides a key.
 #[test]
 fn ranges_are_deleted_and_shown() {
     let place = Place::new();
@@ -143,7 +145,7 @@ fn ranges_are_deleted_and_shown() {
     place.run(["del", "--prefix", "order:"]).expect(0).prints("").quietly();
     place.run(["del", "--from", "q", "--to", "r"]).expect(0).prints("").quietly();
     place.run(["del"]).expect(2);
-    // An unset variable in a script must not mean everything.
+    // An unset variable in a script must not delete everything.
     for option in ["--prefix", "--from", "--to"] {
         place.run(["del", option, ""]).expect(2).says("is empty");
     }
@@ -159,7 +161,7 @@ fn ranges_are_deleted_and_shown() {
     place.run(["scan", "--reverse"]).expect(0).prints("r\t1\np\t1\n");
 }
 
-/// Numbers and words with hyphens, and words that look like options: stored, not interpreted.
+/// Negative numbers and words that look like options are stored, not parsed as options.
 #[test]
 fn a_value_that_begins_with_a_hyphen_is_a_value() {
     let place = Place::new();
@@ -170,7 +172,8 @@ fn a_value_that_begins_with_a_hyphen_is_a_value() {
     }
 }
 
-/// In the order requested; an absent key makes the status negative and prints nothing.
+/// Values are printed in the order requested. An absent key prints no value and makes the exit
+/// status 1.
 #[test]
 fn get_takes_several_keys() {
     let place = Place::with(&[("a", "1"), ("b", "2\n"), ("c", "")]);
@@ -182,7 +185,7 @@ fn get_takes_several_keys() {
     place.run(["get"]).expect(2);
 }
 
-/// Never written, deleted, deleted twice.
+/// Deletes a key that was never written, then an existing key twice.
 #[test]
 fn del_of_an_absent_key_is_done() {
     let place = Place::with(&[("a", "1")]);
@@ -194,8 +197,8 @@ fn del_of_an_absent_key_is_done() {
     place.run(["get", "a"]).expect(0).prints("2\n");
 }
 
-/// The longest key is accepted, and so is an empty one; one byte more is wrong usage for every
-/// command, and a refused `put` does not even create the store.
+/// A key of the maximum length is accepted, and so is an empty key. A longer key is a usage error
+/// for every command, and a refused `put` does not even create the store.
 #[test]
 fn a_key_beyond_its_limits_is_wrong_usage() {
     let place = Place::new();
@@ -231,7 +234,8 @@ fn a_bad_encoding_names_its_argument_and_position() {
     said(&["get", "--enc", "rot13", "a"], "rot13");
 }
 
-/// Printed unless disabled; colored only on request, and never on standard output.
+/// In a pipe, messages are colored only on request, and values on standard output never are. `-q`
+/// does not silence errors.
 #[test]
 fn messages_are_colored_and_silenced_on_demand() {
     let place = Place::with(&[("a", "1")]);
@@ -243,11 +247,11 @@ fn messages_are_colored_and_silenced_on_demand() {
     let unwanted = Ran::of(place.beach().args(["get", &long]).env("NO_COLOR", "1"));
     assert!(!colored(&unwanted.expect(2)));
     place.run(["get", "a", "--color", "always"]).expect(0).prints("1\n");
-    // Errors are not hints, so they are still printed.
+    // `-q` silences only hints, so errors are still printed.
     place.run(["get", "-q", &long]).expect(2).says("error: ");
 }
 
-/// Written without waiting for the disk, and read by the next process: the kernel has the data.
+/// The next process can read writes that were not synced, because they are in the page cache.
 #[test]
 fn no_sync_is_seen_by_the_next_process() {
     let place = Place::new();
@@ -259,8 +263,8 @@ fn no_sync_is_seen_by_the_next_process() {
     place.run(["scan"]).expect(0).prints("b\t2\nc\t3\nd\t4\n").quietly();
 }
 
-/// On a terminal, a binary value is escaped, since it could do anything to the terminal; text is
-/// not, and with `--raw` nothing is.
+/// On a terminal, a binary value is escaped, since it could contain control sequences. Text is not
+/// escaped, and with `--raw` nothing is.
 #[test]
 fn a_terminal_gets_binary_values_escaped() {
     if !has(Need::UtilLinux, "script -qec true /dev/null") {
@@ -276,7 +280,8 @@ fn a_terminal_gets_binary_values_escaped() {
     on_terminal("get --raw binary").prints("\x1b[2J");
 }
 
-/// Bytes of a program's own, in every command that shows them; a value that is nothing of the kind stays as it was.
+/// `--decode` and `--decode-keys` work in each command that shows pairs. A value that cannot be
+/// decoded is shown as usual.
 #[test]
 fn keys_and_values_are_decoded_where_they_are_shown() {
     let place = Place::new();
@@ -298,7 +303,7 @@ fn keys_and_values_are_decoded_where_they_are_shown() {
     assert!(ran.text().contains("\"1\"#1,PUT = \"{\"a\":1,\"b\":2}\""), "{}", ran.text());
 }
 
-/// As in a browser's profile.
+/// The store is in a subdirectory of the given path, as in a browser's profile.
 #[test]
 fn a_store_further_down_is_suggested() {
     let place = Place::new();

@@ -9,7 +9,8 @@ use super::{Place, operation};
 use crate::support::by_tier;
 use crate::support::skips::Need;
 
-/// Eight at once, one process per put: none is refused, and every pair is there.
+/// Eight writers run in parallel, with one process per put. None is refused, and every pair is
+/// stored.
 #[test]
 fn eight_parallel_writers_all_get_through() {
     let count = by_tier(3, 25);
@@ -31,8 +32,8 @@ fn eight_parallel_writers_all_get_through() {
     place.run(["scan", "--to", "a", "--keys-only"]).expect(0).prints(keys.concat()).quietly();
 }
 
-/// Every command that writes waits as long as requested and no longer, and names the holder of the
-/// lock; readers do not wait at all, and see what the holder has written.
+/// Every command that writes waits for the lock as long as `--wait` allows, and then names the
+/// process that holds it. Readers do not wait at all, and see the stored data.
 #[test]
 fn a_held_lock_is_waited_for_and_its_holder_named() {
     let place = Place::with(&[("held", "1")]);
@@ -60,7 +61,7 @@ fn a_held_lock_is_waited_for_and_its_holder_named() {
     place.run(["put", "k", "v", "--wait", "0"]).expect(0);
 }
 
-/// A waiting writer continues when the holder ends.
+/// A waiting writer continues when the process that holds the lock exits.
 #[test]
 fn a_waiting_writer_gets_the_lock_when_it_is_free() {
     let place = Place::with(&[("held", "1")]);
@@ -129,14 +130,15 @@ fn readers_work_while_another_process_writes() {
             let count: u64 = ran.text().trim().parse().expect("a number");
             assert!(count >= seen, "{count} keys after {seen}");
             seen = count;
-            // This fails while the writer is in the middle of a round.
+            // The send fails while the writer is in the middle of a round.
             let _ = has_read.try_send(());
         }
     });
     place.run(["scan", "--count"]).expect(0).prints(format!("{}\n", 20 * rounds));
 }
 
-/// `a` and `b` are mounts of one directory that pass on locks on files, but not on directories, as NFS and SMB do.
+/// A shell script that simulates two machines. `a` and `b` are mounts of one directory that forward
+/// file locks but not directory locks, as NFS and SMB do.
 const TWO_MACHINES: &str = r#"
 cd "$DIR" && mkdir s a b || exit 77
 trap 'umount a b' EXIT
@@ -155,7 +157,8 @@ wait "$writer"; echo "status $?"
 "$BEACH" --db s/db scan --keys-only
 "#;
 
-/// On a network file system, the second machine is refused as the second process is elsewhere.
+/// On a network file system, the lock keeps out a second machine, just as it keeps out a second
+/// local process.
 #[test]
 fn two_machines_do_not_write_one_store() {
     let place = Place::new();

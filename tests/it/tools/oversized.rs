@@ -4,7 +4,8 @@ use std::process::Command;
 
 use super::{BEACH, Place, Ran};
 
-/// Pipes the output of a shell command into `beach`. There, `repeat COUNT CHARACTER` prints a long run.
+/// Pipes the output of the shell command `input` into `beach`, and checks that it is refused. In
+/// `input`, `repeat COUNT CHARACTER` prints a character many times.
 fn refused(input: &str, words: &str) -> Ran {
     let place = Place::new();
     let script = format!(

@@ -1,9 +1,9 @@
-//! The repository as cargo sees it.
+//! Checks that cargo can install the package from a clone of the repository.
 
 use crate::tidy::Tree;
 
-/// `cargo add --git` and `cargo install --git` look at every manifest outside hidden directories, and ask which
-/// package is meant if they find several.
+/// `cargo add --git` and `cargo install --git` read every `Cargo.toml` outside hidden directories,
+/// and require a package name if they find several packages.
 #[test]
 fn cargo_finds_one_package_in_a_clone() {
     let tree = Tree::repository();

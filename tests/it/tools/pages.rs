@@ -1,4 +1,4 @@
-//! Version, completions and manual pages; wrong usage.
+//! `--version`, shell completions, manual pages and usage errors.
 
 use super::{Ran, bare};
 use crate::support::skips::{Need, has};
@@ -7,7 +7,7 @@ fn run(words: &[&str]) -> Ran {
     Ran::of(bare().args(words))
 }
 
-/// The versions of the program and of the formats.
+/// `--version` prints the versions of the program and of the store format.
 #[test]
 fn the_version_lists_the_formats() {
     let ran = run(&["--version"]).expect(0).quietly();
@@ -16,7 +16,7 @@ fn the_version_lists_the_formats() {
     ran.prints(format!("beach {program} (store format: writes {format}, reads 1 to {format})\n"));
 }
 
-/// Each covers every command; bash is asked to parse its own.
+/// The completions for each shell list the commands, and bash can parse its script.
 #[test]
 fn completions_and_manual_pages_are_there() {
     for shell in ["bash", "zsh", "fish"] {
@@ -28,7 +28,7 @@ fn completions_and_manual_pages_are_there() {
         let mut shell = assert_cmd::Command::new("bash");
         Ran::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();
     }
-    // zsh reads one such line of a file, and has to find all five programs in it.
+    // zsh reads only one `#compdef` line per file, so that line must list all five programs.
     let script = run(&["completions", "zsh"]).expect(0);
     assert!(
         script
@@ -55,7 +55,8 @@ fn completions_and_manual_pages_are_there() {
     }
 }
 
-/// The status for each mistake, with the hint on standard error and nothing on standard output.
+/// Each usage error exits with status 2, with a hint on standard error and nothing on standard
+/// output.
 #[test]
 fn wrong_usage_is_2_and_prints_nothing() {
     for line in [

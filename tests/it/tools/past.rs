@@ -1,4 +1,4 @@
-//! What was written when: `beach-walDump` on live and old logs.
+//! The history of writes: `beach-walDump` on live and retained WALs.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -21,7 +21,8 @@ fn keys(ran: &Ran) -> String {
     ran.objects().iter().filter_map(|it| it["key"].as_str()).collect()
 }
 
-/// One key a minute, `a` to `f`, with a flush after `b` and `d`; returns a moment before each, and one after the last.
+/// Writes the keys `a` to `f`, one per minute, and flushes after `b` and `d`. Returns a timestamp
+/// before each write, and one after the last.
 fn six_minutes(place: &Place, old_logs_size: u64) -> Result<Vec<String>> {
     let runtime = InlineRuntime::new(1);
     let options = Options::new().runtime(Arc::new(runtime.clone())).old_logs_size(old_logs_size);
@@ -71,7 +72,8 @@ fn an_answer_that_does_not_go_back_far_enough_says_so() -> Result<()> {
     Ok(())
 }
 
-/// The time that is printed for a write, given back as the end, has that write.
+/// Passing a write's printed time to `--until`, without its fraction of a second, still includes
+/// that write.
 #[test]
 fn the_end_of_a_window_is_a_whole_second() -> Result<()> {
     let place = Place::new();
@@ -92,7 +94,8 @@ fn writes_without_a_time_are_not_left_out_silently() {
     assert_eq!(keys(&ran), "new");
 }
 
-/// Each log is allocated for a megabyte and holds a few bytes; one is being read, and another has a second name.
+/// Each WAL is preallocated to 1 MiB but holds a few bytes, so it shrinks when it is retained. Two
+/// keep their size: one is open in a reader, and the other has a second hard link.
 #[cfg(target_os = "linux")]
 #[test]
 fn an_old_log_counts_for_what_it_holds_unless_somebody_else_has_it() -> Result<()> {
@@ -112,7 +115,8 @@ fn an_old_log_counts_for_what_it_holds_unless_somebody_else_has_it() -> Result<(
     Ok(())
 }
 
-/// The first write after a kill flushes what the killed process left.
+/// The first write after a kill flushes the killed process's WAL, which can still be inspected as a
+/// retained WAL.
 #[test]
 fn what_a_crash_left_can_be_seen_after_the_next_write() -> Result<()> {
     let (place, killed) = (Place::new(), Place::new());

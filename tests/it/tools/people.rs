@@ -1,4 +1,5 @@
-//! Files as people, spreadsheets and other programs save them: the right rows are loaded, or an error says what decides.
+//! Loads files as people, spreadsheets and other programs save them. Either the right rows are
+//! loaded, or the error names the option that resolves the ambiguity.
 
 use super::{Place, Ran, bare};
 
@@ -13,7 +14,8 @@ fn utf16(text: &str, bytes: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(bytes).collect()
 }
 
-/// Two rows, in every form that Excel, LibreOffice, pandas, `jq` and people have for them.
+/// Loads the same two rows in each form that Excel, LibreOffice, pandas, `jq` or a person might
+/// write.
 #[test]
 fn the_same_rows_are_loaded_whatever_saved_them() {
     let rows = "A1\t{\"name\":\"Spade, rød\",\"price\":\"12,50\"}\nB2\t{\"name\":\"5'9\\\" tall\",\"price\":\"\"}\n";
@@ -57,7 +59,8 @@ fn rows_with_the_same_key_and_a_forgotten_key_are_pointed_out() {
     place.feed(&["load", "--key", "id", "-"], rows).expect(0).says(said);
 }
 
-/// One object a line, indented, in an array, in an array on one line. Numbers keep every digit.
+/// The objects may be one per line, indented, or in an array on one or several lines. Numbers keep
+/// every digit.
 #[test]
 fn json_is_loaded_by_a_field() {
     let lines = "{\"id\":1,\"name\":\"Ada\",\"at\":1.50}\n{\"name\":\"Bob\",\"id\":20,\"at\":12345678901234567890123}\n";
@@ -95,7 +98,8 @@ fn the_help_says_how_to_scan_rows_as_json() {
     assert_eq!(row["name"], "6\" net\nlarge");
 }
 
-/// Whoever reads a TSV file can mean the backslashes in it, or not.
+/// Backslashes in a TSV file may be literal or may start escapes. `--escapes` overrides the
+/// default.
 #[test]
 fn backslashes_are_as_they_are_or_as_one_asks() {
     let sheet = "id\ttext\nx\tC:\\new\\table\n";
@@ -113,14 +117,15 @@ fn backslashes_are_as_they_are_or_as_one_asks() {
     assert!(found == decoded && told.contains("backslash escapes"), "{told}");
     let (found, told) = value(&["--escapes=no"], plain);
     assert!(found == literal && !told.contains("escapes"), "{told}");
-    // `scan` prints the keys in order, and our dumps have a header: nobody has to be told about those.
+    // `scan` output is sorted and a dump has a header. Such input is recognised, and needs no
+    // warning about escapes.
     assert!(!value(&[], "a\t1\nx\t2\n").1.contains("escapes"));
     assert!(
         !value(&[], "#beach-dump version=1\nx\t\\n\n#end records=1 crc32=368c4c4a\n")
             .1
             .contains("escapes")
     );
-    // A header that became a record is at least named.
+    // If the first line may be a header but was loaded as a record, a warning names it.
     assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("the first one (sku) too"));
     for input in
         ["ID\tname\r\nx\t1\r\n", "key\tvalue\nx\t1\n", "x\t\"Smith, John\"\n", "x\t1\nx\t2\n"]
@@ -129,7 +134,8 @@ fn backslashes_are_as_they_are_or_as_one_asks() {
     }
 }
 
-/// What can be read in two ways is refused, with the option that decides, and nothing is stored.
+/// Ambiguous input is refused, and nothing is stored. The error names the problem or the option
+/// that resolves it.
 #[test]
 fn what_is_ambiguous_is_told_with_what_decides() {
     let key = &["--key", "sku"][..];
@@ -174,15 +180,16 @@ fn what_is_ambiguous_is_told_with_what_decides() {
     assert_eq!(loaded(&["--key", "a", "--separator", ":"], "a:b\n1:2\n"), "1\t{\"b\":\"2\"}\n");
     assert_eq!(loaded(&["--key", "sku"], ",sku\n0,A1\n,B2\n"), "A1\t{\"\":\"0\"}\nB2\t{}\n");
     assert_eq!(loaded(&[], "key,value\na,1\n,\n"), "a\t1\n");
-    // What `scan` prints for an empty key with an empty value.
+    // This is how `scan` prints an empty key with an empty value.
     assert_eq!(loaded(&[], "\t\nb\t1\n"), "\t\nb\t1\n");
-    // Neither a JSON array, nor an Office file with `xl/` at byte 30.
+    // These must not be mistaken for a JSON array, or for an Office file, which has `xl/` at byte
+    // 30.
     for printed in ["\t[1,2]\nb\t1\n", "img:1\thttps://example.com/img/xl/1.png\n"] {
         assert_eq!(loaded(&[], printed), printed);
     }
 }
 
-/// A store that a refused load has made is removed again, but never one that has something in it.
+/// A refused load removes the store that it has created, but never a store that holds data.
 #[test]
 fn a_refused_load_removes_nothing_that_was_stored() {
     let place = Place::new();
@@ -194,12 +201,12 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     let script = format!("load --sorted {}\n", bad.display());
     new.feed(&[], script).expect(2).says("removed the new store");
     assert!(!new.db().exists());
-    // Somebody has made the directory for a service.
+    // An empty directory that already existed, for example for a service, is kept.
     let made = Place::new();
     std::fs::create_dir(made.db()).expect("a directory");
     made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).says("nothing was stored");
     assert_eq!(std::fs::read_dir(made.db()).expect("it is still there").count(), 0);
-    // Somebody else waits for the same new store.
+    // Another process writes to the same new store concurrently.
     for _ in 0..20 {
         let new = Place::new();
         let waiting = new.start(&["put", "tide", "low"]);
@@ -211,7 +218,7 @@ fn a_refused_load_removes_nothing_that_was_stored() {
     }
 }
 
-/// Files of programs whose data people want to bring along.
+/// The error identifies the file types of programs that users are likely to migrate from.
 #[test]
 fn known_files_are_told_by_name() {
     let zip = |name: &str| [b"PK\x03\x04", &[0; 26][..], name.as_bytes()].concat();
@@ -229,7 +236,8 @@ fn known_files_are_told_by_name() {
     }
 }
 
-/// A script, a password and a file of options from Windows are what they are elsewhere.
+/// Scripts and config files work with CRLF or CR line endings, with a byte order mark, and in
+/// UTF-16.
 #[test]
 fn commands_and_options_saved_on_windows_mean_the_same() {
     let script = "put tide low\r\nput crab \\\r\n  \"walks\r\nsideways\"\r\n\r\nscan\r\n";
@@ -256,7 +264,7 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
     }
 }
 
-/// Excel takes a CSV file for UTF-8 only if it begins with a byte order mark.
+/// Excel reads a CSV file as UTF-8 only if it begins with a byte order mark.
 #[test]
 fn a_dump_for_excel_is_marked_and_loads_again() {
     let place = Place::with(&[("a", "rød")]);

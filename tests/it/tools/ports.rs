@@ -1,4 +1,5 @@
-//! Programs that listen: they keep out of each other's way, and say what to do if an address is taken.
+//! Commands that listen on a port: their default ports do not collide, and they suggest a fix if an
+//! address is in use.
 
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -7,7 +8,7 @@ use rustix::process::Signal;
 
 use super::{BEACH, Place, Ran, Running, bare};
 
-/// Three pages at once, none of which is given an address.
+/// Starts three web UIs at once, none of them with an explicit address.
 #[test]
 fn pages_leave_the_ports_of_a_server_and_of_each_other_alone() {
     let place = Place::new();
@@ -50,7 +51,7 @@ fn an_address_in_use_is_told_with_the_option_that_changes_it() {
     }
 }
 
-/// With port 0, a script finds the port in the first line, also after `2>&1`.
+/// With port 0, a script can read the port from the first line of output, even with `2>&1`.
 #[test]
 fn a_server_says_its_address_before_its_hint() {
     let place = Place::with(&[("tide", "low")]);

@@ -1,4 +1,5 @@
-//! A private store stays private, and a deleted key leaves the disk.
+//! Copies of a store keep its restrictive file permissions, and a full compaction erases deleted
+//! keys from the disk.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

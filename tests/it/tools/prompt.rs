@@ -7,7 +7,8 @@ use std::sync::mpsc::{self, Receiver};
 
 use super::{BEACH, MINUTE, Place, Running};
 
-/// Quotes, comments, a value over two lines, and a negative answer, which stops nothing but shows in the status.
+/// The script has quotes, a comment, a value that spans two lines, and a `get` of an absent key.
+/// That `get` does not stop the script, but makes the exit status 1.
 #[test]
 fn a_script_runs_the_commands_of_the_command_line() {
     let place = Place::new();
@@ -18,7 +19,7 @@ fn a_script_runs_the_commands_of_the_command_line() {
     place.feed(&["--json"], "get tide").expect(0).objects();
 }
 
-/// The line is named, what came before stays, what comes after does not run.
+/// The error names the line. Earlier commands keep their effect, and later ones do not run.
 #[test]
 fn a_script_stops_at_its_first_error() {
     let cases = [
@@ -33,11 +34,11 @@ fn a_script_stops_at_its_first_error() {
         place.feed(&[], format!("put a x\n{line}\nput b 2\n")).expect(code).says(why);
         place.run(["scan"]).expect(0).prints("a\tx\n");
     }
-    // A job whose command got lost has not succeeded.
+    // Empty input is an error, so that a job whose command got lost does not appear to succeed.
     Place::new().feed(&[], "").expect(2).says("no command");
 }
 
-/// A terminal, made by `script`, in which the program runs.
+/// A pseudo-terminal, created by `script`, in which `beach` runs.
 struct Terminal {
     running: Running,
     output: Receiver<u8>,
@@ -65,7 +66,7 @@ impl Terminal {
         Terminal { running, output: receiver }
     }
 
-    /// Waits until this is shown.
+    /// Waits until the terminal shows `text`.
     fn shows(&mut self, text: &str) {
         let mut seen = Vec::new();
         while !seen.ends_with(text.as_bytes()) {
@@ -79,7 +80,8 @@ impl Terminal {
     }
 }
 
-/// Commands and keys are completed, Ctrl-C ends a command and not the session, and the next session knows the last one's lines.
+/// Tab completes commands and keys. Ctrl-C ends a command but not the session. The next session has
+/// the previous one's history.
 #[test]
 fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     let place = Place::with(&[("apple", "120"), ("beach", "sand")]);
@@ -90,7 +92,8 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     terminal.shows("db> ");
     terminal.types("put blob -\r");
     terminal.shows("\r\n");
-    // The command has the terminal once it reads: before that, the key would only clear the line.
+    // Wait until the command reads from the terminal. Before that, Ctrl-C would only clear the
+    // line.
     std::thread::sleep(MINUTE / 120);
     terminal.types("\x03");
     terminal.shows("db> ");
@@ -103,7 +106,7 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
     again.types("\x10\x10\x10\r"); // Ctrl-P: exit, put, get
     again.shows("120\r\n");
 
-    // Where the user keeps such files, if that is said.
+    // If `XDG_STATE_HOME` is set, the history is kept there.
     let mut elsewhere = Terminal::open(&place, Some(place.0.path()));
     elsewhere.shows("db> ");
     elsewhere.types("exists apple\r");
@@ -126,7 +129,7 @@ fn a_script_holds_its_store_only_while_lines_are_waiting() {
     let mut script = place.start(&[]);
     script.write("put tide low\nget tide\n");
     assert_eq!(script.read_line(), "low");
-    // Nothing else has to happen first: it is waiting.
+    // The script is now waiting for input and releases the store, so another process can write.
     place.run(["put", "tide", "high"]).expect(0);
     script.write("get tide\n");
     assert_eq!(script.read_line(), "high");

@@ -1,4 +1,4 @@
-//! `rewind`, and the values and times in `find`.
+//! Point-in-time recovery with `rewind`, and the earlier values and write times that `find` shows.
 
 use super::Place;
 use crate::inspect::schema::assert_valid;
@@ -7,7 +7,8 @@ fn last_seqno(place: &Place) -> String {
     place.run(["put", "--in", "other", "mark", "", "--json"]).objects()[0]["seq"].to_string()
 }
 
-/// Binary keys, deadlines and tags in a keyspace that was dropped and written to again; the dumps are equal.
+/// A keyspace with a binary key, a TTL and a tag is dropped and then written to again. After the
+/// rewind, the dump equals the original one.
 #[test]
 fn a_dropped_keyspace_comes_back_through_apply() {
     let place = Place::new();
@@ -35,7 +36,8 @@ fn a_dropped_keyspace_comes_back_through_apply() {
     all.prints("{\"op\":\"del\",\"keyspace\":\"users\",\"key\":\"seat\"}\n");
 }
 
-/// `b` had a value between the backup and the moment, and no file has that any more.
+/// `b` was written between the backup and the target sequence number, and no file holds that value
+/// any more.
 #[test]
 fn what_a_merge_has_dropped_is_unknown_and_never_deleted() {
     let place = Place::with(&[("a", "1"), ("b", "1"), ("c", "1")]);
@@ -79,7 +81,8 @@ fn what_cannot_be_meant_is_refused() {
     place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).says("nowhere");
 }
 
-/// The flush drops the first two values; the old log has them, and the range delete that explains one.
+/// The flush drops the first two values. The retained WAL still has them, and the range delete that
+/// shadows the second.
 #[test]
 fn find_shows_earlier_values_with_their_times() {
     let place = Place::with(&[("k", "\u{1}"), ("k", "\u{2}")]);

@@ -1,4 +1,4 @@
-//! `scan`, and what happens if nobody reads its output to the end.
+//! `scan`, and what happens if its output pipe is closed early.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -15,7 +15,7 @@ fn keys(ran: &Ran) -> Vec<&str> {
     ran.text().lines().map(|line| line.split('\t').next().expect("a key")).collect()
 }
 
-/// Patterns as in Redis; they combine with the other options for the range.
+/// `--match` takes Redis-style patterns, and combines with the other range options.
 #[test]
 fn a_pattern_picks_keys() {
     let place = fruit();
@@ -31,8 +31,8 @@ fn a_pattern_picks_keys() {
     }
 }
 
-/// Each bound on, between and beyond keys, in both directions, in memory and in a table, compared
-/// with the same range of an ordered map.
+/// Tries bounds on, between and beyond the keys, in both directions, in the memtable and in an
+/// SSTable. Each result is compared with the same range of an ordered map.
 #[test]
 fn ranges_are_those_of_an_ordered_map() {
     let place = fruit();
@@ -56,7 +56,7 @@ fn ranges_are_those_of_an_ordered_map() {
     }
 }
 
-/// Each option on its own with its exact output, and all together.
+/// Checks the exact output of each option, alone and in combinations.
 #[test]
 fn each_option_does_what_it_says() {
     let place = fruit();
@@ -93,7 +93,8 @@ fn a_pair_is_one_line_whatever_is_in_it() {
         .prints("610962\t310a32\0".to_owned() + "63\t00\0");
 }
 
-/// More output than fits in a pipe, of which one line is read: the command ends with status 0 and prints no error.
+/// The output exceeds the pipe's buffer, and the pipe is closed after one line. The command exits
+/// with status 0 and prints no error.
 #[test]
 fn a_closed_pipe_ends_quietly_with_0() {
     let place = Place::new();
@@ -118,7 +119,8 @@ fn read_one_line(mut running: Running) -> Ran {
     running.wait()
 }
 
-/// The reader is gone before the first byte: the status still shows what was found.
+/// The pipe is closed before the first byte is read. The exit status still reflects the command's
+/// result.
 #[test]
 fn a_pipe_closed_at_once_is_no_trouble() {
     let place = fruit();
@@ -132,7 +134,8 @@ fn a_pipe_closed_at_once_is_no_trouble() {
     }
 }
 
-/// A store whose machine's clock was a day ahead for a while, and the right time.
+/// Creates a store that was written while the system clock was a day ahead. Returns it with the
+/// correct time in milliseconds.
 pub(super) fn after_a_wrong_clock() -> (Place, u64) {
     let place = Place::new();
     let db = Db::open(place.db()).expect("a store");
@@ -143,7 +146,8 @@ pub(super) fn after_a_wrong_clock() -> (Place, u64) {
     (place, now_ms)
 }
 
-/// The store's own clock is a day ahead for a while, but it tells deadlines by the system clock.
+/// The store's own clock is a day ahead, but expiry times are printed according to the system
+/// clock.
 #[test]
 fn a_deadline_is_told_by_the_system_clock() {
     let (place, now_ms) = after_a_wrong_clock();
@@ -159,12 +163,12 @@ fn a_deadline_is_told_by_the_system_clock() {
     let right = Place::new();
     right.run(["put", "--ttl", "1h", "session", "ada"]).expect(0);
     let expected = right.run(["scan", "--ttl"]).expect(0);
-    // Up to the day and the hour, unless that has just ended.
+    // Compare only the date and the hour, and skip the check near the end of an hour.
     let hour = |ran: &Ran| ran.text().split('\t').nth(2).map(|time| time[..13].to_owned());
     assert!(hour(&told) == hour(&expected) || now_ms % 3_600_000 > 3_500_000, "{told:?}");
 }
 
-/// No process has the store open while the second passes.
+/// No process has the store open while the one-second TTL runs out.
 #[test]
 fn a_lock_ends_in_time_after_the_clock_was_wrong() {
     let (place, _) = after_a_wrong_clock();

@@ -8,17 +8,18 @@ use rustix::process::Signal;
 
 use super::{BEACH, Place, Ran, Running, operation};
 
-/// With the statuses that a shell reports.
+/// Each signal, with the exit status that a shell reports for it.
 const ALL: [(Signal, i32); 3] = [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)];
 
-/// Closes its standard input, and waits until it has ended.
+/// Closes the process's standard input, and waits until it exits.
 fn ended(mut running: Running) -> Output {
     let child = running.0.take().expect("it was not waited for yet");
     child.wait_with_output().expect("its end")
 }
 
-/// In the middle of `apply`, between two batches, with half a batch read: everything acknowledged stays.
-/// The process ends by the signal itself, or a shell would go on with its loop.
+/// The signal arrives after `apply` has acknowledged one batch and read half of the next. The
+/// acknowledged batch stays. The process must die from the signal itself, because otherwise a
+/// calling shell would continue its loop.
 #[test]
 fn a_signal_ends_a_writer_at_once_and_keeps_what_it_acknowledged() {
     for (signal, _) in ALL {
@@ -50,7 +51,7 @@ fn an_interrupted_load_reports_how_much_it_has_stored() {
     place.run(["scan", "--count"]).expect(0).prints("1000\n");
 }
 
-/// While waiting for a lock, and while writing to a pipe that nobody reads.
+/// One command is waiting for the lock, and another is blocked on a full pipe.
 #[test]
 fn a_signal_ends_what_waits() {
     let place = Place::new();
@@ -72,7 +73,8 @@ fn a_signal_ends_what_waits() {
     }
 }
 
-/// A shell makes its background commands ignore SIGINT, and `nohup` SIGHUP. Such a command goes on.
+/// A shell makes its background commands ignore SIGINT, and `nohup` makes a command ignore SIGHUP.
+/// Such a command keeps running.
 #[test]
 fn a_signal_that_was_ignored_before_stays_ignored() {
     let place = Place::new();
@@ -89,7 +91,8 @@ fn a_signal_that_was_ignored_before_stays_ignored() {
     place.run(["scan", "--keys-only"]).expect(0).prints("a\nb\nc\n");
 }
 
-/// The log reaches the largest size that the shell allows: an error like any other, and the store is as good as before.
+/// The WAL reaches the `ulimit -f` limit. That is reported as an ordinary error, and the store
+/// stays usable.
 #[test]
 fn a_file_size_limit_is_an_ordinary_error() {
     let place = Place::with(&[("a", "1")]);

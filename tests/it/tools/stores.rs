@@ -2,7 +2,8 @@
 
 use super::{BEACH, Place, Ran, bare, picture};
 
-/// Given before the command, after it, and in the environment; the option wins, and an empty variable is ignored.
+/// `--db` may come before or after the command, and overrides `BEACH_DB`. An empty `BEACH_DB` is
+/// ignored.
 #[test]
 fn the_store_is_named_by_option_or_variable() {
     let place = Place::with(&[("k", "option")]);
@@ -24,7 +25,7 @@ fn the_store_is_named_by_option_or_variable() {
     for none in [None, Some(std::path::Path::new(""))] {
         get(&[verb, key], none).expect(2).prints("").says("--db DIR").says("BEACH_DB");
     }
-    // The other global options, in either position.
+    // Other global options also work in either position.
     for line in [["--enc", "hex", "get", "6b"], ["get", "6b", "--enc", "hex"]] {
         place.run(line).expect(0).prints("6f7074696f6e\n");
     }
@@ -46,7 +47,8 @@ const NEVER_CREATE: [&[&str]; 12] = [
     &["get", "k", "--json"],
 ];
 
-/// No directory, an empty one, one with foreign files: status 5, and no new file.
+/// The directory is missing, is empty, or holds unrelated files. Each command exits with status 5
+/// and creates no file.
 #[test]
 fn a_missing_store_is_trouble_and_stays_missing() {
     let place = Place::new();
@@ -61,7 +63,7 @@ fn a_missing_store_is_trouble_and_stays_missing() {
             ran.expect(5).prints("").says("error: ").says(dir);
         }
     }
-    // Commands that create a store do so neither among foreign files nor in place of a file.
+    // Commands that can create a store refuse to do so among unrelated files or in place of a file.
     for dir in ["strangers", "strangers/letter", "strangers/letter/below"] {
         let ran = Ran::of(bare().arg("--db").arg(place.path(dir)).args(["put", "k", "v"]));
         ran.expect(5).prints("").says(dir);
@@ -69,7 +71,8 @@ fn a_missing_store_is_trouble_and_stays_missing() {
     assert_eq!((picture(place.0.path()), picture(&strangers)), before);
 }
 
-/// Each in a directory that does not exist; its parent must exist, and with `--no-create` nothing is created.
+/// Each command creates the store's directory if its parent exists. With `--no-create`, nothing is
+/// created.
 #[test]
 fn put_apply_and_load_make_the_store() {
     for (words, input) in [
@@ -95,8 +98,9 @@ fn put_apply_and_load_make_the_store() {
     place.run(["put", "k", "v"]).expect(0);
 }
 
-/// The whole directory before and after every reader, for a closed store and a killed one: names,
-/// contents and modification times.
+/// Compares the names, contents and modification times of all files before and after each reading
+/// command. The store was closed cleanly in the first round, and its writer was killed in the
+/// second.
 #[test]
 fn readers_change_nothing() {
     let place = Place::with(&[("a", "1"), ("b", "2")]);
@@ -124,8 +128,8 @@ fn readers_change_nothing() {
     }
 }
 
-/// Reading the same data twice prints the same bytes, and so do two stores with the same history,
-/// wherever ids and times do not matter.
+/// Reading the same data twice prints the same bytes. So does reading two stores with the same
+/// history, for commands that print no ids or times.
 #[test]
 fn the_same_input_prints_the_same_bytes() {
     let pairs = [("a", "1"), ("b", "2"), ("c", "3")];
@@ -151,8 +155,8 @@ fn the_same_input_prints_the_same_bytes() {
     }
 }
 
-/// CURRENT, a manifest, a log and a table are each replaced by an image: damage, with the file
-/// named; foreign files stay unchanged.
+/// Replaces `CURRENT`, the manifest, a WAL or an SSTable with a JPEG image. Commands report
+/// corruption and name the file, and the image stays unchanged.
 #[test]
 fn a_foreign_file_in_the_place_of_ours_is_damage() {
     let picture_bytes = [b"\xff\xd8\xff\xe0\0\x10JFIF\0", [7; 8000].as_slice()].concat();
@@ -175,7 +179,8 @@ fn a_foreign_file_in_the_place_of_ours_is_damage() {
     }
 }
 
-/// A directory below a file, one that cannot be created, and a system directory: a clear message, and status 5.
+/// Tries paths below a regular file, in `/proc` and below a device. Each gives a clear message and
+/// status 5.
 #[test]
 fn a_directory_that_cannot_be_made_is_trouble() {
     let place = Place::new();

@@ -1,4 +1,5 @@
-//! On a terminal: colors, width and characters as its user has them, and a reader that goes away.
+//! Output on a terminal follows the user's settings for color, width and locale. Also covers closed
+//! and unwritable output.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -11,7 +12,8 @@ use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::{BEACH, MINUTE, Place};
 
-/// A terminal of 200 columns: the end of its user, and that of programs.
+/// Opens a pseudo-terminal of 200 columns. Returns its master side, for the test, and its slave
+/// side, for programs.
 pub(super) fn open() -> (File, File) {
     let main = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     grantpt(&main).and_then(|()| unlockpt(&main)).expect("a terminal");
@@ -24,7 +26,7 @@ pub(super) fn open() -> (File, File) {
     (File::from(main), terminal)
 }
 
-/// What `beach` shows on a terminal with these variables.
+/// Returns what `beach` prints on a terminal with these environment variables.
 fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
     let mut command = Command::new(BEACH);
     command.args(words).env_clear().env("TERM", "xterm").env("LANG", "C.UTF-8");
@@ -42,7 +44,7 @@ pub(super) fn run(mut command: Command) -> (bool, String) {
     let mut child = command.spawn().expect("the program");
     drop((command, terminal));
     let mut bytes = Vec::new();
-    // The terminal ends with an error.
+    // Reading from the master side fails once the program has closed the terminal.
     let _ = main.read_to_end(&mut bytes);
     (child.wait().expect("its end").success(), String::from_utf8(bytes).expect("text"))
 }
@@ -54,7 +56,7 @@ fn store() -> (Place, String) {
     (place, db)
 }
 
-/// The help and everything else follow one rule.
+/// `--help` follows the same color rules as all other output.
 #[test]
 fn colors_are_where_the_terminal_has_them_and_its_user_wants_them() {
     let (_place, db) = store();
@@ -80,7 +82,8 @@ fn colors_are_where_the_terminal_has_them_and_its_user_wants_them() {
     }
 }
 
-/// Each step redraws the screen, with the steps before it, unless the terminal cannot.
+/// Each step of `stats --watch` redraws the screen, including the earlier steps, unless the
+/// terminal is dumb.
 #[test]
 fn a_watch_redraws_the_screen() {
     let (_place, db) = store();
@@ -117,7 +120,7 @@ fn nothing_is_drawn_that_the_locale_has_no_characters_for() {
     assert!(shown(&["explain", "BT005"], &[("LC_ALL", "C")]).is_ascii());
 }
 
-/// As `tail -f FILE | head -n 1` does.
+/// This matches the behavior of `tail -f FILE | head -n 1`.
 #[test]
 fn following_a_log_ends_when_nobody_reads_any_more() {
     let (place, _) = store();
@@ -128,7 +131,7 @@ fn following_a_log_ends_when_nobody_reads_any_more() {
     let mut line = String::new();
     output.read_line(&mut line).expect("a line");
     assert!(line.contains("WAL"), "{line}");
-    // Nothing is written meanwhile, so no write can fail.
+    // The store is idle, so the tool has no output whose failure could reveal the closed pipe.
     drop(output);
     let began = Instant::now();
     while child.try_wait().expect("its state").is_none() {
@@ -138,7 +141,7 @@ fn following_a_log_ends_when_nobody_reads_any_more() {
     assert!(child.wait().expect("its end").success());
 }
 
-/// Help is output like any other.
+/// A failure to write `--help` or `--version` is reported like any other output error.
 #[test]
 fn help_that_cannot_be_written_is_an_error() {
     for words in [&["--help"][..], &["--version"], &["put", "--help"]] {

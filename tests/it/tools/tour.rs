@@ -1,10 +1,11 @@
-//! `tour`: what it shows is true, it leaves nothing behind, and it keeps the store on request.
+//! `tour`: its output is correct, it leaves no files behind, and it keeps the store on request.
 
 use std::time::{Duration, Instant};
 
 use super::{Place, Ran, bare};
 
-/// Run in a directory without any of the project's files: every step, in time, and no file is left.
+/// Runs in a directory without any of the project's files. Every step runs, the tour finishes in
+/// time, and no file is left.
 #[test]
 fn the_tour_runs_anywhere_and_leaves_nothing() {
     let place = Place::new();
@@ -39,7 +40,8 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 0);
 }
 
-/// The same with JSON output; the store stays in the requested place, intact, and a place in use is refused.
+/// Runs with `--dir` and JSON output. The store stays intact in that directory, and a second tour
+/// refuses the non-empty directory.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
@@ -57,7 +59,7 @@ fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
     let (summary, before) = objects.split_last().expect("a summary");
     assert_eq!(summary["verdict"], "kept");
     assert_eq!(before.iter().filter(|object| object["t"] == "step").count(), 8);
-    // The file has 272 such lines; one of them was deleted.
+    // The Unicode database has 272 lines with this prefix, and the tour deletes one of them.
     let kept = place.run(["scan", "--count", "--prefix", "1F3"]).expect(0);
     assert_eq!(kept.text(), "271\n");
     place.run(["get", "1F3D6"]).expect(0).prints("my favourite\n");
@@ -66,7 +68,8 @@ fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 1);
 }
 
-/// It waits after a step until it gets a line, and a signal ends it there.
+/// With `--pause`, the tour waits for a line of input after each step. A signal ends it while it
+/// waits.
 #[test]
 fn the_tour_pauses_between_its_steps() {
     let place = Place::new();

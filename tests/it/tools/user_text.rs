@@ -1,4 +1,5 @@
-//! Keys, values and names stay text: they neither control a terminal nor run in a spreadsheet.
+//! Keys, values and names are printed as inert text: they can neither control a terminal nor run as
+//! spreadsheet formulas.
 
 use std::process::Command;
 

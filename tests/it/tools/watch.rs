@@ -1,4 +1,4 @@
-//! `stats --watch`, and what else is asked of a store with or without its server.
+//! `stats --watch`, and other commands that work both with and without a running server.
 
 use std::time::Instant;
 
@@ -9,7 +9,8 @@ use super::{MINUTE, Place, Running};
 use crate::inspect::schema::assert_valid;
 use crate::server::ServerProcess;
 
-/// Reads steps until one is as wanted; `meanwhile` runs before each.
+/// Reads steps of `stats --watch` until one satisfies the predicate, and returns it. Calls
+/// `meanwhile` before each step.
 #[track_caller]
 fn step(watch: &mut Running, mut meanwhile: impl FnMut(), is: impl Fn(&Value) -> bool) -> Value {
     let began = Instant::now();
@@ -25,7 +26,8 @@ fn step(watch: &mut Running, mut meanwhile: impl FnMut(), is: impl Fn(&Value) ->
     }
 }
 
-/// One watch sees the files, a server, the files while that hangs and after it was killed, and the next server.
+/// One watch process switches its source between the store's files and a server. It falls back to
+/// the files when the server hangs or is killed, and finds the next server.
 #[test]
 fn a_watch_goes_on_whoever_has_the_store() {
     let place = Place::with(&[("a", "1")]);
@@ -45,7 +47,7 @@ fn a_watch_goes_on_whoever_has_the_store() {
         let is_reading = |it: &Value| it["reads_per_s"].as_f64().is_some_and(|rate| rate > 0.0);
         let read = step(watch, || drop(client.ask(&["GET", "a"])), is_reading);
         assert_eq!((&read["source"], &read["stalls"]), (&"server".into(), &0.into()));
-        // Its own questions are not counted.
+        // The watch's own requests are not counted.
         step(watch, || (), |it| it["reads_per_s"] == 0.0 && it["slowest_us"].is_null());
         step(watch, || drop(client.ask(&["SET", "a", "2"])), |it| it["slowest_us"].is_u64());
         let signal = if hangs { Signal::STOP } else { Signal::KILL };
@@ -54,7 +56,8 @@ fn a_watch_goes_on_whoever_has_the_store() {
     }
 }
 
-/// In a pipe there is a header and a line a step, with dashes for what is unknown; nothing is written.
+/// In a pipe, the output is a header and one line per step, with dashes for unknown values. The
+/// store is not modified.
 #[test]
 fn a_watch_ends_after_so_many_steps() {
     let place = Place::with(&[("a", "1")]);
@@ -74,7 +77,7 @@ fn a_watch_ends_after_so_many_steps() {
     Place::new().run(["stats", "--watch"]).expect(5).prints("");
 }
 
-/// Only the holder of a lock releases it.
+/// `del --if-equals` lets only the holder of a lock key release it.
 #[test]
 fn a_delete_on_condition_is_the_same_beside_a_server() {
     for is_served in [false, true] {
@@ -91,7 +94,8 @@ fn a_delete_on_condition_is_the_same_beside_a_server() {
     }
 }
 
-/// Every command that takes `--in` and creates no keyspace says it once, with the status that an empty keyspace has.
+/// Every command that takes `--in` and creates no keyspace reports a missing keyspace once. Its
+/// exit status is the same as for an empty keyspace.
 #[test]
 fn a_keyspace_that_does_not_exist_is_told() {
     let place = Place::new();
@@ -124,7 +128,8 @@ fn a_keyspace_that_does_not_exist_is_told() {
     }
 }
 
-/// The server takes the same steps as another process, but its second get finds the block in its cache.
+/// A get in the server takes the same steps as one in a separate process, but its second get finds
+/// the block in the cache.
 #[test]
 fn a_get_is_explained_by_the_server() {
     let place = Place::with(&[("a", "1"), ("b", "22"), ("c", "3"), ("d", "4")]);
@@ -139,7 +144,8 @@ fn a_get_is_explained_by_the_server() {
     let steady = |key: &str| {
         let (code, mut objects) = explain(key);
         for object in objects.iter_mut().filter_map(Value::as_object_mut) {
-            // A get that sees an expired value makes the server note the time.
+            // A get that finds an expired value makes the server record the time, which changes the
+            // sequence number.
             let is_summary = object["t"] == "summary";
             object.retain(|name, _| {
                 let varies = ["us", "bytes_read", "opened", "cached", "served"].contains(&&**name);

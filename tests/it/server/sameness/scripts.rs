@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use super::{Talker, Words};
 
-/// `show` describes values exactly, whatever replies would make of them, but for a note that Redis leaves in errors.
+/// Defines the Lua function `show`, which formats values exactly, without the lossy conversion to a
+/// reply. It omits an internal field that Redis leaves in error tables.
 const SHOW: &str = "local function show(...) local all = {} for i = 1, select('#', ...) do \
     local it = select(i, ...) \
     if type(it) == 'table' then \
@@ -16,7 +17,7 @@ const SHOW: &str = "local function show(...) local all = {} for i = 1, select('#
     else all[i] = type(it) == 'boolean' and tostring(it) or type(it) end \
     end return table.concat(all, ',') end\n";
 
-/// The names in `scripts.txt`, with their texts.
+/// The grammar rules in `scripts.txt`: each name with its alternative expansions.
 static GRAMMAR: LazyLock<Vec<(&str, Vec<&str>)>> = LazyLock::new(|| {
     let lines = include_str!("scripts.txt").lines();
     let rules = lines.filter_map(|line| line.strip_suffix('|')?.split_once(" |"));
@@ -24,7 +25,7 @@ static GRAMMAR: LazyLock<Vec<(&str, Vec<&str>)>> = LazyLock::new(|| {
 });
 
 impl Talker {
-    /// A script, or now and then another command.
+    /// Generates a script, or occasionally an ordinary command.
     pub(super) fn script(&mut self) -> Words {
         if self.below(8) == 0 {
             return self.words();
@@ -49,7 +50,8 @@ impl Talker {
         [before, &chosen, &self.expanded(rest.strip_prefix(name).expect("a rule"))].concat()
     }
 
-    /// A command in Lua, whose reply depends neither on the clock nor on the version of Redis.
+    /// Generates a command as a list of Lua string literals. Its reply depends neither on the clock
+    /// nor on the version of Redis.
     fn arguments(&mut self) -> String {
         let words = self.words();
         let varies =
@@ -66,7 +68,8 @@ impl Talker {
     }
 }
 
-/// A reply without what Valkey says differently: the script's name in errors, its own name, and so the lengths of texts.
+/// Strips the parts of a reply that differ in Valkey: the script's hash in errors, the product
+/// name, and the string lengths that depend on them.
 pub(super) fn without_names(reply: &[u8]) -> String {
     let mut text = reply.escape_ascii().to_string().replace("Lua redis lib command", "Command");
     for name in [" Redis", " Valkey", " redis lib"] {
