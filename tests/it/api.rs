@@ -19,14 +19,15 @@ use std::path::PathBuf;
 use beachdb::{Db, Durability, Error, Iter, Options, Result, SeqNo, WriteBatch};
 use tempfile::TempDir;
 
-/// A path for a store; the directory lives as long as the first value.
+/// Returns a temporary directory and a path for a store in it. Dropping the `TempDir` deletes the
+/// store.
 fn sand() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("sand");
     (dir, path)
 }
 
-/// `key=value` for each remaining pair of an iterator.
+/// Returns `key=value` for each remaining pair of an iterator.
 fn texts(iter: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Vec<String> {
     let text = |(key, value): (Vec<u8>, beachdb::Value)| {
         format!("{}={}", key.escape_ascii(), value.escape_ascii())
@@ -42,7 +43,8 @@ fn both_ways(iter: impl Fn() -> Iter) -> Vec<String> {
     forwards
 }
 
-/// The example from the front page, word for word, and then the store that it leaves.
+/// Runs the example from the front page, word for word, and then reopens the store and checks its
+/// content.
 #[test]
 fn the_first_example_does_what_it_says() -> Result<()> {
     let (_dir, sand) = sand();
@@ -67,8 +69,8 @@ fn the_first_example_does_what_it_says() -> Result<()> {
     Ok(())
 }
 
-/// Keys that exist, were overwritten, deleted, never written, or have empty values, read from
-/// memory and from a table; and many keys at once, in the order requested.
+/// Reads existing, overwritten, deleted and never written keys, and a key with an empty value, from
+/// the memtable and from an SSTable. `multi_get` returns the values in the requested order.
 #[test]
 fn a_read_finds_the_newest_version() -> Result<()> {
     let (_dir, sand) = sand();
@@ -95,8 +97,8 @@ fn a_read_finds_the_newest_version() -> Result<()> {
     Ok(())
 }
 
-/// Keys at each limit are stored and found again. Longer ones are refused, by reads too, and
-/// nothing is written for them, not even the rest of their batch.
+/// A key of the maximum length is stored and found again. Longer keys and values are rejected, and
+/// nothing from their batch is written. Reads reject an oversized key too.
 #[test]
 fn a_call_beyond_a_limit_writes_nothing() -> Result<()> {
     let (_dir, sand) = sand();
@@ -108,7 +110,8 @@ fn a_call_beyond_a_limit_writes_nothing() -> Result<()> {
     assert_eq!(db.get(&longest)?.as_deref(), Some(&b"v"[..]));
     assert_eq!(texts(db.prefix(&longest)).len(), 1);
 
-    // Never touched, so it takes no memory; it is refused by its length before anything is copied.
+    // This buffer is never touched, so it takes no memory. The length check rejects it before
+    // anything is copied.
     let huge = vec![0; (256 << 20) + 1];
     let bad = |put: &dyn Fn(&mut WriteBatch)| {
         let mut batch = WriteBatch::new();
@@ -158,7 +161,7 @@ fn within_a_batch_the_later_operation_wins() -> Result<()> {
     Ok(())
 }
 
-/// An empty batch with durability `Sync` makes everything durable that was only buffered before.
+/// An empty batch with durability `Sync` makes all earlier buffered writes durable.
 #[test]
 fn an_empty_durable_batch_is_a_sync() -> Result<()> {
     let (_dir, sand) = sand();
@@ -174,8 +177,9 @@ fn an_empty_durable_batch_is_a_sync() -> Result<()> {
     Ok(())
 }
 
-/// Keys that sort as unsigned bytes, with shorter ones before those they are a prefix of; in two
-/// tables and the memtable, and one of them is deleted.
+/// Writes keys that test the sort order: unsigned bytes, with a prefix before its extensions. The
+/// keys are spread over several SSTables, and one more key is deleted in the memtable. Returns the
+/// expected content.
 fn mixed_store(db: &Db) -> Result<BTreeMap<Vec<u8>, &'static str>> {
     let keys: [&[u8]; 9] =
         [b"\x00", b"a", b"a\x00", b"ab", b"b", b"\x7f", b"\x80", b"\xff", b"\xff\xff"];
@@ -191,8 +195,8 @@ fn mixed_store(db: &Db) -> Result<BTreeMap<Vec<u8>, &'static str>> {
     Ok(keys.iter().map(|key| (key.to_vec(), "v")).collect())
 }
 
-/// Every pair of bounds, of every kind, on existing keys and next to them: both directions match a
-/// sorted map, even if the range is empty or reversed.
+/// Tries every pair of bounds of every kind, on existing keys and next to them. Scans in both
+/// directions match a sorted map, even if the range is empty or reversed.
 #[test]
 fn a_range_holds_what_its_bounds_say() -> Result<()> {
     let (_dir, sand) = sand();
@@ -229,7 +233,7 @@ fn a_range_holds_what_its_bounds_say() -> Result<()> {
     Ok(())
 }
 
-/// Prefixes, including the empty one, and those of 0xff bytes, which have no upper bound.
+/// Includes the empty prefix and prefixes of 0xff bytes, which have no upper bound.
 #[test]
 fn a_prefix_holds_what_begins_with_it() -> Result<()> {
     let (_dir, sand) = sand();
@@ -245,8 +249,8 @@ fn a_prefix_holds_what_begins_with_it() -> Result<()> {
     Ok(())
 }
 
-/// Pairs are taken from either end in every pattern of twelve calls: together they are the whole
-/// range, each pair once, and then both ends stay exhausted.
+/// Tries every sequence of twelve `next` and `next_back` calls. Together they return each pair of
+/// the range once, and then both ends stay exhausted.
 #[test]
 fn both_ends_of_an_iterator_meet() -> Result<()> {
     let (_dir, sand) = sand();
@@ -268,7 +272,8 @@ fn both_ends_of_an_iterator_meet() -> Result<()> {
     Ok(())
 }
 
-/// Forwards, backwards, between keys, beyond either bound, and past what the back has already returned.
+/// Seeks forwards, backwards, between keys, beyond either bound, and past a key that `next_back`
+/// has already returned.
 #[test]
 fn a_seek_moves_the_front_within_the_range() -> Result<()> {
     let (_dir, sand) = sand();
@@ -294,8 +299,8 @@ fn a_seek_moves_the_front_within_the_range() -> Result<()> {
     Ok(())
 }
 
-/// A snapshot, and an iterator created before, stay unchanged through repeated overwriting,
-/// deleting and flushing; the store itself moves on.
+/// A snapshot and existing iterators return the same data while the store's keys are repeatedly
+/// overwritten, deleted and flushed.
 #[test]
 fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
     let (_dir, sand) = sand();
@@ -332,8 +337,8 @@ fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
     Ok(())
 }
 
-/// Values read from memory and from a table keep their bytes while their source is overwritten and
-/// flushed, and the store is closed and deleted.
+/// Values read from the memtable and from an SSTable keep their bytes while their keys are
+/// overwritten and flushed, and the store is closed and deleted.
 #[test]
 fn a_value_outlives_its_place() -> Result<()> {
     let (dir, sand) = sand();
@@ -355,7 +360,8 @@ fn a_value_outlives_its_place() -> Result<()> {
     Ok(())
 }
 
-/// A range is scanned backwards from a table into the memtable and across tombstones.
+/// Scans in both directions skip deleted keys, whether the tombstones are in the memtable or in an
+/// SSTable.
 #[test]
 fn a_tombstone_is_never_seen() -> Result<()> {
     let (_dir, sand) = sand();

@@ -1,4 +1,5 @@
-//! The pages that need no server, in a browser. `BEACH_SITE` may name a folder that `cargo site` has built.
+//! Tests the static web UI, which needs no server, in a browser. `BEACH_SITE` may name a folder
+//! that `cargo site` has built.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,7 +11,8 @@ use serde_json::{Value, json};
 use crate::server::page;
 use crate::support::skips::{Need, skip};
 
-/// The folder; none if it was not given and is not built here.
+/// The folder with the built site. `None` if `BEACH_SITE` is not set and the site cannot be built
+/// here.
 static SITE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     if let Some(built) = std::env::var_os("BEACH_SITE") {
         return Some(std::path::absolute(built).expect("a path"));
@@ -45,7 +47,8 @@ fn site() -> Option<&'static PathBuf> {
     SITE.as_ref()
 }
 
-/// The report of a visit to the folder as local files; `prepare` fills a folder for it first.
+/// Opens the site from local files, runs the browser scenario `what`, and returns its report.
+/// `prepare` first fills the scenario's working directory.
 fn visit_with(what: &str, prepare: impl FnOnce(&std::path::Path)) -> Option<Value> {
     let address = format!("file://{}/index.html", site()?.display());
     let home = tempfile::tempdir().expect("a directory");
@@ -59,7 +62,8 @@ fn visit(what: &str) -> Option<Value> {
     visit_with(what, |_| {})
 }
 
-/// What is fetched, as a host that does not compress sends it, is a third more: it is in base64.
+/// The limit applies to the decoded WebAssembly module. It is stored in base64, so an uncompressed
+/// download is a third larger.
 #[test]
 fn the_module_has_at_most_a_megabyte() {
     let Some(site) = site() else { return };
@@ -68,7 +72,7 @@ fn the_module_has_at_most_a_megabyte() {
     assert!((100_000..=1_000_000).contains(&size), "{size} bytes");
 }
 
-/// The same visit as that of `beach play`, with all lessons.
+/// Runs the same browser scenario as the test of `beach play`, with all lessons.
 #[test]
 fn the_practice_store_does_all_that_it_does_with_a_server() {
     let Some(report) = visit("practice") else { return };
@@ -81,7 +85,8 @@ fn a_pulled_plug_shows_the_bytes_that_were_kept_and_loses_no_acknowledged_write(
     visit("plug");
 }
 
-/// Keys, versions, tables, findings, listings and dumps, with their notes and exit statuses.
+/// Compares keys, versions, SSTables, findings, listings and dumps, with their notes and exit
+/// statuses.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_fixture_gets_the_answers_of_the_command_line() {
@@ -91,7 +96,8 @@ fn every_fixture_gets_the_answers_of_the_command_line() {
     }
 }
 
-/// From a host that then goes away: folders and single files, dropped and chosen, with markup in them.
+/// The page is loaded from a server that then stops. Folders and single files, with markup in their
+/// data, are opened by drag and drop and with the file picker.
 #[test]
 fn somebody_finds_what_was_deleted_and_nothing_leaves_the_computer() {
     visit("examine");
@@ -103,7 +109,7 @@ fn a_word_brings_a_value_back_from_a_browsers_profile() {
     visit("profile");
 }
 
-/// `BEACH_SITE_MB` is the size of the store.
+/// `BEACH_SITE_MB` sets the size of the store in megabytes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_large_store_passes_through_little_memory() {

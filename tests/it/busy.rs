@@ -1,9 +1,10 @@
-//! Real threads and the real file system: readers during writes, flushes and compactions.
+//! Tests readers during writes, flushes and compactions, with real threads and the real file
+//! system.
 //!
-//! Keys come in groups of four that are far apart. Every batch sets all four of a group to one
-//! version, or deletes them; every seventh version is a delete. So a reader can tell whether each
-//! pair belongs where it is, whether a batch was torn, and whether a version is one that could be
-//! visible at that time.
+//! Keys come in groups of four that are far apart. Every batch sets all four keys of a group to one
+//! version, or deletes them; every seventh version is a delete. So a reader can check that each
+//! value belongs to its key, that no batch is torn, and that the version could be visible at the
+//! time of the read.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -27,7 +28,7 @@ fn key(part: &str, group: u64) -> String {
     format!("{part}/{group:05}")
 }
 
-/// The version stored under a key, which must belong to this key.
+/// Returns the version number in `value`, and asserts that the value belongs to `key`.
 fn version(key: &[u8], value: &[u8]) -> u64 {
     let text = std::str::from_utf8(value).expect("text");
     let (of, version) = text.split_once('=').expect("key and version");
@@ -72,7 +73,8 @@ impl Progress {
         done.store(version, Ordering::SeqCst);
     }
 
-    /// Checks the result of reading a group, if `done` was the last finished version when the read began.
+    /// Checks the result of reading a group. `done` is the last version that was finished when the
+    /// read began.
     fn check(&self, group: u64, done: u64, found: Option<u64>) {
         let begun = self.begun[group as usize].load(Ordering::SeqCst);
         match found {
@@ -97,7 +99,8 @@ fn get(snapshot: &Snapshot, part: &str, group: u64) -> Option<u64> {
     snapshot.get(&key).expect("get").map(|value| version(key.as_bytes(), &value))
 }
 
-/// Everything an iterator yields, by key; the four of each group must have the same version.
+/// Asserts that all four keys of each group are present with the same version. Returns the version
+/// of each group.
 fn check_whole(pairs: impl Iterator<Item = (Vec<u8>, u64)>) -> BTreeMap<u64, u64> {
     let mut groups: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (key, version) in pairs {
@@ -124,7 +127,8 @@ fn pairs(iter: impl Iterator<Item = beachdb::Result<(Vec<u8>, beachdb::Value)>>)
 
 type Pairs = Vec<(Vec<u8>, u64)>;
 
-/// One reader: gets, scans in both directions, and long-lived snapshots and iterators.
+/// A reader thread. It runs gets and scans in both directions, and holds long-lived snapshots and
+/// iterators.
 struct Reader<'a> {
     db: &'a Db,
     progress: &'a Progress,
@@ -152,7 +156,7 @@ impl<'a> Reader<'a> {
             }
             self.looks += 1;
             if self.looks.is_multiple_of(50) {
-                // Compactions run only when nobody else wants the CPU.
+                // Yield the CPU so that the compaction thread gets to run.
                 clock.sleep_us(2000);
             }
         }
@@ -199,7 +203,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// It still shows what it showed at first, in both directions and key by key.
+    /// Checks that a snapshot still shows its original content, in a reverse scan and with gets.
     fn check_snapshot((snapshot, shown): &(Snapshot, BTreeMap<u64, u64>)) {
         assert_eq!(&check_whole(pairs(snapshot.iter().rev()).into_iter()), shown);
         for group in (0..GROUPS).step_by(17) {
@@ -258,7 +262,7 @@ fn write_for(db: &Db, progress: &Progress, us: u64) {
     }
 }
 
-/// Writes for at least this long, until enough has happened in the background.
+/// Writes for at least `us` microseconds, and then until enough flushes and compactions have run.
 fn write_until_busy(db: &Db, progress: &Progress, us: u64) {
     write_for(db, progress, us);
     for _ in 0..200 {
@@ -270,9 +274,9 @@ fn write_until_busy(db: &Db, progress: &Progress, us: u64) {
     }
 }
 
-/// Eight readers run during writes, flushes and compactions, under every strategy: every read returns a
-/// valid state, no batch is torn, and snapshots and iterators stay unchanged however long they are held.
-/// Afterwards the store holds exactly what was written, also when it is opened again.
+/// Eight readers run during writes, flushes and compactions, under every strategy. Every read
+/// returns a valid state, no batch is torn, and snapshots and iterators stay unchanged however long
+/// they are held. Afterwards the store holds exactly the written data, also after reopening.
 #[test]
 fn readers_are_right_beside_flushes_and_compactions() {
     for strategy in STRATEGIES.into_iter().take(by_tier(1, STRATEGIES.len())) {
@@ -315,14 +319,15 @@ fn check_end(db: &Db, progress: &Progress) {
     }
 }
 
-/// How many read-only openings to make.
+/// Returns how many times to open the store read-only.
 fn openings() -> u64 {
     let asked = std::env::var("BEACH_READER_OPENINGS").ok().and_then(|n| n.parse().ok());
     asked.unwrap_or(500)
 }
 
-/// Opens the store, or refreshes a reader, until there were enough; each one shows whole batches,
-/// none older than those finished before it began, and keeps showing them.
+/// Repeatedly opens the store read-only or refreshes the handle, until `left` is zero and `enough`
+/// is set. Each time, the handle must show only complete batches, and none older than those
+/// finished before the call. Later gets must agree with the scan.
 fn open_and_refresh(
     sand: &Path,
     progress: &Progress,
@@ -357,8 +362,8 @@ fn open_and_refresh(
     }
 }
 
-/// Read-only handles are opened and refreshed again and again while the writer flushes, compacts,
-/// removes tables and logs, and rolls manifests over: every attempt succeeds.
+/// Read-only handles are opened and refreshed repeatedly while the writer flushes, compacts,
+/// deletes SSTables and WALs, and rolls over manifests. Every attempt succeeds.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_opening_beside_a_compacting_writer_succeeds() {
@@ -378,7 +383,7 @@ fn every_opening_beside_a_compacting_writer_succeeds() {
         let is_busy = || db.stats().flushes >= 20 && db.stats().compactions >= 8;
         while readers.iter().any(|reader| !reader.is_finished()) {
             write_for(&db, &progress, 20_000);
-            // So that the readers have seen some of it.
+            // Keep the readers running until enough flushes and compactions have happened.
             enough.store(is_busy(), Ordering::Release);
         }
         assert!(readers.into_iter().all(|reader| reader.join().is_ok()), "a reader failed");

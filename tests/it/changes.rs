@@ -1,4 +1,5 @@
-//! The feed of changes: a copy that is built from it equals the store, and a follower that cannot go on is told.
+//! Tests the change feed. A copy built from the feed equals the store, and a consumer that cannot
+//! continue gets a resync error.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ fn contents(db: &Db) -> Result<Vec<Pair>> {
     db.everything().map(|pair| pair.map(|(key, it)| (key, it.to_vec(), it.attributes()))).collect()
 }
 
-/// The keys of each change that is there now.
+/// Returns the concatenated keys of each change that is available now.
 fn keys(changes: &mut Changes) -> Result<Vec<String>> {
     let key = |op: Op<'_>| String::from_utf8_lossy(op.key()).into_owned();
     changes.map(|change| Ok(change?.batch.ops().map(key).collect())).collect()
@@ -59,7 +60,7 @@ fn is_told_to_begin_again<T>(result: Result<T>, why: &str) -> bool {
     matches!(result, Err(Error::BeginAgain(reason)) if reason.contains(why))
 }
 
-/// Keeps a copy, and its position as text.
+/// A consumer that maintains a copy of the store and saves its position as text.
 struct Copier {
     is_outside: bool,
     copy: Db,
@@ -123,9 +124,10 @@ fn random_write(db: &Db, dice: &mut SplitMix64) -> Result<()> {
     db.write(batch, durability).map(drop)
 }
 
-/// One follower in the process and one outside it, which begin late, read at their own pace and start anew from their
-/// positions. With everything kept they never have to begin again, unless a power cut has taken from an old log what they had not
-/// read. What they have, no power cut takes back.
+/// Runs one consumer on the writer's handle and one on a read-only handle. They start late, read at
+/// their own pace, and restart from their saved positions. If all WALs are retained, they never
+/// need a resync, unless a power failure has removed unread writes from a retained WAL. No power
+/// failure undoes a change that they have received.
 #[test]
 fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
     let mut begun_again = 0;
@@ -194,7 +196,8 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
     Ok(())
 }
 
-/// Whole batches; a buffered one after its sync or flush, and a failed one never. From inside and from outside.
+/// The feed emits whole batches. A buffered batch appears after its sync or flush, and a failed
+/// batch never appears. This holds for the writer's handle and for a read-only handle.
 #[test]
 fn only_durable_writes_are_told() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -225,7 +228,8 @@ fn only_durable_writes_are_told() -> Result<()> {
     told(&[])
 }
 
-/// Right before each sync, when the files have the most that is not durable: in flushes, ingests and new manifests too.
+/// Checks right before each sync, when the files hold the most unsynced data. This includes the
+/// syncs of flushes, ingests and new manifests.
 #[test]
 fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
     let (sim, _, db) = fresh()?;
@@ -255,7 +259,8 @@ fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
     Ok(())
 }
 
-/// It is told in pieces, of which only the last has a position; also when its tables have been merged away.
+/// Only the last chunk of a large ingest has a position. The feed emits the ingest even after a
+/// compaction has removed its SSTables.
 #[test]
 fn a_large_ingest_comes_in_pieces() -> Result<()> {
     let db = Options::new().vfs(Arc::new(SimVfs::new())).table_size(1 << 20).open(DIR)?;
@@ -274,7 +279,8 @@ fn a_large_ingest_comes_in_pieces() -> Result<()> {
     Ok(())
 }
 
-/// They take no more than old logs may, and go with those.
+/// Ingested SSTables that are retained for the feed have the same limits as retained WALs, and are
+/// deleted together with them.
 #[test]
 fn ingested_tables_are_kept_like_old_logs() -> Result<()> {
     for (limit, count) in [(0, 0), (1, 1), (1 << 30, 32)] {
@@ -293,7 +299,8 @@ fn ingested_tables_are_kept_like_old_logs() -> Result<()> {
     Ok(())
 }
 
-/// Whatever is missing: a batch, or an ingest. A follower that has missed nothing goes on without its log.
+/// The missing change may be a batch or an ingest. A consumer that has missed nothing continues
+/// even though its WAL is gone.
 #[test]
 fn a_gap_is_told() -> Result<()> {
     let (sim, runtime, db) = fresh()?;
@@ -315,7 +322,8 @@ fn a_gap_is_told() -> Result<()> {
     Ok(())
 }
 
-/// A checkpoint is another store. A directory that was put back has the same ids, and soon the same sequence numbers.
+/// A checkpoint is a different store. A directory restored from an older copy has the same ids as
+/// the original, and soon the same sequence numbers.
 #[test]
 fn a_position_of_another_history_is_refused() -> Result<()> {
     for write in [ingest, |db: &Db, key: &str| db.put(key, "v").map(drop)] {
@@ -342,7 +350,8 @@ fn a_position_of_another_history_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// With any character changed it is refused, or it still leads to the same changes.
+/// If any character of a position is changed, the position is either rejected or still leads to the
+/// same changes.
 #[test]
 fn a_mistyped_position_does_no_harm() -> Result<()> {
     let (_, _, db) = fresh()?;
@@ -378,7 +387,8 @@ fn damage_in_the_live_log_is_an_error() -> Result<()> {
     Ok(())
 }
 
-/// Counted in reads of the log, which take 16 KiB at a time: neither a look nor a new start goes back to its beginning.
+/// Counts the reads of the WAL, which fetch 16 KiB at a time. Neither a poll nor a new consumer
+/// rereads the WAL from its beginning.
 #[test]
 fn following_reads_only_what_is_new() -> Result<()> {
     let faulty = FaultVfs::new(Arc::new(SimVfs::new()));
@@ -398,7 +408,8 @@ fn following_reads_only_what_is_new() -> Result<()> {
     Ok(())
 }
 
-/// Real threads and files. Each change can be read when it is told; the wait ends when the store is closed.
+/// Uses real threads and files. On the writer's handle, each change is visible to reads by the time
+/// it is emitted. Closing the store ends a consumer's wait.
 #[test]
 fn followers_keep_up_with_writers() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,5 +1,5 @@
-//! Checkpoints: what they hold, what they leave unchanged, and what a crash or a failing disk does
-//! to an unfinished one.
+//! Tests checkpoints: their content, that they leave the original unchanged, and the effect of a
+//! crash or an I/O error on an unfinished checkpoint.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -28,8 +28,8 @@ fn open(vfs: impl Vfs + 'static, dir: &str) -> beachdb::Result<Db> {
     tiny(vfs, &InlineRuntime::new(9)).open(Path::new(dir))
 }
 
-/// A store with data in every possible place: overlapping tables, a memtable waiting to be flushed,
-/// and an active one; with deletes and older versions among them.
+/// Creates a store with data in overlapping SSTables, an immutable memtable and the active
+/// memtable. The data includes tombstones and overwritten versions.
 fn everywhere(vfs: impl Vfs + 'static) -> Db {
     let db = open(vfs, DIR).expect("a store");
     let fill = |from: u32, value: &str| {
@@ -56,7 +56,7 @@ fn everywhere(vfs: impl Vfs + 'static) -> Db {
     db
 }
 
-/// Checks every checksum, the order and the counts of every table.
+/// Verifies the checksums, key order and entry counts of every SSTable.
 fn verify_tables(vfs: &dyn Vfs, db: &Db, dir: &str) {
     for (_, meta) in db.tables() {
         let path = Path::new(dir).join(format!("{}.sst", meta.number));
@@ -74,8 +74,9 @@ fn store_id(vfs: &dyn Vfs, dir: &str) -> StoreId {
     read_header(&*manifest, FileKind::Manifest).expect("its header").store
 }
 
-/// Data from tables, memtables and the log: the copy has the same pairs and the same last sequence number, in a store
-/// with another id that was closed cleanly. Both continue independently, and each survives the deletion of the other.
+/// The original has data in SSTables, memtables and the WAL. The checkpoint has the same pairs and
+/// the same last sequence number, but a different store id, and it is cleanly closed. Both stores
+/// continue independently, and each survives the deletion of the other.
 #[test]
 fn a_checkpoint_is_a_store_of_its_own_with_the_same_content() {
     let vfs = SimVfs::new();
@@ -102,7 +103,7 @@ fn a_checkpoint_is_a_store_of_its_own_with_the_same_content() {
     drop(copy);
     drop(db);
     for dir in [DIR, OUT] {
-        // One is deleted, file by file, and the other stays intact.
+        // Delete one store, file by file. The other must stay intact.
         let lonely = vfs.crash(&CrashPlan::KEEP_ALL);
         let gone = if dir == DIR { OUT } else { DIR };
         for name in lonely.list(Path::new(gone)).expect("names") {
@@ -115,8 +116,8 @@ fn a_checkpoint_is_a_store_of_its_own_with_the_same_content() {
     }
 }
 
-/// The copy and all its file names are durable on return, though nothing in the original was: power
-/// fails right afterwards, under every plan.
+/// Power fails right after `checkpoint` returns, under every crash plan. The copy and all its file
+/// names are durable, even though the original had unsynced writes.
 #[test]
 fn a_checkpoint_is_durable_when_it_returns() {
     let vfs = SimVfs::new();
@@ -130,7 +131,7 @@ fn a_checkpoint_is_durable_when_it_returns() {
     }
 }
 
-/// What a crash during a checkpoint may leave.
+/// Checks the disk images that crashes during a checkpoint leave, and counts the outcomes.
 #[derive(Debug, Default)]
 struct Left {
     seen: BTreeSet<u64>,
@@ -169,9 +170,10 @@ impl Left {
     }
 }
 
-/// The power fails, or the process is killed, at every operation of a checkpoint, under every plan:
-/// the original is unharmed, and the copy is complete, or is not a store yet and can be made again
-/// in the same place. (After a power failure the original may lack what was only buffered.)
+/// The power fails, or the process is killed, at every operation of a checkpoint, under every crash
+/// plan. The original stays intact. The copy is either complete, or is not a store yet and can be
+/// created again in the same directory. (After a power failure the original may lack buffered
+/// writes.)
 #[test]
 fn a_crash_while_a_checkpoint_is_made_leaves_all_of_it_or_a_place_for_it() {
     let vfs = SimVfs::new();
@@ -195,8 +197,8 @@ fn a_crash_while_a_checkpoint_is_made_leaves_all_of_it_or_a_place_for_it() {
     assert!(left.absent > 0 && left.unfinished > by_tier(5, 20) && left.complete > by_tier(0, 5));
 }
 
-/// Each call of a checkpoint fails in turn, once and permanently: the error is reported, the
-/// original stays usable, and the same call succeeds once the fault is gone.
+/// Each file system call of a checkpoint fails in turn, once and permanently. The error is
+/// reported, the original stays usable, and the checkpoint succeeds once the fault is gone.
 #[test]
 fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
     let (mut failed, mut cleared) = (0, 0);
@@ -243,8 +245,8 @@ fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
     assert!(failed > by_tier(14, 100) && cleared > by_tier(7, 50), "{failed} {cleared}");
 }
 
-/// If the file system does not support links, tables are copied, with the same result; any other
-/// error of linking is reported.
+/// If the file system does not support hard links, the SSTables are copied instead. Any other link
+/// error is reported.
 #[test]
 fn what_cannot_be_linked_is_copied() {
     for (kind, copied) in [
@@ -269,8 +271,8 @@ fn what_cannot_be_linked_is_copied() {
     }
 }
 
-/// A non-empty directory is refused, and nothing in it is touched: a store, the store itself, a
-/// foreign file, a store without its CURRENT. An empty directory is fine.
+/// A non-empty target directory is rejected and left untouched, whether it holds another store, the
+/// original store, an unrelated file, or a store without `CURRENT`. An empty directory is accepted.
 #[test]
 fn a_checkpoint_takes_no_place_that_is_taken() {
     let vfs = SimVfs::new();
@@ -291,9 +293,9 @@ fn a_checkpoint_takes_no_place_that_is_taken() {
     db.checkpoint("/beach/new/deep/down").expect("a checkpoint");
 }
 
-/// A read-only handle makes a checkpoint of its own state while a writer is active, and it is
-/// complete even if the writer has removed a table. In the writer's own handle a missing table
-/// would be damage; it is reported, and nothing is left.
+/// A read-only handle checkpoints its own state while a writer is active. The checkpoint is
+/// complete even if the writer has deleted an SSTable. For the writer's handle, a missing SSTable
+/// is corruption: the error is reported, and no partial checkpoint is left.
 #[test]
 fn a_reader_makes_a_checkpoint_of_its_moment() {
     let vfs = SimVfs::new();
@@ -316,9 +318,9 @@ fn a_reader_makes_a_checkpoint_of_its_moment() {
     assert_eq!(vfs.list(Path::new("/beach/third")).expect("names"), ["LOCK"]);
 }
 
-/// A reader is refreshed and sees new writes: a table with the number that was next when the reader
-/// was opened, and a pair that is only in the log. Its checkpoint writes a new table for that pair,
-/// which needs an unused number.
+/// After a refresh, a read-only handle sees an SSTable with the file number that was next when the
+/// handle was opened, and a pair that is only in the WAL. Its checkpoint writes a new SSTable for
+/// that pair, which needs an unused file number.
 #[test]
 fn a_reader_that_moved_on_makes_a_checkpoint_with_numbers_of_its_own() {
     let vfs = SimVfs::new();
@@ -336,8 +338,8 @@ fn a_reader_that_moved_on_makes_a_checkpoint_with_numbers_of_its_own() {
     assert_eq!(content_of(&copy), content_of(&db));
 }
 
-/// A write during the checkpoint, while it writes out the memtables, is not included, not even
-/// where only a later read would see it.
+/// A write arrives while the checkpoint writes out the memtables. The checkpoint does not contain
+/// it, not even as an entry that would become visible after further writes.
 #[test]
 fn what_is_written_while_a_checkpoint_is_made_is_not_in_it() {
     let sim = SimVfs::new();
@@ -365,15 +367,16 @@ fn what_is_written_while_a_checkpoint_is_made_is_not_in_it() {
     assert_eq!(content_of(&copy).len(), content.len() + 1);
 }
 
-/// Somebody deletes the same range again and again, also while the checkpoint is made and while its tables are
-/// written: nobody waits, and what had been deleted before is not in it.
+/// The same range is deleted repeatedly: before the checkpoint, when it starts, and while it writes
+/// its SSTables. The deletes do not block, and keys deleted before the checkpoint are not in it.
 #[test]
 fn what_was_deleted_before_a_checkpoint_is_not_in_it() {
     let sim = SimVfs::new();
     let waiting: Arc<Mutex<Option<Weak<Db>>>> = Arc::default();
     let hook = Arc::clone(&waiting);
     let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |call, path, _| {
-        // Right after the moment was taken, and while a memtable is written.
+        // Delete right after the checkpoint has taken its snapshot, and while it writes out a
+        // memtable.
         let is_time = path.ends_with("CHECKPOINT.tmp") && call == OpKind::Create
             || path.to_string_lossy().contains(".sst") && call == OpKind::Write;
         let db = is_time.then(|| hook.lock().take()).flatten().and_then(|db| db.upgrade());
@@ -411,8 +414,9 @@ fn a_poisoned_store_can_be_saved_by_a_checkpoint() {
     assert_eq!(content_of(&copy), content);
 }
 
-/// On a real directory, while a thread writes pairs of related keys: each checkpoint has both keys or
-/// neither, ends at the reported sequence number, and holds everything acknowledged before it was requested.
+/// Takes checkpoints on a real directory while a thread writes pairs of related keys. Each
+/// checkpoint has both keys or neither, ends at the reported sequence number, and holds every write
+/// acknowledged before it was requested.
 #[test]
 fn checkpoints_beside_a_writer_are_whole() {
     let place = tempfile::tempdir().expect("a directory");

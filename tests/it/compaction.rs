@@ -1,4 +1,5 @@
-//! Compaction from the user's point of view: what it keeps, what space it frees, and when files are removed.
+//! Tests compaction from the user's point of view: which data it keeps, how much space it frees,
+//! and when files are deleted.
 
 mod damage;
 mod join;
@@ -25,12 +26,13 @@ fn compact_all(db: &Db) {
     db.compact::<&[u8], _>(ALL).expect("compact");
 }
 
-/// Entries in all tables, older versions and tombstones included.
+/// Returns the number of entries in all SSTables, including older versions and tombstones.
 fn entries(db: &Db) -> u64 {
     db.stats().levels.iter().map(|level| level.entries).sum()
 }
 
-/// Sets the keys `key000` and so on with these numbers, in one batch.
+/// Writes the keys with these numbers (`key000` and so on) in one batch. Deletes them if `value` is
+/// `None`.
 fn write(db: &Db, numbers: impl IntoIterator<Item = u32>, value: Option<&str>) {
     let mut batch = WriteBatch::new();
     for n in numbers {
@@ -43,7 +45,7 @@ fn write(db: &Db, numbers: impl IntoIterator<Item = u32>, value: Option<&str>) {
     db.write(batch, Durability::Buffered).expect("write");
 }
 
-/// A store without background work of its own.
+/// A store whose background jobs run only when the test drives its runtime.
 struct Store {
     sim: SimVfs,
     runtime: InlineRuntime,
@@ -61,7 +63,7 @@ impl Store {
         Store { sim, runtime, db }
     }
 
-    /// Table files that are not in the tree.
+    /// Runs all pending jobs, and returns the numbers of the SSTable files that are not live.
     fn left_over(&self) -> BTreeSet<u64> {
         self.runtime.run_until_idle();
         table_files(&self.sim).difference(&live_tables(&self.db)).copied().collect()
@@ -74,9 +76,10 @@ fn trees() -> impl Iterator<Item = Shape> {
     (0..3).flat_map(move |strategy| [1, 2000, 32 << 20].map(shape(strategy)))
 }
 
-/// Four snapshots are taken, then everything is overwritten and deleted, and compacted repeatedly,
-/// completely and in parts: each snapshot still reads exactly its own state. Once one is dropped,
-/// compaction frees what only it could see, and in the end there is one entry per key.
+/// Takes four snapshots, then overwrites or deletes every key, and runs full and partial
+/// compactions repeatedly. Each snapshot still reads exactly its own state. Once a snapshot is
+/// dropped, compaction frees the versions that only it could see. In the end there is one entry per
+/// key.
 #[test]
 fn a_snapshot_reads_its_state_through_compactions_of_everything() {
     for tree in trees().step_by(by_tier(4, 1)) {
@@ -103,8 +106,8 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
             assert!(entries(db) < before, "{} entries, {before} before: {tree:?}", entries(db));
             before = entries(db);
             held.remove(0);
-            // Tables that a snapshot does not see completely are merged again only together with something that
-            // overlaps them.
+            // SSTables that a snapshot does not see completely are compacted again only together
+            // with overlapping data, so write some.
             write(db, 0..20, Some("last"));
             write(db, 40..60, Some("last"));
             write(db, 20..40, None);
@@ -116,8 +119,8 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
     }
 }
 
-/// An iterator, a snapshot's iterator, and a read-only handle keep using tables that a compaction
-/// has replaced; their files stay until the last of these is dropped, and are then removed.
+/// An iterator, a snapshot's iterator and a read-only handle keep using SSTables that a compaction
+/// has replaced. The files stay until the last iterator is dropped, and are then deleted.
 #[test]
 fn files_stay_while_they_are_read_and_then_go() {
     for tree in trees() {
@@ -145,7 +148,8 @@ fn files_stay_while_they_are_read_and_then_go() {
         assert_eq!(store.left_over(), inputs, "the other iterator still reads: {tree:?}");
         assert_eq!(later.rev().count(), content.len());
         assert_eq!(store.left_over(), BTreeSet::new(), "{tree:?}");
-        // A read-only handle counts as another process: it keeps the files open, but not their names.
+        // A read-only handle acts like another process: it keeps the files open, but does not
+        // prevent their deletion.
         assert_eq!(content_of(&reader), content);
         reader.refresh().expect("refresh");
         assert!(content_of(&reader).is_empty());
@@ -168,12 +172,13 @@ fn what_is_deleted_and_merged_leaves_nothing() {
     }
 }
 
-/// A table moves down unchanged if nothing lies below it: same file, same number.
+/// An SSTable that overlaps nothing below it moves down by a trivial move, and keeps its file and
+/// number.
 #[test]
 fn what_overlaps_nothing_is_moved() {
     let tree = Shape { memtable_size: 1 << 20, ..TINY };
     let store = Store::new(tree);
-    // Compresses so well that the table is worth keeping as it is.
+    // This value compresses so well that rewriting the SSTable would gain nothing.
     let value = "v".repeat(500);
     for round in 0..3 {
         write(&store.db, round * 50..round * 50 + 50, Some(&value));
@@ -189,7 +194,7 @@ fn what_overlaps_nothing_is_moved() {
     assert_eq!(content_of(&store.db).len(), 150);
 }
 
-/// Above its size limit, a FIFO store drops its oldest tables completely, and keeps the newest.
+/// Above its size limit, a FIFO store drops its oldest SSTables completely and keeps the newest.
 #[test]
 fn the_oldest_tables_are_forgotten_first() {
     let strategy = Strategy::Fifo { size_max: 20_000 };
@@ -211,9 +216,9 @@ fn the_oldest_tables_are_forgotten_first() {
     assert_eq!(store.left_over(), BTreeSet::new());
 }
 
-/// A compaction moves a tombstone to the bottom while a newer table with its key stays in L0. The
-/// tombstone is dropped there, and every compaction requested for its range ends: the newer table
-/// is no reason to keep it.
+/// A compaction moves a tombstone to the bottom level while a newer SSTable with the same key stays
+/// in L0. The newer SSTable is no reason to keep the tombstone. So the tombstone is dropped, and a
+/// manual compaction of its range terminates.
 #[test]
 fn a_newer_table_above_keeps_no_tombstone_alive() {
     let store = Store::new(Shape { memtable_size: 1, ..TINY });
@@ -233,8 +238,8 @@ fn a_newer_table_above_keeps_no_tombstone_alive() {
     assert_eq!(content_of(db).len(), 1);
 }
 
-/// A batch of tables is compacted while others are flushed between the steps, in every order of two
-/// workers over sixteen steps: nothing is lost, whatever came first.
+/// Interleaves flushes with the steps of a compaction, in every order of the two workers over
+/// twelve steps. No order loses a write.
 #[test]
 fn flushes_between_the_steps_of_a_merge_stay_above_it() {
     for order in (0..1u32 << 12).step_by(by_tier(173, 1)) {
@@ -257,8 +262,9 @@ fn flushes_between_the_steps_of_a_merge_stay_above_it() {
     }
 }
 
-/// Four hundred tables are waiting when the store opens with a strategy that compacts them, and there are no
-/// writes: the marks of all those jobs fit in the preallocated log, as a full disk would require.
+/// The store opens with four hundred SSTables that are due for compaction, and gets no further
+/// writes. The sync marks of all these jobs must fit in the preallocated WAL, because on a full
+/// disk it could not grow.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_marks_of_many_jobs_stay_within_the_log() {
@@ -289,7 +295,8 @@ fn the_marks_of_many_jobs_stay_within_the_log() {
     assert_eq!(Some(size), after.logs.map(|(_, bytes)| bytes), "the closes had no room");
 }
 
-/// While writes go on, a quarter as much may lie above the bottom as in it; a minute after the last flush, a tenth.
+/// During writes, the upper levels may hold a quarter as many bytes as the bottom level. A minute
+/// after the last flush, they may hold only a tenth.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_store_at_rest_becomes_smaller() {

@@ -1,4 +1,5 @@
-//! Real threads: group commit, whole batches, readers during flushes, and a failed sync that affects many writers.
+//! Tests with real threads: group commit, batch atomicity, readers during flushes, and a failed
+//! sync that affects many writers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -41,8 +42,8 @@ fn put(db: &Db, key: &str, value: &str, durability: Durability) -> beachdb::Resu
     db.write(batch, durability).map(|seqno| seqno.0)
 }
 
-/// Eight threads make durable writes at once: each write gets a unique sequence number without
-/// gaps, each thread's numbers ascend, every write is there, and they share syncs.
+/// Eight threads make durable writes at once. The sequence numbers are unique, have no gaps, and
+/// ascend within each thread. Every write is present, and the writers share syncs.
 #[test]
 fn writers_that_wait_share_a_sync() {
     let sim = slow_syncs();
@@ -71,7 +72,8 @@ fn writers_that_wait_share_a_sync() {
     assert_eq!(db.iter().count(), 800);
 }
 
-/// The number that a snapshot shows under every key: the same in every way of reading.
+/// Returns the number that a snapshot shows under all keys, and asserts that `multi_get` and both
+/// scan directions agree.
 fn one_number(snapshot: &Snapshot) -> u64 {
     let number =
         |value: &[u8]| -> u64 { String::from_utf8_lossy(value).trim().parse().expect("a number") };
@@ -97,9 +99,10 @@ fn write_number(db: &Db, number: u64, durability: Durability) -> u64 {
     db.write(batch, durability).expect("write").0
 }
 
-/// Writers set five keys to one number in each batch, some synced and some buffered, while memtables
-/// fill up and are flushed. Readers see the same number under all five, through snapshots, iterators and
-/// `multi_get`; a writer sees its own write, and never an older state afterwards.
+/// Each batch sets five keys to the same number. Some batches are synced and some are buffered,
+/// while memtables fill up and are flushed. Readers see the same number under all five keys,
+/// through snapshots, iterators and `multi_get`. A writer sees its own write, and never an older
+/// state afterwards.
 #[test]
 fn batches_are_whole_to_every_reader() {
     let count: u64 = by_tier(80, 400);
@@ -168,8 +171,8 @@ fn batches_are_whole_to_every_reader() {
     one_number(&db.snapshot());
 }
 
-/// Threads make synced and buffered writes at once, and then power fails: what is left is a prefix
-/// by sequence number, with every write acknowledged as durable.
+/// Threads make synced and buffered writes at once, and then power fails. The surviving writes are
+/// a prefix by sequence number, and include every write acknowledged as durable.
 #[test]
 fn a_power_loss_leaves_a_prefix_of_what_many_wrote() {
     for round in 0..by_tier(1, 8) {
@@ -226,8 +229,8 @@ fn a_power_loss_leaves_a_prefix_of_what_many_wrote() {
     }
 }
 
-/// A sync waits while that of a write fails, which loses data that both should make durable: the
-/// second fails too, though the disk would report success.
+/// A `sync` call waits while a write's fsync fails. That failure loses data that both calls should
+/// make durable, so `sync` fails too, although a second fsync would report success.
 #[test]
 fn a_sync_that_waited_for_a_failed_one_fails_too() {
     let faulty = FaultVfs::over_sim(SimVfs::new());
@@ -262,8 +265,8 @@ fn a_sync_that_waited_for_a_failed_one_fails_too() {
     });
 }
 
-/// A sync fails while eight threads write: its whole group fails, and so does everything later;
-/// whatever was acknowledged is there after a power failure.
+/// A sync fails while eight threads write. Its whole commit group fails, and so does every later
+/// write. Every acknowledged write survives a power failure.
 #[test]
 fn a_failed_sync_fails_its_whole_group() {
     let mut failures = 0;
@@ -308,9 +311,9 @@ fn a_failed_sync_fails_its_whole_group() {
     assert!(failures > 12, "no group had more than one writer: {failures}");
 }
 
-/// Readers open the store again and again while a writer rotates logs, flushes and rolls manifests
-/// over: each sees whole batches from one point in time, never older than before, and none mistakes
-/// the writer's work for damage.
+/// Readers open the store repeatedly while a writer rotates WALs, flushes and rolls over manifests.
+/// Each reader sees whole batches from one point in time, never older than at its previous open. No
+/// reader mistakes a write in progress for corruption.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_reader_never_takes_a_busy_writer_for_damage() {

@@ -1,5 +1,5 @@
-//! Corner cases of the engine: threads that wait for the same thing, full disks, read-only handles
-//! and store creation next to a writer, hostile and foreign files.
+//! Corner cases of the engine: threads that wait for the same event, full disks, read-only opens
+//! and store creation that race with a writer, and malformed and foreign files.
 
 mod manifests;
 
@@ -51,8 +51,8 @@ fn count_files(sim: &SimVfs, part: &str) -> usize {
     sim.dump().keys().filter(|path| path.to_string_lossy().contains(part)).count()
 }
 
-/// Several threads flush while no table can be created: none may get a success. Each failure is
-/// reported to only one of them, so the others wait for the next.
+/// Several threads call `flush` while no SSTable can be created, so no call may succeed. Each
+/// failure is reported to only one thread, and the others wait for the next failure.
 #[test]
 fn a_flush_that_did_not_happen_is_not_reported_as_done() {
     let vfs = FaultVfs::over_sim(SimVfs::new());
@@ -72,8 +72,8 @@ fn a_flush_that_did_not_happen_is_not_reported_as_done() {
     assert_eq!(lies.into_inner(), 0);
 }
 
-/// Many memtables are flushed without a sync; a later sync costs only as much as the remaining
-/// logs, and the handles of dropped logs are closed.
+/// Many memtables are flushed without a sync. A later sync covers only the remaining WALs, and the
+/// handles of obsolete WALs are closed.
 #[test]
 fn logs_that_were_flushed_are_not_kept_to_be_synced() {
     let sim = SimVfs::new();
@@ -87,7 +87,8 @@ fn logs_that_were_flushed_are_not_kept_to_be_synced() {
     assert!(sim.sync_count() - before <= 3, "{} syncs", sim.sync_count() - before);
 }
 
-/// A store whose first of two logs has a synced record, overwritten with zeros after the header.
+/// Opens a store with two WALs. The first WAL had a synced record, but everything after its header
+/// is overwritten with zeros.
 fn store_with_a_wiped_log(manifest_size: u64) -> Result<Db> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let options =
@@ -110,8 +111,8 @@ fn store_with_a_wiped_log(manifest_size: u64) -> Result<Db> {
     options(&image).open(DIR)
 }
 
-/// No later log makes a promise, so only the manifest knows that the wiped log was synced, and it
-/// must still know after a rollover.
+/// No later WAL holds a promise for the wiped WAL, so only the manifest records that it was synced.
+/// A manifest rollover must preserve this promise.
 #[test]
 fn a_wiped_log_is_noticed_after_a_rollover_too() {
     for size in [1 << 20, 1] {
@@ -120,8 +121,9 @@ fn a_wiped_log_is_noticed_after_a_rollover_too() {
     }
 }
 
-/// A value of zeros with a single set bit is torn by sectors: if the sector with the bit is lost, or is the only
-/// one left, the result is one bit away from a whole frame or from zeros. It is a legal crash all the same.
+/// A crash tears a value that is all zeros except for one bit. If the sector with that bit is lost,
+/// or is the only one left, the result is one bit away from an intact frame or from all zeros. This
+/// resembles a bit flip, but is a legal result of a crash.
 #[test]
 fn a_torn_value_with_a_lone_bit_is_not_called_damage() {
     for size in [600, 1500, 3000] {
@@ -189,7 +191,7 @@ fn a_worker_that_panicked_hangs_nobody() {
     writers_get_an_error(db);
 }
 
-/// Panics when a failed job is reported to it.
+/// A listener that panics on a `JobFailed` event.
 #[derive(Debug)]
 struct Outraged;
 
@@ -211,8 +213,8 @@ fn a_listener_that_panicked_hangs_nobody() {
     writers_get_an_error(db);
 }
 
-/// An unlimited memtable size and unlimited table sizes: flushes happen only on request, and no sum
-/// of limits overflows.
+/// With unlimited memtable and SSTable sizes, flushes happen only on request, and no sum of limits
+/// overflows.
 #[test]
 fn a_store_without_limits_flushes_and_compacts() {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -231,11 +233,13 @@ fn a_store_without_limits_flushes_and_compacts() {
     }
 }
 
-/// The first write to the log waits until four other writers have queued up. The second, a group
-/// commit for all four, waits until one more has queued up, and then panics, which only a bug in
-/// the engine can cause. The leader's thread gets the panic, its followers and the last writer an
-/// error, and nobody waits forever. What was written before the panic is readable, also after
-/// reopening. The last writer shows that leadership was handed on.
+/// The first WAL write blocks until four other writers have queued up. The second WAL write, a
+/// group commit for all four, blocks until one more writer has queued up, and then panics. Only a
+/// bug in the engine could cause such a panic.
+///
+/// The leader's thread gets the panic. The rest of its group and the last writer get an error, and
+/// no thread waits forever. The last writer's error shows that leadership was handed on. Data
+/// written before the panic is readable, also after reopening.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
 fn a_commit_that_panicked_hangs_nobody() {
@@ -244,7 +248,7 @@ fn a_commit_that_panicked_hangs_nobody() {
     let (release, released) = mpsc::channel::<()>();
     let (gate, writes) = (Mutex::new((reach, released)), AtomicU64::new(0));
     let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |what, path, size| {
-        // Smaller writes are the header and the marks from creating the store.
+        // Smaller writes are the header and the sync marks from creating the store.
         if what == OpKind::Write && path.to_string_lossy().ends_with(".wal") && size > 900 {
             let gate = gate.lock();
             gate.0.send(()).expect("the test waits");
@@ -265,7 +269,7 @@ fn a_commit_that_panicked_hangs_nobody() {
     };
     let arrived = || assert!(reached.recv_timeout(PATIENCE).is_ok(), "no write came");
     let go_on = || {
-        // Time for the started threads to queue up after the write.
+        // Give the started threads time to queue up behind the blocked write.
         thread::sleep(Duration::from_millis(100));
         release.send(()).expect("a write waits");
     };
@@ -296,7 +300,7 @@ fn a_commit_that_panicked_hangs_nobody() {
     assert_eq!(keys_of(&db), ["first"]);
 }
 
-/// A writer that works step by step.
+/// A writer that the test drives step by step.
 #[derive(Clone)]
 struct Busy {
     db: Arc<Db>,
@@ -324,8 +328,9 @@ impl Busy {
     }
 }
 
-/// Opens a reader; at its call number `at`, or from then on, the writer writes `burst` pairs. Returns
-/// whether there was such a call.
+/// Opens the store read-only. At the reader's file system call number `at`, the writer writes
+/// `burst` pairs. Unless `once` is set, it does so at the following calls too. Returns whether the
+/// reader made that call.
 fn read_beside_a_burst(at: u64, burst: u64, once: bool) -> bool {
     let sim = SimVfs::new();
     let busy = Busy::new(&sim);
@@ -336,7 +341,7 @@ fn read_beside_a_burst(at: u64, burst: u64, once: bool) -> bool {
         let (calls, busy) = (Arc::clone(&calls), busy.clone());
         FaultVfs::watched(Arc::new(sim), move |_, _, _| {
             let call = calls.fetch_add(1, Ordering::Relaxed);
-            // Limited, since a reader that is always disturbed gives up.
+            // Limit the bursts, because a reader that is interrupted every time gives up.
             let due = if once { call == at } else { (at..at + 40).contains(&call) };
             if due {
                 busy.write(burst);
@@ -354,8 +359,9 @@ fn read_beside_a_burst(at: u64, burst: u64, once: bool) -> bool {
     calls.load(Ordering::Relaxed) > at
 }
 
-/// At each single call that a reader makes while opening, the writer does a little or a lot: the
-/// reader opens, and sees a prefix with everything written before.
+/// At each file system call of a read-only open, the writer writes a few pairs or many. The open
+/// succeeds, and the reader sees a prefix of the writes that includes all writes from before the
+/// open.
 #[test]
 fn a_reader_opens_whatever_the_writer_does_meanwhile() {
     for burst in by_tier(&[1][..], &[1, 3, 8, 25]).iter().copied() {
@@ -366,8 +372,8 @@ fn a_reader_opens_whatever_the_writer_does_meanwhile() {
     }
 }
 
-/// A reader reaches a record that is being written. At its second look the record is complete, so
-/// it never was a torn tail.
+/// A reader reaches a record that is being written. When the reader retries, the record is
+/// complete, so it is not reported as a torn tail.
 #[test]
 fn a_record_that_is_being_written_is_no_torn_tail() {
     let sim = SimVfs::new();
@@ -379,7 +385,7 @@ fn a_record_that_is_being_written_is_no_torn_tail() {
     let looks = AtomicU64::new(0);
     let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |what, path, _| {
         if what == OpKind::Open && path.ends_with("CURRENT") {
-            // The writer is suspended in the middle of it for a while.
+            // Simulate a writer that is suspended in the middle of the record for a while.
             let early = looks.fetch_add(1, Ordering::Relaxed) < 3;
             let half = |bytes: &mut Vec<u8>| bytes[end..end + 20].fill(0xbe);
             sim.install(&log, &whole)?;
@@ -391,7 +397,8 @@ fn a_record_that_is_being_written_is_no_torn_tail() {
     assert_eq!(reader.recovery().dropped, []);
 }
 
-/// A log that no edit names is unreadable: that may be damage, so it is not skipped.
+/// A WAL that the manifest does not list cannot be read. It might indicate corruption, so it is not
+/// skipped.
 #[test]
 fn an_unnamed_log_that_cannot_be_read_is_an_error() {
     let (sim, runtime) = empty_store();
@@ -403,8 +410,8 @@ fn an_unnamed_log_that_cannot_be_read_is_an_error() {
     assert!(matches!(reader(), Err(Error::Io { .. })));
 }
 
-/// Opens a store in an empty directory; at call number `at`, another process creates one there
-/// first, and closes it or continues. Returns whether there was such a call.
+/// Opens a store in an empty directory. Just before file system call number `at`, a second process
+/// creates a store there, and closes it if `close` is set. Returns whether that call was made.
 fn create_beside_another(at: u64, close: bool) -> bool {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     sim.create_dir_all(Path::new(DIR)).expect("a directory");
@@ -431,8 +438,8 @@ fn create_beside_another(at: u64, close: bool) -> bool {
     calls.load(Ordering::Relaxed) > at
 }
 
-/// Two processes create the same store: whenever one interferes, the other finds it locked or
-/// finished, never half-created.
+/// Two processes create the same store. Wherever one interrupts the other, the store is found
+/// locked or complete, never half-created.
 #[test]
 fn a_store_that_is_being_created_is_not_called_damaged() {
     for close in [true, false] {
@@ -441,8 +448,8 @@ fn a_store_that_is_being_created_is_not_called_damaged() {
     }
 }
 
-/// A disk on which, once `armed`, the worker's directory sync after renaming CURRENT fails; it
-/// announces that 300 ms before.
+/// Returns a disk on which, once `armed` is set, the flush worker's directory sync fails after it
+/// renames `CURRENT`. A message is sent on `failing` 300 ms before the failure.
 fn rename_of_unknown_outcome(armed: Arc<AtomicBool>, say: mpsc::Sender<()>) -> FaultVfs {
     let renamed = AtomicBool::new(false);
     FaultVfs::watched(Arc::new(SimVfs::new()), move |what, path, _| {
@@ -460,8 +467,9 @@ fn rename_of_unknown_outcome(armed: Arc<AtomicBool>, say: mpsc::Sender<()>) -> F
     })
 }
 
-/// The worker rolls the manifest over, and it is unknown which of the two is current. A writer that waits for
-/// the manifest at that moment must not append its edit to the old one and get an acknowledgement.
+/// The flush worker rolls over the manifest, and a failure leaves it unknown which manifest is
+/// current. A writer that is waiting for the manifest must not append its edit to the old manifest
+/// and be acknowledged.
 #[test]
 fn nothing_is_appended_to_a_manifest_whose_successor_may_count() {
     let (say, said) = mpsc::channel();
@@ -474,7 +482,7 @@ fn nothing_is_appended_to_a_manifest_whose_successor_may_count() {
     }
     db.flush().expect("flush");
     armed.store(true, Ordering::Relaxed);
-    // Until the worker gets there, however busy the machine is.
+    // Keep writing until the worker reaches the failing sync, however busy the machine is.
     for n in 0..1_000_000 {
         if said.try_recv().is_ok() || put(&db, &format!("more{n}"), 300, Durability::Sync).is_err()
         {
@@ -519,13 +527,13 @@ fn a_write_past_the_last_sequence_number_is_refused() {
     assert_eq!(again.expect("open"), ["a"]);
 }
 
-/// Hostile totals do not cause a panic.
+/// Counters with maximum values in the manifest do not cause a panic.
 #[test]
 fn hostile_totals_do_not_panic() {
     open_with_totals(7);
 }
 
-/// Nor does a hostile number of edits.
+/// An edit count near the maximum in the manifest does not cause a panic.
 #[test]
 fn a_hostile_number_of_edits_does_not_panic() {
     open_with_totals(u64::MAX - 1);
@@ -549,7 +557,7 @@ fn open_with_totals(edits: u64) {
     db.flush().expect("flush");
 }
 
-/// A large file with a log's name and foreign content is read piece by piece.
+/// A large file that is named like a WAL but has foreign content is read in chunks.
 #[test]
 fn a_large_foreign_file_is_not_read_at_once() {
     let (sim, runtime) = empty_store();
@@ -569,7 +577,7 @@ fn a_large_foreign_file_is_not_read_at_once() {
     assert!((1..=1 << 20).contains(&largest), "{largest} bytes at once");
 }
 
-/// Neither end of an iterator returns what the other has passed, not even after a seek.
+/// Neither end of an iterator returns a key that the other end has passed, not even after a seek.
 #[test]
 fn the_back_stops_where_the_front_was_moved() {
     let sim = SimVfs::new();

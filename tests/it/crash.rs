@@ -10,7 +10,8 @@ use beachdb::vfs::sim::SimVfs;
 
 use crate::history::{DIR, HistoryStep, KeyChange, Setup, Shape, TINY, tiny};
 
-/// Crashes the history at each operation, in every way.
+/// Crashes the history at each operation, under every crash plan, and returns the campaign's
+/// counts.
 pub(crate) fn crashed(shape: Shape, steps: &[HistoryStep]) -> PowerCounts {
     let setup = Setup { seed: 1, shape, steps: steps.to_vec() };
     let counts = crash_everywhere(&setup, 0, &Arc::default());
@@ -19,7 +20,7 @@ pub(crate) fn crashed(shape: Shape, steps: &[HistoryStep]) -> PowerCounts {
     counts
 }
 
-/// The quick tier's case of the sweeps that crash a long history: the power fails at each operation of a
+/// A short version of the crash sweeps, for the quick tier. The power fails at each operation of a
 /// write, an ingest with its flush, and a compaction.
 #[test]
 fn a_crash_in_each_kind_of_step_leaves_a_prefix() {
@@ -34,9 +35,10 @@ fn a_crash_in_each_kind_of_step_leaves_a_prefix() {
     assert!(seen.torn_tails > 0 && seen.lost_batches > 0 && seen.recoveries_crashed > 0);
 }
 
-/// Creation, synced and buffered writes, batches, a flush, a rotation, a rollover, reopening of
-/// every kind: at each operation, under each plan, the store opens and holds a prefix with
-/// everything acknowledged as durable; and it can be written to, closed and opened again.
+/// The history covers creation, synced and buffered writes, batches, a flush, a WAL rotation, a
+/// manifest rollover and every kind of reopening. After a crash at any operation, under any plan,
+/// the store opens and holds a prefix that includes every write acknowledged as durable. It can
+/// then be written to, closed and opened again.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_crash_anywhere_leaves_a_prefix_with_everything_durable() {
@@ -71,9 +73,10 @@ fn a_crash_anywhere_leaves_a_prefix_with_everything_durable() {
     assert!(seen.recoveries_crashed > 100);
 }
 
-/// Partial and full compactions into many tables, with snapshots and iterators held, a flush
-/// between a job's steps, and reopening in between: at each operation, under each plan, the store
-/// opens with the old tree or the new one, without orphans, and holds a prefix.
+/// The history covers partial and full compactions into many SSTables, with snapshots and iterators
+/// held, a flush between a job's steps, and reopening. After a crash at any operation, under any
+/// plan, the store opens with the old tree or the new one, has no orphans, and holds a prefix of
+/// the writes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_crash_in_a_compaction_leaves_the_old_tree_or_the_new() {

@@ -1,5 +1,6 @@
-//! Every bit of every file is flipped, and every file truncated, overwritten, emptied, deleted and
-//! replaced: the store reports it, naming the file, or returns exactly the data that was written.
+//! Flips every bit of every file, and truncates, overwrites, empties, deletes and replaces every
+//! file. The store must either report the corruption and name the file, or return exactly the data
+//! that was written.
 
 mod exchanged;
 mod tails;
@@ -20,14 +21,15 @@ use crate::support::by_tier;
 /// The quick tier tries one in this many of the places that the full tier corrupts.
 const STRIDE: usize = by_tier(97, 1);
 
-/// Small logs, so that every byte can be tried; flushes only on request.
+/// Returns options with small WALs, so that every byte can be tried. Flushes happen only on
+/// request.
 fn options(vfs: &SimVfs, seed: u64) -> Options {
     let runtime = InlineRuntime::new(seed);
     tiny(vfs.clone(), &runtime).memtable_size(1 << 20).manifest_size(1 << 20)
 }
 
-/// A store with a bit of everything: two overlapping tables, overwritten and deleted keys, and a
-/// log with synced and buffered batches.
+/// Creates a store with two overlapping SSTables, overwritten and deleted keys, and a WAL with
+/// synced and buffered batches.
 fn write_store(vfs: &SimVfs, seed: u64) -> Db {
     let db = options(vfs, seed).open(DIR).expect("a store");
     for n in 0..12 {
@@ -47,13 +49,13 @@ fn write_store(vfs: &SimVfs, seed: u64) -> Db {
     db
 }
 
-/// The closed store and its content.
+/// Returns a cleanly closed store and its content.
 fn closed_store(seed: u64) -> (SimVfs, Content) {
     let vfs = SimVfs::new();
     let db = write_store(&vfs, seed);
     let content = content_of(&db);
     db.close().expect("close");
-    // Opened and closed once more, so that there is a pair of close frames inside the log.
+    // Open and close once more, so that there is a pair of close frames in the middle of the WAL.
     let db = options(&vfs, seed + 100).open(DIR).expect("open");
     db.put("last", "one").expect("put");
     let content = content_of(&db).into_iter().chain(content).collect();
@@ -61,7 +63,7 @@ fn closed_store(seed: u64) -> (SimVfs, Content) {
     (vfs.crash(&CrashPlan::KEEP_ALL), content)
 }
 
-/// The store as a kill leaves it right after a durable write.
+/// Returns a store that was killed right after a durable write, and its content.
 fn killed_store(seed: u64) -> (SimVfs, Content) {
     let vfs = SimVfs::new();
     let db = write_store(&vfs, seed);
@@ -69,7 +71,8 @@ fn killed_store(seed: u64) -> (SimVfs, Content) {
     (vfs.kill().crash(&CrashPlan::KEEP_ALL), content)
 }
 
-/// A store that was recovered once and closed, with two logs, of which the older one is settled.
+/// Returns a store that was recovered once and then closed, and its content. It has two WALs, and
+/// recovery has fixed the end of the older one.
 fn recovered_store(seed: u64) -> (SimVfs, Content) {
     let (vfs, content) = killed_store(seed);
     let db = options(&vfs, seed + 100).open(DIR).expect("open");
@@ -88,18 +91,18 @@ fn is_log(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "wal")
 }
 
-/// Where damage was noticed.
+/// Where corruption was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Found {
     AtOpen,
     OnRead,
-    /// Opening dropped it and reported that, and all the data was right.
+    /// Recovery dropped the corrupt bytes as a torn tail and reported that. All data was correct.
     AsTail,
-    /// Nowhere, and all the data was right.
+    /// The corruption was not detected, and all data was correct.
     Nowhere,
 }
 
-/// The number of each result, by file name.
+/// How often each outcome occurred, by file name.
 type Tally = BTreeMap<(String, Found), u64>;
 
 fn count(tally: &Tally, found: Found, of: impl Fn(&str) -> bool) -> u64 {
@@ -107,7 +110,7 @@ fn count(tally: &Tally, found: Found, of: impl Fn(&str) -> bool) -> u64 {
     matching.map(|(_, count)| count).sum()
 }
 
-/// The file that an error is about; panics if the error is not about damage.
+/// Returns the file that an error names. Panics if the error is not about corruption.
 fn culprit(error: &Error, what: &str) -> PathBuf {
     match error {
         Error::Corruption(found) => found.path.clone(),
@@ -116,14 +119,14 @@ fn culprit(error: &Error, what: &str) -> PathBuf {
     }
 }
 
-/// Reads everything in every way; panics on wrong data.
+/// Reads all data with gets and scans, and returns the errors. Panics on wrong data.
 fn read_errors(db: &Db, expected: &Content, what: &str) -> Vec<Error> {
     let others = [&b"key01"[..], b"key03", b"key05", b"absent", b"zz"].map(<[u8]>::to_vec);
     errors_of(db, expected, &others).unwrap_or_else(|broken| panic!("{what}: {broken:?}"))
 }
 
-/// Opens a damaged store, for writing and read-only, and reads everything. Errors must be about one
-/// of the `culprits`.
+/// Opens a corrupt store, for writing and read-only, and reads everything. Every error must name
+/// one of the `culprits`, unless that list is empty.
 fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -> Found {
     let check = |error: &Error| {
         let path = culprit(error, what);
@@ -152,7 +155,7 @@ fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -
     }
 }
 
-/// Damages one file in a copy of the store, and examines it.
+/// Corrupts one file in a copy of the store, and returns where the corruption is detected.
 fn damage(
     (vfs, expected): &(SimVfs, Content),
     path: &Path,
@@ -170,7 +173,8 @@ fn note(tally: &mut Tally, path: &Path, found: Found) {
     *tally.entry((name, found)).or_default() += 1;
 }
 
-/// How far a log or manifest promises, in its own frames, to be synced.
+/// Returns the offset up to which a WAL or manifest is synced, according to the promises in its own
+/// frames.
 fn promised(vfs: &SimVfs, path: &Path) -> u64 {
     let kind = if is_log(path) { FileKind::Wal } else { FileKind::Manifest };
     let file = vfs.open(path, Access::Read).expect("a file");
@@ -180,7 +184,8 @@ fn promised(vfs: &SimVfs, path: &Path) -> u64 {
     scan.promised
 }
 
-/// Flips every bit; in the unused zeros of a log, one per byte.
+/// Flips every bit of the selected files in turn. In the unused zeros of a WAL, flips only one bit
+/// per byte.
 fn flip_every_bit(store: &(SimVfs, Content), which: impl Fn(&Path) -> bool) -> Tally {
     let mut tally = Tally::new();
     for (path, bytes) in store_files(&store.0).into_iter().filter(|(path, _)| which(path)) {
@@ -199,9 +204,9 @@ fn flip_every_bit(store: &(SimVfs, Content), which: impl Fn(&Path) -> bool) -> T
     tally
 }
 
-/// Each bit of CURRENT, the manifest and the log of a closed store, including the log's unused
-/// zeros: opening notices every flip. Each bit of the tables: noticed when reading, or without
-/// effect (only tools use the properties), but never wrong data.
+/// Opening a closed store detects every flipped bit in `CURRENT`, the manifest and the WAL,
+/// including the WAL's unused zeros. A flipped bit in an SSTable is detected by a read, or has no
+/// effect (only tools use the properties). It never causes wrong data.
 #[test]
 fn every_flipped_bit_of_a_closed_store_is_found() {
     let tally = flip_every_bit(&closed_store(1), |_| true);
@@ -221,9 +226,9 @@ fn every_flipped_bit_of_a_closed_store_is_found() {
     );
 }
 
-/// The same for a store that was never closed, killed right after a durable write: only the marks
-/// say where its log ends, and still no flipped bit is missed. Far beyond that end, a lone bit may
-/// be all that a crash left of a write, so it is dropped there, and reported.
+/// Flips every bit of a store that was killed right after a durable write. Only the sync marks
+/// record where its WAL ends, and still no flipped bit is missed. Far beyond that end, a lone bit
+/// may be all that a crash left of a write, so it is dropped and reported as a torn tail.
 #[test]
 fn every_flipped_bit_of_an_unclosed_store_is_found() {
     let tally = flip_every_bit(&killed_store(2), |path| !is_table(path));
@@ -234,8 +239,8 @@ fn every_flipped_bit_of_an_unclosed_store_is_found() {
     assert!(count(&tally, Found::AtOpen, |name| is_log(Path::new(name))) > 8 * 500 / STRIDE as u64);
 }
 
-/// The same for a store that was recovered once. In the log that recovery ended, neither the bytes
-/// after that end nor the last mark matter any more: a flip there has no effect.
+/// Flips every bit of a store that was recovered once. In the older WAL, the last sync mark and the
+/// bytes after the recovered end no longer matter, so a flip there has no effect.
 #[test]
 fn every_flipped_bit_of_a_recovered_store_is_found() {
     let store = recovered_store(3);
@@ -251,8 +256,8 @@ fn every_flipped_bit_of_a_recovered_store_is_found() {
     assert_eq!(count(&tally, Found::Nowhere, |name| !older.ends_with(name)), 0);
 }
 
-/// A killed process leaves a mark after its last sync, so the last durable record is covered by a
-/// promise, and so are the manifest edits for its tables.
+/// A killed process leaves a mark after its last sync. So a promise covers the last durable record,
+/// and also the manifest edits for its SSTables.
 #[test]
 fn the_last_durable_write_is_promised() {
     let (store, _) = killed_store(9);
@@ -272,8 +277,8 @@ fn the_last_durable_write_is_promised() {
     }
 }
 
-/// Runs of zeros, ones and noise, up to 64 bytes long: wherever one touches data that was promised
-/// to be synced, or CURRENT, the store refuses to open, whether it was closed or killed.
+/// Overwrites up to 64 bytes with zeros, ones or a bit pattern. If this touches `CURRENT` or data
+/// that a promise covers, the store refuses to open, whether it was closed or killed.
 #[test]
 fn every_patch_on_synced_bytes_is_found() {
     for store in [closed_store(4), killed_store(5), recovered_store(6)] {
@@ -304,7 +309,8 @@ fn every_patch_on_synced_bytes_is_found() {
     }
 }
 
-/// The same runs in tables: noticed when reading, or outside the data, but never wrong data.
+/// Overwrites runs of bytes in SSTables. Each overwrite is detected by a read or lies outside the
+/// data. It never causes wrong data.
 #[test]
 fn every_patch_on_a_table_is_found_or_harmless() {
     let store = closed_store(7);

@@ -31,7 +31,7 @@ struct Ran {
 }
 
 impl Ran {
-    /// The lines of NDJSON; the last one must be the summary.
+    /// Parses the output as NDJSON, and asserts that the last line is the summary.
     fn objects(&self) -> Vec<Value> {
         let objects: Vec<Value> = self.out.lines().map(parsed).collect();
         let last = objects.last().expect("a summary");
@@ -97,7 +97,7 @@ impl Beach {
     }
 }
 
-/// `count` records of one operation each, in a closed store.
+/// Creates a closed store whose WAL has `count` records of one operation each.
 fn log_of(count: u32) -> Beach {
     let beach = Beach::new();
     let db = Options::new().open(beach.path("")).expect("open");
@@ -110,7 +110,8 @@ fn log_of(count: u32) -> Beach {
     beach
 }
 
-/// A store with the same bytes in every run: tables, a tombstone, a batch and a live log, on the simulated disk.
+/// Creates a store on the simulated disk that has the same bytes in every run. It has SSTables, a
+/// tombstone, a batch and a live WAL.
 fn fixed() -> SimVfs {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(42));
     let options = Options::new().log_size(4096).vfs(Arc::new(vfs.clone()));
@@ -203,7 +204,7 @@ fn a_dump_shows_every_record_entry_and_edit() {
     assert_eq!(dump.of_kind("version")[0]["tables"], 1);
 }
 
-/// The parts of a log, by its dump.
+/// Returns the offset, size and kind of each frame in the dump of a WAL.
 fn frames(beach: &Beach, log: &str) -> Vec<(u64, u64, String)> {
     let dump = beach.run(WAL, &["--json", &format!("sand/{log}")]);
     let part = |frame: &Value| {
@@ -213,8 +214,8 @@ fn frames(beach: &Beach, log: &str) -> Vec<(u64, u64, String)> {
     dump.of_kind("frame").iter().map(part).collect()
 }
 
-/// One byte of 3,000 records is overwritten, in places all over the log: every other record is
-/// shown, the hole is where the byte is, and its number of operations is known.
+/// Overwrites one byte in a WAL of 3,000 records, at several places in turn. The dump shows all
+/// other records, reports a hole at that byte, and gives the number of missing operations.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn one_bad_byte_costs_one_record_and_is_told() {
@@ -278,7 +279,8 @@ fn holes_are_classed() {
     assert_eq!(class(&pasted), "foreign");
 }
 
-/// A killed writer's log ends inside a record, which is shown, but is not damage.
+/// The WAL of a killed writer ends inside a record. The dump shows the torn tail, but does not
+/// count it as corruption.
 #[test]
 fn a_torn_tail_is_shown_and_is_no_damage() {
     let beach = Beach::new();
@@ -306,7 +308,7 @@ fn a_torn_tail_is_shown_and_is_no_damage() {
     assert!(text.out.contains("a crash may leave this"), "{}", text.out);
 }
 
-/// A log whose header is wiped: every record is still shown.
+/// The dump shows every record of a WAL whose header is wiped.
 #[test]
 fn a_log_without_its_header_is_read_all_the_same() {
     let beach = log_of(30);
@@ -320,7 +322,8 @@ fn a_log_without_its_header_is_read_all_the_same() {
     }
 }
 
-/// A bad block, a bad index, a bad footer: everything readable is shown, each time with status 3.
+/// Corrupts a block, the index and the footer in turn. Each time, the dump shows every readable
+/// entry and exits with status 3.
 #[test]
 fn a_damaged_table_is_read_as_far_as_it_goes() {
     let beach = log_of(3000);
@@ -358,7 +361,7 @@ fn a_damaged_table_is_read_as_far_as_it_goes() {
     assert_eq!(dump().code, 0);
 }
 
-/// Each tool gets the other kinds of files, and a foreign one.
+/// Runs each tool on the other tools' kinds of files, and on a foreign file.
 #[test]
 fn the_wrong_kind_of_file_names_the_tool_for_it() {
     let beach = on_disk(&fixed());
@@ -388,8 +391,8 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
     assert_eq!(beach.run(WAL, &[]).code, 2);
 }
 
-/// If CURRENT or the manifest is damaged, files are found by name, and the status reports the
-/// damage.
+/// If `CURRENT` or the manifest is corrupt, files are found by name, and the exit status reports
+/// the corruption.
 #[test]
 fn a_store_without_its_manifest_is_still_dumped() {
     let beach = on_disk(&fixed());
@@ -430,7 +433,7 @@ fn a_closed_pipe_ends_a_dump_quietly() {
     assert_eq!((output.status.code(), output.stderr.as_slice()), (Some(0), &b""[..]));
 }
 
-/// How many damaged places there are in the live files of a store on a simulated disk.
+/// Returns the number of corrupt places in the live files of a store on a simulated disk.
 fn damaged(vfs: &SimVfs) -> Result<u64, Error> {
     let Live { manifest: path, manifest_expect, logs, tables, findings, .. } =
         store::live(vfs, Path::new(DIR))?;
@@ -450,8 +453,8 @@ fn damaged(vfs: &SimVfs) -> Result<u64, Error> {
     Ok(count)
 }
 
-/// Crashes a store at every operation in every way that the simulated disk supports: whatever the
-/// engine opens, the tools must call sound. There must have been torn tails among the results.
+/// Crashes a store after every write, under every crash plan. The tools must report no corruption
+/// in any image that the engine opens. Some of the images must have torn tails.
 #[test]
 fn what_a_crash_leaves_is_not_called_damage() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(3));

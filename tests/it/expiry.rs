@@ -1,4 +1,5 @@
-//! Values that expire: who sees them and until when, that nothing revives them, and that their space is freed.
+//! Tests values with a TTL: how long they are visible, that they never reappear after expiry, and
+//! that their space is freed.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,8 +27,9 @@ fn keys(pairs: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Strin
     pairs.map(|pair| String::from_utf8(pair.expect("a pair").0).expect("text")).collect()
 }
 
-/// A value exists until its deadline. After that, gets and scans in both directions do not return it, and the older
-/// version below does not reappear; a snapshot keeps what it saw. In memory, in a table, compacted, and after reopening.
+/// A value is visible until its expiry time. After that, gets and scans in both directions return
+/// neither the value nor the older version below it. An earlier snapshot still sees the value.
+/// Checked in the memtable, after a flush, after a compaction and after reopening.
 #[test]
 fn what_has_expired_is_absent_and_hides_what_is_older() -> Result<()> {
     for steps in 0..4 {
@@ -66,7 +68,8 @@ fn what_has_expired_is_absent_and_hides_what_is_older() -> Result<()> {
     Ok(())
 }
 
-/// The deadline and the tag stay with the value wherever it goes: in memory, in tables, compacted, ingested, copied.
+/// The expiry time and the tag stay with the value in the memtable, and through a flush, a
+/// compaction, a checkpoint and an ingest.
 #[test]
 fn attributes_go_where_their_value_goes() -> Result<()> {
     let sim = SimVfs::new();
@@ -104,14 +107,15 @@ fn attributes_go_where_their_value_goes() -> Result<()> {
     Ok(())
 }
 
-/// Lets so much time pass, and the workers do what is due by then.
+/// Advances the clock by `us` microseconds, and runs the background jobs that are then due.
 fn wait(runtime: &InlineRuntime, us: u64) {
     runtime.sleep_us(us);
     runtime.run_until_idle();
 }
 
-/// Once a read has found a value expired, it stays so, even if the power fails and the system clock is set back: from the
-/// next write that survives, or the end of the store, or a second later. Whether a get, a scan, a cursor or a transaction found it.
+/// Once a get, scan or transaction has found a value expired, the value stays expired, even if the
+/// power fails and the system clock is set back. This holds from the next write that survives, from
+/// closing or dropping the store, or after one second.
 #[test]
 fn nothing_revives_when_the_clock_is_set_back() -> Result<()> {
     let finders: [fn(&Db) -> bool; 6] = [
@@ -151,7 +155,7 @@ fn nothing_revives_when_the_clock_is_set_back() -> Result<()> {
         // Each runtime's clock starts at the same time as the first one's.
         let left = open(&sim.crash(&CrashPlan::LOSE_ALL), Clock::System);
         assert_eq!(left.get("lease")?, None, "{n}");
-        // Time continues from there: what is written after that expires, too.
+        // The store's clock continues from the saved time, so new values still expire.
         assert!(left.ahead_ms() > 0);
         left.put_with("short", "1", Attributes::expiring(left.now_ms() + 20))?;
         assert!((0..100).any(|_| left.get("short").expect("a read").is_none()));
@@ -161,7 +165,8 @@ fn nothing_revives_when_the_clock_is_set_back() -> Result<()> {
     Ok(())
 }
 
-/// A buffered write after such a read survives a crash only together with the time: whoever took over the lease has it.
+/// A read finds a lease expired, and a buffered write then takes it over. If that write survives a
+/// crash, so does the store's time, and the old lease stays expired.
 #[test]
 fn a_write_that_survives_was_made_after_the_time() -> Result<()> {
     let mut survived = 0;
@@ -181,7 +186,8 @@ fn a_write_that_survives_was_made_after_the_time() -> Result<()> {
     Ok(())
 }
 
-/// A time that is only buffered is synced a second after a read has relied on it, in the same handle or in the next.
+/// An unsynced update of the store's time is synced one second after a read has relied on it, even
+/// if the store was reopened in between.
 #[test]
 fn a_buffered_time_does_not_stay_buffered() -> Result<()> {
     for is_reopened in [false, true] {
@@ -204,8 +210,9 @@ fn a_buffered_time_does_not_stay_buffered() -> Result<()> {
     Ok(())
 }
 
-/// However often something expired is read, reads write and sync nothing and wake nobody but the worker that writes the
-/// time, once a second. Without deadlines, or once another write has taken the time along, that has nothing to do.
+/// Reads of expired values never write or sync. They only wake the worker that persists the time,
+/// which runs once a second. That worker has nothing to do if no read found an expired value, or if
+/// another write has already persisted the time.
 #[test]
 fn reads_do_not_write() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -240,8 +247,9 @@ fn reads_do_not_write() -> Result<()> {
     Ok(())
 }
 
-/// Ten thousand values expire without any reads or writes: their tables are compacted automatically
-/// as soon as no snapshot sees them, even if the store was closed in the meantime.
+/// Ten thousand values expire without any reads or writes. Their SSTables are compacted
+/// automatically as soon as no snapshot sees the values, even if the store was closed in the
+/// meantime.
 #[test]
 fn the_space_of_what_has_expired_comes_back() -> Result<()> {
     let runtime = InlineRuntime::new(1);
@@ -278,8 +286,8 @@ fn the_space_of_what_has_expired_comes_back() -> Result<()> {
     Ok(())
 }
 
-/// A program takes its next snapshot before it drops the last one, so that there always is one. What expired while an
-/// earlier one was held is compacted once that one is gone.
+/// A program takes each snapshot before it drops the previous one, so a snapshot is always held.
+/// Values that expired during a snapshot are compacted away once that snapshot is dropped.
 #[test]
 fn the_space_of_what_has_expired_comes_back_while_snapshots_overlap() -> Result<()> {
     let runtime = InlineRuntime::new(1);
@@ -303,8 +311,8 @@ fn the_space_of_what_has_expired_comes_back_while_snapshots_overlap() -> Result<
     Ok(())
 }
 
-/// A clock that may be ahead, and that, once armed, renews the lease in time when it is next read, and then lets the old
-/// deadline pass.
+/// A runtime whose clock can be set ahead. Once it is armed, the next read of the clock first
+/// renews the lease, and then advances the time past the old expiry time.
 #[derive(Debug)]
 struct OddClock {
     inner: InlineRuntime,
@@ -347,7 +355,8 @@ impl Runtime for OddClock {
     }
 }
 
-/// There is room again by the time of the next write, which hears nothing of it.
+/// Persisting the time fails on a full disk. Space is available again before the next write, which
+/// gets no error.
 #[test]
 fn a_time_that_found_the_disk_full_fails_no_later_write() -> Result<()> {
     let (vfs, runtime) = (FaultVfs::over_sim(SimVfs::new()), InlineRuntime::new(1));
@@ -389,8 +398,9 @@ fn what_is_renewed_in_time_is_never_absent() -> Result<()> {
     Ok(())
 }
 
-/// The system clock was a day ahead and is set right, while nothing but a merge has relied on it. The store's time goes on
-/// from there, so what is then given a minute has a minute, also if the store is opened again.
+/// The system clock is a day ahead and is then corrected. Only a compaction has relied on the wrong
+/// time. The store's time continues from the later value, so a TTL of one minute still lasts one
+/// minute, also after reopening.
 #[test]
 fn a_minute_is_a_minute_after_the_clock_was_set_right() -> Result<()> {
     let runtime = Arc::new(OddClock::new());
@@ -411,13 +421,13 @@ fn a_minute_is_a_minute_after_the_clock_was_set_right() -> Result<()> {
     Ok(())
 }
 
-/// A requested compaction ends, though something more expires all the time.
+/// A manual compaction terminates, although more values keep expiring.
 #[test]
 fn a_merge_ends_while_values_expire() -> Result<()> {
     let db = open(&SimVfs::new(), Clock::System);
     let began = db.now_ms();
     for n in 0..2000u64 {
-        // Wherever the compaction is, something has just expired there.
+        // Scatter the expiry times, so that a value has just expired wherever the compaction is.
         let expires = Attributes::expiring(began + 1450 + n * 7919 % 2000 * 3);
         let mut batch = WriteBatch::new();
         batch.put_with(n.to_be_bytes(), [7; 20], expires);
@@ -432,7 +442,8 @@ fn a_merge_ends_while_values_expire() -> Result<()> {
     Ok(())
 }
 
-/// With a written clock, no compaction drops what a power failure would bring back: the time it relies on is in tables.
+/// With `Clock::Written`, a compaction uses only a time that has been flushed to SSTables. So it
+/// never drops a value that would be unexpired after a power failure.
 #[test]
 fn a_merge_relies_on_no_time_that_can_be_lost() -> Result<()> {
     let sim = SimVfs::new();
@@ -446,15 +457,15 @@ fn a_merge_relies_on_no_time_that_can_be_lost() -> Result<()> {
     db.wait_for_compactions()?;
     let left = open(&sim.crash(&CrashPlan::LOSE_ALL), Clock::Written);
     assert_eq!((left.now_ms(), left.iter().count()), (0, 100));
-    // Once the time is in tables, too, they are dropped.
+    // Once the time is flushed too, the expired values are dropped.
     db.flush()?;
     db.wait_for_compactions()?;
     assert!(db.stats().levels.iter().map(|level| level.tables).sum::<u64>() <= 1);
     Ok(())
 }
 
-/// A transaction that finds something expired records the time in its own store, even if it fails. For another's store it is
-/// like any other reader.
+/// A transaction that finds an expired value persists the time in its own store, even if the
+/// transaction fails. When it reads a different store, it acts like any other reader.
 #[test]
 fn a_transaction_writes_the_time_of_its_own_store() -> Result<()> {
     let (one, other) = (open(&SimVfs::new(), Clock::System), open(&SimVfs::new(), Clock::System));
@@ -478,8 +489,8 @@ fn a_transaction_writes_the_time_of_its_own_store() -> Result<()> {
     Ok(())
 }
 
-/// If the time cannot be written, reads still return an answer. The next write reports the failure, and the one after that
-/// has the time written.
+/// Reads still succeed if the time cannot be persisted. The next write reports the failure, and the
+/// write after that persists the time.
 #[test]
 fn a_full_disk_keeps_nobody_from_reading() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -488,7 +499,7 @@ fn a_full_disk_keeps_nobody_from_reading() -> Result<()> {
     let db = options.open(Path::new(DIR))?;
     for n in 0..30u32 {
         db.put_with(n.to_be_bytes(), "1", Attributes::expiring(db.now_ms() + 1_000_000))?;
-        // Too many entries stay for a compaction that would drop the others.
+        // Add enough permanent entries that no compaction runs just to drop the expired ones.
         db.put((100 + n).to_be_bytes(), "1")?;
         db.put((200 + n).to_be_bytes(), "1")?;
     }
@@ -514,7 +525,7 @@ fn a_full_disk_keeps_nobody_from_reading() -> Result<()> {
     Ok(())
 }
 
-/// A snapshot that outlives its store's close writes nothing to it.
+/// A snapshot that is used after its store was closed writes nothing to the store.
 #[test]
 fn a_snapshot_of_a_closed_store_writes_no_time() -> Result<()> {
     let sim = SimVfs::new();

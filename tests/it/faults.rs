@@ -1,9 +1,9 @@
 //! Every file system call fails once, and then permanently, in every possible way.
 //!
-//! Whichever call it is, the failure is reported by the call that needed it or, from the
-//! background, by the next write. What was refused is not there; an unknown outcome stops all
-//! writing; reads continue and are right; nothing is marked as cleanly closed; and what a kill
-//! leaves holds everything acknowledged.
+//! A failure is reported by the API call that hit it or, if it happened in the background, by the
+//! next write. A rejected write leaves no trace, and an unknown outcome stops all writing. Reads
+//! continue and are correct. The store is not marked as cleanly closed, and every acknowledged
+//! write survives a kill.
 
 mod compaction;
 mod sweep;
@@ -48,12 +48,12 @@ impl Faulty {
         self.db.write(batch, durability)
     }
 
-    /// The keys in the store, read in every way.
+    /// Returns the keys in the store, read with gets and with scans in both directions.
     fn keys(&self) -> Vec<String> {
         keys_of(&self.db)
     }
 
-    /// Drops the handle, and opens what a kill just before would have left.
+    /// Simulates a kill, and opens the store that it leaves.
     fn after_kill(self) -> (SimVfs, Db) {
         let left = self.sim.kill();
         drop(self.db);
@@ -70,15 +70,16 @@ fn assert_poisoned<T: std::fmt::Debug>(result: Result<T>) {
     assert!(matches!(result, Err(Error::Poisoned(_))), "{result:?}");
 }
 
-/// An append to the log, or its sync, fails once. That write fails and is invisible; all later ones fail as poisoned
-/// although the disk works again; there are no further calls to the log; and reads continue. After reopening,
-/// everything acknowledged is there, and the write of unknown outcome is there completely or not at all.
+/// A WAL append or sync fails once. That write fails and is invisible. All later writes fail with
+/// `Poisoned`, although the disk works again, and the WAL gets no further I/O. Reads continue.
+/// After reopening, every acknowledged write is present, and the write of unknown outcome is either
+/// complete or absent.
 #[test]
 fn a_failed_append_or_sync_poisons_the_store() {
     for op in [OpKind::Write, OpKind::Sync] {
         for error in [FaultError::Eio, FaultError::Enospc, FaultError::Short] {
             if (op, error) == (OpKind::Write, FaultError::Enospc) {
-                // Then nothing was written: see below.
+                // This fault writes nothing and does not poison the store. The next test covers it.
                 continue;
             }
             let store = Faulty::new();
@@ -114,8 +115,9 @@ fn a_failed_append_or_sync_poisons_the_store() {
     }
 }
 
-/// A file system may need new space even to overwrite what a log has reserved. A write that it has none for is refused and
-/// leaves nothing. Syncing needs none, though there is no space for its mark either. Later, the same handle goes on.
+/// A file system may need new space even to overwrite the preallocated part of a WAL. If there is
+/// no space, the write is rejected and leaves no trace. A sync still succeeds, although its mark
+/// cannot be written. Once there is space, the same handle accepts writes again.
 #[test]
 fn a_log_that_cannot_be_overwritten_refuses_the_write() {
     let store = Faulty::new();
@@ -136,7 +138,7 @@ fn a_log_that_cannot_be_overwritten_refuses_the_write() {
     assert_eq!(keys_of(&db), ["a", "b", "c"]);
 }
 
-/// A durable write costs one sync of the log and nothing else; a buffered one costs none, and
+/// A durable write costs one sync of the WAL and no other sync. A buffered write costs none, and
 /// neither does reopening a closed store.
 #[test]
 fn a_durable_write_costs_one_sync() {
@@ -159,7 +161,8 @@ fn a_durable_write_costs_one_sync() {
     assert_eq!(syncs(), [files + 5, dirs]);
 }
 
-/// Closing a poisoned store reports the failure, and neither closing nor dropping it marks the log as closed.
+/// Closing a poisoned store reports the failure. Neither closing nor dropping it marks the WAL as
+/// closed.
 #[test]
 fn a_poisoned_store_is_never_marked_clean() {
     for close in [true, false] {
@@ -176,7 +179,7 @@ fn a_poisoned_store_is_never_marked_clean() {
     }
 }
 
-/// An explicit sync, and the sync of a close, fail like that of a write.
+/// An fsync failure is reported by `sync` and by `close`, as it is by a write.
 #[test]
 fn a_failed_sync_is_never_acknowledged() {
     let store = Faulty::new();
@@ -194,8 +197,9 @@ fn a_failed_sync_is_never_acknowledged() {
     assert!(!db.recovery().clean, "marked clean after a failed sync");
 }
 
-/// The log cannot grow because the disk is full: that write is refused and leaves nothing, smaller
-/// ones that still fit succeed, and once there is space the same write succeeds without reopening.
+/// The WAL cannot grow because the disk is full. That write is rejected and leaves no trace, but
+/// smaller writes that still fit succeed. Once there is space, the rejected write succeeds without
+/// reopening.
 #[test]
 fn a_full_disk_refuses_the_write_that_does_not_fit() {
     for error in [FaultError::Enospc, FaultError::Short] {
@@ -216,15 +220,15 @@ fn a_full_disk_refuses_the_write_that_does_not_fit() {
     }
 }
 
-/// The log requests four times its size, which the disk, the quota or the limit for files does not have, and then only
-/// what the write needs, which it has: the write succeeds.
+/// The WAL tries to grow to four times its size, which exceeds the free space, the quota or the
+/// file size limit. It then requests only the space that the write needs, and the write succeeds.
 #[test]
 fn a_nearly_full_disk_takes_the_write_that_fits() {
     for kind in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::FileTooLarge] {
         let (runtime, calls) = (InlineRuntime::new(1), Arc::new(AtomicU32::new(0)));
         let counted = Arc::clone(&calls);
         let vfs = FaultVfs::watched(Arc::new(SimVfs::new()), move |op, path, _| {
-            // The first call is for the new log.
+            // The first call preallocates the new WAL.
             let is_refused = op == OpKind::Allocate && counted.fetch_add(1, Ordering::Relaxed) == 1;
             if is_refused { Err(Error::io("extend", path, kind.into())) } else { Ok(()) }
         });
@@ -234,9 +238,9 @@ fn a_nearly_full_disk_takes_the_write_that_fits() {
     }
 }
 
-/// The disk is full, or broken, when a memtable is flushed, at each kind of call that creates a
-/// table. The next write reports it and is refused; reads continue; the log stays; and once the
-/// fault is gone, the same memtable is flushed. The store is not marked clean after that.
+/// A flush hits a full disk or an I/O error, at each kind of call that creates an SSTable. The next
+/// write fails with that error. Reads continue, and the WAL is kept. Once the fault is gone, the
+/// same memtable is flushed. The store is not marked as cleanly closed afterwards.
 #[test]
 fn a_failed_flush_is_reported_and_made_up_for() {
     let places = [
@@ -315,9 +319,9 @@ fn a_failed_flush_is_tried_again_though_nobody_writes() {
     store.put("key", 1, Durability::Sync).expect("it is reported once");
 }
 
-/// A failed sync drops the pages, and a later one on another handle succeeds without them. So a
-/// store that was reopened after that, without a reboot, has data that is readable but may never
-/// become durable; what it acknowledges from then on must survive a power failure all the same.
+/// A failed fsync discards the dirty pages, and a later fsync on another handle succeeds without
+/// them. So a store that is reopened without a reboot has data that is readable but may never
+/// become durable. Writes that it acknowledges from then on must still survive a power failure.
 #[test]
 fn what_a_failed_sync_dropped_is_not_relied_on() {
     for path in [".wal", "MANIFEST"] {
@@ -341,8 +345,9 @@ fn what_a_failed_sync_dropped_is_not_relied_on() {
     }
 }
 
-/// The same where nothing shows that a sync failed: the previous handle had closed the log, with
-/// records that were only buffered, and the one whose sync failed wrote nothing.
+/// A failed fsync discards dirty pages, and nothing on disk shows the failure. The previous handle
+/// closed the WAL with buffered records, and the handle whose sync failed wrote nothing. A later
+/// sync must still make these records durable.
 #[test]
 fn buffered_records_that_a_failed_sync_dropped_are_not_relied_on() {
     let store = Faulty::new();
@@ -360,8 +365,8 @@ fn buffered_records_that_a_failed_sync_dropped_are_not_relied_on() {
     assert_eq!(keys_of(&again), ["a"], "synced");
 }
 
-/// A failed read is an error, during opening and afterwards; never an absent key, or the end of the
-/// data or of a log. Once reads work again, so does the store.
+/// A failed read is reported as an error, during opening and afterwards. It is never treated as an
+/// absent key, the end of a scan or the end of a WAL. Once reads work again, so does the store.
 #[test]
 fn a_failed_read_is_never_an_end() {
     let store = Faulty::new();
@@ -402,9 +407,9 @@ fn a_failed_read_is_never_an_end() {
     assert!(refused > 20 && failed > 20);
 }
 
-/// One block in the middle of a table is unreadable. Every pair before it is returned, down to the
-/// last one, and only then the error. In reverse, the last pair is in doubt, since a newer version
-/// of its key would be in that block.
+/// One block in the middle of an SSTable is unreadable. A forward scan returns every pair before
+/// that block, and only then the error. A reverse scan withholds the last readable pair, since a
+/// newer version of its key could be in the unreadable block.
 #[test]
 fn the_pair_before_an_unreadable_one_is_read() {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));

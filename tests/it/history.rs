@@ -1,5 +1,5 @@
-//! Shared by the tests: stores with tiny thresholds on a simulated disk, and monitored histories on
-//! them.
+//! Helpers shared by the tests: stores with tiny thresholds on a simulated disk, and monitored
+//! histories that run on them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,7 @@ pub(crate) use beachdb::crash::history::{HistoryStep, KeyChange, Setup, Shape, k
 pub(crate) use beachdb::crash::oracle::Pairs as Content;
 pub(crate) use beachdb::crash::player::{DIR, Happened, Player, live_tables};
 
-/// Everything in the store, read forwards, backwards and key by key, with the same result.
+/// Returns the content of the store, and asserts that forward scans, reverse scans and gets agree.
 pub(crate) fn content_of(db: &Db) -> Content {
     content_of_snapshot(&db.snapshot())
 }
@@ -26,7 +26,8 @@ pub(crate) fn content_of_snapshot(snapshot: &Snapshot) -> Content {
     oracle::content_of(snapshot).unwrap_or_else(|broken| panic!("{broken:?}"))
 }
 
-/// Reads a store that is damaged or fails, in every way, including `absent` keys: each answer is right, or an error.
+/// Reads a corrupt or failing store with scans and gets, including gets of the `absent` keys. Each
+/// read must return the right result or an error. Returns the errors.
 pub(crate) fn errors_of(
     db: &Db,
     expected: &Content,
@@ -43,12 +44,12 @@ pub(crate) fn errors_of(
     Ok(errors)
 }
 
-/// The strategies that lose nothing; a [`Shape`] refers to them by index.
+/// The compaction strategies that never discard live data. A [`Shape`] refers to them by index.
 pub(crate) const STRATEGIES: [Strategy; 3] =
     [Strategy::Hybrid, Strategy::Leveled, Strategy::SizeTiered];
 
-/// Thresholds small enough for every kind of job to happen within a few operations, except for the
-/// table size, which has its usual value.
+/// Thresholds small enough for every kind of job to happen within a few operations. Only the
+/// SSTable size has its usual value.
 pub(crate) const TINY: Shape = Shape {
     strategy: 0,
     memtable_size: 1500,
@@ -58,21 +59,22 @@ pub(crate) const TINY: Shape = Shape {
     compressed: true,
 };
 
-/// Options with these thresholds.
+/// Returns options with the [`TINY`] thresholds.
 pub(crate) fn tiny(vfs: impl Vfs + 'static, runtime: &InlineRuntime) -> Options {
     TINY.on(vfs, runtime)
 }
 
-/// The numbers of the table files on the disk.
+/// Returns the numbers of the SSTable files on the disk.
 pub(crate) fn table_files(vfs: &SimVfs) -> BTreeSet<u64> {
     beachdb::crash::player::table_files(vfs).expect("a directory")
 }
 
-/// The most tables that one history may create. More means that compactions run in circles.
+/// The most SSTables that one history may create. More means that compactions are looping.
 const TABLES_MAX: u64 = 100_000;
 
-/// An open store whose tables are monitored: when one loses its name, the state that a power failure would
-/// leave at that moment is opened, and must not refer to it. Also returns how many did.
+/// Opens a store and monitors its SSTables. Whenever an SSTable is deleted or renamed, the monitor
+/// simulates a power failure and asserts that the surviving manifest does not list it. Also returns
+/// a counter of these removals.
 pub(crate) fn watched(setup: &Setup) -> (Player, Arc<AtomicU64>) {
     let mut player = Player::new(setup);
     let removals = Arc::<AtomicU64>::default();
@@ -100,7 +102,8 @@ pub(crate) fn watched(setup: &Setup) -> (Player, Arc<AtomicU64>) {
     (player, removals)
 }
 
-/// Tables with their final names; one about to be removed may have another.
+/// Returns the numbers of the files that end in `.sst`. An SSTable that is about to be deleted may
+/// have another name.
 fn named_tables(disk: &SimVfs) -> BTreeSet<u64> {
     let names = disk.list(Path::new(DIR)).unwrap_or_default();
     names.iter().filter_map(|name| name.strip_suffix(".sst")?.parse().ok()).collect()
@@ -111,8 +114,8 @@ pub(crate) fn play(player: &mut Player, step: &HistoryStep) {
     player.step(step).unwrap_or_else(|broken| panic!("{step:?}: {broken:?}"));
 }
 
-/// Closes the store. If nothing is pinned and no work is left, the directory holds exactly the
-/// tables in the tree.
+/// Releases all snapshots and iterators, finishes the background work, and closes the store.
+/// Asserts that the directory holds exactly the live SSTables.
 pub(crate) fn finish(mut player: Player) -> Happened {
     while player.held_count() > 0 {
         play(&mut player, &HistoryStep::Release);

@@ -1,8 +1,8 @@
-//! Hostile files: bytes crafted to break their readers. Every decoder, every report and whole
-//! stores process the examples in `fuzz/corpus` and mutations of them, and must return.
+//! Tests with malformed input. Every decoder, every report and whole stores process the examples in
+//! `fuzz/corpus` and mutations of them, and must neither panic nor hang.
 //!
-//! `BEACH_HOSTILE_CASES=100000` sets the number of mutations for each target. A failure leaves its
-//! bytes in the directory for temporary files, to be kept as an example.
+//! `BEACH_HOSTILE_CASES=100000` sets the number of mutations for each target. A failing input is
+//! saved in the temporary directory, so that it can be added to the corpus.
 
 #![allow(clippy::disallowed_methods, reason = "tests read examples and note failures")]
 
@@ -19,17 +19,17 @@ use beachdb::crash::hostile::{FuzzTarget, TARGETS};
 
 use crate::support::by_tier;
 
-/// The most bytes for one allocation: far more than any example needs, far less than a hostile
-/// length requests.
+/// The size limit for one allocation. It is far more than any example needs, and far less than a
+/// malicious length field requests.
 const ALLOCATION_MAX: usize = 64 << 20;
 
 /// A case that takes longer counts as hanging.
 const CASE_MAX: Duration = Duration::from_secs(20);
 
-/// Mutations for the examples of decoders, and for the others, unless the environment sets a number.
+/// The default number of mutations for the fast decoder targets and for the slow targets.
 const CASES: (usize, usize) = by_tier((60, 1), (3000, 60));
 
-/// The most bytes for all examples together.
+/// The size limit for the whole corpus, in bytes.
 const CORPUS_SIZE_MAX: u64 = 160 << 10;
 
 fn corpus() -> PathBuf {
@@ -51,7 +51,7 @@ fn cases_of(target: &str) -> usize {
     told.unwrap_or(if slow { CASES.1 } else { CASES.0 })
 }
 
-/// Runs one case; the error says what went wrong, and where the bytes are.
+/// Runs one case. On failure, saves the input and returns a message with the reason and the path.
 fn run((name, target): FuzzTarget, bytes: &[u8]) -> Result<(), String> {
     let begin = Instant::now();
     let (largest, outcome) =
@@ -85,17 +85,18 @@ fn campaign(target: FuzzTarget) -> Result<(), String> {
     Ok(())
 }
 
-/// Thousands of mutations of valid bytes for each decoder, with correct checksums too, and damaged stores
-/// that are inspected, read, repaired, opened and written to: no panic, no hang, no large allocation.
-/// Whatever a decoder accepts means the same after encoding; inspection and refused opening change no file.
+/// Runs thousands of mutations of valid input through each decoder, also with correct checksums.
+/// Corrupt stores are inspected, read, repaired, opened and written to. Nothing may panic, hang or
+/// make a large allocation. Input that a decoder accepts must survive a round trip through the
+/// encoder. Inspection and a failed open must not change any file.
 #[test]
 fn no_bytes_break_a_reader() {
     let failed: Vec<String> = TARGETS.iter().filter_map(|target| campaign(*target).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-/// The largest allocation is noticed, a later zeroed one as well, and another thread's is not
-/// counted: otherwise the limit above would prove nothing.
+/// The test allocator records the largest allocation, whether it is zeroed or not, and starts
+/// afresh for each measurement. Otherwise `ALLOCATION_MAX` would prove nothing.
 #[test]
 fn a_large_allocation_is_noticed() {
     let large = 3 * ALLOCATION_MAX;
@@ -107,7 +108,7 @@ fn a_large_allocation_is_noticed() {
     assert_eq!(seen, 10);
 }
 
-/// A target that panics fails, and so does one that allocates whatever a length says; one that returns passes.
+/// A target fails if it panics or allocates too much. A target that simply returns passes.
 #[test]
 fn a_target_that_breaks_is_reported() {
     let large: fn(&[u8]) = |_| drop(std::hint::black_box(vec![0_u8; 2 * ALLOCATION_MAX]));
@@ -119,7 +120,8 @@ fn a_target_that_breaks_is_reported() {
     assert_eq!(run(("sound", |_| {}), b"x"), Ok(()));
 }
 
-/// Each target has its fuzz target with the same name, and vice versa; the corpus is small.
+/// Each entry of `TARGETS` has a file of the same name in `fuzz/fuzz_targets`, and vice versa. The
+/// corpus stays within its size limit.
 #[test]
 fn every_target_is_fuzzed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");

@@ -1,4 +1,4 @@
-//! Ingest: ascending keys that become part of a store atomically, without going through its log.
+//! Tests ingest, which adds sorted keys to a store atomically and bypasses the WAL.
 
 mod beside;
 mod crashes;
@@ -45,7 +45,7 @@ fn texts(pairs: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Vec<
     pairs.map(|pair| text(pair.expect("a pair"))).collect()
 }
 
-/// The table files in the store's directory are those in the tree.
+/// Asserts that the SSTable files in the store's directory are exactly the live SSTables.
 fn assert_no_orphans(vfs: &dyn Vfs, db: &Db, what: &str) {
     let names = vfs.list(Path::new(DIR)).expect("names");
     let mut found: Vec<String> = names.into_iter().filter(|name| name.contains(".sst")).collect();
@@ -56,8 +56,8 @@ fn assert_no_orphans(vfs: &dyn Vfs, db: &Db, what: &str) {
     assert_eq!(found, named, "{what}");
 }
 
-/// Keys in every possible place: the ingest's entries replace them, its tombstones hide them, and
-/// later writes replace both; the same after reopening.
+/// The store has keys in SSTables and in the memtable. The ingest's entries replace them, its
+/// tombstones hide them, and later writes replace both. This also holds after reopening.
 #[test]
 fn an_ingest_wins_over_what_was_there_and_loses_to_what_comes() -> Result<()> {
     let vfs = SimVfs::new();
@@ -101,7 +101,7 @@ fn an_ingest_wins_over_what_was_there_and_loses_to_what_comes() -> Result<()> {
     Ok(())
 }
 
-/// The store as a kill or a power failure leaves it, or as a read-only handle sees it.
+/// Opens the store after a kill, after a power failure, or read-only, depending on `round`.
 fn open_again(vfs: &SimVfs, db: &Db, round: u32) -> Db {
     let _ = db;
     match round {
@@ -115,8 +115,8 @@ fn open_again(vfs: &SimVfs, db: &Db, round: u32) -> Db {
     }
 }
 
-/// An earlier snapshot and iterator stay unchanged, though the ingest is in new tables and the old
-/// memtable is flushed; new ones see it.
+/// An earlier snapshot and iterator stay unchanged, although the ingest adds SSTables and flushes
+/// the memtable. New snapshots see the ingest.
 #[test]
 fn a_snapshot_from_before_an_ingest_does_not_see_it() -> Result<()> {
     let db = open(SimVfs::new());
@@ -136,9 +136,9 @@ fn a_snapshot_from_before_an_ingest_does_not_see_it() -> Result<()> {
     Ok(())
 }
 
-/// Others write while the tables are built: the ingest is still newer than everything written
-/// before its commit, and older than what comes after, also after a crash; the sequence numbers it
-/// skipped stay unused.
+/// Other writes arrive while the ingest builds its SSTables. The ingest is still newer than every
+/// write before its commit and older than every later write, also after a crash. The sequence
+/// numbers that it skipped stay unused.
 #[test]
 fn an_ingest_that_others_overtook_is_newer_than_what_they_wrote() -> Result<()> {
     let vfs = SimVfs::new();
@@ -166,8 +166,9 @@ fn an_ingest_that_others_overtook_is_newer_than_what_they_wrote() -> Result<()> 
     Ok(())
 }
 
-/// Into an empty store: tables of the requested size, at the bottom. Next to them: at the same depth. Over them,
-/// with nothing newer in the way: one level above. Over data from the memtable, which is in L0: into L0.
+/// An ingest into an empty store creates SSTables of the requested size in the bottom level. An
+/// ingest that overlaps nothing goes there too. An ingest that overlaps only the bottom level goes
+/// one level above it. An ingest that overlaps the memtable, which is flushed to L0, goes into L0.
 #[test]
 fn a_table_goes_as_deep_as_it_may() -> Result<()> {
     let open = |strategy| {
@@ -206,8 +207,9 @@ fn a_table_goes_as_deep_as_it_may() -> Result<()> {
     Ok(())
 }
 
-/// During a compaction, an ingest goes into a gap between the job's inputs. It must not be placed
-/// where the job's single output will span the gap. Afterwards both are in the tree.
+/// During a compaction, an ingest falls into a gap between the job's inputs. It must not be placed
+/// in the level where the job's single output will span that gap. Afterwards both SSTables are
+/// live.
 #[test]
 fn an_ingest_stays_out_of_a_running_jobs_way() -> Result<()> {
     let waiting: Arc<Mutex<Option<Weak<Db>>>> = Arc::default();
@@ -241,8 +243,9 @@ fn an_ingest_stays_out_of_a_running_jobs_way() -> Result<()> {
     Ok(())
 }
 
-/// A key that is out of order, empty or too long is refused by name, and the writer continues without it. A
-/// dropped writer leaves nothing, an empty one changes nothing, and a read-only handle cannot ingest.
+/// A key that is out of order or too long is rejected, and the writer continues without it. An
+/// order error names the previous key. A dropped writer leaves no files, an empty writer changes
+/// nothing, and a read-only handle cannot ingest.
 #[test]
 fn a_refused_key_is_left_out_and_a_dropped_writer_leaves_nothing() -> Result<()> {
     let vfs = SimVfs::new();
@@ -277,8 +280,8 @@ fn a_refused_key_is_left_out_and_a_dropped_writer_leaves_nothing() -> Result<()>
     Ok(())
 }
 
-/// Threads ingest, write and read. Every reader sees each ingest completely, and never sees a later
-/// write without it.
+/// Threads ingest, write and read at once. A reader sees each ingest completely or not at all, and
+/// never sees a later write without the ingest.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
 fn ingests_among_writers_and_readers_are_whole() {
@@ -315,7 +318,8 @@ fn ingests_among_writers_and_readers_are_whole() {
                     let value = pair.expect("a pair").1;
                     str::from_utf8(&value[..8]).expect("text").parse().expect("a number")
                 };
-                // First the key written after each ingest, then those of the ingest.
+                // The scan returns the key that is written after each ingest, and then the ingested
+                // keys.
                 let found: Vec<u64> = db.prefix("many").map(round_of).collect();
                 let (behind, ingested) = match found.split_first() {
                     Some((behind, ingested)) if found.len() == 101 => (*behind, ingested),
@@ -339,8 +343,8 @@ fn ingests_among_writers_and_readers_are_whole() {
     assert_eq!(db.prefix("many").count(), 101);
 }
 
-/// Twenty flushed tables are waiting for compaction: further ingests are throttled like writes, and
-/// the statistics show it; without such a debt they are not.
+/// With twenty flushed SSTables waiting for compaction, an ingest is throttled like a write, and
+/// the statistics show it. Without compaction debt, it is not throttled.
 #[test]
 fn an_ingest_is_slowed_down_by_the_debt_of_compaction() {
     let delays = |db: &Db| {

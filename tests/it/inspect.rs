@@ -1,4 +1,4 @@
-//! The inspection tools: what they find, what they print, and what they leave unchanged.
+//! Tests the inspection tools: their findings, their output, and that they leave stores unchanged.
 #![allow(clippy::disallowed_methods, reason = "these tests prepare files for the tools")]
 
 mod check;

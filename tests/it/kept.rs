@@ -1,7 +1,9 @@
-//! Stores written by each version of the format, kept forever: every later version must read them.
+//! Tests format compatibility. Stores written in each format version are kept forever as fixtures,
+//! and every later version must read them.
 //!
-//! `fixtures/v1/NAME` is a store of version 1, and `NAME.ndjson` what `beach dump` prints for it. They are never
-//! updated: `MAKE_FIXTURES=1 cargo test kept` creates only missing ones.
+//! `fixtures/v1/NAME` is a store in format version 1, and `NAME.ndjson` is its `beach dump` output.
+//! Fixtures are never updated: `MAKE_FIXTURES=1 cargo test stores_of_all_formats` creates only
+//! missing ones.
 #![allow(clippy::disallowed_methods, reason = "these tests copy stores")]
 
 use std::fs;
@@ -16,7 +18,7 @@ use crate::history::DIR;
 use crate::support::by_tier;
 use crate::support::skips::{Need, skip};
 
-/// The stores of each version.
+/// The names of the fixture stores for each format version.
 const KEPT: [(&str, &[&str]); 3] = [
     ("v1", &["fresh", "levels", "crashed", "checkpoint", "reserved", "keyspaces"]),
     ("v2", &["fresh", "levels", "crashed", "checkpoint", "keyspaces"]),
@@ -31,7 +33,8 @@ fn fixtures(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(version)
 }
 
-/// A store as this version writes it: on the simulated disk, so that it is the same every time.
+/// Builds the fixture `name` in the current format. It uses the simulated disk, so that the bytes
+/// are the same every time.
 fn make(name: &str) -> SimVfs {
     let (vfs, runtime) = (SimVfs::new(), Arc::new(InlineRuntime::new(1)));
     let options = Options::new()
@@ -43,7 +46,7 @@ fn make(name: &str) -> SimVfs {
         .vfs(Arc::new(vfs.clone()))
         .runtime(runtime);
     if name == "leaves" {
-        // A table with an index of several parts, of which the last expires as a whole.
+        // Write an SSTable with a partitioned index, in whose last partition every entry has a TTL.
         let db = options.memtable_size(8 << 20).table_size(8 << 20).open(DIR).expect("open");
         for n in 0..6_000u32 {
             let deadline = (n >= 3_000).then_some(9_000_000_000_000 + u64::from(n));
@@ -67,7 +70,7 @@ fn make(name: &str) -> SimVfs {
         db.put([0xff; 2], "in the log").expect("put");
     }
     if name == "keyspaces" {
-        // Entries in a table and in a log.
+        // Put entries in an SSTable and in the WAL.
         fill_keyspaces(&db, "in a table").expect("a write");
         db.flush().expect("flush");
         fill_keyspaces(&db, "in the log").expect("a write");
@@ -77,7 +80,7 @@ fn make(name: &str) -> SimVfs {
         return vfs;
     }
     if name == "levels" {
-        // Its block is wide, with four-byte offsets.
+        // This value needs a wide block, with four-byte offsets.
         db.put("large", vec![b's'; 70_000]).expect("put");
     }
     for round in 0..5u32 {
@@ -117,7 +120,7 @@ fn make(name: &str) -> SimVfs {
     vfs
 }
 
-/// Every kind of entry, in keyspaces whose numbers take one byte and four.
+/// Writes every kind of entry, in keyspaces with one-byte and four-byte numbers.
 fn fill_keyspaces(db: &Db, place: &str) -> beachdb::Result<()> {
     for n in 0..130 {
         db.keyspace(&format!("space {n}"))?;
@@ -162,7 +165,7 @@ fn write(name: &str, dir: &Path) {
     }
 }
 
-/// Removes the last third of the last record, as a power failure may.
+/// Zeroes the last third of the last record, as a power failure may.
 fn tear(log: &mut [u8]) {
     let end = log.iter().rposition(|byte| *byte != 0).expect("content");
     log[end - 12..].fill(0);
@@ -175,7 +178,8 @@ fn dump(dir: &Path) -> Vec<u8> {
     output.stdout
 }
 
-/// Whoever changes a kept file has changed what old stores look like, and the other tests here prove nothing.
+/// Guards the fixtures with a checksum. If they changed, they would no longer represent old stores,
+/// and the other tests here would prove nothing.
 #[test]
 fn the_kept_stores_are_never_changed() {
     let expected = [(37, 774_373_876), (33, 2_244_391_265)];
@@ -193,8 +197,8 @@ fn the_kept_stores_are_never_changed() {
     }
 }
 
-/// Reads each kept store in place, without changing it, and then continues with a copy as with any
-/// store: a write, a close, a full compaction.
+/// Reads each fixture in place, without changing it. Then opens a copy for writing, writes to it,
+/// compacts it fully and closes it.
 #[test]
 fn stores_of_all_formats_are_read_and_continued() {
     for (version, name) in stores() {
@@ -212,7 +216,8 @@ fn stores_of_all_formats_are_read_and_continued() {
             fs::copy(&path, copy.join(path.file_name().expect("a name"))).expect("a file");
         }
         if name == "reserved" {
-            // Its keys are where later versions have keyspaces, and no keyspace but the default one has any.
+            // This store has keys in the range that later formats reserve for keyspaces. They must
+            // all appear in the default keyspace.
             let reader = Db::open_read_only(&copy).expect("it can be read");
             let users = reader.keyspace("users").expect("none");
             let first = reader.iter().next().expect("a pair").expect("readable").0;
@@ -234,7 +239,7 @@ fn stores_of_all_formats_are_read_and_continued() {
             let bytes = fs::read(path).expect("a table");
             assert_eq!(bytes[bytes.len() - 20], 2, "it was merged, and is not of version 2");
         }
-        // The reader in Python is slow, and the quick tier has another test of it.
+        // The Python reader is slow, and another test covers it in the quick tier.
         if cfg!(feature = "full-tests") {
             read_by_program(&copy, &dump(&copy));
         }
@@ -247,7 +252,8 @@ fn stores_of_all_formats_are_read_and_continued() {
     }
 }
 
-/// The kept stores contain everything that a format can express: an empty fixture would prove nothing.
+/// The fixtures contain everything that a format can express, since an empty fixture would prove
+/// nothing.
 #[test]
 fn the_kept_stores_have_everything_in_them() {
     for version in ["v1", "v2"] {
@@ -281,7 +287,7 @@ fn a_reader_written_from_the_pages_reads_them() {
     read_by_program(home.path(), &dump(home.path()));
 }
 
-/// Checks that this reader finds the same pairs as a dump.
+/// Checks that `read_store.py` finds the same pairs in `store` as `dump` lists.
 fn read_by_program(store: &Path, dump: &[u8]) {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/formats/read_store.py");
     let mut command = std::process::Command::new("python3");

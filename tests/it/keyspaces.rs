@@ -1,4 +1,4 @@
-//! Keyspaces: separate, yet written and read together.
+//! Tests keyspaces, which have separate keys but share batches, snapshots and transactions.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ fn texts(pairs: impl Iterator<Item = Result<(Vec<u8>, Value)>>) -> String {
     pairs.map(|pair| text(pair.expect("a pair"))).collect()
 }
 
-/// The same keys in three keyspaces, in memory, in a table, compacted and after reopening: each
-/// get, scan, prefix and open range stays in its own.
+/// Three keyspaces hold the same keys. Each get, scan, prefix and open-ended range stays within its
+/// own keyspace. Checked in the memtable, after a flush, after a compaction and after reopening.
 #[test]
 fn the_same_key_is_another_in_each_keyspace() -> Result<()> {
     let (options, mut db) = simulated();
@@ -81,8 +81,8 @@ fn keyspaces_are_written_and_read_together() -> Result<()> {
     Ok(())
 }
 
-/// One operation empties a keyspace, which is then no longer listed; a handle that still refers to
-/// it writes to the same keyspace as one opened by name.
+/// One operation empties a keyspace, which is then no longer listed. An existing `Keyspace` handle
+/// still refers to the same keyspace as a new lookup by name.
 #[test]
 fn a_keyspace_is_there_as_long_as_it_has_a_key() -> Result<()> {
     let (_, db) = simulated();
@@ -104,7 +104,8 @@ fn a_keyspace_is_there_as_long_as_it_has_a_key() -> Result<()> {
     Ok(())
 }
 
-/// Valid and invalid names; a reader finds nothing in a keyspace that does not exist, and does not create it.
+/// Tries valid and invalid names. A read-only handle finds nothing in a keyspace that does not
+/// exist, and does not create it.
 #[test]
 fn a_name_is_checked_and_kept() -> Result<()> {
     let (options, db) = simulated();
@@ -145,7 +146,7 @@ fn a_name_gets_one_number() -> Result<()> {
     Ok(())
 }
 
-/// A new name costs the same beside a hundred names and beside three hundred times as many.
+/// Creating a keyspace takes about as long with 32,000 existing keyspaces as with 100.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
 fn a_new_name_costs_the_same_however_many_there_are() -> Result<()> {
@@ -166,7 +167,8 @@ fn a_new_name_costs_the_same_however_many_there_are() -> Result<()> {
     Ok(())
 }
 
-/// Names as another server of a cluster assigned them.
+/// Returns a batch that registers keyspaces with these numbers, as another server of a cluster
+/// would.
 fn names_as_pairs(numbers: std::ops::Range<u32>) -> WriteBatch {
     let mut batch = WriteBatch::new();
     for number in numbers {
@@ -177,8 +179,8 @@ fn names_as_pairs(numbers: std::ops::Range<u32>) -> WriteBatch {
     batch
 }
 
-/// No number is assigned twice: not after transactions that failed, not after reopening, and not after another server of
-/// a cluster has assigned some, once all names were read.
+/// No keyspace number is assigned twice: not after a failed transaction, not after reopening, and
+/// not after another server of a cluster has assigned numbers and all names were read.
 #[test]
 fn a_number_belongs_to_one_name() -> Result<()> {
     let (options, mut db) = simulated();
@@ -211,8 +213,8 @@ fn a_number_belongs_to_one_name() -> Result<()> {
     Ok(())
 }
 
-/// Keys outside all keyspaces can only come from a foreign program, and must not block anything. A
-/// store's internal keys are not ingested from another store.
+/// Keys outside all keyspaces can only come from a foreign program, and must not block anything. An
+/// ingest rejects keys that are reserved for the store's internal use.
 #[test]
 fn strange_keys_hold_nobody_up() -> Result<()> {
     let (_, db) = simulated();

@@ -1,4 +1,5 @@
-//! Real processes that are killed: small campaigns, and lies that they must notice.
+//! Tests the campaigns that kill real processes: short runs that pass, and faulty workers that they
+//! must detect.
 #![allow(clippy::disallowed_methods, reason = "these tests prepare directories for the tools")]
 
 use std::fs;
@@ -10,7 +11,7 @@ use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
 
-/// The exit status, standard output and standard error of `beach-crash`.
+/// Runs `beach-crash`, and returns its exit status, standard output and standard error.
 fn ran(dir: &Path, words: &[&str]) -> (i32, String, String) {
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
@@ -22,7 +23,8 @@ fn summary(out: &str) -> Value {
     serde_json::from_str(out.lines().last().expect("a summary")).expect("JSON")
 }
 
-/// The quick tier's case of the next test. It is too short to meet every kind of event.
+/// A short version of `a_few_kills_violate_no_guarantee` for the quick tier. It is too short to
+/// cover every kind of event.
 #[test]
 fn each_kind_of_kill_run_ends_without_a_violation() {
     let home = tempfile::tempdir().expect("a directory");
@@ -40,8 +42,8 @@ fn each_kind_of_kill_run_ends_without_a_violation() {
     }
 }
 
-/// A few kills of each kind: nothing is lost, and the summary, which is as documented, shows that
-/// there was something to lose.
+/// Runs a few kills of each kind, and no data is lost. The summary matches its schema, and shows
+/// that there was data to lose.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_few_kills_break_no_promise() {
@@ -80,7 +82,8 @@ fn cycles_with(dir: &Path, script: &str) -> (Report, Result<(), EarlyEnd>) {
     crash::run(&config, &ThreadRuntime::default(), &|| false, &mut |_| ())
 }
 
-/// The violation that is found, also in `DIR/artifact.json`.
+/// Runs cycles with `script` as the worker and expects a violation. Returns its description and the
+/// content of `DIR/artifact.json`.
 fn violation_with(dir: &Path, script: &str) -> (String, Value) {
     match cycles_with(dir, script) {
         (_, Err(EarlyEnd::Violation(_, broken))) => {
@@ -93,9 +96,9 @@ fn violation_with(dir: &Path, script: &str) -> (String, Value) {
     }
 }
 
-/// A worker that claims what it never wrote, one that writes what it does not claim, one that dies
-/// by itself, and one that complains: each is a broken promise with its own message, and the
-/// artifact reproduces it as long as the store is unchanged.
+/// Tries four faulty workers: one acknowledges writes that it never made, one writes without
+/// acknowledging, one exits by itself, and one reports a failed check. Each causes a violation with
+/// its own message. The artifact reproduces the violation as long as the store is unchanged.
 #[test]
 fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
     let home = tempfile::tempdir().expect("a directory");
@@ -117,7 +120,8 @@ fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
     // The evidence is not overwritten.
     assert!(matches!(cycles_with(&dir, "exit 1").1, Err(EarlyEnd::Engine(_))));
 
-    // From the user's point of view, in another directory: it is listed, can be replayed, and cannot be minimized.
+    // After a move to another directory, the command line can list and replay the artifact, but
+    // cannot minimize it.
     let moved = home.path().join("moved");
     fs::rename(&dir, &moved).expect("moved");
     let (code, out, _) = ran(&moved, &["list", "--json"]);
@@ -139,7 +143,8 @@ fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
     assert!(what.contains("a snapshot is wrong"), "{what}");
 }
 
-/// A sound run with the same machinery, to show that the failures above are not noise.
+/// Runs a correct worker in the same harness, to show that the violations in the previous test are
+/// not false alarms.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_same_worker_without_a_lie_passes() {
@@ -148,7 +153,8 @@ fn the_same_worker_without_a_lie_passes() {
     assert!(ended.is_ok() && report.cycles == 30, "{report:?} {ended:?}");
 }
 
-/// The flag needs failpoints, which a normal release lacks: the error says how to build one that has them.
+/// `--failpoints` needs a build with failpoints. A normal release build lacks them, and its error
+/// explains how to enable them.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn failpoints_are_armed_or_the_build_says_how() {
@@ -166,7 +172,7 @@ fn failpoints_are_armed_or_the_build_says_how() {
     assert!(fired.values().filter(|count| **count != 0).count() > 10, "{fired:?}");
 }
 
-/// A foreign directory is left alone.
+/// A directory that contains unrelated files is left untouched.
 #[test]
 fn a_directory_with_other_things_is_refused() {
     let home = tempfile::tempdir().expect("a directory");

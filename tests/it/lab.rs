@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
 
-/// Runs `beach-crash` in a directory: status, standard output, standard error.
+/// Runs `beach-crash` in a directory, and returns its exit status, standard output and standard
+/// error.
 fn ran(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
@@ -21,8 +22,8 @@ fn summary(out: &str) -> Value {
     last
 }
 
-/// Small campaigns: each succeeds, counts what it did, and prints the same in every run, except for
-/// the rate.
+/// Runs small campaigns. Each succeeds, counts its work, and prints the same summary in every run,
+/// except for the rate.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_campaigns_end_well_and_count() {
@@ -50,7 +51,7 @@ fn the_campaigns_end_well_and_count() {
     }
 }
 
-/// A few crowds succeed; what their threads do differs from run to run.
+/// A few cycles of `beach-crash crowd` succeed. Its threads behave differently in each run.
 #[test]
 fn a_crowd_ends_well() {
     let home = tempfile::tempdir().expect("a directory");
@@ -61,7 +62,7 @@ fn a_crowd_ends_well() {
     assert!(summary["failed"].as_u64() > Some(0) && summary["acknowledged"].as_u64() > Some(0));
 }
 
-/// The same for a mixed history.
+/// One cycle of `beach-crash mixed` succeeds.
 #[test]
 fn a_mixed_history_ends_well() {
     let home = tempfile::tempdir().expect("a directory");
@@ -72,8 +73,8 @@ fn a_mixed_history_ends_well() {
     assert!(summary(&out)["steps"].as_u64() > Some(30), "{out}");
 }
 
-/// An artifact for a promise that holds: it is listed, its replay succeeds, and there is nothing to
-/// minimize. An invalid one is refused as wrong usage.
+/// An artifact whose failure does not reproduce is listed, its replay succeeds, and there is
+/// nothing to minimize. An invalid artifact is rejected as a usage error.
 #[test]
 fn artifacts_are_listed_and_replayed() {
     let home = tempfile::tempdir().expect("a directory");
@@ -105,7 +106,8 @@ fn artifacts_are_listed_and_replayed() {
     }
 }
 
-/// The evidence page shows what the recorded runs printed: each has its row, and succeeded.
+/// `docs/evidence.md` has a row for each run recorded in `docs/evidence.json`, and each run
+/// succeeded.
 #[test]
 fn the_page_of_evidence_shows_every_run() {
     let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
@@ -121,7 +123,7 @@ fn the_page_of_evidence_shows_every_run() {
         let text = |field: &str| run[field].as_str().expect("text").to_owned();
         let row = format!("| `{}` | {}, at {} |", text("command"), text("date"), text("commit"));
         let row = page.lines().find(|line| line.starts_with(&row)).expect("a row of this run");
-        // The row has the count that says how much was done.
+        // The row must show the count that measures the size of the run.
         for field in ["states", "runs", "damages", "answers", "kills", "mutants", "lines"] {
             if let Some(count) = run["summary"][field].as_u64() {
                 assert!(row.contains(&separated(count)), "{name}: {field} is not {count} in {row}");
@@ -130,7 +132,7 @@ fn the_page_of_evidence_shows_every_run() {
     }
 }
 
-/// `1,234,567`.
+/// Formats a number with thousands separators, as in `1,234,567`.
 fn separated(count: u64) -> String {
     let digits = count.to_string();
     let groups: Vec<&str> = digits
@@ -142,8 +144,9 @@ fn separated(count: u64) -> String {
     groups.join(",")
 }
 
-/// An ingest whose edit had no promise after a power failure, and was then damaged: its table has its final name, yet
-/// the repair claimed that nothing was lost. As the campaign found and minimized it.
+/// A regression test that the repair campaign found and minimized. After a power failure, no
+/// promise covered the manifest edit of an ingest, and the edit was then corrupted. The ingested
+/// SSTable had its final name, yet the repair claimed that nothing was lost.
 #[test]
 fn a_table_that_no_edit_names_is_reported() {
     let artifact = r##"{"t":"artifact","version":1,"kind":"repair","setup":{"seed":492,"strategy":0,
@@ -157,8 +160,9 @@ fn a_table_that_no_edit_names_is_reported() {
     assert_eq!(artifact.replay(), Ok(()));
 }
 
-/// A log whose edit had no promise after a power failure: both were damaged, the log in its store
-/// id, and the repair silently left its records out.
+/// A regression test. After a power failure, no promise covered the manifest edit that added a WAL.
+/// The edit and the store id in the WAL's header were then corrupted, and the repair silently left
+/// out the WAL's records.
 #[test]
 fn a_log_that_no_edit_names_counts_without_its_header() {
     let artifact = r##"{"t":"artifact","version":1,"kind":"repair","setup":{"seed":19317,"strategy":2,
@@ -172,7 +176,8 @@ fn a_log_that_no_edit_names_counts_without_its_header() {
     assert_eq!(artifact.replay(), Ok(()));
 }
 
-/// Without footer and manifest, a table's id comes from its blocks' checksums. Taken from one alone, it would pass a flipped bit there.
+/// Without a footer and a manifest, an SSTable's id is derived from the checksums of its blocks. An
+/// id derived from a single block would hide a flipped bit in that block.
 #[test]
 fn a_block_does_not_vouch_for_itself() {
     let artifact = r##"{"t":"artifact","version":1,"kind":"repair","setup":{"seed":207,"strategy":2,"memtable_size":1500,
@@ -185,7 +190,8 @@ fn a_block_does_not_vouch_for_itself() {
     assert_eq!(artifact.replay(), Ok(()));
 }
 
-/// What an earlier run has written is no violation, and somebody's store no playground.
+/// A second run in the same directory is rejected. It would otherwise report the earlier run's data
+/// as a violation, or modify a user's store.
 #[cfg(feature = "server")]
 #[test]
 fn servers_are_killed_only_in_an_empty_directory() {

@@ -1,4 +1,4 @@
-//! The store compared with a sorted map, over histories with tiny thresholds.
+//! Compares the store with a sorted map, over random histories with tiny thresholds.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use crate::history::{
 use crate::support::by_tier;
 use crate::walk::{Walk, walk};
 
-/// A key as a history writes it: each character is one byte.
+/// Generates a key in the notation of histories, in which each character is one byte.
 fn key() -> impl Strategy<Value = String> {
     prop_oneof![
         8 => (0u8..12).prop_map(|n| format!("key{n:02}")),
@@ -42,7 +42,7 @@ fn changes() -> impl Strategy<Value = Vec<KeyChange>> {
     prop::collection::vec(prop_oneof![8 => change, 1 => range, 2 => expiring, 1 => time], 1..4)
 }
 
-/// Any step, mostly writes.
+/// Generates any step, but mostly writes.
 fn step() -> impl Strategy<Value = HistoryStep> {
     let range = (prop::option::of(key()), prop::option::of(key()));
     prop_oneof![
@@ -67,7 +67,8 @@ fn step() -> impl Strategy<Value = HistoryStep> {
     ]
 }
 
-/// Any strategy and thresholds; with outputs from one key each to a single table.
+/// Generates a compaction strategy and thresholds. Compaction output ranges from one SSTable per
+/// key to a single SSTable.
 fn shape() -> impl Strategy<Value = Shape> {
     let sizes =
         (prop::sample::select(vec![1, 400, 1500]), prop::sample::select(vec![1, 500, 9000]));
@@ -82,7 +83,8 @@ fn shape() -> impl Strategy<Value = Shape> {
     )
 }
 
-/// Plays the history, and after each step compares everything readable; each step's walk runs over the result.
+/// Runs the history, and compares all readable data with the model after each step. If `walks` has
+/// an entry for a step, that walk runs after the step too.
 fn played(setup: &Setup, walks: &[Option<Walk>]) {
     let (mut player, _) = watched(setup);
     for (index, step) in setup.steps.iter().enumerate() {
@@ -101,9 +103,10 @@ fn played(setup: &Setup, walks: &[Option<Walk>]) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: by_tier(6, 300), ..ProptestConfig::default() })]
 
-    /// Whatever happens to it, and however often it is closed, dropped or killed in between, the store holds what a map holds: scanned in
-    /// both directions, read key by key, traversed by cursors and iterators, in each snapshot, through old iterators and read-only handles;
-    /// and in the end there are no orphans.
+    /// The store holds the same data as a map after any history, however often it is closed,
+    /// dropped or killed. This is checked with scans in both directions, gets, cursors and
+    /// iterators, and in each snapshot, old iterator and read-only handle. In the end there are no
+    /// orphans.
     #[test]
     fn a_store_is_a_sorted_map(
         steps in prop::collection::vec(
@@ -118,7 +121,7 @@ proptest! {
     }
 }
 
-/// Failures that the test above has found.
+/// Regression cases that `a_store_is_a_sorted_map` has found.
 #[test]
 fn what_differed_from_a_map_once_does_not_any_more() {
     let delete = |key: &str| HistoryStep::delete(key, true);
@@ -156,7 +159,8 @@ fn what_differed_from_a_map_once_does_not_any_more() {
     }
 }
 
-/// A long history with few keys: mostly writes, and everything that compaction has to respect.
+/// Generates a long history with few keys. Most steps are writes; the others are snapshots,
+/// iterators and other events that compaction has to respect.
 fn long_history(seed: u64) -> Vec<HistoryStep> {
     let dice = &mut Dice::new(seed, 0);
     let key = |n: u64| Some(format!("key{n:02}"));
@@ -192,8 +196,8 @@ fn long_history(seed: u64) -> Vec<HistoryStep> {
     steps
 }
 
-/// Long seeded histories, under every strategy and with several table sizes, do everything that a
-/// compaction can do, and match the model; each ends with exactly the tables in the tree.
+/// Long seeded histories exercise every kind of compaction, under every strategy and with several
+/// SSTable sizes, and match the model. Each ends with no SSTable files except the live ones.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn long_histories_compact_in_every_way() {

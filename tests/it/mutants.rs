@@ -1,4 +1,4 @@
-//! The list of deliberate bugs matches the engine.
+//! Checks that the list of mutants (deliberate bugs) matches the engine's source.
 #![allow(clippy::disallowed_methods, reason = "these tests read the sources, not a store")]
 
 use std::collections::BTreeSet;
@@ -43,7 +43,7 @@ fn an_unknown_mutant_is_refused() {
     assert!(err.contains("no_such_bug"), "{err}");
 }
 
-/// Any build can list them.
+/// Every build can list the mutants.
 #[test]
 fn the_mutants_are_listed() {
     let (code, out, err) = ran(&["mutants", "--list", "--json"]);

@@ -12,7 +12,8 @@ use crate::history::Dice;
 
 const US: u64 = 4_000_000;
 
-/// Puts half a megabyte per second: a hundredth of what one thread can compact.
+/// Writes half a megabyte per second, which is a hundredth of the compaction throughput of one
+/// thread.
 fn write_slowly(db: &Db) {
     let clock = ThreadRuntime::default();
     let (started, mut dice, mut written) = (clock.monotonic_us(), Dice::new(5, 0), 0);
@@ -28,9 +29,9 @@ fn write_slowly(db: &Db) {
     }
 }
 
-/// Two busy threads per CPU, for four seconds. Compaction needs a few hundredths of one: if it gets
-/// them, the writer is hardly ever throttled. A thread with idle priority compacted nothing in that
-/// time, and the writer waited for locks that it held.
+/// Runs two spinning threads per CPU for four seconds. Compaction needs only a few percent of one
+/// CPU, and if it gets that, the writer is hardly ever throttled. A compaction thread with idle
+/// priority would make no progress in that time, and the writer would wait for locks that it holds.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn busy_neighbours_do_not_starve_compaction() {

@@ -1,9 +1,10 @@
-//! The protocols that let readers work without locks, and writers share one, under every order that
-//! the memory model allows.
+//! Checks the protocols for lock-free reads and for the writers' shared lock, under every
+//! interleaving that the memory model allows.
 //!
-//! These are models, not the engine's own code, since `loom` cannot run an arena of raw memory. Each
-//! has the same atomics in the same order with the same memory orderings as the code it models, and
-//! is named after it; and each is run once more with one ordering too weak, where it must fail.
+//! These are models, not the engine's own code, since `loom` cannot run an arena of raw memory.
+//! Each model is named after the code that it represents, and uses the same atomic operations in
+//! the same order with the same memory orderings. Most models are run once more with a deliberate
+//! weakness, and must then fail.
 
 mod queue;
 
@@ -11,13 +12,14 @@ use loom::sync::atomic::{AtomicU64, Ordering};
 use loom::sync::{Arc, Mutex};
 use loom::thread;
 
-/// Runs a model in every order; `true` if no assertion fails.
+/// Runs a model under every interleaving. Returns `true` if no assertion fails.
 fn holds(model: impl Fn() + Sync + Send + 'static) -> bool {
     let run = std::panic::AssertUnwindSafe(|| loom::model(model));
     std::panic::catch_unwind(run).is_ok()
 }
 
-/// A leaf of the memtable: slots that are filled once, listed in one word (`engine/memtable/node`).
+/// A model of a memtable leaf (`engine/memtable/node`). Each slot is filled once, and one atomic
+/// word lists the filled slots.
 struct Leaf {
     permutation: AtomicU64,
     slots: [AtomicU64; 2],
@@ -33,7 +35,7 @@ impl Leaf {
         self.permutation.store(index + 1, publish);
     }
 
-    /// The number of entries, each of which must be complete.
+    /// Returns the number of entries, and asserts that each is completely written.
     fn count(&self) -> u64 {
         let count = self.permutation.load(Ordering::Acquire);
         for index in 0..count {
@@ -43,7 +45,7 @@ impl Leaf {
     }
 }
 
-/// One writer inserts two entries and makes each visible; a reader must find every visible one.
+/// One writer inserts two entries and makes each visible. A reader must find every visible entry.
 fn leaf_model(publish: Ordering, show: Ordering) -> bool {
     holds(move || {
         let leaf = Arc::new((Leaf::new(), AtomicU64::new(0)));
@@ -62,26 +64,27 @@ fn leaf_model(publish: Ordering, show: Ordering) -> bool {
     })
 }
 
-/// With the engine's orderings, a reader finds every visible entry, complete; if the store to the
-/// permutation or to the visible sequence number were relaxed, it would not.
+/// With the engine's orderings, a reader finds every visible entry completely written. With relaxed
+/// stores to the permutation and the visible sequence number, it does not.
 #[test]
 fn a_leaf_shows_what_is_visible() {
     assert!(leaf_model(Ordering::Release, Ordering::Release));
     assert!(!leaf_model(Ordering::Relaxed, Ordering::Relaxed));
 }
 
-/// A leaf is split: its entry is copied to a new leaf, which gets the next entry, and the parent's word
-/// then refers to it. A reader that still uses the old leaf finds everything that was there before.
+/// Models a leaf split. The entry is copied to a new leaf, the parent's pointer is switched to that
+/// leaf, and the leaf gets the next entry. A reader that still uses the old leaf finds all earlier
+/// entries.
 fn split_model(publish: Ordering) -> bool {
     holds(move || {
-        // The leaves, the parent's word (which leaf), and the visible sequence number.
+        // The leaves, the parent's pointer (a leaf index), and the visible sequence number.
         let tree = Arc::new(([Leaf::new(), Leaf::new()], AtomicU64::new(0), AtomicU64::new(0)));
         tree.0[0].insert(0, Ordering::Release);
         tree.2.store(1, Ordering::Release);
         let writer = {
             let tree = Arc::clone(&tree);
             thread::spawn(move || {
-                // A node is built before it is reachable, so with plain stores.
+                // A node is built before it is reachable, so relaxed stores are enough.
                 tree.0[1].slots[0].store(1, Ordering::Relaxed);
                 tree.0[1].permutation.store(1, Ordering::Relaxed);
                 tree.1.store(1, publish);
@@ -104,13 +107,14 @@ fn a_split_hides_nothing() {
     assert!(!split_model(Ordering::Relaxed));
 }
 
-/// A rotation between two writes: the view refers to the second memtable before anything in it is
-/// visible (`Core::replace_view`, `Core::commit_group`). `first` says whether the reader loads the
-/// view before the visible sequence number, as `Core::seqno_of` does.
+/// Models a memtable rotation between two writes. The superversion (`view`) includes the second
+/// memtable before any entry in it is visible (`replace_superversion`, `commit_group`). If `first`
+/// is set, the reader loads the superversion before the visible sequence number, as `seqno_of`
+/// does.
 fn rotation_model(first: bool) -> bool {
     holds(move || {
-        // The entries of the two memtables, the number of memtables in the view, the visible
-        // sequence number, and the last acknowledged write.
+        // The entries of the two memtables, whether the superversion has the second memtable, the
+        // visible sequence number, and the last acknowledged write.
         let cells: [AtomicU64; 5] = std::array::from_fn(|_| AtomicU64::new(0));
         let store = Arc::new(cells);
         let writer = {
@@ -137,7 +141,7 @@ fn rotation_model(first: bool) -> bool {
         let second = view == 1 && seqno >= 2 && two.load(Ordering::Acquire) == 1;
         let found = u64::from(seqno >= 1 && one.load(Ordering::Acquire) == 1) + u64::from(second);
         assert!(found >= told, "a write that had returned is not seen");
-        // The result is a consistent state: nothing newer without the older.
+        // The state is consistent: the newer write is never visible without the older one.
         assert!(!second || found == 2);
         if view == 1 {
             assert_eq!(found, seqno, "the view holds all up to the number");
@@ -146,16 +150,16 @@ fn rotation_model(first: bool) -> bool {
     })
 }
 
-/// Wherever a rotation falls between two writes, a reader sees every write that had returned, and a
+/// Wherever a rotation falls between two writes, a reader sees every acknowledged write, and a
 /// consistent state.
 #[test]
 fn a_view_and_a_number_are_one_moment() {
     assert!(rotation_model(true));
 }
 
-/// A snapshot is taken while a newer version becomes visible and a compaction checks which versions
-/// are needed (`SnapshotList::pin`, `Core::merge_into`). `inside` says whether the visible sequence
-/// number is read with the list locked.
+/// Models taking a snapshot while a newer version becomes visible and a compaction checks which
+/// versions are needed (`SnapshotList::pin`, `merge_into`). If `inside` is set, the visible
+/// sequence number is read while the snapshot list is locked.
 fn snapshot_model(inside: bool) -> bool {
     holds(move || {
         // The pinned sequence numbers; the visible one; whether the old version is still in the tree.

@@ -1,4 +1,5 @@
-//! What happens around an open store: processes that change directory and fork, people who move, delete and restore files.
+//! Tests changes to the environment of an open store: the process changes directory or forks, or a
+//! user moves, deletes or restores files.
 #![allow(clippy::disallowed_methods, reason = "these tests do to a store's files what people do")]
 #![expect(unsafe_code, reason = "fork and _exit, as a daemon calls them")]
 
@@ -20,19 +21,20 @@ fn scratch() -> TempDir {
     tempfile::tempdir().expect("a directory")
 }
 
-/// The result of `body` in a forked child, from its exit status.
+/// Runs `body` in a forked child, and returns its result through the exit status.
 fn in_child(body: impl FnOnce() -> bool) -> bool {
-    // SAFETY: the test's is the only running thread, and the child exits without running the parent's destructors.
+    // SAFETY: the test's thread is the only one running, and the child exits without running the
+    // parent's destructors.
     match unsafe { libc::fork() } {
         0 => {
             let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(body));
-            // SAFETY: it does not return.
+            // SAFETY: `_exit` does not return.
             unsafe { libc::_exit(i32::from(!ended.unwrap_or(false))) }
         }
         child => {
             assert!(child > 0, "no fork");
             let mut status = 0;
-            // SAFETY: the status lives as long as the call.
+            // SAFETY: `status` outlives the call.
             unsafe { libc::waitpid(child, &mut status, 0) };
             libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 0
         }
@@ -67,8 +69,9 @@ fn names(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     files
 }
 
-/// Two directories each have a store `data`. The process opens one, changes to the other directory as a daemon does,
-/// and creates, reads and removes files. All of that happens in the first store, and not a byte of the other changes.
+/// Two directories each have a store named `data`. The process opens one by its relative path,
+/// changes to the other directory as a daemon does, and then creates, reads and deletes files. All
+/// of this happens in the first store, and the other store stays unchanged.
 #[test]
 fn a_store_stays_where_it_was_opened_when_the_process_moves() {
     child::run_ok(|top| {
@@ -97,7 +100,8 @@ fn a_store_stays_where_it_was_opened_when_the_process_moves() {
     });
 }
 
-/// The directory is renamed while the store is in use, and another store is put in its place: both stay what they are.
+/// The directory of an open store is renamed, and another store is created at the old path. Neither
+/// store affects the other.
 #[test]
 fn a_renamed_directory_is_the_same_store() -> Result<()> {
     let dir = scratch();
@@ -115,8 +119,8 @@ fn a_renamed_directory_is_the_same_store() -> Result<()> {
     Ok(())
 }
 
-/// In the child, reads, writes and closing are refused. It drops the handle and exits. The parent's
-/// lock still holds, its log continues where it was, and nothing that it writes is lost.
+/// In a forked child, reads, writes and `close` are rejected, and dropping the handle changes
+/// nothing. The parent keeps its lock, continues its WAL at the same position, and loses no writes.
 #[test]
 fn in_a_forked_child_a_handle_does_nothing() {
     child::run_ok(|top| {
@@ -124,7 +128,8 @@ fn in_a_forked_child_a_handle_does_nothing() {
         let db = Db::open(&sand).expect("opened");
         db.put("before", "1").expect("put");
         db.flush().expect("flushed");
-        // The flush goes on to remove its log, which must not be taken for the child's doing.
+        // The flush deletes its WAL in the background. Reopen, so that this is not mistaken for a
+        // change by the child.
         db.close().expect("closed");
         let db = Db::open(&sand).expect("opened");
         db.put("between", "1").expect("put");
@@ -160,8 +165,9 @@ fn in_a_forked_child_a_handle_does_nothing() {
     });
 }
 
-/// While other threads take and drop snapshots, hundreds of children are forked: none waits for a lock that a thread held
-/// which does not exist there, whatever it calls or drops.
+/// Forks hundreds of children while other threads take and drop snapshots. These threads do not
+/// exist in a child, so a lock that they held is never released there. No child may wait for such a
+/// lock, whatever it calls or drops.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_forked_child_waits_for_nobody() {
@@ -182,7 +188,7 @@ fn a_forked_child_waits_for_nobody() {
         for _ in 0..300 {
             let (mut held, mut iter) = (Some(db.snapshot()), Some(db.iter()));
             let ended = in_child(|| {
-                // SAFETY: it kills the child if that is still there after ten seconds.
+                // SAFETY: the alarm only kills the child if it is still running after ten seconds.
                 unsafe { libc::alarm(10) };
                 drop((held.take(), iter.take(), db.snapshot(), db.stats()));
                 db.iter().next().is_some_and(|pair| pair.is_err())
@@ -226,7 +232,7 @@ fn a_child_does_not_keep_the_store_of_its_killed_parent_locked() -> Result<()> {
     assert_eq!(unsafe { libc::kill(child, 0) }, 0, "the child has ended: nothing is shown");
     let opened =
         Db::open(dir.path().join("sand")).map(|db| db.get("a").is_ok_and(|it| it.is_some()));
-    // SAFETY: as above.
+    // SAFETY: the process belongs to this test.
     unsafe { libc::kill(child, libc::SIGKILL) };
     assert!(opened?);
     Ok(())
@@ -250,8 +256,9 @@ fn removing_the_lock_file_admits_no_second_writer() -> Result<()> {
     Ok(())
 }
 
-/// The log or the manifest is removed, moved away, or replaced by a copy, or the whole directory by a backup: the next durable
-/// write, or the next flush, fails with the reason, and so do all later ones; the files that are there stay unchanged.
+/// The WAL or the manifest is moved away or replaced by a copy, or the whole directory is replaced
+/// by a backup. The next durable write or flush fails with the reason, and all later writes fail
+/// too. The restored files stay unchanged.
 #[test]
 fn nothing_is_acknowledged_that_is_no_longer_in_the_store() -> Result<()> {
     let replaced = |path: &Path| {
@@ -300,15 +307,16 @@ fn nothing_is_acknowledged_that_is_no_longer_in_the_store() -> Result<()> {
     Ok(())
 }
 
-/// A backup is copied over the files of an open store, which keep their names and inodes: the next
-/// durable write fails if the log was among them, and the next flush if only the manifest was.
+/// A backup is copied over the files of an open store, which keep their names and inodes. If the
+/// live WAL was overwritten, the next durable write fails. If only the manifest was, the next flush
+/// fails.
 #[test]
 fn a_store_overwritten_in_place_takes_no_more() -> Result<()> {
     for with_flushes in [false, true] {
         let dir = scratch();
         let sand = dir.path().join("sand");
         let db = Db::open(&sand)?;
-        // A merge might notice it before the write does.
+        // A compaction might detect the overwrite before the write does.
         db.stop_compactions();
         db.put("before", "1")?;
         let backup = names(&sand);
@@ -330,7 +338,8 @@ fn a_store_overwritten_in_place_takes_no_more() -> Result<()> {
     Ok(())
 }
 
-/// Without syncs there are regular checks: at most 64 KiB more are accepted.
+/// Without syncs, the engine checks the WAL periodically, and accepts at most 64 KiB more after its
+/// removal.
 #[test]
 fn a_removed_log_is_noticed_without_syncs_too() -> Result<()> {
     let dir = scratch();
@@ -353,13 +362,14 @@ fn fill(path: &Path) {
     let mut file = fs::File::create(path).expect("a file");
     for size in [1 << 20, 4096, 4096] {
         while file.write_all(&vec![1; size]).is_ok() {}
-        // Some file systems find out only now how much space they have.
+        // Some file systems update their free space only at a sync.
         let _ = file.sync_all();
     }
 }
 
-/// Btrfs needs new space to overwrite what a log has reserved, XFS after a copy that shares the blocks, ext4 never. On all of
-/// them a full disk refuses writes and nothing else, and once there is space, the same handle goes on. Needs the right to
+/// To overwrite the preallocated part of a WAL, Btrfs always needs new space, XFS does after a copy
+/// that shares the blocks, and ext4 never does. On all three, a full disk rejects writes and has no
+/// other effect. Once there is space, the same handle accepts writes again. Needs permission to
 /// mount.
 #[cfg(target_os = "linux")]
 #[test]
@@ -406,7 +416,7 @@ fn a_full_disk_only_refuses_writes() -> Result<()> {
     Ok(())
 }
 
-/// The real file system, which claims to be remote.
+/// A wrapper around the real file system that reports itself as NFS.
 #[derive(Debug)]
 struct Remote(Arc<dyn Vfs>);
 
@@ -449,7 +459,8 @@ impl Vfs for Remote {
     }
 }
 
-/// On a network file system the store opens, and `recovery()` says so; on a local one it says nothing.
+/// On a network file system the store opens, and `recovery().network` names the file system. On a
+/// local file system, that field is `None`.
 #[test]
 fn a_network_file_system_is_reported() -> Result<()> {
     let dir = scratch();
@@ -461,8 +472,9 @@ fn a_network_file_system_is_reported() -> Result<()> {
     Ok(())
 }
 
-/// A store in the lower layer of an overlay, as in a container image: the first opening for writing
-/// copies the files that it writes to, and everything works as elsewhere. Needs the right to mount.
+/// The store is in the lower layer of an overlay file system, as in a container image. The first
+/// open for writing copies up the files that it modifies, and everything works as usual. Needs
+/// permission to mount.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_store_on_an_overlay_works_as_elsewhere() -> Result<()> {

@@ -1,4 +1,5 @@
-//! Marks of the time and old logs: what a store knows of when it was written, whatever happens to it afterwards.
+//! Tests time marks and retained WALs, which record when each write was made, whatever happens to
+//! the store afterwards.
 
 use std::path::Path;
 
@@ -19,14 +20,15 @@ fn past(sim: &SimVfs, dir: &str) -> Result<Past> {
     Past::of(sim, &View::take(sim, Path::new(dir))?)
 }
 
-/// The sizes of the old logs, the oldest first.
+/// Returns the sizes of the retained WALs, oldest first.
 fn old_logs(sim: &SimVfs) -> Vec<usize> {
     let is_old = |path: &Path| path.to_string_lossy().ends_with(".wal.old");
     sim.dump().iter().filter(|(path, _)| is_old(path)).map(|(_, bytes)| bytes.len()).collect()
 }
 
-/// Writes at random times, with flushes, merges, ingests, new manifests, kills and power cuts between them. Each write's period
-/// has the time that the test saw, in the store and in a checkpoint; and logs claim only numbers whose operation they have.
+/// Writes at random times, with flushes, compactions, ingests, manifest rollovers, kills and power
+/// failures in between. The recorded period of each write includes its actual time, in the store
+/// and in a checkpoint. Each WAL claims only sequence numbers whose operations it holds.
 #[test]
 fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
     let mut compared = 0;
@@ -88,7 +90,8 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
     Ok(())
 }
 
-/// Also across processes that write once each, and when the store is only opened.
+/// The limit also holds across processes that write once each. Opening the store without writing
+/// adds no time mark.
 #[test]
 fn a_log_has_one_mark_a_second_at_most_and_none_without_writes() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -123,7 +126,8 @@ fn flushes(db: &Db, count: usize) -> Result<()> {
     (0..count).try_for_each(|_| db.put("tide", "low").and_then(|_| db.flush()))
 }
 
-/// The latest ones, without a gap; the very latest even if it is too large; none if none are wanted, or after a whole compaction.
+/// The newest WALs are retained, without a gap. The very newest is retained even if it exceeds the
+/// limit. None is retained if the limit is 0, or after a full compaction.
 #[test]
 fn old_logs_stay_within_their_limit() -> Result<()> {
     for (limit, kept) in [(0, 0), (1, 1), (3 * 8192 + 1, 3), (1 << 30, 32)] {
@@ -142,7 +146,8 @@ fn old_logs_stay_within_their_limit() -> Result<()> {
     Ok(())
 }
 
-/// A kill between the edit of a flush and the new name: the next open gives it.
+/// The process is killed after a flush's manifest edit, but before the WAL is renamed to
+/// `.wal.old`. The next open renames it.
 #[test]
 fn a_log_that_was_dropped_right_before_a_crash_is_kept_too() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -161,7 +166,8 @@ fn once(op: OpKind, path: &str, error: FaultError) -> Fault {
     Fault { op, path_contains: path.to_owned(), after: 0, times: Times::Once, error }
 }
 
-/// Wherever the disk turns out to be full, nobody hears of it if the old logs make room.
+/// Whichever operation hits a full disk, the caller gets no error if deleting the retained WALs
+/// frees enough space.
 #[test]
 fn old_logs_go_first_when_the_disk_is_full() -> Result<()> {
     type Work = fn(&Db) -> Result<()>;
@@ -178,7 +184,7 @@ fn old_logs_go_first_when_the_disk_is_full() -> Result<()> {
         let vfs = FaultVfs::over_sim(sim.clone());
         let db = tiny(vfs.clone(), &InlineRuntime::new(1)).old_logs_size(1 << 20).open(DIR)?;
         flushes(&db, 3)?;
-        // A log that cannot grow as much as it likes tries with less.
+        // A failed WAL preallocation is first retried with a smaller size, so it must fail twice.
         let count = if op == OpKind::Allocate { 2 } else { 1 };
         (0..count).for_each(|after| vfs.add(Fault { after, ..once(op, path, FaultError::Enospc) }));
         work(&db)?;

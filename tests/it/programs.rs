@@ -1,4 +1,5 @@
-//! `beach-crash run -- PROGRAM`: shell scripts that keep their word, and ones that do not.
+//! Tests `beach-crash run -- PROGRAM` with shell scripts that keep their acknowledged writes, and
+//! with scripts that lose them.
 #![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
 
 use std::fs;
@@ -31,7 +32,8 @@ impl Yard {
         shell
     }
 
-    /// The standard output and standard error of a command, which must end with this status.
+    /// Runs a shell command, asserts that it exits with `code`, and returns its standard output and
+    /// standard error.
     #[track_caller]
     fn run(&self, text: &str, code: i32) -> (String, String) {
         let output = self.shell(text).output().expect("a shell");
@@ -45,7 +47,8 @@ impl Yard {
         fs::write(self.0.path().join("w.sh"), format!("{SAY}\n{text}\n")).expect("a file");
     }
 
-    /// The objects and the messages of the lab for a script.
+    /// Runs `beach-crash run` on a script, and returns the JSON objects that it prints and its
+    /// standard error.
     #[track_caller]
     fn test(&self, options: &str, script: &str, code: i32) -> (Vec<Value>, String) {
         self.script(script);
@@ -55,17 +58,19 @@ impl Yard {
         (out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect(), err)
     }
 
-    /// Requires that none of the processes in the file `pids` is left.
+    /// Asserts that none of the processes listed in the file `pids` is still running.
     fn assert_deserted(&self) {
         self.run("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
     }
 }
 
-/// A database for `--dump 'cat db'`: a line for each key, the last one counts.
+/// The option that dumps a toy database: the file `db` has a line for each write, and the last line
+/// for a key wins.
 const FILE: &str = "--dump 'touch db; cat db'";
 const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s\t%s\n' $n $BEACH_SEED >> db; echo ok; done"#;
 
-/// Each block of the page ends as it says, and Redis loses what the page says that it does.
+/// Each command block in `docs/your-program.md` has the documented result, and Redis loses data
+/// where that page says it does.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_page_can_be_carried_out() {
@@ -83,7 +88,8 @@ fn the_page_can_be_carried_out() {
     let (first, again) = err.split_once("; to do the same again: ").expect("a command");
     assert_eq!(yard.run(again, 7), (out, format!("{first}; to do the same again: {again}")));
     if has(Need::Sqlite, "python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
-        // `python3` may be a script that makes more system calls than all the rest.
+        // `python3` may be a wrapper script that makes more system calls than the program itself,
+        // so use the real interpreter.
         let (python, _) = yard.run("python3 -c 'import sys; print(sys.executable)'", 0);
         yard.run(&sqlite.replace("python3", python.trim()), 0);
     }
@@ -93,8 +99,8 @@ fn the_page_can_be_carried_out() {
     }
 }
 
-/// Three writers side by side, with batches, deletes and keyspaces, through a server that is killed with them; what was in
-/// the store before stays.
+/// Three concurrent writers use a server that is killed together with them. The script also uses
+/// batches, deletes and keyspaces. The store's earlier content survives.
 #[cfg(feature = "server")]
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -121,7 +127,8 @@ fn writers_beside_a_server_lose_nothing() {
     yard.assert_deserted();
 }
 
-/// The file is emptied before it is written again: only a kill between these two calls shows it.
+/// The script truncates its file before it rewrites it. Only a kill between these two system calls
+/// reveals the bug.
 #[cfg(target_os = "linux")]
 #[test]
 fn the_call_at_which_something_is_lost_is_named() {
@@ -134,7 +141,8 @@ fn the_call_at_which_something_is_lost_is_named() {
     Yard::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
 }
 
-/// Once the program has come past its mistake, the value is there for good.
+/// The script acknowledges one write too early. Once a run gets past that point, the value is
+/// stored permanently and hides the bug from later runs.
 #[cfg(target_os = "linux")]
 #[test]
 fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
@@ -143,7 +151,7 @@ fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["key"], "k13");
 }
 
-/// Under the lab itself, the lab may not trace.
+/// A `beach-crash` that runs under another `beach-crash` is not allowed to use ptrace.
 #[test]
 fn without_ptrace_kills_come_at_random_moments() {
     let yard = Yard::new();
@@ -196,7 +204,8 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     assert!(yard.run("beach-crash run --dir db -- true", 2).1.contains("--db DIR"));
 }
 
-/// Not even one that has left its session, whether the lab traces or not, and whether it ends by itself or by a signal.
+/// `beach-crash` kills even a process that has left its session. This holds with and without
+/// tracing, and whether `beach-crash` exits normally or by a signal.
 #[cfg(target_os = "linux")]
 #[test]
 fn no_process_survives_the_lab() {

@@ -1,4 +1,4 @@
-//! Range deletes: what they hide, how fast they are, and that their space is freed.
+//! Tests range deletes: which keys they hide, how fast they are, and that their space is freed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -36,8 +36,9 @@ fn keys(pairs: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Resul
     pairs.map(|pair| Ok(String::from_utf8_lossy(&pair?.0).into_owned())).collect()
 }
 
-/// A delete of a range and of a prefix: gets, scans in both directions and a transaction see it at once, an
-/// earlier snapshot does not, and later writes are there; in memory, in tables, compacted, and after reopening.
+/// Deletes a range and a prefix. Gets, scans in both directions and a transaction see the delete at
+/// once, but an earlier snapshot does not. Later writes to the range are visible. Checked in the
+/// memtable, after a flush and after a compaction.
 #[test]
 fn a_range_is_deleted_for_all_who_come_later() -> Result<()> {
     let (inline, db) = store(Options::new());
@@ -94,7 +95,8 @@ fn a_range_may_end_after_every_key() -> Result<()> {
     Ok(())
 }
 
-/// A checkpoint with a memtable waiting for its flush and a later range delete: nothing is left in the copy, too.
+/// The store has an immutable memtable, and a later range delete that covers its keys. These keys
+/// are deleted in the checkpoint too.
 #[test]
 fn a_checkpoint_takes_range_deletes_along() -> Result<()> {
     let inline = InlineRuntime::new(1);
@@ -110,8 +112,9 @@ fn a_checkpoint_takes_range_deletes_along() -> Result<()> {
     Ok(())
 }
 
-/// A million deleted keys cost a scan nothing once they are in tables, in either direction; their
-/// tables are dropped without being read, and then the range tombstone disappears too.
+/// Once a range delete is flushed, a scan skips its million keys at no cost, in either direction.
+/// The covered SSTables are dropped without being read, and then the range tombstone disappears
+/// too.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_scan_passes_a_million_deleted_keys_at_once() -> Result<()> {
@@ -155,8 +158,8 @@ fn a_scan_passes_a_million_deleted_keys_at_once() -> Result<()> {
     Ok(())
 }
 
-/// Appended at the end, consumed from the front, many times its size: each operation takes as long
-/// at the end as at the beginning, and the store stays small.
+/// Many times the queue's length is appended at the end and deleted from the front. Operations are
+/// as fast in the last round as in the first, and the store stays small.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
@@ -186,7 +189,8 @@ fn a_queue_keeps_its_speed_and_its_size() -> Result<()> {
     Ok(())
 }
 
-/// Each snapshot needs a delete of its own. Looking at all of them for each new one took minutes.
+/// Each snapshot keeps its own range tombstone alive. Examining all of them for each new delete
+/// would take minutes.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it measures")]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]

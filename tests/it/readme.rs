@@ -1,4 +1,5 @@
-//! The commands on a page, copied into a shell from top to bottom, print what the page shows.
+//! Runs the commands on each documentation page in a shell, from top to bottom, and checks that
+//! they print the output that the page shows.
 //!
 //! Each page with `console` blocks is one session in an empty directory. A line that begins with `$ ` is a command, and the
 //! lines after it are its output. The quick tier checks only the README. `UPDATE_GOLDEN=1` rewrites the pages. A page names each
@@ -13,7 +14,8 @@ use crate::support::skips::probe;
 
 /// Random or time-dependent output, with `#` for a digit, decimal or hexadecimal.
 ///
-/// Checksums are included, since they cover the random id of their file; and so is the size of a store, whose manifest has times.
+/// Checksums are included, since they cover the random id of their file. So is the size of a store,
+/// since its manifest contains timestamps.
 const VARYING: &[&str] = &[
     "####-##-##T##:##:##.###Z",
     "####-##-##T##:##:##Z",
@@ -37,7 +39,8 @@ struct Exchange {
     shown: String,
 }
 
-/// A page split after each command's output; the rest is an exchange without a command.
+/// Splits a page after each command's output. The rest of the page becomes a final exchange without
+/// a command.
 fn exchanges(page: &str) -> Vec<Exchange> {
     let mut done = Vec::new();
     let mut current = Exchange::default();
@@ -62,7 +65,7 @@ fn exchanges(page: &str) -> Vec<Exchange> {
     done
 }
 
-/// The output of each command, all run by one shell in an empty directory.
+/// Runs all commands in one shell in an empty directory, and returns the output of each.
 fn printed(exchanges: &[Exchange]) -> Vec<String> {
     let place = tempfile::tempdir().expect("a directory");
     let empty = place.path().join("empty");
@@ -106,7 +109,7 @@ fn steady(text: &str) -> String {
     text
 }
 
-/// The text with everything that matches `shape` replaced by it.
+/// Replaces every match of the pattern `shape` in `text` with the pattern itself.
 fn masked(text: &str, shape: &str) -> String {
     let fits = |found: &[u8]| {
         found.len() == shape.len()
@@ -125,7 +128,7 @@ fn masked(text: &str, shape: &str) -> String {
     masked
 }
 
-/// A line of a table whose last column is in microseconds, without that column.
+/// Removes the last column, a time in microseconds, from a line of a table.
 fn without_time(line: &str) -> &str {
     let line = line.trim_end_matches("µs").trim_end();
     line.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.').trim_end()

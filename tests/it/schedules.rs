@@ -1,13 +1,13 @@
 //! Every short history of one key and its neighbours, with every order of background work.
 //!
-//! Each write fills its own memtable, and so becomes its own table. The flush worker and the
-//! compaction worker take their steps when the history says so, and parts of the tree are compacted
-//! on demand. After each step, gets, scans and reverse scans of the latest state and of every
+//! Each write fills its own memtable, and so becomes its own SSTable. The history determines when
+//! the flush worker and the compaction worker take a step, and when parts of the tree are compacted
+//! manually. After each step, gets, scans and reverse scans of the latest state and of every
 //! snapshot must match a map.
 //!
-//! The search is depth first: a history is played from its beginning, but only steps that no
-//! earlier history had are checked. A step that changes nothing is not followed further, since the
-//! history without it is tried as well.
+//! The search is depth first. Each history runs from its beginning, but only the steps beyond its
+//! common prefix with earlier histories are checked. A step that changes nothing is not explored
+//! further, since the history without that step is tried as well.
 
 use std::sync::atomic::Ordering;
 
@@ -22,12 +22,12 @@ enum Do {
     /// Put the key, or delete it.
     Put,
     Delete,
-    /// Put both neighbours: their table overlaps the key without containing it.
+    /// Put both neighbours. Their SSTable overlaps the key without containing it.
     Around,
-    /// Take a step of the first, or of the last, of the active workers.
+    /// Run one step of the first, or of the last, active worker.
     First,
     Last,
-    /// Compact everything from the key on, or before it, into the bottom.
+    /// Compact the range from the key on, or the range before it, into the bottom level.
     From,
     Before,
     /// Compact until nothing is due.
@@ -100,7 +100,8 @@ fn next_steps(player: &Player, path: &[Do], writes_max: usize) -> Vec<Do> {
     ALL.into_iter().filter(is_worthwhile).collect()
 }
 
-/// Counts the changes of the tree so far: equal numbers before and after a step mean that it did nothing.
+/// Returns counters of the tree's changes so far. If they are equal before and after a step, the
+/// step did nothing.
 fn progress(player: &Player) -> [u64; 4] {
     let db = player.db().expect("open");
     let stats = db.stats();
@@ -140,7 +141,7 @@ impl Search {
         found
     }
 
-    /// Plays the next remaining history, and removes its last step.
+    /// Runs the next untried history, and removes its last step from `open`.
     fn play(&self, open: &mut Vec<Vec<Do>>, found: &mut Found) {
         // Only the last step is new.
         let known = open.len() - 1;
@@ -181,8 +182,8 @@ impl Search {
         checked.unwrap_or_else(|broken| panic!("{path:?} with {:?}: {broken:?}", self.shape));
     }
 
-    /// Compacts everything, with the snapshots and without them: nothing changes, and the remaining
-    /// files are those of the tree.
+    /// Compacts everything, with the snapshots and then without them. The content must not change,
+    /// and only live SSTables may remain on disk.
     fn finish(&self, mut player: Player, path: &[Do], found: &mut Found) {
         for step in [HistoryStep::COMPACT_ALL, HistoryStep::Release, HistoryStep::Release] {
             play(&mut player, &step);
@@ -208,7 +209,7 @@ fn search(strategy: u8, table_size: u64, short: usize) -> Found {
     found
 }
 
-/// A table for each key below L0, so that slots and partial compactions occur.
+/// Uses one SSTable per key below L0, so that slots and partial compactions occur.
 #[test]
 fn every_short_history_is_right_by_default() {
     let happened = search(0, 1, 6).happened;
@@ -236,7 +237,8 @@ fn every_short_history_is_right_when_tiered() {
     );
 }
 
-/// Old tables are dropped with their content; deleted or hidden versions never reappear.
+/// FIFO compaction drops old SSTables with their content. Deleted or shadowed versions never
+/// reappear.
 #[test]
 fn every_short_history_forgets_and_never_brings_back() {
     let found = search(3, 1, 6);

@@ -1,4 +1,5 @@
-//! Golden conversations: `tests/scripts/*.txt`, with commands above `---` and their replies below.
+//! Runs the golden scripts in `tests/scripts/*.txt`, which have commands above `---` and the
+//! expected replies below it.
 //!
 //! Every command of a script, and its reply:
 //!
@@ -11,9 +12,10 @@
 //! compact [from..to]   merges a range            drop s             lets a snapshot go
 //! ```
 //!
-//! Bytes are written as in Rust strings (`\xff`). Each script runs several times, with flushes,
-//! compactions or reopening after each command, without a cache, without compression, under every
-//! strategy: the replies are the same. `UPDATE_GOLDEN=1` writes the replies to the scripts.
+//! Bytes are written as in Rust strings (`\xff`). Each script runs in several variants: with a
+//! flush, a compaction or a reopen after each command, without a cache, without compression, and
+//! under every strategy. All variants must give the same replies. `UPDATE_GOLDEN=1` writes the
+//! replies to the scripts.
 #![allow(clippy::disallowed_methods, reason = "golden files are the test's own")]
 
 use std::collections::BTreeMap;
@@ -29,7 +31,7 @@ use beachdb::{Db, Iter, Options, Snapshot, Strategy, WriteBatch};
 
 use crate::history::DIR;
 
-/// What happens in addition to the script.
+/// The options of a run, or the action that it adds after each command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variant {
     Plain,
@@ -55,7 +57,7 @@ const VARIANTS: [Variant; 9] = [
     Variant::TinyAndTiered,
 ];
 
-/// A running conversation.
+/// The state of a running script.
 struct Talk {
     variant: Variant,
     vfs: SimVfs,

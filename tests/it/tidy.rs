@@ -1,4 +1,5 @@
-//! Checks that the repository keeps its own rules: layers, edges, sizes, links, promises.
+//! Checks that the repository follows its own rules on module layers, unsafe code, file sizes,
+//! links and documented guarantees.
 //!
 //! Each check is a function from a [`Tree`] to its findings. It runs here on the files of the
 //! repository, and next to its definition on a small tree that breaks the rule.
@@ -20,13 +21,14 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// A tree made up for a test.
+    /// Builds a tree from the given paths and texts, for testing a check.
     fn of(files: &[(&str, &str)]) -> Tree {
         let owned = files.iter().map(|(file, text)| ((*file).to_owned(), (*text).to_owned()));
         Tree { files: owned.collect() }
     }
 
-    /// The repository: the files that git tracks or would track; without git, everything except build output.
+    /// Reads the files that git tracks or would track. Without git, reads everything except build
+    /// output.
     pub(crate) fn repository() -> Tree {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let names = listed_by_git(root).unwrap_or_else(|| {
@@ -36,7 +38,7 @@ impl Tree {
         });
         let read = |name: String| {
             let bytes = std::fs::read(root.join(&name)).ok()?;
-            // An image exists, though it has no text.
+            // A binary file, such as an image, is listed with empty text.
             Some((name, String::from_utf8(bytes).unwrap_or_default()))
         };
         let tree = Tree { files: names.into_iter().filter_map(read).collect() };
@@ -57,7 +59,8 @@ fn listed_by_git(root: &Path) -> Option<Vec<String>> {
     let names = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
     let names: Vec<String> =
         names.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    // If a package is unpacked inside another repository, git lists that one's files.
+    // If a package is unpacked inside another repository, git lists the files of the outer
+    // repository.
     names.iter().any(|name| name == "src/lib.rs").then_some(names)
 }
 

@@ -1,4 +1,4 @@
-//! Transactions: what they read, that they are isolated, and what happens when they fail.
+//! Tests transactions: their reads, their isolation, and their behaviour on failure.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,8 +22,8 @@ fn simulated() -> (SimVfs, Db) {
     (sim, db)
 }
 
-/// Gets, ranges in both directions and prefixes, each after writes of the transaction itself, over
-/// pairs in a table, in place of an immutable memtable, and in memory: always the same as in a map.
+/// A transaction mixes its own writes with gets, range scans in both directions and prefix scans,
+/// over data in an SSTable and in the memtable. Every read returns the same result as a map would.
 #[test]
 fn a_transaction_sees_the_store_and_its_own_writes() -> Result<()> {
     let (_, db) = simulated();
@@ -61,7 +61,8 @@ fn a_transaction_sees_the_store_and_its_own_writes() -> Result<()> {
     Ok(())
 }
 
-/// An error returned by the closure, an oversized key, a panic: nothing is written, and the store stays usable.
+/// The closure returns an error, writes an oversized key, or panics. In each case nothing is
+/// written, and the store stays usable.
 #[test]
 fn a_transaction_that_fails_changes_nothing() -> Result<()> {
     let (_, db) = simulated();
@@ -88,7 +89,7 @@ fn a_transaction_that_fails_changes_nothing() -> Result<()> {
     db.put("a", "3").map(drop)
 }
 
-/// A write outside the transaction would wait for itself: it is refused instead of hanging.
+/// A direct write to the store from inside a transaction would deadlock, so it is rejected.
 #[test]
 fn a_write_past_the_transaction_is_refused() -> Result<()> {
     let home = tempfile::tempdir().expect("a directory");
@@ -110,14 +111,15 @@ fn a_write_past_the_transaction_is_refused() -> Result<()> {
     db.put("x", "1").map(drop)
 }
 
-/// What is in a transaction, and what an iterator that was made on the way has to yield.
+/// Iterators created during a transaction, each with the content that it must yield.
 type Expected = Vec<(beachdb::Iter, BTreeMap<Vec<u8>, u8>)>;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Puts, deletes of keys and of ranges, marks, undos and reads in any order within a transaction give what a map gives; an
-    /// iterator stays where it was made, whatever is deleted afterwards.
+    /// Within a transaction, any sequence of puts, deletes, range deletes, marks, undos and reads
+    /// behaves like a map. An iterator keeps the state from its creation, whatever is deleted
+    /// afterwards.
     #[test]
     fn a_transaction_is_a_sorted_map(
         steps in prop::collection::vec((0..9u8, 0..12u8, 0..13u8), 1..60),
@@ -149,7 +151,8 @@ proptest! {
                     6 => {
                         marks.truncate(marks.len().saturating_sub(usize::from(b / 5)).max(1));
                         let (mark, then) = marks.last().expect("the first");
-                        // An operation that would have the batch refused is forgotten too.
+                        // The undo also discards an invalid operation that would otherwise fail the
+                        // batch.
                         tx.put([0; 70_000], "").undo_to(*mark);
                         map = then.clone();
                     }
@@ -174,8 +177,9 @@ proptest! {
     }
 }
 
-/// Range deletes and reads in turn, of different ranges and of the same one: each costs what it does, not what all before
-/// it did. While the memtable was made anew for each read, this took minutes.
+/// Alternates range deletes and reads, on different ranges and on the same range. The cost of each
+/// must not grow with the number of earlier deletes. Rebuilding the memtable for each read would
+/// take minutes.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -195,7 +199,8 @@ fn a_transaction_takes_time_for_each_range_once() -> Result<()> {
     Ok(())
 }
 
-/// Undos do not handle again and again what was written before their marks: after the first, it stays at its place in memory.
+/// Repeated undos do not copy the writes from before their marks each time. After the first undo,
+/// such a value keeps its address in memory.
 #[test]
 fn an_undo_leaves_earlier_writes_where_they_are() -> Result<()> {
     simulated().1.transact(|tx| {
@@ -208,7 +213,8 @@ fn an_undo_leaves_earlier_writes_where_they_are() -> Result<()> {
     })
 }
 
-/// The closure of a submitted transaction has the only handle left: it runs, its caller is told, and the store is closed.
+/// The closure of a submitted transaction holds the last handle of the store. The closure runs, the
+/// callback gets the result, and the store is closed.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it waits")]
 fn a_submitted_transaction_may_hold_the_last_handle() -> Result<()> {
@@ -236,8 +242,8 @@ fn a_submitted_transaction_may_hold_the_last_handle() -> Result<()> {
     Ok(())
 }
 
-/// Twenty thousand transactions wait for one: they are committed in several groups, so that the first need not wait for
-/// the last.
+/// Twenty thousand transactions queue up behind a blocked one. They are committed in several
+/// groups, so that the first need not wait for the last.
 #[test]
 fn a_group_has_a_limited_number_of_transactions() -> Result<()> {
     let home = tempfile::tempdir().expect("a directory");
@@ -261,8 +267,9 @@ fn a_group_has_a_limited_number_of_transactions() -> Result<()> {
     Ok(())
 }
 
-/// Eight threads increment one counter and write the value they read, while others put keys: no
-/// number is lost or used twice, and a transaction sees others' writes only as a whole.
+/// Eight threads increment one counter and record the value that they read, while another thread
+/// puts keys. No number is lost or used twice, and a transaction sees the writes of other
+/// transactions atomically.
 #[test]
 fn nothing_comes_between_the_reads_and_writes_of_a_transaction() -> Result<()> {
     const EACH: usize = 200;
@@ -296,7 +303,8 @@ fn nothing_comes_between_the_reads_and_writes_of_a_transaction() -> Result<()> {
     Ok(())
 }
 
-/// Whatever a transaction has read is durable when it returns, even if it writes nothing.
+/// All data that a transaction has read is durable when it returns, even if the transaction writes
+/// nothing.
 #[test]
 fn an_answer_is_as_durable_as_what_it_says() -> Result<()> {
     let (sim, db) = simulated();
@@ -308,7 +316,7 @@ fn an_answer_is_as_durable_as_what_it_says() -> Result<()> {
     Ok(())
 }
 
-/// The convenience methods, with each possible result.
+/// Tries `put_if_absent`, `compare_and_set` and `increment` with each possible result.
 #[test]
 fn the_short_forms_answer_what_was_there() -> Result<()> {
     let (_, db) = simulated();
@@ -327,8 +335,8 @@ fn the_short_forms_answer_what_was_there() -> Result<()> {
     Ok(())
 }
 
-/// Data that is not in memory is loaded before the transaction gets its turn: it then runs again,
-/// and reads no file during either turn, whether by key or by range.
+/// A transaction reads no file while it holds the commit queue, neither for a get nor for a range.
+/// Data that is not in memory is loaded outside the queue, and the transaction then runs again.
 #[test]
 fn no_disk_is_read_in_a_turn() -> Result<()> {
     let (sim, db) = simulated();
@@ -357,8 +365,9 @@ fn no_disk_is_read_in_a_turn() -> Result<()> {
     Ok(())
 }
 
-/// One thread submits for many: it never blocks, and each callback runs once everything before it is durable. Data
-/// that is not in memory makes no difference; closing the store completes all callbacks.
+/// One thread submits many transactions without blocking, as an event loop does. Each callback runs
+/// once all earlier writes are durable. A read of data that is not in memory fails with
+/// `NotInMemory` instead of blocking. Closing the store completes all callbacks.
 #[test]
 fn a_loop_submits_and_is_told() -> Result<()> {
     let sim = SimVfs::new();

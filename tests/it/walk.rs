@@ -17,7 +17,7 @@ enum Part {
     Prefix(Vec<u8>),
 }
 
-/// A call; iterators support only some of them.
+/// A call on a cursor or iterator. Iterators support only some of these calls.
 #[derive(Clone, Debug)]
 enum Call {
     Next,
@@ -36,7 +36,7 @@ pub(crate) struct Walk {
     calls: Vec<Call>,
 }
 
-/// Any walk over a store with such keys.
+/// Generates a random walk whose keys and bounds come from `key`.
 pub(crate) fn walk<S: Strategy<Value = Vec<u8>>>(key: fn() -> S) -> impl Strategy<Value = Walk> {
     let bound = move || {
         prop_oneof![
@@ -64,7 +64,8 @@ pub(crate) fn walk<S: Strategy<Value = Vec<u8>>>(key: fn() -> S) -> impl Strateg
 }
 
 impl Walk {
-    /// Walks over `content` as a snapshot shows it.
+    /// Runs the calls on an iterator and a cursor of `snapshot`, and compares the results with
+    /// `content`.
     pub(crate) fn over(&self, snapshot: &Snapshot, content: &Content) {
         let (range, iter) = match &self.part {
             Part::Range(from, to) => {
@@ -83,7 +84,8 @@ impl Walk {
         self.with_cursor(&mut snapshot.cursor_within(range), &pairs);
     }
 
-    /// An iterator's remaining pairs are those between its two ends.
+    /// Runs the calls on an iterator. In the model, the remaining pairs are those between `front`
+    /// and `back`.
     fn with_iter(&self, mut iter: Iter, pairs: &[Pair<'_>]) {
         let (mut front, mut back) = (0, pairs.len());
         for (step, call) in self.calls.iter().enumerate() {
@@ -115,8 +117,8 @@ impl Walk {
         }
     }
 
-    /// A cursor is on a pair, or nowhere, and then stays there until it is positioned. The first
-    /// pair of a walk is the first in the range, wherever the cursor was before.
+    /// Runs the calls on a cursor, starting at the first pair of the range. A cursor that leaves
+    /// the range is invalid, and stays invalid until it is repositioned.
     pub(crate) fn with_cursor(&self, cursor: &mut Cursor, pairs: &[Pair<'_>]) {
         cursor.first().expect("a move");
         let mut at = Some(0usize).filter(|_| !pairs.is_empty());

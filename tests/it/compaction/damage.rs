@@ -1,4 +1,4 @@
-//! Damaged inputs: a compaction that reaches one changes nothing and reports it.
+//! A compaction that reaches a corrupt input changes nothing and reports the corruption.
 
 use beachdb::Error;
 use beachdb::vfs::sim::CrashPlan;
@@ -7,10 +7,12 @@ use super::*;
 use crate::history::errors_of;
 use crate::support::by_tier;
 
-/// One bit is flipped every this many bytes; a prime, so that it is not the same bit in each block.
+/// The distance in bytes between flipped bits. It is a prime, so that a different bit is flipped in
+/// each block.
 const STRIDE: usize = by_tier(293, 29);
 
-/// A closed store with two tables over one with several blocks, and its content.
+/// Creates a closed store with two SSTables above a bottom level of several blocks. Returns the
+/// disk, the content and the live SSTable numbers.
 fn closed_store(tree: Shape) -> (SimVfs, Content, BTreeSet<u64>) {
     let store = Store::new(tree);
     let value = |round: u32| format!("{round}").repeat(250);
@@ -26,16 +28,16 @@ fn closed_store(tree: Shape) -> (SimVfs, Content, BTreeSet<u64>) {
     (store.sim, content, tables)
 }
 
-/// Whatever can be read is right, and the rest is reported as damaged.
+/// Asserts that every read returns the right data or a corruption error.
 fn read_what_is_left(db: &Db, content: &Content, what: &str) {
     let errors = errors_of(db, content, &[]).unwrap_or_else(|broken| panic!("{what}: {broken:?}"));
     assert!(errors.iter().all(|error| matches!(error, Error::Corruption(_))), "{what}: {errors:?}");
 }
 
-/// Bits are flipped here and there, in one table at a time, and then everything is to be compacted.
-/// Either the bit affected nothing that was read, and everything is right; or the compaction is refused,
-/// the table stays where it was, there is no new one, and data elsewhere is still readable. Wrong data
-/// is never returned; in particular, no damaged block is copied under a valid checksum.
+/// Flips one bit at a time throughout the SSTables, and then compacts everything. If the compaction
+/// does not read that bit, all data is correct. Otherwise the compaction fails, the corrupt SSTable
+/// stays live, no output is left behind, and other data is still readable. Wrong data is never
+/// returned. In particular, no corrupt block is copied under a valid checksum.
 #[test]
 fn damage_stops_a_compaction_and_is_never_copied() {
     let tree = Shape { memtable_size: 1 << 20, table_size: 9000, ..TINY };
@@ -77,8 +79,8 @@ fn damage_stops_a_compaction_and_is_never_copied() {
     assert!(refused > by_tier(10, 100) && harmless > by_tier(0, 5) && copied > by_tier(0, 10));
 }
 
-/// No compaction was requested, but one is due, and it reaches a damaged table while a caller waits
-/// for compactions: the wait ends with the damage instead of success, and so does the next one.
+/// An automatic compaction reaches a corrupt SSTable during `wait_for_compactions`. That call
+/// returns the corruption error, and so does the next call.
 #[test]
 fn whoever_waits_for_compactions_is_told_of_damage() {
     let store = Store::new(Shape { memtable_size: 1 << 20, ..TINY });
@@ -96,8 +98,8 @@ fn whoever_waits_for_compactions_is_told_of_damage() {
     assert_eq!(store.db.stats().background_error, None, "the first one was told");
 }
 
-/// The damage is reported once, in the statistics or by the next write; writes and flushes
-/// continue, and no other compaction is tried until the store is reopened.
+/// Asserts that the corruption was reported once, that writes and flushes continue, and that no
+/// other compaction is attempted on this handle.
 fn stays_stopped(db: &Db, what: &str) {
     let before = db.stats();
     assert_eq!(before.background_errors, 1, "{what}");

@@ -1,16 +1,16 @@
-//! Small tables that overlap nothing do not pile up, and joining them costs little.
+//! Small SSTables that overlap nothing do not pile up, and merging them costs little.
 
 use super::*;
 use crate::support::by_tier;
 
-/// Adds one key in a table of its own.
+/// Ingests one key as its own SSTable.
 fn ingest(db: &Db, key: &str) {
     let mut writer = db.ingest_writer().expect("a writer");
     writer.put(key, "value").expect("put");
     writer.commit().expect("commit");
 }
 
-/// Ten keys behind all others, flushed.
+/// Writes ten keys that sort after all others, and flushes them.
 fn append(db: &Db, round: u32) {
     write_keys(db, (0..10).map(|n| format!("event {round:06} {n}")));
     db.flush().expect("flush");
@@ -28,8 +28,9 @@ fn store() -> Store {
     Store::with(Shape { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY }, |options| options)
 }
 
-/// Two thousand tables of one key, in any order, and as many flushes of ascending keys: a few dozen are left while
-/// they are added, a handful after a compaction, and each byte was rewritten only a few times.
+/// Adds two thousand small SSTables, either as one-key ingests in scattered order or as flushes of
+/// ascending keys. At most a few dozen exist at any time, and a handful after a manual compaction.
+/// Each byte is rewritten only a few times.
 #[test]
 fn many_small_tables_become_a_few() {
     let count: u32 = by_tier(200, 2000);
@@ -56,7 +57,7 @@ fn many_small_tables_become_a_few() {
     }
 }
 
-/// The worker gets no time unless somebody waits for it.
+/// L0 stays bounded, although the compaction worker runs only while a caller waits for it.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn tiny_ingests_do_not_outrun_merges() {
@@ -71,8 +72,8 @@ fn tiny_ingests_do_not_outrun_merges() {
     assert_eq!(db.iter().count(), 102);
 }
 
-/// A thousand small tables are there when the store opens, among them a large one: the small ones are joined on either
-/// side of it, by a compaction or because something else is written, and the large one is not touched.
+/// The store opens with a thousand small SSTables on both sides of a large one. A manual compaction
+/// or a later flush causes the small SSTables to be merged. The large SSTable is not rewritten.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_store_that_has_many_small_tables_gets_rid_of_them() {
@@ -80,7 +81,7 @@ fn a_store_that_has_many_small_tables_gets_rid_of_them() {
         let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
         let shape = Shape { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY };
         let open = || shape.on(sim.clone(), &runtime).open(DIR).expect("a store");
-        // Nothing is merged until the workers run.
+        // Nothing is compacted until the workers run.
         let db = open();
         let mut writer = db.ingest_writer().expect("a writer");
         for n in 0..20_000u32 {

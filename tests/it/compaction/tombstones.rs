@@ -1,4 +1,5 @@
-//! Scans over deleted keys: as fast as over live ones, and faster once the tombstones are gone.
+//! Scans over deleted keys are about as fast as scans over live keys, and faster once the
+//! tombstones are gone.
 
 use std::sync::Arc;
 
@@ -25,8 +26,8 @@ fn fill(db: &Db, prefix: &str, value: Option<&[u8]>) {
     }
 }
 
-/// The fastest of three scans of a prefix, forwards and backwards, in microseconds, and how many
-/// pairs each found.
+/// Scans a prefix forwards and backwards, three times. Returns the fastest time in microseconds and
+/// the number of pairs found.
 fn scan(db: &Db, clock: &ThreadRuntime, prefix: &str) -> (u64, usize) {
     let scans = (0..3).map(|_| {
         let started = clock.monotonic_us();
@@ -56,7 +57,7 @@ fn a_scan_over_deleted_keys_stays_fast() {
     assert_eq!(tombstones(), u64::from(COUNT));
     let (live, dead) = (scan(&db, &clock, "live"), scan(&db, &clock, "dead"));
     assert_eq!((live.1, dead.1), (COUNT as usize, 0));
-    // Twice as many entries have to be skipped, in two tables.
+    // Twice as many entries have to be skipped, in two SSTables.
     assert!(dead.0 < 8 * live.0, "{} us over deleted keys, {} over live ones", dead.0, live.0);
     inline.run_until_idle();
     assert_eq!(tombstones(), 0, "tombstones are reason enough for a merge");

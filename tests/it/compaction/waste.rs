@@ -1,4 +1,5 @@
-//! Space that no reader needs comes back without further writes: old values that a snapshot has seen, and deleted ranges.
+//! Space that no reader needs is reclaimed without further writes. This covers deleted ranges, and
+//! old values that a dropped snapshot kept alive.
 
 use beachdb::Keyspace;
 use beachdb::runtime::Runtime;
@@ -22,7 +23,7 @@ fn fill_in(db: &Db, keyspace: Keyspace, numbers: std::ops::Range<u64>, round: u6
     }
 }
 
-/// The same in the default keyspace.
+/// Calls `fill_in` for the default keyspace.
 fn fill(db: &Db, numbers: std::ops::Range<u64>, round: u64) {
     fill_in(db, Keyspace::DEFAULT, numbers, round);
 }
@@ -31,12 +32,12 @@ fn store() -> Store {
     Store::with(Shape { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY }, |options| options)
 }
 
-/// Bytes of all tables.
+/// Returns the total size of all SSTables in bytes.
 fn size(db: &Db) -> u64 {
     db.stats().levels.iter().map(|level| level.bytes).sum()
 }
 
-/// Lets a store rest, with its workers running.
+/// Leaves the store idle for `seconds` of simulated time, while its workers run.
 fn pass(store: &Store, seconds: u64) {
     for _ in 0..10 * seconds {
         store.runtime.sleep_us(100_000);
@@ -44,8 +45,9 @@ fn pass(store: &Store, seconds: u64) {
     }
 }
 
-/// Everything is overwritten and merged while a snapshot needs the old values. They stay as long as it lives, without
-/// being merged again and again; then they go, whether by themselves, by a compaction, or in another process.
+/// All keys are overwritten and compacted while a snapshot needs the old values. The old values
+/// stay as long as the snapshot lives, and are not compacted repeatedly. Afterwards they are
+/// removed automatically, by a manual compaction, or by a manual compaction after reopening.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn what_was_overwritten_under_a_snapshot_goes_after_it() {
@@ -79,7 +81,8 @@ fn what_was_overwritten_under_a_snapshot_goes_after_it() {
     }
 }
 
-/// One old value among a thousand keys: not worth a merge, but whoever requests a compaction gets it.
+/// One old value among a thousand keys is not worth an automatic compaction, but a manual
+/// compaction removes it.
 #[test]
 fn a_single_old_value_goes_when_it_is_requested() {
     let store = store();
@@ -97,7 +100,8 @@ fn a_single_old_value_goes_when_it_is_requested() {
     assert_eq!(store.db.stats().compactions, merges, "there is nothing left to do");
 }
 
-/// Most of a table is deleted by a range, but not all of it: its space is free soon, though nobody writes any more.
+/// A range delete covers most of an SSTable, but not all of it. The space is soon freed without
+/// further writes.
 #[test]
 fn a_deleted_range_leaves_no_space_behind() {
     for in_keyspace in [false, true] {
@@ -116,7 +120,8 @@ fn a_deleted_range_leaves_no_space_behind() {
     }
 }
 
-/// Nobody flushes: what was deleted is only in the log, or the store is closed at once, or it is dropped and opened again.
+/// The space is freed without a call to `flush`. The deleted data is only in the WAL, or the store
+/// is closed right after the delete, or it is dropped and reopened.
 #[test]
 fn a_deleted_range_is_flushed_by_itself() {
     for way in ["in the log", "closed", "dropped"] {
@@ -157,7 +162,7 @@ fn small_deleted_ranges_wait_for_the_next_flush() {
     assert_eq!(store.db.stats().flushes, 1);
 }
 
-/// Ranges that delete little of each table are not worth rewriting all of them.
+/// Range deletes that cover little of each SSTable are not worth rewriting all the SSTables.
 #[test]
 fn small_deleted_ranges_wait_for_the_next_merge() {
     let store = store();

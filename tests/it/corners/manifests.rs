@@ -9,7 +9,8 @@ use super::{always, count_files, put};
 use crate::history::{DIR, tiny};
 
 /// A memtable waits to be flushed, and the manifest cannot be synced because the disk is full. Each
-/// attempt would write the table again, and none could be named: there must be one at most.
+/// retry could write the SSTable again without adding it to the manifest. At most one such file may
+/// exist.
 #[test]
 fn trying_a_flush_again_leaves_no_tables_behind() {
     let sim = SimVfs::new();
@@ -28,8 +29,9 @@ fn trying_a_flush_again_leaves_no_tables_behind() {
     assert!(count_files(&sim, ".sst") <= 1, "{} tables", count_files(&sim, ".sst"));
 }
 
-/// The tree alone exceeds the manifest's size limit. It is not rewritten with each edit, but when
-/// the file has doubled: two hundred flushes create a few manifests, not one per edit.
+/// The list of live SSTables alone exceeds the manifest's size limit. The manifest is then rolled
+/// over only when it has doubled in size. So two hundred flushes create a few manifests, not one
+/// per edit.
 #[test]
 fn a_tree_larger_than_the_limit_is_not_written_with_each_edit() {
     let sim = SimVfs::new();

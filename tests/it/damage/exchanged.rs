@@ -2,9 +2,10 @@
 
 use super::*;
 
-/// Each file is truncated to every shorter length, including 0 and half. Truncated logs, manifests
-/// and CURRENT are refused at once: the manifest knows the log's size, the log the manifest's, and
-/// CURRENT has a checksum. A table's size is checked when it is first read.
+/// Each file is truncated to every shorter length, including 0. A truncated WAL, manifest or
+/// `CURRENT` is detected at open: the manifest records the WAL's size, the WAL records the
+/// manifest's size, and `CURRENT` has a checksum. An SSTable's size is checked when it is first
+/// read.
 #[test]
 fn every_cut_is_found() {
     for store in [closed_store(11), killed_store(12), recovered_store(13)] {
@@ -24,8 +25,8 @@ fn every_cut_is_found() {
 }
 
 /// Each file is deleted, and each is replaced by the same file from a store with an identical
-/// history but another identity. CURRENT names no store, so only that one may pass, since it is
-/// identical.
+/// history but another id. Only `CURRENT` may be replaced undetected, because it contains no store
+/// id and so is identical.
 #[test]
 fn a_missing_or_foreign_file_is_found() {
     for (store, other) in [
@@ -50,7 +51,7 @@ fn a_missing_or_foreign_file_is_found() {
             let image = store.0.crash(&CrashPlan::KEEP_ALL);
             image.install(&path, foreign).expect("installed");
             let what = format!("{} of another store", path.display());
-            // A foreign manifest is trusted, and then the logs are not the ones that it names.
+            // A foreign manifest is trusted, so the error names a WAL that does not match it.
             let found = match is_log(&path) || is_table(&path) {
                 true => examine(&image, &[&path], &store.1, &what),
                 false => examine(&image, &[], &store.1, &what),
@@ -62,9 +63,9 @@ fn a_missing_or_foreign_file_is_found() {
     }
 }
 
-/// The manifest promises more of the live log than an older copy of it holds, because a flush
-/// finishes in the background after two durable writes to the new log. The copy of the log from
-/// before the second write is refused.
+/// A flush finishes in the background after two durable writes to the new WAL, so the manifest's
+/// promise covers both writes. A copy of the WAL from before the second write is therefore
+/// rejected.
 #[test]
 fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
     let vfs = SimVfs::new();
@@ -91,10 +92,10 @@ fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
     }
 }
 
-/// Every file is replaced by each older copy of itself, truncated or extended to the expected size.
-/// An older manifest or CURRENT is always noticed, because the logs know about the newer ones; only
-/// manifests that are already history change nothing. An older log is either noticed, or the store
-/// is exactly as it was when the copy was made.
+/// Every file is replaced by each older copy of itself, and a WAL is truncated or extended to the
+/// expected size. An older manifest or `CURRENT` is always detected, because the WALs refer to the
+/// newer ones. Only replacing an obsolete manifest has no effect. An older WAL is either detected,
+/// or the store is exactly as it was when the copy was made.
 #[test]
 fn an_older_copy_is_found_or_is_the_store_of_its_moment() {
     let vfs = SimVfs::new();

@@ -1,11 +1,11 @@
-//! Torn tails that an ordinary crash explains: dropped and reported, never refused, and left in the
-//! file until they no longer matter.
+//! Tests torn tails that an ordinary crash explains. They are dropped and reported, never prevent
+//! opening, and stay in the file until they no longer matter.
 
 use super::*;
 use crate::support::by_tier;
 
-/// A store killed with three buffered records after the last sync, with their offsets, and the end
-/// of the third.
+/// Creates a store that was killed with three buffered records after the last sync. Returns the
+/// disk, the WAL's path, and the offsets of the three records followed by the end of the third.
 fn buffered_store(seed: u64) -> (SimVfs, PathBuf, Vec<usize>) {
     let vfs = SimVfs::new();
     let db = options(&vfs, seed).open(DIR).expect("a store");
@@ -26,7 +26,8 @@ fn buffered_store(seed: u64) -> (SimVfs, PathBuf, Vec<usize>) {
     (vfs.kill(), log, begins)
 }
 
-/// How many buffered batches are left, which must be complete and the first ones.
+/// Returns how many buffered batches survived, and asserts that they are complete and form a
+/// prefix.
 fn batches_left(db: &Db) -> usize {
     let content = content_of(db);
     let count = (0..3).take_while(|n| content.contains_key(&b"buffered"[..].with(*n))).count();
@@ -44,9 +45,10 @@ impl With for [u8] {
     }
 }
 
-/// The unsynced end of the log is lost from each byte on, as zeros and as noise. Everything before it is
-/// there, what follows is reported with its offset, and opening read-only reports the same without changing
-/// anything. The bytes stay in the file until a flush has written everything before them to a table.
+/// Overwrites the unsynced end of the WAL from each byte on, with zeros and with garbage. All
+/// earlier records survive, and the rest is reported with its offset. A read-only open reports the
+/// same without changing anything. The torn bytes stay in the file until a flush has written all
+/// earlier records to an SSTable.
 #[test]
 fn a_torn_tail_is_dropped_and_reported() {
     let (killed, log, begins) = buffered_store(51);
@@ -91,8 +93,8 @@ fn a_torn_tail_is_dropped_and_reported() {
     assert!(by_count.iter().all(|&count| count > by_tier(2, 20)), "{by_count:?}");
 }
 
-/// Of three unsynced records, the first or second never reached the disk, but later ones did: the
-/// log ends at the hole.
+/// Of three unsynced records, the first or second never reached the disk, but later ones did.
+/// Replay stops at the hole.
 #[test]
 fn what_lies_behind_a_hole_is_not_replayed() {
     let (killed, log, begins) = buffered_store(52);
@@ -110,8 +112,8 @@ fn what_lies_behind_a_hole_is_not_replayed() {
     }
 }
 
-/// Half an edit is at the end of the manifest, and no log knows about it: it is dropped and
-/// reported, and instead of appending after it, a new manifest is created.
+/// The manifest ends with half an edit that no WAL's promise covers. The edit is dropped and
+/// reported. The store creates a new manifest instead of appending after it.
 #[test]
 fn a_torn_edit_is_dropped_and_reported() {
     let (store, content) = killed_store(53);

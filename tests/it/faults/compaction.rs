@@ -1,4 +1,4 @@
-//! Every call of a compaction fails once, and then permanently, in every possible way.
+//! Every file system call of a compaction fails once, and then permanently, in every possible way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::support::by_tier;
 
 const TREE: Shape = Shape { memtable_size: 1 << 20, table_size: 1500, ..TINY };
 
-/// A store with overlapping tables in L0 and some below, as a killed process left it.
+/// Returns the disk of a killed store with overlapping SSTables in L0 and some in lower levels.
 fn killed_store() -> SimVfs {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let db = TREE.on(sim.clone(), &runtime).open(DIR).expect("a store");
@@ -51,9 +51,10 @@ impl Attempt {
         let sim = killed.kill();
         // A different seed from the store's first process, since file ids are random.
         let (vfs, runtime) = (FaultVfs::over_sim(sim.clone()), InlineRuntime::new(2));
-        // Old logs would give way to a full disk, and nobody would hear of it.
+        // Retain no WALs: on a full disk they would be deleted to make room, and the fault would
+        // not be reported.
         let db = TREE.on(vfs.clone(), &runtime).old_logs_size(0).open(DIR).expect("open");
-        // One more table, which wakes the worker.
+        // Flush one more SSTable to wake the compaction worker.
         db.put([200], "more").expect("put");
         db.flush().expect("flush");
         let content = content_of(&db);
@@ -73,7 +74,8 @@ impl Attempt {
         assert_eq!(content_of(&self.store.db), self.content, "{}: {when}", self.what);
     }
 
-    /// Whether a compaction failed; the failure must be reported exactly once.
+    /// Runs a compaction and returns whether it failed. Asserts that a failure is reported exactly
+    /// once.
     fn compact(&self, trigger: Trigger) -> bool {
         let (db, what) = (&self.store.db, &self.what);
         let result = match trigger {
@@ -81,7 +83,7 @@ impl Attempt {
             Trigger::Alone => {
                 self.store.runtime.run_until_idle();
                 let shown = db.stats().background_error.is_some();
-                // It is refused, and leaves nothing.
+                // After a failed compaction, this write is rejected and leaves no trace.
                 let told = db.put("refused", "").map(drop);
                 assert_eq!(shown, told.is_err(), "{what}");
                 if told.is_ok() {
@@ -97,8 +99,8 @@ impl Attempt {
         true
     }
 
-    /// After a failure the inputs are there, with the old tree or, if only work after the edit
-    /// failed, the new one.
+    /// Checks the store after a failure. It has the old tree with all its inputs or, if only work
+    /// after the manifest edit failed, the new tree.
     fn check_failed(&self) {
         self.read("after the failure");
         let (live, files) = (live_tables(&self.store.db), table_files(&self.store.sim));
@@ -119,7 +121,8 @@ impl Attempt {
         self.store.runtime.run_until_idle();
     }
 
-    /// What a crash leaves at this point opens, holds everything, and has no orphans.
+    /// Checks that after a crash at this point, the store opens, holds all data, and has no
+    /// orphans.
     fn check_left(&self, when: &str) {
         let images = [
             ("a kill", self.store.sim.kill()),
@@ -138,8 +141,8 @@ impl Attempt {
     }
 }
 
-/// The calls of a compaction. (A manifest is created, and CURRENT renamed, when the manifest is
-/// long, when an append to it has failed, or when it holds a deleted key.)
+/// The file system calls of a compaction. (It creates a manifest and renames `CURRENT` if the old
+/// manifest is long, has had a failed append, or contains a deleted key.)
 const PLACES: &[(OpKind, &[&str])] = &[
     (OpKind::Create, &[".sst", "MANIFEST", "CURRENT"]),
     (OpKind::Open, &[".sst"]),
@@ -152,9 +155,10 @@ const PLACES: &[(OpKind, &[&str])] = &[
 ];
 
 /// Each call of a compaction fails, once or permanently, with an I/O error, a full disk, or after
-/// half the work. Reads continue and are right; the inputs stay; the failure is reported once, to
-/// the waiting caller or the next write; and what a crash leaves is complete. Once the fault is
-/// gone the compaction succeeds without reopening, unless it is unknown what CURRENT names.
+/// half the work. Reads continue and are correct, and the inputs stay. The failure is reported
+/// once, to the waiting caller or the next write, and a crash loses no data. Once the fault is
+/// gone, the compaction succeeds without reopening, unless it is unknown which manifest `CURRENT`
+/// names.
 #[test]
 fn a_fault_anywhere_in_a_compaction_changes_nothing() {
     let killed = killed_store();
@@ -197,7 +201,7 @@ struct Swept {
 }
 
 impl Swept {
-    /// Fails the first such call of a compaction, then the second, and so on.
+    /// Fails the first call of a compaction that matches the fault, then the second, and so on.
     fn sweep(&mut self, killed: &SimVfs, first: &Fault, trigger: Trigger, broken: bool) {
         for after in 0.. {
             let fault = Fault { after, ..first.clone() };
@@ -234,8 +238,8 @@ impl Swept {
     }
 }
 
-/// It is unknown whether a compaction's edit was written: neither the tables it removes nor those
-/// it adds may be deleted, since a crash decides which tree is valid.
+/// If it is unknown whether a compaction's manifest edit was written, neither its inputs nor its
+/// outputs may be deleted. Either tree may be the valid one after a crash.
 #[test]
 fn an_edit_of_unknown_outcome_keeps_inputs_and_outputs() {
     let killed = killed_store();
@@ -282,8 +286,8 @@ fn a_failed_compaction_waits_before_it_is_tried_again() {
     assert_eq!(errors(), 1);
 }
 
-/// Closing runs small compactions that are due, and here that fails. It is reported, and buffered
-/// data is synced all the same: it is there after a power failure that follows the close.
+/// Closing runs small compactions that are due, and here one fails. `close` reports the failure,
+/// but still syncs the buffered data, which then survives a power failure.
 #[test]
 fn a_close_that_cannot_compact_syncs_all_the_same() {
     let Attempt { store, .. } = Attempt::new(&killed_store(), "a close".to_owned());

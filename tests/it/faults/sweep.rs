@@ -8,11 +8,12 @@ use beachdb::crash::faults::{PLACES, WAYS, sweep};
 
 use crate::history::{HistoryStep, Player, Setup, TINY, play};
 
-/// Creation, synced and buffered writes, growth, rotation, flushes, a manifest rollover, reads,
-/// closing and dropping, and a final close, so that every earlier failure has to be reported.
+/// Returns a history that covers creation, synced and buffered writes, WAL growth and rotation,
+/// flushes, a manifest rollover, reads, closing and dropping. A final close forces every earlier
+/// failure to be reported.
 fn history() -> Setup {
     let put = HistoryStep::put;
-    // Nothing is held, so this reads the store.
+    // With no snapshot or iterator held, `Release` reads the store.
     let read = || HistoryStep::Release;
     let steps = vec![
         put("a", 20, true),
@@ -44,8 +45,9 @@ fn history() -> Setup {
     Setup { seed: 1, shape: TINY, steps }
 }
 
-/// Whether a fault there must be reported. Cleaning up may fail silently, and so may replacing a
-/// long manifest. A log that cannot grow by much, once, grows by less, and one without space for a mark has none.
+/// Returns whether this fault must be reported. Cleanup and manifest rollovers may fail silently.
+/// If growing a WAL fails once for lack of space, it grows by less. A sync mark is omitted if there
+/// is no space for it.
 fn must_be_told(op: OpKind, path: &str, (times, error): (Times, FaultError)) -> bool {
     let room_once = op == OpKind::Allocate && times == Times::Once && error != FaultError::Eio;
     let mark = (op, error) == (OpKind::Write, FaultError::Enospc);

@@ -1,4 +1,4 @@
-//! Ingests during other work of the store, and one after another.
+//! Tests how ingests interact with compactions and with each other.
 
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::table::Compression;
@@ -8,10 +8,10 @@ use beachdb::{Durability, Level, Result, Strategy, WriteBatch};
 use super::{ingest, open, value};
 use crate::history::{DIR, content_of, tiny};
 
-/// An ingest of four tables, the last one small, goes over an older table with the same keys, all in L0.
-/// Then the strategy changes to one that merges neighbours of similar size: the older table with three
-/// of the four. The output has the same highest sequence number as the fourth, yet holds older versions
-/// of the fourth's keys: a get must read the fourth first, before and after reopening, as a scan does.
+/// An ingest of four SSTables, the last one small, covers an older SSTable with the same keys, all
+/// in L0. A size-tiered compaction then merges the older SSTable with three of the four. The output
+/// has the same highest sequence number as the fourth SSTable, yet holds older versions of its
+/// keys. So a get must read the fourth SSTable first, as a scan does, before and after reopening.
 #[test]
 fn a_table_of_an_ingest_is_read_before_older_versions_merged_with_its_siblings() -> Result<()> {
     let sim = SimVfs::new();
@@ -49,7 +49,8 @@ fn a_table_of_an_ingest_is_read_before_older_versions_merged_with_its_siblings()
     Ok(())
 }
 
-/// How many bytes the logs have beyond their allocated size, which is a multiple of 4 KiB.
+/// Returns how many bytes the WALs extend beyond their preallocated size, which is a multiple of 4
+/// KiB.
 fn beyond_allocation(sim: &SimVfs) -> u64 {
     let dump = sim.dump();
     let logs = dump.keys().filter(|path| path.extension() == Some("wal".as_ref()));
@@ -57,10 +58,11 @@ fn beyond_allocation(sim: &SimVfs) -> u64 {
     sizes.map(|size| size % 4096).sum()
 }
 
-/// Each ingest leaves a mark in the log, and each close its frames, even without writes in between:
-/// three hundred ingests in one handle, then as many with a close each. When a log is full of marks
-/// it is extended, as the manifest must record, and nothing is written beyond its allocated size:
-/// on a full disk, such a mark would fail when the ingest is already durable.
+/// Each ingest appends a sync mark to the WAL and each close appends its frames, even without
+/// writes in between. The test runs three hundred ingests on one handle, then as many with a close
+/// after each. A WAL that is full of marks is extended, and the manifest must record that. Nothing
+/// is written beyond the preallocated size, because on a full disk such a mark would fail after the
+/// ingest is already durable.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn marks_of_many_ingests_stay_within_the_log() -> Result<()> {

@@ -20,13 +20,13 @@ fn open(vfs: impl Vfs + 'static) -> Result<Db> {
     tiny(vfs, &InlineRuntime::new(8)).table_size(900).open(Path::new(DIR))
 }
 
-/// Writes, buffered and synced, an ingest that covers some of them (with `overtaken`, others take
-/// its initial sequence numbers, and it writes its tables again), a write after it, and two more
-/// ingests in a row, the last one with nothing to flush.
+/// The history has buffered and synced writes, an ingest that covers some of them, later writes,
+/// and two more ingests, the last one with nothing to flush. With `overtaken`, other writes take an
+/// ingest's initial sequence numbers, so that it rewrites its SSTables.
 ///
-/// The power fails, or the process is killed, at every operation of that, under every plan: each
-/// ingest is there completely or not at all, everything durable before it is there, sequence
-/// numbers continue, and there are no orphans.
+/// The power fails, or the process is killed, at every operation, under every crash plan. Each
+/// ingest is complete or absent, all earlier durable writes are present, sequence numbers continue,
+/// and there are no orphans.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
@@ -55,7 +55,7 @@ fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
     }
 }
 
-/// Tables outside the tree can only be those of failed flushes.
+/// Asserts that every orphan SSTable comes from a failed flush, not from an ingest.
 fn assert_no_ingest_left(sim: &SimVfs, db: &Db, what: &str) {
     let named: Vec<String> =
         db.tables().iter().map(|(_, table)| format!("{}.sst", table.number)).collect();
@@ -72,11 +72,12 @@ fn assert_no_ingest_left(sim: &SimVfs, db: &Db, what: &str) {
 struct How {
     /// Another write takes the ingest's initial sequence number.
     overtaken: bool,
-    /// A failed sync drops the data; otherwise a crash may keep it.
+    /// Whether a failed sync discards the unsynced data. Otherwise a crash may keep it.
     drops: bool,
 }
 
-/// One run with a fault: the results of the calls, and what is left.
+/// Runs an ingest with a fault, and checks the results and the state after a crash. Returns whether
+/// the fault was injected.
 fn run_with(fault: Fault, how: How) -> bool {
     let what = format!("{fault:?} {how:?}");
     let sim = SimVfs::new();
@@ -105,7 +106,7 @@ fn run_with(fault: Fault, how: How) -> bool {
         Ok(_) => true,
         Err(error) => {
             assert!(matches!(error, Error::Io { .. } | Error::Poisoned(_)), "{what}: {error}");
-            // Visible or not, but only as a whole.
+            // A failed ingest may be visible or not, but only as a whole.
             db.get("b005").expect("get").is_some()
         }
     };
@@ -142,9 +143,9 @@ fn run_with(fault: Fault, how: How) -> bool {
     injected > 0
 }
 
-/// Each call of an ingest fails in turn, once and permanently. The failure is reported; the ingest
-/// is there completely or not at all; writing continues unless the outcome is in doubt; and
-/// whatever is acknowledged after the failure survives every crash: either there is a new manifest
+/// Each file system call of an ingest fails in turn, once and permanently. The failure is reported,
+/// and the ingest is complete or absent. Writing continues unless the outcome is unknown. Every
+/// write acknowledged after the failure survives every crash: either there is a new manifest
 /// without the ingest, or nothing more is written.
 #[test]
 fn a_fault_in_an_ingest_is_told_and_leaves_nothing_in_doubt() {

@@ -1,4 +1,4 @@
-//! Tables that were built outside the store.
+//! Tests ingesting SSTables that were built outside the store.
 
 use std::path::Path;
 
@@ -24,8 +24,9 @@ fn build(vfs: &SimVfs, path: &str, keys: &[&str]) {
     table.finish().expect("a table");
 }
 
-/// Three tables, given in any order, one with a tombstone: all become visible at once, with one
-/// sequence number, and the files can be deleted. The tools can read such a table on its own.
+/// Ingests three SSTables, given out of order, one of them with a tombstone. All become visible at
+/// once with one sequence number, and the source files can then be deleted. The tools can read such
+/// an SSTable on its own.
 #[test]
 fn tables_built_elsewhere_are_taken_in_together() -> Result<()> {
     let vfs = SimVfs::new();
@@ -52,8 +53,9 @@ fn tables_built_elsewhere_are_taken_in_together() -> Result<()> {
     Ok(())
 }
 
-/// Two tables that overlap, a file that is not a table, a missing one, a store's table with two
-/// versions of a key: each is refused by name, and none of the others is ingested.
+/// Tries two overlapping SSTables, a file that is not an SSTable, a missing file, and an SSTable
+/// with two versions of a key. Each is rejected with a specific error, and the other file of the
+/// same call is not ingested either.
 #[test]
 fn what_cannot_be_taken_in_is_refused_with_all_the_rest() -> Result<()> {
     let vfs = SimVfs::new();
@@ -82,8 +84,8 @@ fn what_cannot_be_taken_in_is_refused_with_all_the_rest() -> Result<()> {
     Ok(())
 }
 
-/// Every bit of a table is flipped in turn: it is refused as damaged or foreign, and nothing is ingested; a
-/// wrong value never is. (A table in which the bit does not matter would be ingested unchanged.)
+/// Flips every bit of an SSTable in turn. Each time, the file is rejected as corrupt, foreign or
+/// unsupported, and nothing is ingested.
 #[test]
 fn no_flipped_bit_of_a_foreign_table_is_taken_in() -> Result<()> {
     let vfs = SimVfs::new();
@@ -104,8 +106,9 @@ fn no_flipped_bit_of_a_foreign_table_is_taken_in() -> Result<()> {
     Ok(())
 }
 
-/// A builder refuses what a writer would refuse, continues after that, needs at least one entry, and removes its
-/// file when dropped. A finished table is durable, including its name, and never replaces an existing file.
+/// A `TableBuilder` rejects the same keys as an ingest writer, and stays usable afterwards. It
+/// needs at least one entry, and deletes its file when dropped. A finished SSTable is durable,
+/// including its name, and never replaces an existing file.
 #[test]
 fn a_builder_makes_a_whole_table_or_none() -> Result<()> {
     let vfs = SimVfs::new();

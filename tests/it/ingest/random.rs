@@ -1,4 +1,4 @@
-//! Random ingests among everything else that a store does, compared with a map.
+//! Mixes random ingests with all other operations, and compares the store with a map.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -57,7 +57,8 @@ impl State {
     }
 }
 
-/// Knows whether a compaction is running, and sometimes ingests during it.
+/// Generates the random writes and ingests. As a listener, it tracks whether a compaction is
+/// running, and sometimes ingests during one.
 struct Meddler {
     db: Mutex<Weak<Db>>,
     state: Mutex<State>,
@@ -111,7 +112,7 @@ impl Meddler {
         db.write(batch, Durability::Buffered).expect("a write");
     }
 
-    /// Called when a table is about to be created.
+    /// Called when an SSTable is about to be created. During a compaction, it may run an ingest.
     fn meddle(&self) {
         if !self.merging.swap(false, Ordering::SeqCst) {
             return;
@@ -146,7 +147,7 @@ fn open(sim: &SimVfs, runtime: &InlineRuntime, meddler: &Arc<Meddler>) -> Arc<Db
     db
 }
 
-/// Reads everything in every way, in the latest state and in each snapshot.
+/// Compares gets and scans with the model, in the latest state and in each snapshot.
 fn check(db: &Db, meddler: &Meddler, snapshots: &[(Snapshot, Content)], what: &str) {
     let content = meddler.state.lock().content.clone();
     assert_eq!(content_of(db), content, "{what}");
@@ -208,9 +209,9 @@ fn run(seed: u64) -> u64 {
     meddler.ingests_inside.load(Ordering::SeqCst)
 }
 
-/// Writes, ingests of many tables or of one, flushes, partial compactions, snapshots, and reopening
-/// with another strategy and table size, in any order, with ingests during compactions: after each
-/// step every key, every scan and every snapshot matches a map.
+/// Runs writes, ingests of one or many SSTables, flushes, partial compactions, snapshots, and
+/// reopens with another strategy and SSTable size, in random order. Some ingests happen during
+/// compactions. After each step, every get, scan and snapshot matches a map.
 #[test]
 fn ingests_among_everything_else_are_as_a_map_says() {
     let inside: u64 = (0..RUNS).map(run).sum();

@@ -21,7 +21,8 @@ use crate::history::DIR;
 /// Called when a thread that waits for a worker offers to help.
 type Hook = Arc<dyn Fn() + Send + Sync>;
 
-/// Threads, except that a caller who waits for one of them is briefly held up.
+/// A threaded runtime that calls a hook whenever a caller starts to wait for a worker, so that the
+/// test can delay that caller.
 struct Held {
     inner: ThreadRuntime,
     hook: Hook,
@@ -76,8 +77,8 @@ impl Worker for HeldWorker {
     }
 }
 
-/// A caller has just seen that the compactor is busy and is about to wait for it; at that moment an
-/// ingest is in the middle of a slow edit. Neither waits for the other, and both finish.
+/// A caller has just seen that the compactor is busy and is about to wait for it. At that moment an
+/// ingest is in the middle of a slow manifest edit. They do not deadlock, and both finish.
 #[test]
 fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result<()> {
     let armed = Arc::new(AtomicBool::new(false));
@@ -96,7 +97,8 @@ fn an_ingest_and_a_wait_for_the_compactor_do_not_wait_for_each_other() -> Result
     let hook = move || {
         if disarm.load(Ordering::Acquire) && begin.send(()).is_ok() {
             let _ = published.lock().recv_timeout(Duration::from_secs(5));
-            // What the caller waited for is done; the ingest is held a little longer.
+            // The work that the caller waited for is done. The ingest stays blocked a little
+            // longer.
             disarm.store(false, Ordering::Release);
         }
     };
