@@ -1,10 +1,12 @@
-//! The merge in a compaction: `cargo bench --bench compaction [ROUNDS]`.
+//! Benchmarks the merge step of a compaction: `cargo bench --bench compaction [ROUNDS]`.
 //!
-//! 400,000 entries with 16-byte keys and 100-byte values, half of each value compressible, spread over
-//! several tables and merged into tables of 16 MiB. Throughput is in megabytes of keys and values read
-//! per second of CPU time (of this thread, including system calls), and each figure is the median of the
-//! rounds. With "shuffled" inputs, neighbouring keys come from any table, so every block is decoded;
-//! with "stretches" of a thousand keys they come from the same one, and most blocks are copied.
+//! The input is 400,000 entries with 16-byte keys and 100-byte values, and half of each value is
+//! compressible. The entries are spread over several SSTables and merged into SSTables of 16 MiB.
+//! Throughput is in megabytes of keys and values read per second of this thread's CPU time,
+//! including system calls. Each result is the median of the rounds.
+//!
+//! With "shuffled" inputs, adjacent keys come from random SSTables, so every block is decoded. With
+//! "stretches", a thousand consecutive keys come from the same SSTable, so most blocks are copied.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
@@ -24,7 +26,7 @@ use beachdb::vfs::Vfs;
 use beachdb::vfs::os::OsVfs;
 use harness::{Key, binary, cpu_ns, decimal, median, scatter};
 
-/// The input table for the `n`th key.
+/// Returns the index of the input SSTable that gets the `n`th key.
 type Spread = fn(n: u64, tables: u64) -> u64;
 
 struct Dir<'a> {
@@ -60,7 +62,7 @@ impl Dir<'_> {
         self.vfs.remove(&self.path.join(names::table(meta.number)))
     }
 
-    /// Writes the keys to this many tables.
+    /// Distributes the keys over `count` new SSTables, and opens them.
     fn inputs(
         &mut self,
         keys: &[Key],

@@ -1,8 +1,8 @@
-//! Stores with many tables: `cargo bench --bench manifest -- [TABLES …]`.
+//! Benchmarks stores with many SSTables: `cargo bench --bench manifest -- [TABLES …]`.
 //!
-//! One ingest creates tables of one pair each. Measured are the CPU time to open the store, which
-//! reads the manifest; a flush with all those tables present; and another ingest into their level.
-//! Creating so many files takes a while; `TMPDIR=/dev/shm` makes it faster.
+//! One ingest creates SSTables of one pair each. The benchmark then measures the CPU time to open
+//! the store, which reads the manifest, the time of a flush, and the time of another ingest into
+//! the same level. Creating so many files is slow; `TMPDIR=/dev/shm` makes it faster.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 

@@ -1,8 +1,8 @@
-//! The memtable compared with a skip list: `cargo bench --bench memtable [ROUNDS]`.
+//! Compares the memtable with a skip list: `cargo bench --bench memtable [ROUNDS]`.
 //!
-//! 400,000 entries with 16-byte keys and 100-byte values. The structures take turns within each
-//! round, and each figure is the median of the rounds in nanoseconds per entry. There are two kinds
-//! of keys: with eight random-looking bytes first, and decimal counters, which all begin alike.
+//! The input is 400,000 entries with 16-byte keys and 100-byte values. The two structures alternate
+//! within each round. Each result is the median of the rounds, in nanoseconds per entry. Keys
+//! either start with eight pseudo-random bytes, or are decimal counters, which share a prefix.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
@@ -21,7 +21,7 @@ const VALUE: [u8; 100] = [b'v'; 100];
 
 type Spelling = fn(u64) -> Key;
 
-/// Keys that exist, keys that do not, and the orders for writing and reading.
+/// The keys in write order, the same keys in read order, and keys that are never written.
 struct Workload {
     name: &'static str,
     keys: Vec<Key>,
@@ -29,7 +29,7 @@ struct Workload {
     absent: Vec<Key>,
 }
 
-/// What is measured, one figure for each of [`PHASES`].
+/// A data structure under test. Each of [`PHASES`] measures one of its methods.
 trait Table {
     fn insert(&mut self, key: &Key, seqno: u64);
     fn get(&self, key: &Key) -> Option<u8>;
@@ -67,8 +67,8 @@ impl Table for Tree {
     }
 }
 
-/// The internal key as bytes with the same order: the user key, then the complement of the trailer.
-/// (This works only for keys of equal length.)
+/// A skip list of internal keys, encoded to sort bytewise: the user key, then the complement of the
+/// trailer. This encoding works only for keys of equal length.
 struct SkipList(SkipMap<Box<[u8]>, Box<[u8]>>);
 
 fn encode(key: &Key, trailer: Trailer) -> [u8; 24] {

@@ -1,9 +1,13 @@
-//! The write path through the public API: `cargo bench --bench puts -- [WORKLOAD [COUNT]]`.
+//! Benchmarks the write path through the public API:
+//! `cargo bench --bench puts -- [WORKLOAD [COUNT]]`.
 //!
-//! Keys have 16 bytes and values 100. `seq` and `random` fill a store in mode `Buffered`, without
-//! flushes and with a memtable of 64 MiB; `batch` writes the random keys in batches of 100;
-//! `threads` fills from several threads; `sync` makes one durable put after the other, `group` from
-//! many threads; `merging` is `sync` while compactions run and every other core is busy.
+//! Keys have 16 bytes and values 100. The workloads are:
+//! - `seq` and `random` fill a store with `Buffered` writes, once without flushes and once with a
+//!   memtable of 64 MiB.
+//! - `batch` writes the random keys in batches of 100.
+//! - `threads` fills a store from several threads.
+//! - `sync` makes durable puts from one thread, and `group` from many threads.
+//! - `merging` is `sync` while compactions run and all other cores are busy.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
@@ -60,7 +64,7 @@ fn main() {
     }
 }
 
-/// A new store in a directory that is removed with the guard.
+/// Creates a store in a temporary directory, which is removed when the `TempDir` is dropped.
 fn store(memtable_size: u64) -> (tempfile::TempDir, Db) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let db = Options::new().memtable_size(memtable_size).open(dir.path().join("store"));
@@ -86,12 +90,12 @@ fn fill(name: &str, memtable_size: u64, count: u64, threads: u64, batch: u64, ke
     };
     let start = cpu_ns();
     let ns = elapsed(threads, &work) as f64 / (each * threads) as f64;
-    // For this thread only; that of others is unknown.
+    // This is the CPU time of this thread only. Other threads are not measured.
     let cpu = (cpu_ns() - start) as f64 / (each * threads) as f64;
     println!("{name:<28} {ns:>8.0} ns a put {cpu:>8.0} ns of processor {:>7.0} k/s", 1e6 / ns);
 }
 
-/// Durable puts after this many pairs were loaded, until their compaction ends.
+/// Loads `count` pairs, then measures durable puts for as long as a full compaction runs.
 fn durable_while_merging(count: u64) {
     let (_dir, db) = store(4 << 20);
     let mut batch = WriteBatch::new();

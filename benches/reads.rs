@@ -1,11 +1,14 @@
-//! Reads from a store that fits in the block cache: `cargo bench --bench reads [ROUNDS]`.
+//! Benchmarks reads from a store that fits in the block cache:
+//! `cargo bench --bench reads [ROUNDS]`.
 //!
-//! Two million pairs with 16-byte keys and 100-byte values (`PAIRS=n` for another number), once in
-//! one table and once in three that overlap. The stores take turns within each round; each figure
-//! is the median of the rounds in nanoseconds of CPU time, for a get, for a seek followed by fifty
-//! pairs, or for a pair of a scan. Then come the cost of skipping a tombstone, and the actual
-//! memory of a store compared with what it reports. `SHAPE=name` and `PHASE=name` select a part,
-//! for profiling; `PHASE=memory` and `PHASE=tombstones` are the last two.
+//! The data is two million pairs with 16-byte keys and 100-byte values (`PAIRS=n` sets another
+//! number). One store has them in a single SSTable, the other in three overlapping SSTables. The
+//! stores alternate within each round. Each result is the median of the rounds in nanoseconds of
+//! CPU time: per get, per seek followed by fifty pairs, or per pair of a scan.
+//!
+//! Two more phases measure the cost of skipping a tombstone (`PHASE=tombstones`), and compare the
+//! real memory use of a store with its reported use (`PHASE=memory`). For profiling, `SHAPE=name`
+//! selects one store and `PHASE=name` one phase.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
@@ -21,7 +24,7 @@ const NEXTS: usize = 50;
 
 type Phase = (&'static str, fn(&Db, &Workload) -> u64);
 
-/// The measurements; each returns its number of operations.
+/// The measured operations. Each function returns the number of operations that it ran.
 const PHASES: [Phase; 9] = [
     ("get", get),
     ("get_with", get_with),
@@ -34,7 +37,7 @@ const PHASES: [Phase; 9] = [
     ("c.reverse", cursor_reverse),
 ];
 
-/// The number of tables that the pairs are spread over.
+/// The name of each store, and the number of SSTables that its pairs are spread over.
 const SHAPES: [(&str, u64); 2] = [("one table", 1), ("three runs", 3)];
 
 struct Workload {
@@ -150,7 +153,8 @@ fn count(pairs: impl Iterator<Item = (u8, u8)>, workload: &Workload) -> u64 {
     count
 }
 
-/// Fills a store in random order and flushes it into this many tables, each covering the whole range.
+/// Fills a store in random order and flushes it into `tables` SSTables, each of which covers the
+/// whole key range.
 fn build(dir: &std::path::Path, workload: &Workload, tables: u64) -> Db {
     let options = Options::new().memtable_size(1 << 40).memory_size(1 << 42).cache_size(1 << 30);
     let options = options.strategy(Strategy::Fifo { size_max: 1 << 40 });
@@ -170,7 +174,7 @@ fn build(dir: &std::path::Path, workload: &Workload, tables: u64) -> Db {
     db
 }
 
-/// Half of it is repetition, so it compresses to about half its size.
+/// Returns a value that compresses to about half its size.
 fn value(n: u64) -> [u8; VALUE_SIZE] {
     let mut value = [b'v'; VALUE_SIZE];
     for (at, eight) in value.chunks_exact_mut(8).enumerate().step_by(2) {
@@ -179,7 +183,7 @@ fn value(n: u64) -> [u8; VALUE_SIZE] {
     value
 }
 
-/// Nanoseconds per key for skipping a hundred thousand deleted keys between two that exist.
+/// Returns the nanoseconds per key to skip `dead` deleted keys between two live ones.
 fn tombstones(dead: u64) -> f64 {
     let dir = tempfile::tempdir().expect("a directory for the store");
     let db = Options::new().memory_size(1 << 30).open(dir.path()).expect("the store opens");
@@ -207,8 +211,9 @@ fn tombstones(dead: u64) -> f64 {
     (cpu_ns() - start) as f64 / (10 * dead) as f64
 }
 
-/// Two threads make random reads from a store twice as large as the memory budget, while pairs are
-/// overwritten with different sizes. Prints the memory of the process, and what the store reports.
+/// Prints the resident memory of the process next to the memory that the store reports. Two threads
+/// read random keys from a store twice as large as the memory budget, while the pairs are
+/// overwritten with values of different sizes.
 fn memory(pairs: u64) {
     let dir = tempfile::tempdir().expect("a directory for the store");
     let options = Options::new().memory_size(128 << 20).memtable_size(16 << 20);
@@ -269,7 +274,7 @@ fn main() {
     let (pairs, rounds) = harness::extent(2_000_000, 5);
     let workload = Workload::new(number("PAIRS").unwrap_or(pairs));
 
-    // First, in a process that has not freed any memory yet.
+    // This phase runs first, while the process has not freed any memory yet.
     if chosen("PHASE", "memory") {
         memory(workload.pairs);
     }

@@ -1,9 +1,12 @@
-//! What transactions, range deletes, keyspaces and deadlines cost: `cargo bench --bench transactions`.
+//! Benchmarks transactions, range deletes, keyspaces and TTLs: `cargo bench --bench transactions`.
 //!
-//! Fifty threads increment one counter, and fifty put their own keys, both durably; then a queue is
-//! appended to and consumed from the front, and a scan passes a million deleted keys. Last, a
-//! million keys are read without a keyspace and a deadline, and with both, and that keyspace is
-//! dropped. The store is in the system's directory for temporary files.
+//! 1. Fifty threads put their own keys, and fifty threads increment one counter, both durably.
+//! 2. A queue is appended to and consumed from the front.
+//! 3. A scan skips a million deleted keys.
+//! 4. A million keys are read in each of three forms: plain, in a keyspace, and in a keyspace with
+//!    a TTL. The last keyspace is then dropped.
+//!
+//! The stores are in the system's temporary directory.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
@@ -15,7 +18,7 @@ const THREADS: u64 = 50;
 const EACH: u64 = 2_000;
 const QUEUE: u64 = 10_000_000;
 
-/// Calls per second.
+/// Calls `work` from all threads, and returns the calls per second.
 fn rate(work: impl Fn(u64, u64) -> Result<()> + Sync) -> Result<f64> {
     let began = Instant::now();
     std::thread::scope(|scope| {

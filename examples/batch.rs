@@ -11,13 +11,13 @@ fn main() -> beachdb::Result<()> {
     let db = Db::open(&dir)?;
     db.put("pebbles/ann", "10")?;
 
-    // Whatever happens, no reader sees the pebbles twice, or not at all.
+    // The batch is atomic: even after a crash, a reader finds the pebbles under exactly one key.
     let mut batch = WriteBatch::new();
     batch.delete("pebbles/ann").put("pebbles/ben", "10");
     db.write(batch, Durability::Sync)?;
 
-    // A thousand writes that survive the end of this process immediately, and a power loss after
-    // the sync.
+    // Each buffered write survives a crash of this process as soon as it returns. After the sync,
+    // all of them also survive a power loss.
     for n in 0..1000 {
         let mut batch = WriteBatch::new();
         batch.put(format!("shell/{n:04}"), "white");

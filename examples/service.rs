@@ -10,12 +10,12 @@ use beachdb::{Changes, Db, Durability, Error, Keyspace, Op, Result, Value};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 
-/// Runs a call that may wait for the disk.
+/// Runs a call that may wait for the disk on tokio's blocking thread pool.
 async fn blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> T {
     spawn_blocking(call).await.expect("it does not panic")
 }
 
-/// What is in memory is read on the spot.
+/// Reads directly if the data is in memory, and on the blocking pool otherwise.
 async fn get(db: &Db, key: &str) -> Result<Option<Value>> {
     match db.get_in_memory(key) {
         Err(Error::NotInMemory) => {
@@ -26,7 +26,7 @@ async fn get(db: &Db, key: &str) -> Result<Option<Value>> {
     }
 }
 
-/// A durable write takes no thread while it waits, and all that wait share one sync.
+/// Writes durably without blocking a thread. Concurrent writes share one fsync.
 async fn put(db: &Db, key: String, value: &'static str, lifetime: Duration) -> Result<()> {
     let (tell, told) = oneshot::channel();
     db.submit(
@@ -40,12 +40,12 @@ async fn put(db: &Db, key: String, value: &'static str, lifetime: Duration) -> R
     told.await.expect("every transaction is answered")
 }
 
-/// Counts the sessions that are begun, until the store is closed.
+/// Counts new sessions in the change feed until the store is closed.
 async fn count_sessions(db: Db, mut changes: Changes) -> Result<usize> {
     let is_session = |op: &Op<'_>| Keyspace::split(op.key()).1.starts_with(b"session ");
     let mut count = 0;
     loop {
-        // Taken before reading, so that no write can slip in between.
+        // Register for the next write before reading the feed, so that no write is missed.
         let next = db.next_write();
         let read;
         (read, changes) =
@@ -62,7 +62,7 @@ async fn count_sessions(db: Db, mut changes: Changes) -> Result<usize> {
     }
 }
 
-/// Returns how many sessions the follower has seen.
+/// Opens 100 sessions, and returns how many of them the change feed's consumer counted.
 pub(crate) async fn serve(dir: std::path::PathBuf) -> Result<usize> {
     let (db, changes) = blocking(|| {
         let db = Db::open(dir)?;
@@ -83,7 +83,7 @@ pub(crate) async fn serve(dir: std::path::PathBuf) -> Result<usize> {
         assert_eq!(found?.as_deref(), Some(&b"open"[..]));
     }
 
-    blocking(|| db.close()).await?; // for all clones
+    blocking(|| db.close()).await?; // closes all clones
     counter.await.expect("it does not panic")
 }
 

@@ -1,4 +1,4 @@
-//! What the benchmarks share: their arguments, a clock, and keys.
+//! Helpers that the benchmarks share: argument parsing, a CPU clock and key generators.
 
 #![allow(dead_code, reason = "each benchmark uses a part")]
 
@@ -7,25 +7,27 @@ use std::time::Instant;
 
 pub(crate) type Key = [u8; 16];
 
-/// `cargo test` runs the benchmarks too, without `--bench`: then only to check that they work.
+/// Whether `--bench` was passed. `cargo test` runs the benchmarks without that flag, only to check
+/// that they work.
 pub(crate) fn is_measuring() -> bool {
     std::env::args().skip(1).any(|argument| argument == "--bench")
 }
 
-/// The numbers among the arguments.
+/// Returns the numeric command-line arguments.
 pub(crate) fn numbers() -> impl Iterator<Item = u64> {
     std::env::args().skip(1).filter_map(|argument| argument.parse().ok())
 }
 
-/// The number of entries, and of rounds unless an argument says otherwise; few when not measuring.
+/// Returns the number of entries and the number of rounds. A numeric argument overrides `rounds`.
+/// Both numbers are small without `--bench`.
 pub(crate) fn extent(entries: u64, rounds: u64) -> (u64, u64) {
     if is_measuring() { (entries, numbers().next().unwrap_or(rounds)) } else { (2_000, 1) }
 }
 
-/// CPU time of this thread, which depends less on what else runs on the machine. Wall-clock time if
-/// the system does not report it.
+/// Returns this thread's CPU time, which depends less on the machine's load than wall-clock time
+/// does. Falls back to wall-clock time if the OS does not report it.
 pub(crate) fn cpu_ns() -> u64 {
-    // Updates the figure, which otherwise happens only at each tick.
+    // Yielding makes the kernel update the counter, which it otherwise does only at each tick.
     std::thread::yield_now();
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     std::fs::read_to_string("/proc/thread-self/schedstat")
@@ -39,14 +41,14 @@ pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
     figures[figures.len() / 2]
 }
 
-/// A number that looks random.
+/// Hashes `n` to a pseudo-random number.
 #[inline]
 pub(crate) fn scatter(n: u64) -> u64 {
     let n = (n ^ n >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (n ^ n >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9)
 }
 
-/// Eight bytes that look random, then the number.
+/// Returns a key of eight pseudo-random bytes followed by `n`.
 #[inline]
 pub(crate) fn binary(n: u64) -> Key {
     let mut key = [0; 16];
@@ -55,7 +57,7 @@ pub(crate) fn binary(n: u64) -> Key {
     key
 }
 
-/// Decimal digits, so that all keys begin alike.
+/// Returns `n` as a zero-padded decimal key, so that all keys share a prefix.
 #[inline]
 pub(crate) fn decimal(n: u64) -> Key {
     let mut key = [b'0'; 16];

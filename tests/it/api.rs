@@ -19,15 +19,15 @@ use std::path::PathBuf;
 use beachdb::{Db, Durability, Error, Iter, Options, Result, SeqNo, WriteBatch};
 use tempfile::TempDir;
 
-/// Returns a temporary directory and a path for a store in it. Dropping the `TempDir` deletes the
-/// store.
+/// Returns a temporary directory and a path for a store in it. The directory is removed when the
+/// `TempDir` is dropped.
 fn sand() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("sand");
     (dir, path)
 }
 
-/// Returns `key=value` for each remaining pair of an iterator.
+/// Formats each remaining pair of an iterator as `key=value`.
 fn texts(iter: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Vec<String> {
     let text = |(key, value): (Vec<u8>, beachdb::Value)| {
         format!("{}={}", key.escape_ascii(), value.escape_ascii())
@@ -43,8 +43,7 @@ fn both_ways(iter: impl Fn() -> Iter) -> Vec<String> {
     forwards
 }
 
-/// Runs the example from the front page, word for word, and then reopens the store and checks its
-/// content.
+/// Runs an introductory example, then reopens the store and checks its content.
 #[test]
 fn the_first_example_does_what_it_says() -> Result<()> {
     let (_dir, sand) = sand();
@@ -69,8 +68,8 @@ fn the_first_example_does_what_it_says() -> Result<()> {
     Ok(())
 }
 
-/// Reads existing, overwritten, deleted and never written keys, and a key with an empty value, from
-/// the memtable and from an SSTable. `multi_get` returns the values in the requested order.
+/// Reads overwritten, deleted, absent and empty-valued keys from the memtable and from an SSTable.
+/// `multi_get` returns the values in the order of the requested keys.
 #[test]
 fn a_read_finds_the_newest_version() -> Result<()> {
     let (_dir, sand) = sand();
@@ -97,8 +96,8 @@ fn a_read_finds_the_newest_version() -> Result<()> {
     Ok(())
 }
 
-/// A key of the maximum length is stored and found again. Longer keys and values are rejected, and
-/// nothing from their batch is written. Reads reject an oversized key too.
+/// A key of the maximum length can be written and read. A longer key is rejected, also by reads. If
+/// a batch has an oversized key or value, none of the batch is written.
 #[test]
 fn a_call_beyond_a_limit_writes_nothing() -> Result<()> {
     let (_dir, sand) = sand();
@@ -110,8 +109,7 @@ fn a_call_beyond_a_limit_writes_nothing() -> Result<()> {
     assert_eq!(db.get(&longest)?.as_deref(), Some(&b"v"[..]));
     assert_eq!(texts(db.prefix(&longest)).len(), 1);
 
-    // This buffer is never touched, so it takes no memory. The length check rejects it before
-    // anything is copied.
+    // The pages are never touched, so this uses no memory. The length is checked before any copy.
     let huge = vec![0; (256 << 20) + 1];
     let bad = |put: &dyn Fn(&mut WriteBatch)| {
         let mut batch = WriteBatch::new();
@@ -177,9 +175,9 @@ fn an_empty_durable_batch_is_a_sync() -> Result<()> {
     Ok(())
 }
 
-/// Writes keys that test the sort order: unsigned bytes, with a prefix before its extensions. The
-/// keys are spread over several SSTables, and one more key is deleted in the memtable. Returns the
-/// expected content.
+/// Fills the store with keys that test bytewise order: bytes above 0x7f, and keys that are prefixes
+/// of others. The keys are spread over several SSTables, and the memtable deletes one more key.
+/// Returns the live pairs.
 fn mixed_store(db: &Db) -> Result<BTreeMap<Vec<u8>, &'static str>> {
     let keys: [&[u8]; 9] =
         [b"\x00", b"a", b"a\x00", b"ab", b"b", b"\x7f", b"\x80", b"\xff", b"\xff\xff"];
@@ -195,7 +193,7 @@ fn mixed_store(db: &Db) -> Result<BTreeMap<Vec<u8>, &'static str>> {
     Ok(keys.iter().map(|key| (key.to_vec(), "v")).collect())
 }
 
-/// Tries every pair of bounds of every kind, on existing keys and next to them. Scans in both
+/// Tries every pair of bounds of every kind, on existing keys and between them. Scans in both
 /// directions match a sorted map, even if the range is empty or reversed.
 #[test]
 fn a_range_holds_what_its_bounds_say() -> Result<()> {
@@ -249,8 +247,8 @@ fn a_prefix_holds_what_begins_with_it() -> Result<()> {
     Ok(())
 }
 
-/// Tries every sequence of twelve `next` and `next_back` calls. Together they return each pair of
-/// the range once, and then both ends stay exhausted.
+/// Tries every sequence of twelve calls to `next` and `next_back`. Together they return each pair
+/// exactly once, and afterwards both ends stay exhausted.
 #[test]
 fn both_ends_of_an_iterator_meet() -> Result<()> {
     let (_dir, sand) = sand();
@@ -272,7 +270,7 @@ fn both_ends_of_an_iterator_meet() -> Result<()> {
     Ok(())
 }
 
-/// Seeks forwards, backwards, between keys, beyond either bound, and past a key that `next_back`
+/// Seeks forwards, backwards, between keys, beyond either bound, and up to a key that `next_back`
 /// has already returned.
 #[test]
 fn a_seek_moves_the_front_within_the_range() -> Result<()> {
@@ -299,8 +297,8 @@ fn a_seek_moves_the_front_within_the_range() -> Result<()> {
     Ok(())
 }
 
-/// A snapshot and existing iterators return the same data while the store's keys are repeatedly
-/// overwritten, deleted and flushed.
+/// A snapshot and an open iterator stay unchanged while keys are repeatedly overwritten, deleted
+/// and flushed. New reads see the changes.
 #[test]
 fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
     let (_dir, sand) = sand();
@@ -337,8 +335,8 @@ fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
     Ok(())
 }
 
-/// Values read from the memtable and from an SSTable keep their bytes while their keys are
-/// overwritten and flushed, and the store is closed and deleted.
+/// Values from the memtable and from an SSTable stay valid while their keys are overwritten and
+/// flushed, and after the store is closed and deleted.
 #[test]
 fn a_value_outlives_its_place() -> Result<()> {
     let (dir, sand) = sand();

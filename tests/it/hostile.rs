@@ -1,5 +1,5 @@
-//! Tests with malformed input. Every decoder, every report and whole stores process the examples in
-//! `fuzz/corpus` and mutations of them, and must neither panic nor hang.
+//! Fuzz tests with malformed files. Every decoder, every report and whole stores process the inputs
+//! in `fuzz/corpus` and mutations of them, and must not panic or hang.
 //!
 //! `BEACH_HOSTILE_CASES=100000` sets the number of mutations for each target. A failing input is
 //! saved in the temporary directory, so that it can be added to the corpus.
@@ -19,24 +19,25 @@ use beachdb::crash::hostile::{FuzzTarget, TARGETS};
 
 use crate::support::by_tier;
 
-/// The size limit for one allocation. It is far more than any example needs, and far less than a
-/// malicious length field requests.
+/// The limit for one allocation, in bytes. It is far more than any corpus input needs, and far less
+/// than a malicious length field requests.
 const ALLOCATION_MAX: usize = 64 << 20;
 
 /// A case that takes longer counts as hanging.
 const CASE_MAX: Duration = Duration::from_secs(20);
 
-/// The default number of mutations for the fast decoder targets and for the slow targets.
+/// The default number of mutations for a fast target (a decoder) and for a slow one (a whole file
+/// or store).
 const CASES: (usize, usize) = by_tier((60, 1), (3000, 60));
 
-/// The size limit for the whole corpus, in bytes.
+/// The limit for the total size of the corpus, in bytes.
 const CORPUS_SIZE_MAX: u64 = 160 << 10;
 
 fn corpus() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus")
 }
 
-/// The examples for a target, sorted by name.
+/// Returns the corpus inputs for a target, sorted by name.
 fn examples(target: &str) -> Vec<Vec<u8>> {
     let listed = fs::read_dir(corpus().join(target)).into_iter().flatten().flatten();
     let mut paths: Vec<_> = listed.map(|entry| entry.path()).collect();
@@ -51,7 +52,7 @@ fn cases_of(target: &str) -> usize {
     told.unwrap_or(if slow { CASES.1 } else { CASES.0 })
 }
 
-/// Runs one case. On failure, saves the input and returns a message with the reason and the path.
+/// Runs one case. The error describes the failure and has the path of the saved input.
 fn run((name, target): FuzzTarget, bytes: &[u8]) -> Result<(), String> {
     let begin = Instant::now();
     let (largest, outcome) =
@@ -85,18 +86,18 @@ fn campaign(target: FuzzTarget) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs thousands of mutations of valid input through each decoder, also with correct checksums.
-/// Corrupt stores are inspected, read, repaired, opened and written to. Nothing may panic, hang or
-/// make a large allocation. Input that a decoder accepts must survive a round trip through the
-/// encoder. Inspection and a failed open must not change any file.
+/// Each decoder gets thousands of mutations of valid input, some with correct checksums. Corrupt
+/// stores are inspected, read, repaired, opened and written to. Nothing may panic, hang or make a
+/// large allocation. Accepted input must survive a round trip through the encoder. An inspection or
+/// a failed open must change no file.
 #[test]
 fn no_bytes_break_a_reader() {
     let failed: Vec<String> = TARGETS.iter().filter_map(|target| campaign(*target).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-/// The test allocator records the largest allocation, whether it is zeroed or not, and starts
-/// afresh for each measurement. Otherwise `ALLOCATION_MAX` would prove nothing.
+/// The allocator records large allocations, both plain and zeroed, and starts afresh for each case.
+/// Otherwise `ALLOCATION_MAX` would prove nothing.
 #[test]
 fn a_large_allocation_is_noticed() {
     let large = 3 * ALLOCATION_MAX;
@@ -108,7 +109,7 @@ fn a_large_allocation_is_noticed() {
     assert_eq!(seen, 10);
 }
 
-/// A target fails if it panics or allocates too much. A target that simply returns passes.
+/// A case fails if its target panics or makes a huge allocation, and passes otherwise.
 #[test]
 fn a_target_that_breaks_is_reported() {
     let large: fn(&[u8]) = |_| drop(std::hint::black_box(vec![0_u8; 2 * ALLOCATION_MAX]));
@@ -120,8 +121,7 @@ fn a_target_that_breaks_is_reported() {
     assert_eq!(run(("sound", |_| {}), b"x"), Ok(()));
 }
 
-/// Each entry of `TARGETS` has a file of the same name in `fuzz/fuzz_targets`, and vice versa. The
-/// corpus stays within its size limit.
+/// `TARGETS` and `fuzz/fuzz_targets` have the same names, and the corpus is within its size limit.
 #[test]
 fn every_target_is_fuzzed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
@@ -148,7 +148,7 @@ fn every_target_is_fuzzed() {
     assert!(size <= CORPUS_SIZE_MAX, "the examples have {size} bytes");
 }
 
-/// Rewrites the examples from `fixtures`: `cargo test --test it write_the_examples -- --ignored`.
+/// Regenerates the corpus from `fixtures`: `cargo test --test it write_the_examples -- --ignored`.
 #[test]
 #[ignore = "changes the repository"]
 fn write_the_examples() {

@@ -1,4 +1,4 @@
-//! Tests the inspection tools: their findings, their output, and that they leave stores unchanged.
+//! Tests of the inspection tools: their findings, their output, and that they change no file.
 #![allow(clippy::disallowed_methods, reason = "these tests prepare files for the tools")]
 
 mod check;

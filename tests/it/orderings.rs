@@ -1,10 +1,10 @@
-//! Checks the protocols for lock-free reads and for the writers' shared lock, under every
-//! interleaving that the memory model allows.
+//! Checks the protocols for lock-free reads and for group commit, in every interleaving that the
+//! memory model allows.
 //!
-//! These are models, not the engine's own code, since `loom` cannot run an arena of raw memory.
-//! Each model is named after the code that it represents, and uses the same atomic operations in
-//! the same order with the same memory orderings. Most models are run once more with a deliberate
-//! weakness, and must then fail.
+//! These are models and not the engine's own code, because `loom` cannot run an arena of raw
+//! memory. Each model has the same atomics, in the same order and with the same memory orderings,
+//! as the code that it is named after. All but the rotation model are also run with a weaker
+//! ordering or a reordered step, and must then fail.
 
 mod queue;
 
@@ -12,14 +12,14 @@ use loom::sync::atomic::{AtomicU64, Ordering};
 use loom::sync::{Arc, Mutex};
 use loom::thread;
 
-/// Runs a model under every interleaving. Returns `true` if no assertion fails.
+/// Runs a model in every interleaving, and returns whether all its assertions hold.
 fn holds(model: impl Fn() + Sync + Send + 'static) -> bool {
     let run = std::panic::AssertUnwindSafe(|| loom::model(model));
     std::panic::catch_unwind(run).is_ok()
 }
 
-/// A model of a memtable leaf (`engine/memtable/node`). Each slot is filled once, and one atomic
-/// word lists the filled slots.
+/// Models a leaf of the memtable (`engine/memtable/node`). Each slot is written once, and one word
+/// lists the used slots.
 struct Leaf {
     permutation: AtomicU64,
     slots: [AtomicU64; 2],
@@ -45,7 +45,7 @@ impl Leaf {
     }
 }
 
-/// One writer inserts two entries and makes each visible. A reader must find every visible entry.
+/// One writer inserts two entries and makes each visible; a reader must find every visible one.
 fn leaf_model(publish: Ordering, show: Ordering) -> bool {
     holds(move || {
         let leaf = Arc::new((Leaf::new(), AtomicU64::new(0)));
@@ -65,19 +65,20 @@ fn leaf_model(publish: Ordering, show: Ordering) -> bool {
 }
 
 /// With the engine's orderings, a reader finds every visible entry completely written. With relaxed
-/// stores to the permutation and the visible sequence number, it does not.
+/// stores to the permutation and to the visible sequence number, the model fails.
 #[test]
 fn a_leaf_shows_what_is_visible() {
     assert!(leaf_model(Ordering::Release, Ordering::Release));
     assert!(!leaf_model(Ordering::Relaxed, Ordering::Relaxed));
 }
 
-/// Models a leaf split. The entry is copied to a new leaf, the parent's pointer is switched to that
-/// leaf, and the leaf gets the next entry. A reader that still uses the old leaf finds all earlier
-/// entries.
+/// Models the split of a leaf. The writer copies the entry to a new leaf, points the parent to the
+/// new leaf, and inserts the next entry there. A reader that still uses the old leaf finds all the
+/// earlier entries.
 fn split_model(publish: Ordering) -> bool {
     holds(move || {
-        // The leaves, the parent's pointer (a leaf index), and the visible sequence number.
+        // The leaves, the index of the leaf that the parent points to, and the visible sequence
+        // number.
         let tree = Arc::new(([Leaf::new(), Leaf::new()], AtomicU64::new(0), AtomicU64::new(0)));
         tree.0[0].insert(0, Ordering::Release);
         tree.2.store(1, Ordering::Release);
@@ -107,10 +108,10 @@ fn a_split_hides_nothing() {
     assert!(!split_model(Ordering::Relaxed));
 }
 
-/// Models a memtable rotation between two writes. The superversion (`view`) includes the second
-/// memtable before any entry in it is visible (`replace_superversion`, `commit_group`). If `first`
-/// is set, the reader loads the superversion before the visible sequence number, as `seqno_of`
-/// does.
+/// Models a memtable rotation between two writes. The superversion includes the second memtable
+/// before any write in it is visible (`StoreReader::replace_superversion`,
+/// `StoreWriter::commit_group`). If `first` is set, the reader loads the superversion before the
+/// visible sequence number, as `StoreReader::seqno_of` does.
 fn rotation_model(first: bool) -> bool {
     holds(move || {
         // The entries of the two memtables, whether the superversion has the second memtable, the
@@ -141,7 +142,7 @@ fn rotation_model(first: bool) -> bool {
         let second = view == 1 && seqno >= 2 && two.load(Ordering::Acquire) == 1;
         let found = u64::from(seqno >= 1 && one.load(Ordering::Acquire) == 1) + u64::from(second);
         assert!(found >= told, "a write that had returned is not seen");
-        // The state is consistent: the newer write is never visible without the older one.
+        // The state is consistent: a reader that sees the newer write also sees the older one.
         assert!(!second || found == 2);
         if view == 1 {
             assert_eq!(found, seqno, "the view holds all up to the number");
@@ -150,19 +151,20 @@ fn rotation_model(first: bool) -> bool {
     })
 }
 
-/// Wherever a rotation falls between two writes, a reader sees every acknowledged write, and a
+/// However a rotation interleaves with a read, the reader sees every acknowledged write and a
 /// consistent state.
 #[test]
 fn a_view_and_a_number_are_one_moment() {
     assert!(rotation_model(true));
 }
 
-/// Models taking a snapshot while a newer version becomes visible and a compaction checks which
-/// versions are needed (`SnapshotList::pin`, `merge_into`). If `inside` is set, the visible
-/// sequence number is read while the snapshot list is locked.
+/// Models taking a snapshot while a newer version becomes visible and a compaction decides which
+/// versions to keep (`SnapshotList::pin`, `StoreWriter::merge_into`). If `inside` is set, the
+/// visible sequence number is read while the snapshot list is locked.
 fn snapshot_model(inside: bool) -> bool {
     holds(move || {
-        // The pinned sequence numbers; the visible one; whether the old version is still in the tree.
+        // The pinned sequence numbers, the visible sequence number, and whether the old version
+        // still exists.
         let store = Arc::new((Mutex::new(Vec::new()), AtomicU64::new(1), AtomicU64::new(1)));
         let compactor = {
             let store = Arc::clone(&store);

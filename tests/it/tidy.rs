@@ -1,8 +1,8 @@
-//! Checks that the repository follows its own rules on module layers, unsafe code, file sizes,
+//! Checks that the repository follows its own rules on module layers and dependencies, file sizes,
 //! links and documented guarantees.
 //!
-//! Each check is a function from a [`Tree`] to its findings. It runs here on the files of the
-//! repository, and next to its definition on a small tree that breaks the rule.
+//! Each check is a function from a [`Tree`] to its findings. The tests here run it on the
+//! repository. A test next to its definition runs it on a small tree that breaks the rule.
 #![allow(clippy::disallowed_methods, reason = "these tests read the sources, not a store")]
 
 mod layers;
@@ -21,14 +21,14 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// Builds a tree from the given paths and texts, for testing a check.
+    /// Builds a tree from the given paths and texts.
     fn of(files: &[(&str, &str)]) -> Tree {
         let owned = files.iter().map(|(file, text)| ((*file).to_owned(), (*text).to_owned()));
         Tree { files: owned.collect() }
     }
 
-    /// Reads the files that git tracks or would track. Without git, reads everything except build
-    /// output.
+    /// Reads the files of the repository that git tracks or would track. Without git, reads
+    /// everything except build output.
     pub(crate) fn repository() -> Tree {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let names = listed_by_git(root).unwrap_or_else(|| {
@@ -38,7 +38,7 @@ impl Tree {
         });
         let read = |name: String| {
             let bytes = std::fs::read(root.join(&name)).ok()?;
-            // A binary file, such as an image, is listed with empty text.
+            // A binary file, such as an image, is listed with an empty text.
             Some((name, String::from_utf8(bytes).unwrap_or_default()))
         };
         let tree = Tree { files: names.into_iter().filter_map(read).collect() };
@@ -59,8 +59,7 @@ fn listed_by_git(root: &Path) -> Option<Vec<String>> {
     let names = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
     let names: Vec<String> =
         names.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    // If a package is unpacked inside another repository, git lists the files of the outer
-    // repository.
+    // If the package is unpacked inside another repository, git lists the outer repository's files.
     names.iter().any(|name| name == "src/lib.rs").then_some(names)
 }
 

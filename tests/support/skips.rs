@@ -42,7 +42,7 @@ pub(crate) enum Need {
 }
 
 impl Need {
-    /// How a user provides it.
+    /// Returns the instructions for providing this need.
     fn remedy(self) -> &'static str {
         match self {
             Need::Bash => "apt-get install bash",
@@ -75,7 +75,8 @@ impl Need {
     }
 }
 
-/// Records that the running test leaves out the checks that have this need. Call it on the test's own thread.
+/// Records that the running test skips the checks that require `need`. Call it on the test's own
+/// thread.
 ///
 /// # Panics
 /// If `BEACH_ALLOWED_SKIPS` is set and does not list the need.
@@ -91,7 +92,8 @@ pub(crate) fn skip(need: Need) {
     std::io::stderr().write_all(notice.as_bytes()).expect("standard error is writable");
     let log = File::options().create(true).append(true).open(skip_log::path());
     let line = format!("{missing}\t{test}\n");
-    // Only a run without Cargo can lack the right to write there, and such a run prints no list.
+    // The write can fail for lack of permission only in a run without Cargo, and such a run prints
+    // no list.
     let _ = log.and_then(|mut log| log.write_all(line.as_bytes()));
 }
 

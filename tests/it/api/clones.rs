@@ -1,4 +1,4 @@
-//! Handles that are cloned and closed, as programs with threads and tasks use them.
+//! Cloning and closing `Db` handles, as programs with threads or async tasks do.
 #![allow(clippy::disallowed_methods, reason = "each thread owns a clone, and outlives no test")]
 
 use std::sync::mpsc;
@@ -21,7 +21,8 @@ fn the_example_with_tokio_runs() -> Result<()> {
     Ok(())
 }
 
-/// Dropping one closes nothing. Closing one closes all: the others can only read, and keep the lock.
+/// Dropping a clone does not close the store. Closing a clone does: the other clones can then only
+/// read, and they keep the directory locked.
 #[test]
 fn closing_one_clone_closes_the_store() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
@@ -48,7 +49,7 @@ fn closing_one_clone_closes_the_store() -> Result<()> {
     Ok(())
 }
 
-/// Nobody hangs, and exactly the writes that were acknowledged are there.
+/// No writer hangs, and the reopened store has exactly the acknowledged writes.
 #[test]
 fn a_store_is_closed_while_its_clones_write() -> Result<()> {
     let write = |db: &Db, kind: usize, key: String| match kind {
@@ -93,7 +94,8 @@ fn a_store_is_closed_while_its_clones_write() -> Result<()> {
     Ok(())
 }
 
-/// Also the last one: the store is then closed by its own worker.
+/// The transaction may even hold the last clone. The store's own worker thread then closes the
+/// store.
 #[test]
 fn a_submitted_transaction_may_hold_a_clone() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");

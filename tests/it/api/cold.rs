@@ -1,4 +1,5 @@
-//! Reads that need the disk ask for everything before they wait for anything, and large values are handled once.
+//! Reads that need the disk prefetch all their blocks before they wait for any, and large values
+//! are not copied or compressed twice.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,8 +15,12 @@ use parking_lot::Mutex;
 use super::*;
 use crate::support::skips::{Need, require};
 
-/// Something real, which has nothing in memory until something was waited for. Notes `?` when it is asked for bytes in vain, `!` when
-/// they are waited for, `+` when they are there, and `-` when a piece of a removed file is freed.
+/// Wraps a real file system or file, and simulates a page cache that is empty until the first
+/// blocking read. Records one character for each call:
+/// - `?`: a non-blocking read missed.
+/// - `+`: a non-blocking read succeeded.
+/// - `!`: a blocking read.
+/// - `-`: a chunk of a removed file was freed.
 #[derive(Debug)]
 pub(super) struct Noting<T>(pub(super) T, pub(super) Arc<Mutex<String>>);
 
@@ -55,7 +60,8 @@ fn key(number: u32) -> String {
     format!("key{number:05}")
 }
 
-/// Three runs of 3,000 keys each, whose filters and indexes are in memory.
+/// Creates three sorted runs of 3,000 keys each, and loads their Bloom filters and indexes into
+/// memory.
 fn three_runs(options: Options, dir: &Path) -> Result<Db> {
     let db = options.strategy(Strategy::Fifo { size_max: 1 << 40 }).open(dir)?;
     for run in 0..3 {
@@ -78,7 +84,7 @@ fn the_disk_is_asked_for_everything_before_anything_is_waited_for() -> Result<()
     let db = three_runs(options.vfs(Arc::new(Noting(OsVfs, notes.clone()))), &sand)?;
     let noted = || std::mem::take(&mut *notes.lock());
     noted();
-    // That is more than one block of each run, and less than two.
+    // These 105 pairs are more than one block of each run, but less than two.
     assert_eq!(db.range(key(1000)..).take(105).filter(Result::is_ok).count(), 105);
     assert_eq!(noted(), "???!+!+!+");
 
@@ -89,7 +95,7 @@ fn the_disk_is_asked_for_everything_before_anything_is_waited_for() -> Result<()
     let wanted = numbers().chain([1]).map(|number| Some(format!("{number:100}")));
     assert!(values.eq(wanted.chain([None])));
 
-    // More than are asked for at a time, with all their blocks missing.
+    // Read more keys than are prefetched at a time, with none of their blocks cached.
     db.close()?;
     let nothing_at_once = Arc::new(FaultVfs::new(Arc::new(OsVfs)));
     let db = Options::new().cache_size(0).vfs(nothing_at_once).open(&sand)?;
@@ -120,7 +126,8 @@ fn can_read_without_waiting(path: &Path) -> bool {
     }
 }
 
-/// Nobody ever waits for the disk here, and yet the values arrive.
+/// No read blocks on the disk here. The values still arrive, because a miss starts a read in the
+/// background.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it waits for a real disk")]
 fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() -> Result<()> {
@@ -146,7 +153,7 @@ fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() ->
     Ok(())
 }
 
-/// Small, large and huge values, of which half can be saved.
+/// Uses small, large and huge values, each of which compresses to about half its size.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<()> {
@@ -166,7 +173,7 @@ fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<(
         assert_eq!(db.tables().iter().all(is_packed), size > 100, "{size}");
         db.compact_all()?;
         assert!(db.tables().iter().all(is_packed));
-        // Each large value has a block of its own, which the merge has not unpacked.
+        // Each large value has its own block, which the compaction copies without decompressing it.
         assert!(
             size == 100 || db.stats().blocks_copied >= u64::from(count) - 2,
             "{size}: {:?}",
@@ -198,6 +205,6 @@ fn write_a_huge_value(sand: &Path) -> Result<()> {
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
     let peak_mib = peak.and_then(|it| it.trim().parse::<u64>().ok()).expect("a figure") >> 10;
     assert!(peak_mib < 250, "{peak_mib} MiB");
-    // Nothing is flushed: the log has it.
+    // Exit without a flush. The value is in the WAL.
     std::process::exit(0)
 }

@@ -12,7 +12,7 @@ use crate::support::by_tier;
 use crate::walk::walk;
 
 fn key(n: u64) -> Vec<u8> {
-    // Of different lengths, and some are prefixes of others.
+    // The keys have different lengths, and some are prefixes of others.
     let text = format!("beach/{:03}", n / 2);
     if n.is_multiple_of(2) { text.into_bytes() } else { format!("{text}/x").into_bytes() }
 }
@@ -25,8 +25,8 @@ fn runner(cases: u32) -> TestRunner {
     TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() })
 }
 
-/// Rounds of random writes and deletes, each flushed except the last: versions of a key are in
-/// several tables and in the memtable.
+/// Writes rounds of random puts and deletes. Four of every five rounds are flushed, so the versions
+/// of a key are in several SSTables and in the memtable.
 fn fill(db: &Db, dice: &mut Dice, pairs: &mut Content, rounds: std::ops::Range<u64>) -> Result<()> {
     for round in rounds {
         let mut batch = WriteBatch::new();
@@ -71,8 +71,8 @@ fn cursors_and_iterators_walk_like_those_of_a_map() -> Result<()> {
     Ok(())
 }
 
-/// Hundreds of versions of a few keys, in memory and in tables, with snapshots in between: in
-/// either direction, unwanted versions are skipped, and no others.
+/// A few keys have hundreds of versions in the memtable and in SSTables, with snapshots in between.
+/// A scan in either direction returns exactly the version that its snapshot sees.
 #[test]
 fn many_versions_of_a_key_count_once() -> Result<()> {
     let (_dir, sand) = sand();
@@ -108,7 +108,7 @@ fn many_versions_of_a_key_count_once() -> Result<()> {
     Ok(())
 }
 
-/// A scan past a counter does not slow down with the number of its older versions.
+/// A scan does not slow down with the number of old versions of a key.
 #[test]
 #[allow(clippy::disallowed_methods)] // Test-only: reads the clock.
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -131,7 +131,7 @@ fn a_scan_does_not_walk_over_every_version() -> Result<()> {
         assert_eq!(db.iter().rev().count(), 3);
         assert_eq!(before.iter().count(), 1);
     }
-    // One by one, it would take more than a billion steps.
+    // Visiting every version would take more than a billion steps.
     assert!(start.elapsed().as_secs() < 10, "{:?}", start.elapsed());
     Ok(())
 }

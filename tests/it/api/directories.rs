@@ -1,4 +1,5 @@
-//! Where a store can be created, what makes a directory not a store, and what opening leaves unchanged.
+//! Where a store can be created, which directories are rejected, and which files an open leaves
+//! unchanged.
 #![allow(clippy::disallowed_methods, reason = "these tests look at a store's files from outside")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use beachdb::{
 
 use super::{sand, texts};
 
-/// Every name in a directory, with its content.
+/// Returns the name and the content of every file in a directory.
 pub(super) fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let entries = fs::read_dir(dir).expect("a directory");
     let read = |entry: std::io::Result<fs::DirEntry>| {
@@ -90,8 +91,8 @@ fn a_directory_of_other_files_is_left_alone() {
     }
 }
 
-/// If there is a table, or a log with a frame, a missing CURRENT is damage; opening, read-only or
-/// not, changes nothing.
+/// A missing CURRENT is corruption if the directory has an SSTable, or a WAL with at least one
+/// frame. The failed open, read-only or not, changes no file.
 #[test]
 fn a_missing_current_is_damage_beside_a_table_or_a_used_log() -> Result<()> {
     for beside in [".sst", ".wal", ".wal.old"] {
@@ -115,8 +116,8 @@ fn a_missing_current_is_damage_beside_a_table_or_a_used_log() -> Result<()> {
     Ok(())
 }
 
-/// Creation is interrupted at each of its calls; the remains can be made into a store, and then no
-/// leftovers remain.
+/// Makes each file system call fail in turn while a store is created. The next open must create a
+/// working store and leave no stray files.
 #[test]
 fn a_half_made_store_can_be_made_again() -> Result<()> {
     let mut left_behind = 0;
@@ -146,7 +147,8 @@ fn a_half_made_store_can_be_made_again() -> Result<()> {
     Ok(())
 }
 
-/// If no file can be created (in a read-only directory), opening for writing reports that; reading works.
+/// In a read-only directory, opening for writing fails with an I/O error, and opening read-only
+/// works.
 #[test]
 fn a_directory_that_cannot_be_written_can_be_read() -> Result<()> {
     let (_dir, sand) = sand();
@@ -167,8 +169,9 @@ fn a_directory_that_cannot_be_written_can_be_read() -> Result<()> {
     Ok(())
 }
 
-/// Names that are almost BeachDB's, and files with valid names that no edit names: the former stay through
-/// recovery and flushes; the latter are never read, and are removed, except for an older manifest.
+/// Files whose names only resemble BeachDB's survive recovery and flushes. Orphans, which have
+/// valid names but are not in the manifest, are never read and are removed. An older manifest is
+/// the only exception.
 #[test]
 fn unknown_files_stay_and_orphans_go() -> Result<()> {
     let (_dir, sand) = sand();
@@ -195,7 +198,7 @@ fn unknown_files_stay_and_orphans_go() -> Result<()> {
     Ok(())
 }
 
-/// A store that was refused because of damage still has its orphans: they are removed only after a
+/// An open that fails with corruption leaves the orphans in place. They are removed only after a
 /// successful recovery.
 #[test]
 fn a_refused_opening_removes_nothing() -> Result<()> {
@@ -212,7 +215,8 @@ fn a_refused_opening_removes_nothing() -> Result<()> {
     Ok(())
 }
 
-/// A log of this store that has records, but that the manifest does not know about, is not an orphan.
+/// A WAL that belongs to this store and has records, but is not in the manifest, is corruption and
+/// not an orphan.
 #[test]
 fn a_used_log_is_never_an_orphan() -> Result<()> {
     let (_dir, sand) = sand();
@@ -226,7 +230,7 @@ fn a_used_log_is_never_an_orphan() -> Result<()> {
     assert!(matches!(&refused, Error::Corruption(found) if found.path.ends_with("000888.wal")));
     fs::remove_file(sand.join("000888.wal")).expect("removed");
 
-    // Another store's log is left alone, and so is a file that merely has such a name.
+    // Another store's WAL is left alone, and so is a file that only has the name of a WAL.
     let (_other_dir, other) = super::sand();
     Db::open(&other)?.put("theirs", "1")?;
     fs::copy(other.join(&name), sand.join("000888.wal")).expect("copied");
@@ -236,8 +240,8 @@ fn a_used_log_is_never_an_orphan() -> Result<()> {
     Ok(())
 }
 
-/// Dropping the handle closes the store: it is found cleanly closed with all its data, and buffered
-/// data is not synced for that.
+/// Dropping the handle closes the store. The next open finds a clean shutdown and all the data,
+/// although the buffered writes were not synced.
 #[test]
 fn a_dropped_handle_is_closed() -> Result<()> {
     let (_dir, sand) = sand();
@@ -258,7 +262,8 @@ fn a_dropped_handle_is_closed() -> Result<()> {
     Ok(())
 }
 
-/// Many handles in a row, as in a shell loop, replay no more than a bounded log and leave few tables.
+/// Opens and closes a store many times, as a shell loop does. The WAL to replay stays bounded, and
+/// few SSTables accumulate.
 #[test]
 fn many_short_handles_leave_little_to_replay_and_few_tables() -> Result<()> {
     let (_dir, sand) = sand();
@@ -267,13 +272,15 @@ fn many_short_handles_leave_little_to_replay_and_few_tables() -> Result<()> {
     Ok(())
 }
 
-/// The same while large compactions are due, for which none of them has time, and which begin at once because of a value
-/// that will expire.
+/// Short-lived handles leave few SSTables even if large compactions are due, which no handle lives
+/// long enough to finish. A value with a TTL makes those compactions start as soon as the store
+/// opens.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn many_short_handles_leave_few_tables_while_large_merges_are_due() -> Result<()> {
     let (_dir, sand) = sand();
-    // Nothing is merged here, so that it is due afterwards.
+    // FIFO merges nothing, so compactions are due when the store is reopened with the default
+    // strategy.
     let unmerged = Options::new().strategy(Strategy::Fifo { size_max: u64::MAX });
     let unmerged = unmerged.compression(Compression::None).memtable_size(6 << 20);
     let db = unmerged.open(&sand)?;
@@ -309,8 +316,8 @@ fn numbers(db: &Db) -> BTreeSet<FileNumber> {
     db.tables().into_iter().map(|(_, table)| table.number).collect()
 }
 
-/// When a full memtable ends a log, the next log starts with as much space as the last one used:
-/// growing it would sync data that is only buffered.
+/// When a full memtable rotates the WAL, the new WAL is preallocated to the size that the previous
+/// one used. Growing it later would fsync data that is only buffered.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_log_after_a_full_one_has_its_room_at_once() -> Result<()> {
@@ -321,7 +328,7 @@ fn a_log_after_a_full_one_has_its_room_at_once() -> Result<()> {
         let mut batch = WriteBatch::new();
         batch.put(format!("key{n}"), vec![b'v'; 20_000]);
         db.write(batch, Durability::Buffered)?;
-        // A flushed log may be removed after it was listed, and is then read as empty.
+        // A flushed WAL may be removed after it was listed, and then reads as empty.
         let is_there = |(name, log): &(String, Vec<u8>)| name.ends_with(".wal") && !log.is_empty();
         for (name, log) in files(&sand).into_iter().filter(is_there) {
             sizes.entry(name).or_insert_with(Vec::new).push(log.len());
@@ -337,8 +344,8 @@ fn a_log_after_a_full_one_has_its_room_at_once() -> Result<()> {
     Ok(())
 }
 
-/// A log starts with 64 KiB, grows in steps that increase with its size, and is not recycled:
-/// after a flush and a close only the live log is left, with a number that was not used before.
+/// A WAL starts at 64 KiB, grows in increasing steps, and is not recycled. After a flush and a
+/// close, only the live WAL is left, and it has a new file number.
 #[test]
 fn a_log_grows_and_is_never_used_again() -> Result<()> {
     let (_dir, sand) = sand();
@@ -371,7 +378,8 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
     Ok(())
 }
 
-/// A store that was closed opens again once the last snapshot and iterator are gone; until then the error names them.
+/// A closed store can be reopened once its last snapshot and iterator are dropped. Until then, the
+/// error lists them.
 #[test]
 fn what_keeps_a_closed_store_locked_is_named() -> Result<()> {
     let (_dir, sand) = sand();
@@ -391,7 +399,8 @@ fn what_keeps_a_closed_store_locked_is_named() -> Result<()> {
     Db::open(&sand).map(drop)
 }
 
-/// All names that a snapshot or a reader does not know share one handle: what was put there would show under each of them.
+/// A snapshot or a read-only store returns the same placeholder for every unknown keyspace name. A
+/// write to the placeholder must fail, or it would appear under all those names.
 #[test]
 fn nothing_is_written_to_a_keyspace_that_does_not_exist() -> Result<()> {
     let (_dir, sand) = sand();

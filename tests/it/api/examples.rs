@@ -16,8 +16,8 @@ fn is_up_to_date(program: &Path) -> bool {
     sources.all(|source| modified(Path::new(&source)).is_some_and(|changed| changed <= built))
 }
 
-/// Runs an example. `cargo test` builds the examples, but `cargo test --test it` leaves them as they were, and then
-/// this function runs the example through Cargo.
+/// Runs an example and returns its output. `cargo test` builds the examples, but
+/// `cargo test --test it` does not, so a stale example is run through Cargo.
 fn run(name: &str) -> String {
     let this = std::env::current_exe().expect("this program");
     let built: PathBuf = this.ancestors().nth(2).expect("deps").join("examples").join(name);
@@ -52,7 +52,7 @@ fn run(name: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Each prints what its comments say.
+/// Each example prints the expected output.
 #[test]
 fn the_examples_run() {
     assert_eq!(
@@ -67,7 +67,8 @@ fn the_examples_run() {
     );
 }
 
-/// The program on the front page is the one that is run above.
+/// The program in the README is identical to `examples/quickstart.rs`, which `the_examples_run`
+/// runs.
 #[test]
 fn the_program_on_the_front_page_is_the_quickstart() {
     let page = include_str!("../../../README.md");

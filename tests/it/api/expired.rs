@@ -1,4 +1,4 @@
-//! What keys cost that have expired.
+//! The cost of scanning over expired keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use beachdb::{Attributes, Db, Durability, Options, Result, Strategy, WriteBatch}
 
 use crate::support::by_tier;
 
-/// A store that merges nothing.
+/// Opens a store that never compacts.
 fn unmerged(runtime: &InlineRuntime) -> Result<Db> {
     let options =
         Options::new().vfs(Arc::new(SimVfs::new())).strategy(Strategy::Fifo { size_max: u64::MAX });
@@ -26,8 +26,8 @@ fn fill(db: &Db, keys: impl IntoIterator<Item = u32>, lifetime_ms: Option<u64>) 
     db.write(batch, Durability::Buffered).map(drop)
 }
 
-/// A scan passes over blocks in which everything has expired, however many there are: also if an older table has keys around
-/// them, and if they were renewed from table to table.
+/// A scan skips blocks whose entries have all expired, however many there are. That also holds if
+/// an older SSTable has keys around them, and if the keys were rewritten in several SSTables.
 #[test]
 fn a_scan_passes_over_what_has_expired() -> Result<()> {
     let runtime = InlineRuntime::new(1);
@@ -44,7 +44,8 @@ fn a_scan_passes_over_what_has_expired() -> Result<()> {
     Ok(())
 }
 
-/// Stretches of keys with all kinds of deadlines over each other, in tables and in memory, against a map.
+/// Writes overlapping key ranges with different TTLs to SSTables and the memtable, and compares a
+/// scan with a map.
 #[test]
 fn what_is_passed_over_hides_what_is_older_and_nothing_else() -> Result<()> {
     for seed in 0..by_tier(4, 30) {
@@ -57,7 +58,7 @@ fn what_is_passed_over_hides_what_is_older_and_nothing_else() -> Result<()> {
             let lifetime_ms = [None, Some(1_000), Some(1_000), Some(60_000)][draw(4) as usize];
             model.extend(keys.clone().map(|key| (key, lifetime_ms != Some(1_000))));
             fill(&db, keys, lifetime_ms)?;
-            // So that a table has several versions of a key.
+            // The snapshot makes an SSTable keep several versions of a key.
             snapshots.push(db.snapshot());
             if draw(3) > 0 {
                 db.flush()?;

@@ -1,4 +1,4 @@
-//! What a store reports about itself: events as they happen, and statistics.
+//! The events and the statistics that a store reports.
 
 use std::sync::Arc;
 
@@ -25,7 +25,8 @@ fn write(db: &Db, from: u32, value: &[u8]) -> Result<()> {
     db.write(batch, Durability::Buffered).map(drop)
 }
 
-/// Every kind of work is reported once, in order, with figures that match those of the store.
+/// Each open, rotation, flush and compaction emits its events, and their numbers match the store's
+/// statistics.
 #[test]
 fn a_listener_is_told_what_happens() -> Result<()> {
     let notes = Arc::new(Notes::default());
@@ -62,8 +63,8 @@ fn a_listener_is_told_what_happens() -> Result<()> {
     Ok(())
 }
 
-/// A single sorted run with known keys: the amplifications match, half the keys take about half the
-/// bytes, and an empty range takes none.
+/// Builds a single sorted run with known keys and checks the amplifications. `approximate_size`
+/// gives about half the bytes for half the keys, and zero for an empty range.
 #[test]
 fn figures_are_those_of_the_tree() -> Result<()> {
     let options =
@@ -83,7 +84,8 @@ fn figures_are_those_of_the_tree() -> Result<()> {
     let half = db.approximate_size(b"key00000".as_slice()..b"key01000".as_slice())?;
     assert!(half > all * 35 / 100 && half < all * 60 / 100, "{half} of {all}");
     assert_eq!(db.approximate_size(b"l".as_slice()..b"m".as_slice())?, 0);
-    // Half of them deleted at once, in memory only: about twice the bytes that are needed.
+    // After a range delete of half the keys, still in the memtable, the SSTables have about twice
+    // the live bytes.
     let mut batch = beachdb::WriteBatch::new();
     batch.delete_range(b"key00000".as_slice()..b"key01000".as_slice());
     db.write(batch, beachdb::Durability::Buffered)?;

@@ -1,4 +1,5 @@
-//! A store works with a small cache and with a low limit of open files, and it closes while others wait for it.
+//! A store works with a small cache and with a low limit on open files, and can be closed while
+//! other threads wait for it.
 
 use std::process::Command;
 use std::sync::mpsc;
@@ -25,7 +26,8 @@ fn a_transaction_reads_a_value_that_the_cache_has_no_room_for() -> Result<()> {
     Ok(())
 }
 
-/// The programs cannot raise a hard limit, so they are in the place of a program that uses the library.
+/// The tools cannot raise a hard limit, so here they behave like any program that embeds the
+/// library.
 #[test]
 fn a_store_with_more_sstables_than_open_files_works() -> Result<()> {
     let (_home, dir) = sand();

@@ -1,4 +1,4 @@
-//! What a store keeps in memory and open, and how it stays within its budget.
+//! A store stays within its memory budget and its limit on open files.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -16,7 +16,7 @@ fn key(n: u64) -> Vec<u8> {
     format!("key{n:06}").into_bytes()
 }
 
-/// Creates one table for each range of keys.
+/// Creates `tables` overlapping SSTables with `pairs` pairs each.
 fn fill(db: &Db, tables: u64, pairs: u64, value_size: usize) -> Result<()> {
     for table in 0..tables {
         let mut batch = WriteBatch::new();
@@ -29,7 +29,7 @@ fn fill(db: &Db, tables: u64, pairs: u64, value_size: usize) -> Result<()> {
     Ok(())
 }
 
-/// How many tables of this directory the process has open.
+/// Returns the number of SSTables in `dir` that this process has open.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[cfg(target_os = "linux")]
 fn open_files(dir: &std::path::Path) -> usize {
@@ -38,7 +38,8 @@ fn open_files(dir: &std::path::Path) -> usize {
     targets.filter(|path| path.starts_with(dir) && path.extension() == Some("sst".as_ref())).count()
 }
 
-/// Old logs are deleted at once. Where writers wait for syncs, their space is freed in pieces soon after, while the store is open.
+/// Retained WALs are unlinked immediately. If writers wait for fsyncs, the space is freed in chunks
+/// soon afterwards, while the store is still open.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
 #[cfg(target_os = "linux")]
@@ -57,7 +58,7 @@ fn the_space_of_a_removed_log_comes_back() -> Result<()> {
     let start = std::time::Instant::now();
     for n in 0..60 {
         db.put(key(n), vec![1; 500_000])?;
-        // Flushes come first: pieces are freed when there is none to do.
+        // Flushes have priority: chunks are freed only when no flush is due.
         while removed() > 0 {
             assert!(start.elapsed().as_secs() < 60, "{} removed files are still open", removed());
             std::thread::sleep(std::time::Duration::from_millis(5));
@@ -67,8 +68,8 @@ fn the_space_of_a_removed_log_comes_back() -> Result<()> {
     Ok(())
 }
 
-/// Two hundred tables, of which sixteen may be open: every key is found and every scan is complete,
-/// repeatedly, and the system never sees many more open files than that.
+/// The store has 200 SSTables and may keep 16 open. Repeated gets and scans find every key, and the
+/// process never has many more files open than the limit.
 #[test]
 #[cfg(target_os = "linux")]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -85,7 +86,7 @@ fn files_beyond_the_limit_are_closed_and_opened_again() -> Result<()> {
             most = most.max(open_files(&sand));
         }
         assert!(most <= 17, "{most} files");
-        // Filters and indexes stay in memory meanwhile.
+        // Bloom filters and indexes stay in memory while their files are closed.
         assert_eq!(db.stats().memory.open_tables, 200, "{:?}", db.stats().memory);
         // A scan reads all overlapping tables at once.
         let scan = db.iter().chain(db.iter().rev());
@@ -97,9 +98,10 @@ fn files_beyond_the_limit_are_closed_and_opened_again() -> Result<()> {
     Ok(())
 }
 
-/// A reader of four hundred tables in a process that may open 256 files: it can scan and look up everything, and leaves
-/// some files to the program. After the writer has replaced all tables, it still shows those that it keeps open, and says
-/// that the others have moved: it never misses a key, and never reports damage.
+/// A read-only store has 400 SSTables in a process that may open 256 files. Scans and gets find
+/// every key, and some file descriptors remain for the program. After the writer has replaced all
+/// SSTables, the reader can still read the open ones, and returns `Moved` for the others. It never
+/// misses a key or reports corruption.
 #[test]
 #[cfg(target_os = "linux")]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -131,7 +133,7 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
     Ok(())
 }
 
-/// The child process of the previous test.
+/// Runs in the child process of `a_reader_has_more_tables_than_it_may_open_files`.
 #[cfg(target_os = "linux")]
 #[allow(clippy::disallowed_methods, reason = "it opens files as any program does")]
 fn read_with_few_files(sand: &std::path::Path) -> Result<()> {
@@ -163,7 +165,7 @@ fn read_with_few_files(sand: &std::path::Path) -> Result<()> {
     Ok(())
 }
 
-/// A scan over many tables that do not overlap has one of them open at a time.
+/// A scan over many non-overlapping SSTables needs only one of them open at a time.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_scan_over_tables_side_by_side_needs_few_files() -> Result<()> {
@@ -190,8 +192,8 @@ fn a_scan_over_tables_side_by_side_needs_few_files() -> Result<()> {
     Ok(())
 }
 
-/// Reads and writes far more than the budget: the memory that the store reports stays within it,
-/// and the cache does hold blocks.
+/// Reads and writes far more data than the budget. The reported memory stays within the budget, and
+/// the block cache is still used.
 #[test]
 fn memory_stays_within_its_budget() -> Result<()> {
     let (_dir, sand) = sand();
@@ -224,7 +226,7 @@ fn memory_stays_within_its_budget() -> Result<()> {
     Ok(())
 }
 
-/// If indexes and filters would take more than half of the budget, tables are closed instead.
+/// If indexes and Bloom filters would take more than half of the budget, SSTables are closed.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn tables_are_closed_for_their_memory_too() -> Result<()> {
@@ -257,7 +259,7 @@ fn a_store_without_memory_works() -> Result<()> {
     Ok(())
 }
 
-/// Reading the same keys again reads no blocks, and the filter rejects absent keys.
+/// Reading the same keys again reads no blocks, and the Bloom filter rejects absent keys.
 #[test]
 fn reads_are_counted() -> Result<()> {
     let (_dir, sand) = sand();
@@ -283,14 +285,15 @@ fn reads_are_counted() -> Result<()> {
     Ok(())
 }
 
-/// Absent keys after the last one never reach the table.
+/// Returns how many of the absent keys sort after the last key. Their lookups never reach the
+/// SSTable.
 fn beyond(db: &Db) -> Result<u64> {
     let last = db.iter().next_back().transpose()?.expect("there are pairs").0;
     Ok(u64::from(last < [&key(999)[..], b"x"].concat()))
 }
 
-/// With far less memory than the filter and the index of a table want, a get reads a piece of each and one block; with
-/// enough, it soon reads nothing but that block.
+/// If the budget is far too small for an SSTable's Bloom filter and index, a get reads one chunk of
+/// each and one data block. With enough memory, it soon reads only the data block.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_get_reads_pieces_while_memory_is_short() -> Result<()> {

@@ -1,4 +1,4 @@
-//! One writer with its lock, and concurrent readers.
+//! The single writer and its lock, and concurrent read-only handles.
 #![allow(clippy::disallowed_methods, reason = "these tests look at a store's files from outside")]
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::{sand, texts};
 use crate::support::by_tier;
 use crate::support::child;
 
-/// Names, sizes and modification times.
+/// Returns the size and the modification time of a directory and of each file in it.
 fn face(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
     let look = |entry: std::io::Result<fs::DirEntry>| {
         let entry = entry.expect("an entry");
@@ -28,15 +28,15 @@ fn face(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
     face
 }
 
-/// A reader sees the store as of its opening, whatever the writer does afterwards; it changes no
-/// name, size or time, and refuses to write.
+/// A reader sees the store as it was when the reader opened it, whatever the writer does
+/// afterwards. The reader changes no file name, size or time, and rejects writes.
 #[test]
 fn a_reader_is_a_snapshot_and_disturbs_nothing() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     db.put("a", "1")?;
     db.flush()?;
-    // Also waits until the flushed log has been removed.
+    // `close` also waits until the flushed WAL has been removed.
     db.close()?;
     let db = Db::open(&sand)?;
     db.put("b", "2")?;
@@ -78,8 +78,8 @@ fn a_reader_is_a_snapshot_and_disturbs_nothing() -> Result<()> {
     Ok(())
 }
 
-/// A table deleted under a reader stays readable, since its file was opened in advance. For a writer,
-/// whose tables nobody may delete, it is damage, and so it is for anyone who opens the store afterwards.
+/// A reader can still read a deleted SSTable, because it opened the file in advance. For a writer,
+/// and for any later open or refresh, the missing SSTable is corruption.
 #[test]
 fn a_table_that_went_away_stays_readable_for_a_reader() -> Result<()> {
     let (_dir, sand) = sand();
@@ -102,8 +102,8 @@ fn a_table_that_went_away_stays_readable_for_a_reader() -> Result<()> {
     Ok(())
 }
 
-/// A reader shows the state of its opening, whatever the writer does, until it is refreshed; even
-/// then its snapshots and iterators stay unchanged.
+/// A reader sees new writes only after a refresh. Its existing snapshots and iterators stay
+/// unchanged even then.
 #[test]
 fn a_reader_moves_on_when_it_is_told_to() -> Result<()> {
     let (_dir, sand) = sand();
@@ -130,7 +130,8 @@ fn a_reader_moves_on_when_it_is_told_to() -> Result<()> {
     db.refresh()
 }
 
-/// After the first, a refresh reads what is new, not the whole log: with nothing new, and with one new pair.
+/// Every refresh after the first reads only the new part of the WAL. The test times a refresh with
+/// no new writes and with one new pair.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_refresh_costs_what_is_new() -> Result<()> {
@@ -144,7 +145,7 @@ fn a_refresh_costs_what_is_new() -> Result<()> {
         db.write(batch, Durability::Buffered)
     };
     (0..300).try_for_each(|n| put(n * 1000, n * 1000 + 1000).map(drop))?;
-    // The machine may be busy, so the fastest of several counts.
+    // The machine may be busy, so take the fastest of several runs.
     let fastest = |work: &dyn Fn() -> Result<()>| {
         let times = (0..10).map(|_| {
             let start = Instant::now();
@@ -167,8 +168,8 @@ fn a_refresh_costs_what_is_new() -> Result<()> {
     Ok(())
 }
 
-/// After each thing that a writer can do, a refresh shows the same as the writer, and a snapshot from before shows what
-/// it did.
+/// After each kind of writer operation, a refreshed reader has the same content as the writer.
+/// Earlier snapshots keep their content.
 #[test]
 fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
     let (_dir, sand) = sand();
@@ -217,8 +218,8 @@ fn a_refresh_follows_whatever_the_writer_does() -> Result<()> {
     Ok(())
 }
 
-/// An older copy is written over the files in place, and continued with records of the same sizes, of which the last is
-/// even the same: a refresh still notices.
+/// The files are overwritten in place with an older copy. The store then writes records of the same
+/// sizes as before, and the last record is even identical. A refresh must still detect the change.
 #[test]
 fn a_refresh_notices_that_a_log_was_overwritten() -> Result<()> {
     let (_dir, sand) = sand();
@@ -253,10 +254,10 @@ fn restore(files: &BTreeMap<String, Vec<u8>>, sand: &Path, mut after_each: impl 
     }
 }
 
-/// A backup is restored over the store, which continues from it, so file numbers are reused for
-/// other files. An earlier reader keeps reading the files it has open, and shows the new ones after
-/// a refresh, even if it was refreshed in the middle of the restore; a checkpoint of it has the
-/// same content.
+/// A backup is restored over the store, and writing continues, so file numbers are reused for
+/// different files. An existing reader keeps reading the files that it has open. After a refresh it
+/// sees the new files, even if it was also refreshed in the middle of the restore. A checkpoint of
+/// the reader always has the reader's content.
 #[test]
 fn a_reader_tells_the_files_of_a_restored_store_apart() -> Result<()> {
     let (dir, sand) = sand();
@@ -301,8 +302,9 @@ fn a_reader_tells_the_files_of_a_restored_store_apart() -> Result<()> {
     Ok(())
 }
 
-/// A second handle for writing is refused with this process's id, also through another path; once
-/// the first is gone, it can be opened. The content of an old LOCK blocks nobody.
+/// A second writer gets an error with this process's id, even through another path to the
+/// directory. Once the first writer is closed, the store can be opened again. A stale LOCK file
+/// does not prevent that.
 #[test]
 fn a_second_writer_is_refused_with_the_pid_of_the_first() -> Result<()> {
     let (_dir, sand) = sand();
@@ -326,7 +328,7 @@ fn a_second_writer_is_refused_with_the_pid_of_the_first() -> Result<()> {
     Ok(())
 }
 
-/// Enough to make the log grow.
+/// Enough writes to make the WAL grow.
 const CHILD_WRITES: usize = 5000;
 
 /// Runs in a child process. It opens the store, makes synced and buffered writes, reports that, and waits to be killed.
@@ -355,7 +357,8 @@ fn start_child(sand: &Path) -> Child {
     child
 }
 
-/// Lookups without filters find the same, and do not read them: damage there goes unnoticed.
+/// With Bloom filters disabled, lookups return the same results. The filters are not read, so
+/// corruption in them goes unnoticed.
 #[test]
 fn a_reader_can_do_without_filters() -> Result<()> {
     let (_dir, sand) = sand();
@@ -379,8 +382,8 @@ fn a_reader_can_do_without_filters() -> Result<()> {
     Ok(())
 }
 
-/// Another process writes and is killed with SIGKILL: while it is alive, it is named as the holder
-/// of the lock; afterwards the lock is free, and every acknowledged write is there.
+/// Another process writes and is killed with SIGKILL. While it runs, the lock error has its process
+/// id. Afterwards the lock is free, and every acknowledged write has survived.
 #[test]
 fn a_killed_process_loses_its_lock_and_no_acknowledged_write() -> Result<()> {
     if let Some(sand) = child::argument() {

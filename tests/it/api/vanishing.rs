@@ -13,10 +13,11 @@ use parking_lot::Mutex;
 use super::directories::files;
 use super::sand;
 
-/// More calls to the file system than an opening makes before it has the lock or has read CURRENT.
+/// Exceeds the number of file system calls that an open makes before it has the lock or has read
+/// CURRENT.
 const CALLS_MAX: usize = 9;
 
-/// When the other process acts, counted in calls that the opening under test makes to the file system.
+/// When the other process acts. Time is measured in file system calls made by the open under test.
 #[derive(Clone, Copy, Debug)]
 struct Schedule {
     creates_at: usize,
@@ -104,7 +105,7 @@ fn a_writer_creates_the_store_that_another_process_has_removed() {
     }
 }
 
-/// An opening that may not create the store reports neither corruption nor an I/O error.
+/// An open that may not create the store reports neither corruption nor an I/O error.
 #[test]
 fn a_removed_store_is_reported_as_no_store() {
     let mut missing = [0, 0];

@@ -1,4 +1,4 @@
-//! The tools on stores that LevelDB and its ports wrote: `fixtures/leveldb`.
+//! Runs the tools on stores that LevelDB and its ports wrote: `fixtures/leveldb`.
 #![allow(clippy::disallowed_methods, reason = "these tests copy and damage other programs' files")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::inspect::schema::assert_valid;
 use crate::support::by_tier;
 
-/// What each store's own engine lists: the number of pairs, and their [`digest`].
+/// For each fixture, the number of pairs that its own engine lists, and their [`digest`].
 const LISTED: [(&str, usize, u32); 9] = [
     ("history", 1912, 0xd8ee_f376),
     ("reverse", 700, 0xfd42_d4c7),
@@ -35,7 +35,7 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path())
 }
 
-/// A directory with a copy of a store, as `db`.
+/// A temporary directory that has a copy of a fixture in its subdirectory `db`.
 pub(super) struct StoreCopy(TempDir);
 
 impl StoreCopy {
@@ -62,7 +62,7 @@ impl StoreCopy {
         fs::write(self.path(name), bytes).expect("a file");
     }
 
-    /// Status, standard output and standard error.
+    /// Runs a tool, and returns its exit status, standard output and standard error.
     pub(super) fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
         let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
         command.current_dir(self.0.path()).env("BEACH_DB", "db").args(line.split(' '));
@@ -76,7 +76,8 @@ impl StoreCopy {
     }
 }
 
-/// The CRC-32 of a line for each pair: the key in hexadecimal, and the CRC-32 of the value.
+/// Returns the CRC-32 of a listing with one line per pair. A line has the key in hexadecimal and
+/// the CRC-32 of the value.
 fn digest(scanned: &str) -> u32 {
     let line = |pair: &str| {
         let (key, value) = pair.split_once('\t').expect("a pair");
@@ -85,7 +86,8 @@ fn digest(scanned: &str) -> u32 {
     crc32fast::hash(scanned.lines().map(line).collect::<String>().as_bytes())
 }
 
-/// With its manifest and without, forwards and backwards; and moved into a new store, it is equal.
+/// The listing matches with and without CURRENT, forwards and backwards, and after a dump is loaded
+/// into a new store.
 #[test]
 fn every_dialect_is_listed_as_its_engine_lists_it() {
     for (name, count, listed) in LISTED.into_iter().step_by(by_tier(4, 1)) {
@@ -115,7 +117,8 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
     }
 }
 
-/// Keys from all over each store, among them those that begin with `ff ff`, agree with the whole list.
+/// Gets and range scans agree with the full listing. The keys come from all over each store, and
+/// include keys that begin with `ff ff`.
 #[test]
 fn single_keys_and_ranges_agree_with_the_list() {
     for name in ["history", "reverse", "minecraft"] {
@@ -138,7 +141,8 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
     nothing_changes("small", "MANIFEST-000008");
 }
 
-/// Bytes and all three times of every file are the same after every command; so are the directory's names and its time of change.
+/// Asserts that no command changes the bytes or the three timestamps of any file, or the entries or
+/// the change time of the directory.
 pub(super) fn nothing_changes(name: &str, manifest: &str) {
     for lost in [&[][..], &["CURRENT", manifest]] {
         let store = StoreCopy::of(name);
@@ -206,7 +210,8 @@ pub(super) fn nothing_changes(name: &str, manifest: &str) {
     }
 }
 
-/// Each harm, with the status, the number of pairs that are left, and the finding.
+/// Each case has a file, its corruption, and the expected exit status, number of surviving pairs
+/// and finding.
 #[test]
 fn damage_is_named_and_the_rest_is_read() {
     type Harm = fn(&mut Vec<u8>);
@@ -250,7 +255,7 @@ fn damage_is_named_and_the_rest_is_read() {
 /// Key, sequence number and value.
 type ListedVersion = (Vec<u8>, String, Vec<u8>);
 
-/// All versions, and whether damage was reported.
+/// Returns all versions in the store, and whether any finding was reported.
 fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, bool) {
     let vfs = SimVfs::new();
     files.iter().for_each(|(path, bytes)| vfs.install(path, bytes).expect("a file"));
@@ -264,8 +269,9 @@ fn versions(files: &BTreeMap<PathBuf, Vec<u8>>) -> (BTreeSet<ListedVersion>, boo
     (all, !versions.take_findings().is_empty())
 }
 
-/// All over every file: a flipped bit loses nothing, and eight bytes of nonsense lose at most two blocks, also
-/// of a table without a footer. No version is invented, and no loss is silent.
+/// Corrupts positions all over every file. A flipped bit loses nothing. Eight garbled bytes lose at
+/// most two blocks, even in an SSTable without a footer. No version is invented, and every loss is
+/// reported.
 #[test]
 fn no_damage_invents_a_version_or_loses_one_silently() {
     let sound: BTreeMap<_, _> =
@@ -292,7 +298,7 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
     }
 }
 
-/// In a data block, its checksum, the filter and the index.
+/// The flipped bits are in a data block, its checksum, the Bloom filter and the index.
 #[test]
 fn a_flipped_bit_is_mended_in_a_copy() {
     let store = StoreCopy::of("small");
@@ -309,7 +315,8 @@ fn a_flipped_bit_is_mended_in_a_copy() {
     );
 }
 
-/// All 81 items are text, and JSON keeps the bytes.
+/// `--decode` shows all 81 items of Chromium's local storage as text. The JSON output also has the
+/// raw bytes.
 #[test]
 fn local_storage_is_decoded() {
     let store = StoreCopy::of("chromium");

@@ -1,4 +1,5 @@
-//! Logs and manifests of other engines: the fixtures, and files made here for what those lack.
+//! WALs and manifests of other engines. The tests use the fixtures, and build files for the cases
+//! that the fixtures lack.
 #![allow(clippy::disallowed_methods, reason = "these tests make other programs' files")]
 
 use std::fs;
@@ -15,7 +16,7 @@ use beachdb::vfs::{Access, Vfs};
 use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
 
-/// The type of a whole record, and the size of its header.
+/// The type code of an unfragmented record, and the size of the fragment header.
 type PieceLayout = (u8, usize);
 
 const PLAIN: PieceLayout = (1, 7);
@@ -29,7 +30,7 @@ fn piece((kind, header): PieceLayout, log: u32, data: &[u8]) -> Vec<u8> {
     [&sum[..], &(data.len() as u16).to_le_bytes(), &summed].concat()
 }
 
-/// A file of these records, as the engines write it.
+/// Encodes the records as a log file in the block format of those engines.
 fn written((whole, header): PieceLayout, log: u32, records: &[Vec<u8>]) -> Vec<u8> {
     let mut file = Vec::new();
     for record in records {
@@ -49,7 +50,8 @@ fn written((whole, header): PieceLayout, log: u32, records: &[Vec<u8>]) -> Vec<u
     file
 }
 
-/// Numbers are varints; all other words are sized bytes, with `!` for a trailer.
+/// Encodes space-separated words. A number becomes a varint, and any other word a length-prefixed
+/// string in which `!` stands for a key trailer.
 fn encoded(words: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     for word in words.split(' ') {
@@ -69,7 +71,7 @@ fn manifest(edits: &[&str]) -> Vec<u8> {
     written(PLAIN, 0, &edits.iter().copied().map(encoded).collect::<Vec<_>>())
 }
 
-/// The records of log 9, and the classes of its holes.
+/// Parses `bytes` as WAL number 9, and returns its records and the classes of its holes.
 fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Vec<HoleClass>) {
     let (vfs, path) = (SimVfs::new(), Path::new("/db/log"));
     vfs.install(path, bytes).expect("a file");
@@ -88,7 +90,8 @@ fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Vec<HoleClass>) {
     (records, holes)
 }
 
-/// Runs a dump, whose JSON must be valid too: status, and standard output and error.
+/// Runs a dump tool, and returns its exit status and its standard output and error. Also validates
+/// the JSON output of the same command.
 fn dumped(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
     let (status, out, err) = store.tool(tool, line, "");
     let (same, json, _) = store.tool(tool, &format!("{line} --json"), "");
@@ -97,7 +100,7 @@ fn dumped(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
     (status, out + &err)
 }
 
-/// The same for a file with these bytes, whose name says nothing.
+/// Calls [`run_dump`] on a file that has these bytes and a name that does not reveal its format.
 fn dumped_bytes(tool: &str, line: &str, bytes: &[u8]) -> (i32, String) {
     let store = StoreCopy::of("small");
     fs::write(store.path("../it"), bytes).expect("a file");
@@ -114,7 +117,8 @@ fn filled(sizes: &[usize]) -> Vec<Vec<u8>> {
     sizes.iter().zip(0xe0..).map(|(size, byte)| vec![byte; *size]).collect()
 }
 
-/// In checksum, size, type, number and data, for each size of header; also of the last record, which a larger size makes look torn.
+/// Flips bits in the checksum, size, type, log number and data, for each header size. That includes
+/// the last record, where a larger size looks like a torn tail.
 #[test]
 fn every_flipped_bit_is_restored_and_no_cut_is_damage() {
     let records = filled(&[3, 0, 20]);
@@ -145,7 +149,8 @@ fn every_flipped_bit_is_restored_and_no_cut_is_damage() {
     }
 }
 
-/// The first record leaves every number of bytes in its block that could be padding or an empty piece.
+/// The size of the first record varies, so that the rest of its block takes every size that needs
+/// padding or an empty fragment.
 #[test]
 fn records_cross_blocks_and_a_mended_piece_does_not_save_a_broken_record() {
     for layout in [PLAIN, NUMBERED, SYNCED] {
@@ -165,7 +170,7 @@ fn records_cross_blocks_and_a_mended_piece_does_not_save_a_broken_record() {
     }
 }
 
-/// Log 9 is written over log 4, up to every byte.
+/// WAL 9 reuses the file of WAL 4, and is interrupted at every byte.
 #[test]
 fn a_reused_file_ends_where_the_older_log_is_left() {
     let (records, older) = (filled(&[30, 7, 30]), written(NUMBERED, 4, &vec![vec![7; 19]; 1200]));
@@ -179,7 +184,8 @@ fn a_reused_file_ends_where_the_older_log_is_left() {
         );
     }
     assert_eq!((read(&older), read(&over(&own))), ((vec![], vec![]), (records.clone(), vec![])));
-    // Damage shows by what follows it: a record of the log, Pebble's last piece, or nothing at all.
+    // Corruption is detected if it is followed by a record of the same WAL, by Pebble's closing
+    // fragment, or by the end of the file.
     let closed = [&own[..], b"\0\0\0\0\0\0\x05\x0a\0\0\0"].concat();
     assert_eq!(read(&over(&closed)), (records, vec![]));
     for (mut bytes, at) in [(over(&own), 55), (over(&closed), 90), (own.clone(), 90)] {
@@ -189,7 +195,7 @@ fn a_reused_file_ends_where_the_older_log_is_left() {
     }
 }
 
-/// The counts are those of the engines' own tools.
+/// The expected counts come from the engines' own tools.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_logs_of_the_fixtures_are_dumped() {
@@ -240,7 +246,7 @@ fn the_logs_of_the_fixtures_are_dumped() {
     assert_eq!(said.lines().filter(|line| line.starts_with("    ")).count(), 3, "{said}");
 }
 
-/// Also the piece that says that the others are packed.
+/// The corruption includes the fragment that declares the compression of all later records.
 #[test]
 fn damage_in_a_log_is_named_in_its_place() {
     let store = StoreCopy::of("../rocksdb/compressed-log");
@@ -264,7 +270,8 @@ fn damage_in_a_log_is_named_in_its_place() {
     assert_says(dumped(&store, "beach-walDump", "db"), 3, &["db/000010.log: it is missing"]);
 }
 
-/// The second batch is several that were written at once: a commit in it moves the numbers after it.
+/// The second batch is a group of batches that were written together. A commit marker in it shifts
+/// the sequence numbers of the operations that follow.
 #[test]
 fn every_item_of_a_batch_is_shown() {
     let mut log = piece((10, 7), 0, b"\x03\0\0\0\x02\0");
@@ -302,7 +309,7 @@ fn every_item_of_a_batch_is_shown() {
     );
 }
 
-/// As `ldb manifest_dump` shows it.
+/// The expected content is the same as `ldb manifest_dump` shows.
 #[test]
 fn the_manifests_of_the_fixtures_are_dumped() {
     let store = StoreCopy::of("../rocksdb/families");
@@ -374,7 +381,7 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
     );
 }
 
-/// Each edit replaces a table and tracks a log.
+/// Each edit replaces an SSTable and tracks a WAL.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_hundred_thousand_edits_leave_a_small_version() {

@@ -1,4 +1,4 @@
-//! Databases of other programs that are mistaken for a store.
+//! Detecting other programs' databases that a user opens as a store by mistake.
 #![allow(clippy::disallowed_methods, reason = "these tests make other programs' files")]
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ type Files = &'static [(&'static str, &'static [u8])];
 const LEVELDB_MANIFEST: &[u8] = b"\x56\xf9\xb8\xf8\x1c\0\x01\x01\x1aleveldb.BytewiseComparator";
 const ROCKSDB_TABLE: &[u8] = &[b'r'; 200];
 
-/// The relevant contents of their directories: names, and how the files begin.
+/// For each kind of database, the names and the first bytes of the files that identify it.
 const DATABASES: [(&str, Files); 11] = [
     (
         "a RocksDB database",
@@ -89,7 +89,7 @@ fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     paths.map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
 }
 
-/// However it is opened, the error says what it seems to be, and not a byte of it changes.
+/// Every kind of open fails with an error that names the kind of database, and changes no file.
 #[test]
 fn another_database_is_told_by_name_and_left_alone() {
     let home = tempfile::tempdir().expect("a directory");
@@ -112,9 +112,9 @@ fn another_database_is_told_by_name_and_left_alone() {
     }
 }
 
-/// A damaged store is still recognised as a store, even with another database's file in its
-/// directory, or with a CURRENT written by hand in another database's format: each flipped bit of
-/// CURRENT, CURRENT missing, and everything but the tables missing.
+/// A corrupt store is still recognised as a store, even if its directory has another database's
+/// file, or its CURRENT was written by hand in LevelDB's format. The test also flips each bit of
+/// CURRENT, removes CURRENT, and removes everything except the SSTables.
 #[test]
 fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> {
     let home = tempfile::tempdir().expect("a directory");
@@ -126,7 +126,8 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
     db.close()?;
     let current = fs::read(dir.join("CURRENT")).expect("CURRENT");
     let is_damaged = |what: &str| {
-        // A reader pauses between its looks at damage; here that takes no time.
+        // A reader sleeps before it rechecks suspected corruption. With this runtime, the sleep
+        // takes no time.
         let reader = Options::new().runtime(Arc::new(InlineRuntime::new(1)));
         for refused in [Db::open(&dir), reader.open_read_only(&dir)] {
             assert!(matches!(refused, Err(Error::Corruption(_))), "{what}: {refused:?}");
@@ -157,8 +158,8 @@ fn a_damaged_store_is_never_taken_for_another_database() -> beachdb::Result<()> 
     Ok(())
 }
 
-/// Every command that takes a store gives the same error, with status 5, and does not suggest a
-/// repair; the same if the database is a single file.
+/// Every command that takes a store fails with the same error and exit status 5, and does not
+/// suggest a repair. That also holds if the database is a single file.
 #[cfg(feature = "cli")]
 #[test]
 fn every_tool_refuses_another_database() {
@@ -185,7 +186,7 @@ fn every_tool_refuses_another_database() {
             &["du"],
             &["diff", ".", "."],
         ] {
-            // The stores of the first three are read.
+            // The tools can read the first three kinds: RocksDB, LevelDB and Pebble.
             if DATABASES[..3].iter().all(|it| it.0 != name) || ["put", "repair"].contains(&words[0])
             {
                 refuses("beach", &[&["--db", "."], words].concat());

@@ -1,4 +1,5 @@
-//! The tools on stores that RocksDB and Pebble wrote: `fixtures/rocksdb` and `fixtures/pebble`.
+//! Runs the tools on stores that RocksDB and Pebble wrote: `fixtures/rocksdb` and
+//! `fixtures/pebble`.
 #![allow(clippy::disallowed_methods, reason = "these tests copy and damage other programs' files")]
 
 use std::fs;
@@ -11,11 +12,11 @@ use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
 use crate::support::by_tier;
 
-/// A number of lines, and the CRC-32 of them, sorted.
+/// The number of lines in a listing, and the CRC-32 of the sorted lines.
 type Digest = (usize, u32);
 
-/// What each store's own engine lists: its [`pairs`] without the keys that have merge operands, the number of those, and its
-/// [`versions`].
+/// The listing of each fixture by its own engine: the digest of its [`pairs`] without the keys that
+/// have merge operands, the number of those keys, and the digest of its [`versions`].
 const LISTED: [(&str, Digest, usize, Option<Digest>); 9] = [
     ("10.5-v7", (670, 0xcd23_a097), 0, None),
     ("base", (311, 0xf20a_2f8e), 0, None),
@@ -37,7 +38,8 @@ fn digest(mut lines: Vec<String>) -> Digest {
     (lines.len(), crc32fast::hash(lines.concat().as_bytes()))
 }
 
-/// For each line that a command prints in any keyspace: the keyspace, and what `line` makes of it.
+/// Runs a command in every keyspace. Returns each output line, mapped by `line` and prefixed with
+/// the keyspace.
 fn in_each_keyspace(
     store: &StoreCopy,
     command: &str,
@@ -51,7 +53,7 @@ fn in_each_keyspace(
     lines
 }
 
-/// Family, key in hexadecimal, and the CRC-32 of the value.
+/// Lists each pair as its column family, its key in hexadecimal, and the CRC-32 of its value.
 fn pairs(store: &StoreCopy) -> Vec<String> {
     in_each_keyspace(store, "--enc hex scan", |line| {
         let (key, value) = line.split_once('\t')?;
@@ -59,8 +61,9 @@ fn pairs(store: &StoreCopy) -> Vec<String> {
     })
 }
 
-/// Family, key, sequence number and kind; RocksDB lists none that is dead or that a range deletion covers. The empty last word is
-/// the prefix.
+/// Lists each version as its column family, key, sequence number and kind. Like RocksDB, omits
+/// versions that are dead or covered by a range deletion. The trailing space in the command passes
+/// an empty prefix.
 fn versions(store: &StoreCopy) -> Vec<String> {
     in_each_keyspace(store, "--json find --prefix ", |line| {
         let it = serde_json::from_str(line)
@@ -75,7 +78,7 @@ fn versions(store: &StoreCopy) -> Vec<String> {
     })
 }
 
-/// Also after a move into a new store, which `diff` finds equal.
+/// Also loads a dump into a new store, which `diff` must find equal.
 #[test]
 fn every_store_is_listed_as_its_engine_lists_it() {
     for (name, listed, unmerged, all) in
@@ -108,7 +111,8 @@ fn nothing_changes_and_what_would_write_says_how_to_move() {
     super::leveldb::nothing_changes("../rocksdb/base", "MANIFEST-000005");
 }
 
-/// Each harm, with the number of pairs that are left, and the finding. None of these pairs is wrong.
+/// Each case has a file, its corruption, and the expected number of surviving pairs and finding.
+/// Every surviving pair is correct.
 #[test]
 fn damage_is_named_and_the_rest_is_read() {
     type Harm = fn(&mut Vec<u8>);
@@ -148,7 +152,7 @@ fn a_missing_file_is_named_with_the_option_that_may_explain_it() {
     }
 }
 
-/// The next log does not go on where the tables end.
+/// The loss shows as a gap in the sequence numbers between the SSTables and the next WAL.
 #[test]
 fn a_missing_first_log_is_noticed() {
     let store = copy("killed");
@@ -157,7 +161,8 @@ fn a_missing_first_log_is_noticed() {
     assert!(status == 3 && said.contains("BW013 damage db/000017.log"), "{said}");
 }
 
-/// As in a checkpoint of Flink; and with more tables than files may be open.
+/// The directory has only SSTables, as in a Flink checkpoint, and more of them than the limit on
+/// open files.
 #[test]
 fn tables_alone_tell_their_families() {
     let store = copy("families");
@@ -180,7 +185,7 @@ fn tables_alone_tell_their_families() {
     assert!(printed.starts_with(&expected) && printed.contains(" in 203 files"), "{printed}");
 }
 
-/// What a command prints, without the places.
+/// Returns the output lines of `find` without the locations of the versions.
 fn fates(store: &StoreCopy, line: &str) -> Vec<String> {
     let fate = |line: &str| line.split('\t').take(5).collect::<Vec<_>>().join(" ");
     store.beach(line).1.lines().map(fate).collect()
@@ -223,14 +228,16 @@ fn what_is_more_than_a_pair_is_shown_as_such() {
     assert!(status == 5 && printed.is_empty() && said.contains("plain"), "{said}");
 }
 
-/// A record of a log or manifest.
+/// Encodes one record of a WAL or a manifest.
 fn record(bytes: &[u8]) -> Vec<u8> {
     let summed = [&[1], bytes].concat();
     let sum = masked(crc32c::crc32c(&summed)).to_le_bytes();
     [&sum[..], &(bytes.len() as u16).to_le_bytes(), &summed].concat()
 }
 
-/// Numbers are varints; all other words are sized bytes, with `%` for the end of a range deletion and `!` for any other trailer.
+/// Encodes space-separated words. A number becomes a varint, and any other word a length-prefixed
+/// string. A final `%` stands for the trailer that ends a range deletion, and `!` for any other
+/// trailer.
 fn encoded(words: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     for word in words.split(' ') {
@@ -249,14 +256,15 @@ impl StoreCopy {
         self.change("MANIFEST-000005", |it| it.extend(record(&encoded(edit))));
     }
 
-    /// A new log with one batch.
+    /// Creates a WAL with one batch.
     fn log(&self, number: u64, first: u64, count: u32, items: &str) {
         let batch = [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat();
         fs::write(self.path(&format!("{number:06}.log")), record(&batch)).expect("a log");
     }
 }
 
-/// Family 1 was flushed after log 10, family 0 was not; family 7 is unknown. A transaction counts by the log of its commit.
+/// Column family 1 was flushed after WAL 10, family 0 was not, and family 7 is unknown. A
+/// transaction is live if the WAL that has its commit is live.
 #[test]
 fn a_log_counts_for_some_families() {
     let store = copy("prepared");
@@ -296,7 +304,8 @@ fn range_deletions_follow_the_order_of_their_family() {
     }
 }
 
-/// The table deletes from `key/00050` to `key/00070`. Its neighbour may have newer versions that have lost their numbers.
+/// The SSTable deletes the range from `key/00050` to `key/00070`, but only up to its own largest
+/// key. The next SSTable may have newer versions whose sequence numbers were zeroed.
 #[test]
 fn a_range_deletion_ends_with_its_table() {
     for (largest, status) in [("key/00065%", 0), ("key/00065!", 1)] {

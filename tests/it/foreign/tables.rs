@@ -1,4 +1,5 @@
-//! Single tables of other engines: `fixtures/rocksdb/tables`, and some that are built here.
+//! Single SSTables of other engines: those in `fixtures/rocksdb/tables`, and some that the tests
+//! build.
 #![allow(clippy::disallowed_methods, reason = "these tests copy and damage other programs' files")]
 
 use std::fs;
@@ -23,7 +24,7 @@ fn table(name: &str) -> Vec<u8> {
     fs::read(fixture(&format!("rocksdb/tables/{name}.sst"))).expect("a fixture")
 }
 
-/// All tables that are read, by name.
+/// Returns the name and the bytes of every fixture in a supported format.
 fn tables() -> Vec<(String, Vec<u8>)> {
     let all = fs::read_dir(fixture("rocksdb/tables")).expect("a directory");
     let names =
@@ -40,10 +41,11 @@ fn file(bytes: &[u8]) -> Arc<dyn File> {
     vfs.open(Path::new("/table"), Access::Read).expect("a file")
 }
 
-/// What is read of a table.
+/// The result of reading an SSTable.
 #[derive(Debug, Default)]
 struct Listing {
-    /// Each data block's place with its trailer, and a line for each entry: key, number, kind, the CRC-32 of the value.
+    /// For each data block, its byte range including the trailer, and one line per entry: key,
+    /// sequence number, kind and the CRC-32 of the value.
     blocks: Vec<(Range<usize>, String)>,
     ranges: Vec<String>,
     damaged: u64,
@@ -94,7 +96,9 @@ fn line(key: &[u8], seqno: u64, kind: &str, value: &[u8]) -> String {
     format!("{} {seqno} {kind} {:08x}\n", key.escape_ascii(), crc32fast::hash(value))
 }
 
-/// Runs `beach-sstDump` beside a file `it` with these bytes: status, standard output and error, and the file `fixed`.
+/// Writes `bytes` to a file named `it`, and runs `beach-sstDump` in its directory. Returns the exit
+/// status, standard output, standard error, and the content of the file `fixed` if the tool wrote
+/// it.
 fn tool(bytes: &[u8], line: &str) -> (i32, String, String, Option<Vec<u8>>) {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("it"), bytes).expect("a file");
@@ -106,7 +110,8 @@ fn tool(bytes: &[u8], line: &str) -> (i32, String, String, Option<Vec<u8>>) {
     (output.status.code().expect("a status"), text(&output.stdout), text(&output.stderr), fixed)
 }
 
-/// The digests are of what RocksDB lists, or was given. Each key is also found through the index, in few blocks.
+/// The digests are computed from RocksDB's listing, or from the input that it was given. A lookup
+/// through the index also finds the first key of each block, and reads few blocks.
 #[test]
 fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
     for (name, bytes) in tables() {
@@ -117,7 +122,7 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
             _ => 0xc908_af86,
         };
         let lines = all.lines();
-        // RocksDB's list leaves out what the range deletions cover.
+        // RocksDB's listing omits the keys that the range deletions cover.
         let is_covered = |line: &&str| *name < *"v6" && ("key/00050".."key/00070").contains(line);
         let (covered, listed): (String, String) = lines.split_inclusive('\n').partition(is_covered);
         assert_eq!((crc32fast::hash(listed.as_bytes()), all.damaged), (digest, 0), "{name}");
@@ -135,7 +140,8 @@ fn every_format_has_the_entries_that_were_written() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// In a data block and its trailer, and every so many bytes after the data. Older footers have no checksum.
+/// Flips bits in a data block, in its trailer, and at regular intervals after the data blocks.
+/// Older footers have no checksum, so they are left out.
 #[test]
 fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
     for (name, sound) in tables().into_iter().filter(|it| &it.0[2..7] != "-none") {
@@ -168,7 +174,8 @@ fn one_flipped_bit_is_restored_with_every_checksum() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// The footer is cut off, or all after the data; the first block may be damaged too; or only the index is lost.
+/// The cases are: no footer, no footer and a corrupt first block, nothing after the data blocks,
+/// and a corrupt index or meta index.
 #[test]
 fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
     for (name, sound) in tables().into_iter().step_by(by_tier(9, 1)) {
@@ -182,14 +189,16 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
             (sound.len(), data_end + 3..data_end + 9),
             (sound.len(), sound.len() - 70..sound.len() - 64),
         ] {
-            // Without a checksum, damage goes unnoticed; only the meta index tells which block is the dictionary.
+            // Without a checksum, corruption goes unnoticed. Only the meta index identifies the
+            // dictionary block.
             if name.contains("-none-") && !lost.is_empty()
                 || has_dictionary && (size == data_end || lost.start == size - 70)
                 || name.ends_with("aligned") && lost.start > data_end && lost.end < data_end + 10
             {
                 continue;
             }
-            // Every start in a damaged first block is tried with every checksum, which takes its time.
+            // This case is slow: every offset in the corrupt first block is tried with every
+            // checksum type.
             if lost.start == 20 && !name.starts_with("v6") {
                 continue;
             }
@@ -210,7 +219,7 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// A table that is built here: without checksums and compression, and with one restart in each block.
+/// Builds an SSTable without checksums or compression, and with one restart point in each block.
 #[derive(Default)]
 struct BuiltTable {
     bytes: Vec<u8>,
@@ -249,7 +258,7 @@ impl BuiltTable {
         self.index.push((entries.last().expect("an entry").0.clone(), handle));
     }
 
-    /// Ends it as a table of Pebble.
+    /// Appends the index, the meta blocks and a Pebble footer, and returns the file's bytes.
     fn finish(mut self, version: u32, mut meta: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<u8> {
         let index = self.block(&self.index.clone());
         let order = (b"rocksdb.comparator".into(), b"leveldb.BytewiseComparator".into());
@@ -260,7 +269,8 @@ impl BuiltTable {
     }
 }
 
-/// As Pebble's sources describe them: only a plain value has a prefix, and bit 64 of a kind marks a hidden version.
+/// The format follows Pebble's source code: only a plain value has a prefix byte, and the flag 64
+/// in a kind marks a hidden version.
 #[test]
 fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
     let mut built = BuiltTable::default();
@@ -289,7 +299,7 @@ fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// Its index has three times the size that is kept in memory.
+/// The index is three times as large as the part that is kept in memory.
 #[test]
 fn a_large_index_is_read_in_parts() -> beachdb::Result<()> {
     let (mut built, key) = (BuiltTable::default(), |it: u64| format!("{it:0200}"));
@@ -334,7 +344,8 @@ fn what_is_not_read_is_refused_by_name() {
     }
 }
 
-/// Text and JSON of each command, for each engine, under a name that tells nothing.
+/// Checks the text and the JSON output of each command for each engine. The file's name does not
+/// reveal its format.
 #[test]
 fn the_tool_shows_a_table_of_any_engine() {
     let (sound, mut damaged) = (table("v5-xxh3-partitioned"), table("v5-xxh3-partitioned"));
@@ -368,7 +379,7 @@ fn the_tool_shows_a_table_of_any_engine() {
         assert_eq!(ended, status, "{line}");
         assert!(!printed.is_empty(), "{line} printed nothing");
         let verb = ["get", "histogram"].into_iter().find(|it| line.starts_with(it));
-        // One object of each shape is enough.
+        // It is enough to validate one object of each shape.
         let mut lines: Vec<_> = printed.lines().collect();
         lines.sort_by_key(|it| (it.get(..12), it.matches("\":").count()));
         lines.dedup_by_key(|it| (it.get(..12), it.matches("\":").count()));

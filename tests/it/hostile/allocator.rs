@@ -1,5 +1,5 @@
-//! An allocator that records the largest allocation of each thread. All integration tests use it,
-//! at the cost of a comparison.
+//! A global allocator that records the largest allocation of each thread. All integration tests use
+//! it, at the cost of one comparison per allocation.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe to implement; this one only looks at sizes")]
 
@@ -16,7 +16,8 @@ thread_local! {
 struct Noting;
 
 fn note(size: usize) {
-    // An exiting thread allocates after its locals are gone; those allocations do not matter.
+    // An exiting thread may allocate after its thread-locals are destroyed. Those allocations are
+    // ignored.
     let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(size)));
 }
 

@@ -1,8 +1,8 @@
-//! Mutations of examples, in an order determined by the target's name.
+//! Mutates corpus inputs. The sequence of mutations is seeded by the target's name.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Replacements for a length or an offset.
+/// Boundary values to write over a length or an offset.
 const NUMBERS: [u64; 12] = [
     0,
     1,
@@ -18,7 +18,7 @@ const NUMBERS: [u64; 12] = [
     u64::MAX,
 ];
 
-/// The largest mutation in bytes.
+/// The maximum size of a mutated input, in bytes.
 const SIZE_MAX: usize = 1 << 16;
 
 pub(super) struct Mutator<'e> {
@@ -45,7 +45,7 @@ impl<'e> Mutator<'e> {
         &self.examples[index]
     }
 
-    /// An example with one to four mutations.
+    /// Returns a random corpus input with one to four mutations.
     pub(super) fn next(&mut self) -> Vec<u8> {
         let mut bytes = self.example().to_vec();
         for _ in 0..=self.below(4) {

@@ -1,4 +1,4 @@
-//! The initial examples of `fuzz/corpus`: files from `fixtures`, and their contents.
+//! Generates the seed inputs of `fuzz/corpus` from the files in `fixtures` and from their parts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,10 +10,10 @@ use beachdb::format::frame::{self, BatchPayload, Decoded};
 use beachdb::format::header::{FileKind, HEADER_SIZE, Header};
 use beachdb::format::table::{FOOTER_SIZE, Footer, Handle};
 
-/// An example: its target, its name, its bytes.
+/// A seed input: its target, its name and its bytes.
 type Seed = (&'static str, String, Vec<u8>);
 
-/// How many frames or data blocks of one file become examples.
+/// The maximum number of frames or data blocks of one file that become seeds.
 const PARTS_MAX: usize = 4;
 
 const LOGS: [&str; 5] = [
@@ -69,7 +69,8 @@ pub(super) fn all() -> Vec<Seed> {
     {
         seeds.push(("names", format!("name-{index}"), name.as_bytes().to_vec()));
     }
-    // The hints of a manifest whose predecessors were removed: a dropped WAL, a past tree and an ingest.
+    // The hints in a manifest whose predecessors were removed: a dropped WAL, a past tree and an
+    // ingest.
     let hints = b"\x81\x0b\x04wal's id\x00\x09\x82\x04\x02\x05\x07\x09\x83\x03\x04\x09\x01";
     seeds.push(("edit", "hints".to_owned(), hints.to_vec()));
     seeds.push(("names", "current".to_owned(), read("v1/fresh/CURRENT")));
@@ -210,7 +211,8 @@ fn stores(seeds: &mut Vec<Seed>) {
     }
 }
 
-/// Stores and files of other engines, after a byte for the engine: LevelDB, RocksDB or Pebble.
+/// Adds stores and files of other engines. The first byte of each seed selects LevelDB, RocksDB or
+/// Pebble.
 fn foreign(seeds: &mut Vec<Seed>) {
     for (engine, dir) in [
         (0, "leveldb/small"),

@@ -1,4 +1,4 @@
-//! `beach check`, and the library's check.
+//! `beach check`, and the library function behind it.
 #![allow(clippy::disallowed_methods, reason = "a test looks at a store's files from outside")]
 
 mod campaign;
@@ -21,7 +21,7 @@ use beachdb::{Db, Durability, Error, Options, WriteBatch};
 use super::stores::{BEACH, Beach};
 use crate::history::{DIR, Dice, tiny};
 
-/// All findings of the store in `DIR`.
+/// Checks the store in `DIR`, and returns all findings and the report.
 fn findings(vfs: &SimVfs) -> Result<(Vec<Finding>, CheckReport), Error> {
     let mut all = Vec::new();
     let report = check(vfs, Path::new(DIR), &CheckOptions::default(), &mut |found| {
@@ -31,7 +31,7 @@ fn findings(vfs: &SimVfs) -> Result<(Vec<Finding>, CheckReport), Error> {
     Ok((all, report))
 }
 
-/// The damage in the store in `DIR`.
+/// Checks the store in `DIR`, and returns the findings that are corruption.
 fn damage(vfs: &SimVfs) -> Vec<Finding> {
     let (mut all, report) = findings(vfs).expect("a store");
     assert!(report.failed.is_empty(), "{:?}", report.failed);
@@ -40,8 +40,9 @@ fn damage(vfs: &SimVfs) -> Vec<Finding> {
     all
 }
 
-/// The creation of a store is cut off after each operation on the disk, by a kill or a power failure. As long as the engine
-/// finds no store, and would create it, neither does the check; afterwards it is sound.
+/// Interrupts the creation of a store after each disk operation, by a kill or a power loss. While
+/// the engine finds no store, the check finds none either. Once the engine finds a store, the check
+/// finds it intact.
 #[test]
 fn an_interrupted_creation_is_no_damage() {
     let vfs = SimVfs::new();
@@ -77,8 +78,8 @@ fn options(vfs: &SimVfs, seed: u64) -> (Options, InlineRuntime) {
     (options.table_size(6 << 10), runtime)
 }
 
-/// A closed store with several levels, a live log with content and a closed end, and a manifest of
-/// many edits. `moment` is called after each round of writes.
+/// Creates a closed store with several levels, a non-empty live WAL that ends in a close frame, and
+/// a manifest of many edits. Calls `after_round` after each round of writes.
 fn busy_store(seed: u64, mut moment: impl FnMut(&SimVfs)) -> SimVfs {
     let vfs = SimVfs::new();
     let (options, runtime) = options(&vfs, seed);
@@ -102,7 +103,7 @@ fn busy_store(seed: u64, mut moment: impl FnMut(&SimVfs)) -> SimVfs {
     write_tail(&db, seed);
     db.close().expect("close");
     drop(runtime);
-    // Opened and closed once more, so that there is a pair of close frames inside the log.
+    // Open and close once more, so that the WAL has a pair of close frames in the middle.
     let (options, _runtime) = self::options(&vfs, seed + 100);
     let db = options.open(DIR).expect("open");
     db.put("last", "one").expect("put");
@@ -124,7 +125,7 @@ fn write_round(db: &Db, seed: u64, round: u64) {
     db.flush().expect("flush");
 }
 
-/// Writes data that stays in the log.
+/// Writes data that is not flushed, and so stays in the WAL.
 fn write_tail(db: &Db, seed: u64) {
     db.put("key001", format!("{seed} in the log")).expect("put");
     let mut batch = WriteBatch::new();
@@ -145,9 +146,9 @@ fn is_manifest(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("MANIFEST"))
 }
 
-/// A process that dies while it creates a manifest leaves one that was never current, and a later
-/// manifest may get a higher number: such a file is neither history nor damage. The same content in
-/// place of a manifest that was current is damage.
+/// A process that dies while it creates a manifest leaves a file that was never current, and a
+/// later manifest may get a higher number. Such a file is neither history nor corruption. The same
+/// content in place of a manifest that was once current is corruption.
 #[test]
 fn a_manifest_that_never_was_current_is_no_damage() {
     let vfs = SimVfs::new();
@@ -173,8 +174,9 @@ fn a_manifest_that_never_was_current_is_no_damage() {
     assert_eq!(codes, [Code::ManifestEmpty]);
 }
 
-/// On a server in a cluster, the log beside the store is checked too. A repair could leave out what its server has
-/// promised to the others, so the advice is another. The beginnings of a log, or a file of that name, are no damage.
+/// On a cluster member, the Raft log next to the store is checked too. A repair could drop entries
+/// that the member has acknowledged to its peers, so the advice is to remove the member instead. A
+/// half-created Raft log, or a plain file with its name, is not corruption.
 #[test]
 fn the_log_of_a_clusters_server_is_checked() {
     let home = tempfile::tempdir().expect("a directory");

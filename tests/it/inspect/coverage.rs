@@ -12,7 +12,7 @@ use super::stores::{BEACH, Beach};
 use crate::history::{DIR, tiny};
 use crate::support::by_tier;
 
-/// All bytes of the store in `DIR`, and those of its files.
+/// Returns the coverage totals of the store in `DIR`, and the total size of its files.
 fn covered(vfs: &SimVfs) -> (Bytes, u64) {
     let mut files = 0;
     let sum = coverage(vfs, DIR.as_ref(), &mut |file, findings| {
@@ -26,8 +26,8 @@ fn covered(vfs: &SimVfs) -> (Bytes, u64) {
     (sum, files)
 }
 
-/// Every file of a busy store has as many bytes as are accounted for, in text and in JSON, and none
-/// is unexplained; LOCK, CURRENT and foreign files are counted too.
+/// For every file of a busy store, the bytes accounted for equal the file's size, and none is
+/// unexplained. LOCK, CURRENT and foreign files are counted too. Both text and JSON output are run.
 #[test]
 fn no_byte_of_a_busy_store_is_unexplained() {
     let beach = Beach::busy();
@@ -69,9 +69,9 @@ fn damaged_bytes_are_unexplained() {
     assert_eq!(ran.of_kind("summary")[0]["unexplained"], size);
 }
 
-/// A store with flushes, compactions, an ingest and buffered writes is crashed at many points in
-/// many ways, then recovered and checkpointed: only what the crash tore counts as torn, and nothing
-/// is unexplained.
+/// A store with flushes, compactions, an ingest and buffered writes is crashed at many points and
+/// in many ways, and finally recovered. Incomplete writes count as torn, and no byte is
+/// unexplained.
 #[test]
 fn no_byte_is_unexplained_after_a_crash() {
     let vfs = SimVfs::new();

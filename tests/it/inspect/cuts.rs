@@ -1,4 +1,4 @@
-//! Tables whose end is cut off: what the dump shows of them, `repair` saves.
+//! Truncated SSTables: `repair` saves every entry that the dump shows.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use super::stores::{BEACH, Beach, SST};
 use crate::history::{DIR, content_of};
 use crate::support::by_tier;
 
-/// Where the repaired store goes.
+/// The directory for the repaired store.
 const NEW: &str = "/beach/new";
 
-/// What a table's dump shows.
+/// Returns the pairs that the dump of an SSTable shows.
 fn shown(vfs: &SimVfs, table: &Path) -> Pairs {
     let mut pairs = Pairs::new();
     let file = vfs.open(table, Access::Read).expect("the table");
@@ -35,8 +35,9 @@ fn shown(vfs: &SimVfs, table: &Path) -> Pairs {
     }
 }
 
-/// A table is cut at many lengths, most of them in its last parts, with and without a manifest: the repaired store has
-/// exactly the pairs that the dump shows, and what is missing is reported. But a lone block proves nothing without a manifest.
+/// Truncates an SSTable at many lengths, mostly near its end, with and without a manifest. The
+/// repaired store has exactly the pairs that the dump shows, and the loss is reported. The
+/// exception is a single surviving block, which cannot be verified without a manifest.
 #[test]
 fn what_the_dump_shows_of_a_cut_table_is_saved() {
     let vfs = SimVfs::new();
@@ -83,7 +84,8 @@ fn what_the_dump_shows_of_a_cut_table_is_saved() {
     assert!(none > 0 && parts > none, "{parts} {none}");
 }
 
-/// The same at the command line: the loss is what was cut off, with its place and its keys. The other tools read as much.
+/// On the command line, `repair` reports the truncated part as the only loss, with its key range.
+/// `find` reads as many entries as the dump does.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn only_what_was_cut_off_is_lost() {

@@ -10,7 +10,7 @@ use super::stores::{BEACH, Beach, Ran};
 use crate::history::Dice;
 use crate::support::by_tier;
 
-/// The expected differences: a key, and its values on both sides.
+/// Maps each key that differs to its values on the two sides.
 type Differences = BTreeMap<Vec<u8>, (Option<Vec<u8>>, Option<Vec<u8>>)>;
 
 fn differences(a: &Pairs, b: &Pairs) -> Differences {
@@ -36,8 +36,8 @@ fn told(ran: &Ran) -> Differences {
     all.into_iter().filter_map(one).collect()
 }
 
-/// Stores are compared with a checkpoint of an earlier state, in both directions, and the result
-/// with the difference of the two models; a range selects a part of it.
+/// Compares a store with a checkpoint of an earlier state, in both directions. The result must
+/// equal the difference of the two models. A key range selects a part of it.
 #[test]
 fn a_store_and_its_checkpoint_differ_as_their_models_do() {
     for seed in 40..by_tier(41, 46) {
@@ -81,7 +81,7 @@ fn the_operations_make_the_first_like_the_second() {
     assert_eq!((after.code, after.out.as_str()), (0, ""), "{}", after.err);
 }
 
-/// Lines for `grep`: a sign, a key, a tab, and one value or both.
+/// The text output suits `grep`: each line has a sign, a key, a tab, and one value or both.
 #[test]
 fn a_line_begins_with_its_sign() {
     let beach = Beach::new();
@@ -97,8 +97,8 @@ fn a_line_begins_with_its_sign() {
     assert_eq!(ran.out, "- gone\tx\n~ k\t1 -> 2\n+ new\ty\\t\n");
 }
 
-/// Single tables are compared on their own: a tombstone in one means that the key is absent,
-/// whatever it hides in the store; a table can also be compared with a store.
+/// Single SSTables are compared in isolation: a tombstone only means that the key is absent from
+/// that SSTable. An SSTable can also be compared with a store.
 #[test]
 fn tables_are_compared_by_themselves() {
     let beach = Beach::new();
@@ -125,7 +125,7 @@ fn tables_are_compared_by_themselves() {
     assert_eq!(beach.run(BEACH, &["diff", "sand", "nowhere"]).code, 5);
 }
 
-/// Damaged data counts as absent, and the exit status shows that the result is unreliable.
+/// Corrupt data counts as absent, and the exit status shows that the result is unreliable.
 #[test]
 fn damage_is_told_on_either_side() {
     let mut dice = Dice::new(7, 0);
@@ -136,7 +136,7 @@ fn damage_is_told_on_either_side() {
         .expect("checkpoint");
     let names = beach.names(".sst");
     let table = &names[dice.below(names.len() as u64) as usize];
-    // The checkpoint shares its tables through hard links: the damaged copy must be a separate file.
+    // The checkpoint shares its SSTables through hard links, so copy the file before corrupting it.
     let whole = std::fs::read(beach.path(table)).expect("the table");
     std::fs::remove_file(beach.path(table)).expect("remove");
     std::fs::write(beach.path(table), whole).expect("write");

@@ -25,8 +25,8 @@ fn number(object: &Value, field: &str) -> u64 {
     object[field].as_u64().unwrap_or_else(|| panic!("no {field} in {object}"))
 }
 
-/// Random histories, with foreign files and an orphan: the uses add up to the directory's files,
-/// and the versions of each kind to what `find` shows.
+/// Uses random histories, with a foreign file and an orphan. The bytes of all categories add up to
+/// the size of the directory, and the counts of versions match the output of `find`.
 #[test]
 fn the_reasons_add_up_to_the_directory() {
     for seed in 20..by_tier(21, 26) {
@@ -56,8 +56,8 @@ fn the_reasons_add_up_to_the_directory() {
     }
 }
 
-/// Every prefix of the model appears once, in order, with as many live keys as in the model;
-/// without compression, their bytes are at least the size of keys and values.
+/// Every prefix of the model appears once, in order, with as many live keys as in the model.
+/// Without compression, its bytes are at least the size of its keys and values.
 #[test]
 fn prefixes_are_summed_up() {
     let history = History::of(31);
@@ -90,7 +90,8 @@ fn prefixes_are_summed_up() {
     assert_eq!(last, ["61", "62", "ff"], "{}", text.out);
 }
 
-/// A damaged block and a table without a footer count as damaged, and the sum is still right.
+/// A corrupt block and an SSTable without a footer are counted as `damaged`, and the total is still
+/// right.
 #[test]
 fn damaged_bytes_are_counted_as_damaged() {
     let beach = Beach::busy();
@@ -108,7 +109,7 @@ fn damaged_bytes_are_counted_as_damaged() {
     assert_eq!(number(&ran.of_kind("summary")[0], "bytes"), size_of(&beach.store()));
 }
 
-/// The table for people ends with the total.
+/// The text output ends with the total.
 #[test]
 fn the_table_ends_with_all_files() {
     let beach = Beach::busy();

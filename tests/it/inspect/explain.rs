@@ -6,7 +6,7 @@ use super::histories::{History, KEYS, key};
 use super::stores::{BEACH, Beach, SST};
 use crate::support::by_tier;
 
-/// Every code has its own page, and both outputs are as documented.
+/// Every code has its own page, and the JSON of both the list and the pages matches the schema.
 #[test]
 fn every_code_is_explained() {
     let beach = Beach::new();
@@ -25,8 +25,8 @@ fn every_code_is_explained() {
     assert!(unknown.err.contains("beach explain"), "{}", unknown.err);
 }
 
-/// Every key in random stores, and some absent ones, with every memtable and with tables cold and
-/// warm: a traced get returns the same as the get, and its last step says which version that is.
+/// A traced get returns the same value as a plain get, and its last step identifies the version.
+/// The test reads every key of random stores, and some absent keys, with a cold and a warm cache.
 #[test]
 fn a_traced_get_is_the_get() {
     let (mut positives, mut negatives, mut cached) = (0, 0, 0);
@@ -61,8 +61,8 @@ fn a_traced_get_is_the_get() {
     assert!(negatives > 50 && cached > 50, "{negatives} {cached} {positives}");
 }
 
-/// A store with known tables: each is searched or skipped for the expected reason, and the bytes
-/// read are those of its parts.
+/// In a store with known SSTables, each is searched or skipped for the expected reason. The bytes
+/// read equal the sizes of the parts that were needed.
 #[test]
 fn each_step_has_its_reason() {
     let beach = Beach::new();
@@ -134,7 +134,7 @@ fn assert_steps_name_their_tables() {
     }
 }
 
-/// The command: both outputs, for an existing key, an absent one, and an unreadable one.
+/// Runs `explain get` with text and JSON output, for existing, absent and unreadable keys.
 #[test]
 fn a_get_is_explained() {
     assert_steps_name_their_tables();

@@ -17,8 +17,8 @@ use super::histories::{History, KEYS, bytes, key};
 use super::stores::{BEACH, Beach};
 use crate::support::by_tier;
 
-/// Every version in a directory's files, read file by file: key, sequence number, file. Of old logs, those
-/// that no table has.
+/// Reads each file of the store separately, and returns every version as its key, sequence number
+/// and file name. A version in a WAL is included only if no SSTable has it.
 fn versions_in_files(beach: &Beach) -> BTreeSet<(Vec<u8>, u64, String)> {
     let mut versions = BTreeSet::new();
     let open = |name: &str| OsVfs.open(&beach.path(name), Access::Read).expect("open");
@@ -51,8 +51,9 @@ fn file_name(found: &Value) -> String {
     path.rsplit('/').next().expect("a name").to_owned()
 }
 
-/// Random histories: the result is the same as reading each file on its own, each version is an
-/// operation that took place, and those that a read returns are the pairs of the model.
+/// For random histories, `find` gives the same result as reading each file separately. Each version
+/// matches an operation of the history, and the versions marked as returned are the pairs of the
+/// model.
 #[test]
 fn every_version_is_found_where_it_lies() {
     let mut shadowed = 0;
@@ -85,12 +86,12 @@ fn every_version_is_found_where_it_lies() {
         assert_eq!(places.len(), found.len());
         shadowed += found.iter().filter(|version| version["fate"] == "shadowed").count();
     }
-    // In a single history, merges may happen to have dropped them all.
+    // In a single history, compactions may have dropped all shadowed versions.
     assert!(shadowed > 0);
 }
 
-/// Searching key by key gives the same as all at once, including keys that are prefixes of others;
-/// a key that never existed is not found.
+/// Searching for one key gives the same versions as searching for all keys, also if the key is a
+/// prefix of others. A key that never existed is not found.
 #[test]
 fn one_key_is_found_as_among_all() {
     let history = History::of(11);
@@ -114,7 +115,7 @@ fn one_key_is_found_as_among_all() {
     assert_eq!(history.beach.run(BEACH, &["--db", "sand", "find", ""]).code, 1);
 }
 
-/// A line for each version, with everything that a person needs.
+/// The text output has one line per version, with its kind, size, status and location.
 #[test]
 fn a_line_tells_where_a_version_is() {
     let beach = Beach::busy();
@@ -135,7 +136,8 @@ fn a_line_tells_where_a_version_is() {
     assert!(old.out.contains("compaction, job ") || old.out.contains("flush, job "), "{}", old.out);
 }
 
-/// A data block with a flipped bit: it is reported that its keys may be there, and all others are found.
+/// A data block has a flipped bit. The finding has the block's key range, and all other versions
+/// are found.
 #[test]
 fn a_damaged_block_is_told_and_the_rest_is_found() {
     let history = History::of(0);
@@ -151,7 +153,7 @@ fn a_damaged_block_is_told_and_the_rest_is_found() {
     assert_eq!((&findings[0]["code"], &findings[0]["offset"]), (&"BT005".into(), &0.into()));
     let (first, last) = (bytes(&findings[0], "first"), bytes(&findings[0], "last"));
     let (found, all) = (ran.of_kind("found"), whole.of_kind("found"));
-    // An old log may have what the block had.
+    // A retained WAL may still have the versions of the corrupt block.
     let counted = |all: &[Value]| all.iter().filter(|it| it["dead"] != "old_log").count();
     assert!(counted(&found) < counted(&all) && !found.is_empty());
     for version in all.iter().filter(|version| !places(&found).contains(&place(version))) {
@@ -172,7 +174,7 @@ fn places(found: &[Value]) -> BTreeSet<(String, u64, u64)> {
     found.iter().map(place).collect()
 }
 
-/// A store with one table.
+/// Creates a store with one SSTable, and returns it with the SSTable's name.
 fn one_table() -> (Beach, String) {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
@@ -185,7 +187,7 @@ fn one_table() -> (Beach, String) {
     (beach, table)
 }
 
-/// Overwrites the filter's content with zeros, and corrects its checksum if requested.
+/// Overwrites the bits of the Bloom filter with zeros. Corrects its checksum if `sealed` is set.
 fn empty_filter(beach: &Beach, table: &str, sealed: bool) {
     let file = OsVfs.open(&beach.path(table), Access::Read).expect("open");
     let (footer, _) = read_footer(&*file).expect("a footer");
@@ -201,8 +203,9 @@ fn empty_filter(beach: &Beach, table: &str, sealed: bool) {
     });
 }
 
-/// A damaged filter, and an intact one that is wrong: the version is found all the same; in the
-/// second case it is marked as hidden, which the engine confirms as soon as it reads filters: for more than a few keys.
+/// A version is found even if the Bloom filter is corrupt, or intact but wrong. In the second case
+/// the version is marked as hidden. `get` confirms that when it uses the filters, which it does for
+/// more than 20 keys.
 #[test]
 fn a_filter_is_not_believed() {
     let (beach, table) = one_table();
@@ -220,7 +223,7 @@ fn a_filter_is_not_believed() {
     assert_eq!((get(&["key07"; 21]), get(&["key07"; 20])), (1, 0));
 }
 
-/// If the footer is damaged, the table is read with what the manifest says about it.
+/// If the footer is corrupt, the SSTable is read with its metadata from the manifest.
 #[test]
 fn a_damaged_footer_hides_nothing() {
     let (beach, table) = one_table();
@@ -233,7 +236,7 @@ fn a_damaged_footer_hides_nothing() {
     assert_eq!(ran.of_kind("found").len(), 50);
 }
 
-/// A table that no manifest names: its versions are shown, but marked as not returned by reads.
+/// The versions of an SSTable that is not in the manifest are shown, but marked as dead.
 #[test]
 fn orphans_are_shown_as_dead() {
     let (beach, table) = one_table();
@@ -249,8 +252,8 @@ fn orphans_are_shown_as_dead() {
     assert!(found.iter().any(|it| it["dead"] == "orphan"));
 }
 
-/// A record that no promise covers is overwritten with zeros, as a crash may leave it: whatever
-/// follows is dead, before recovery and after it.
+/// A record that no sync promise covers is overwritten with zeros, as a crash may do. All later
+/// records are shown as dead, and recovery ignores them too.
 #[test]
 fn what_lies_behind_a_torn_tail_is_dead() {
     let beach = Beach::new();
@@ -280,8 +283,8 @@ fn what_lies_behind_a_torn_tail_is_dead() {
     assert_eq!(value.as_deref(), Some("height 2".repeat(300).as_bytes()));
 }
 
-/// A writer flushes and compacts all the time: none of it is mistaken for damage, and an existing
-/// key is always found.
+/// While a writer flushes and compacts continuously, the tools report no corruption, and always
+/// find an existing key.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_writer_disturbs_nobody() {
@@ -321,8 +324,8 @@ fn a_writer_disturbs_nobody() {
     });
 }
 
-/// A keyspace that does not exist is named as the reason, with those that do; the store's own keys are not among the
-/// prefixes that `du` lists.
+/// For an unknown keyspace, `find` prints an error with the nearest existing name. The store's
+/// internal keys are not among the prefixes that `du` lists.
 #[test]
 fn a_keyspace_that_does_not_exist_is_told() {
     let beach = Beach::new();

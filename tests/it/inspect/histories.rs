@@ -11,18 +11,18 @@ use crate::history::Dice;
 /// Keys and their values.
 pub(super) type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A closed store, and everything that was done to it.
+/// A closed store, and all operations that were applied to it.
 pub(super) struct History {
     pub(super) beach: Beach,
-    /// What reads return.
+    /// The live pairs.
     pub(super) pairs: Pairs,
-    /// Every operation: a key, and its new value or none.
+    /// Every operation: its key, and the new value or `None` for a delete.
     pub(super) ops: BTreeMap<SeqNo, (Vec<u8>, Option<Vec<u8>>)>,
-    /// The pairs when the checkpoint `then` was made.
+    /// The live pairs at the time of the checkpoint in the directory `then`.
     pub(super) then: Pairs,
 }
 
-/// The `n`th key: some are text, some are not, and one is a prefix of others.
+/// Returns the `n`th key. Some keys are text, some are binary, and some are prefixes of others.
 pub(super) fn key(n: u64) -> Vec<u8> {
     match n % 4 {
         0 => format!("beach{:02}", n).into_bytes(),
@@ -51,8 +51,8 @@ fn options(seed: u64) -> Options {
 }
 
 impl History {
-    /// A few hundred operations, with flushes, compactions and reopening in between, and a
-    /// checkpoint on the way, `then`, next to the store.
+    /// Runs a few hundred operations, with flushes, compactions and reopens in between. At a random
+    /// step, creates a checkpoint in the directory `then`, next to the store.
     pub(super) fn of(seed: u64) -> History {
         let beach = Beach::new();
         let mut history =
@@ -108,7 +108,7 @@ impl History {
     }
 }
 
-/// The bytes in an object's field, whatever its encoding.
+/// Returns the bytes of a JSON field, whether it is plain text or Base64.
 pub(super) fn bytes(object: &serde_json::Value, name: &str) -> Vec<u8> {
     match object[name].as_str() {
         Some(text) => text.as_bytes().to_vec(),

@@ -1,4 +1,4 @@
-//! The inspection tools next to an active writer: there are no false alarms, and nothing is touched.
+//! The inspection tools next to an active writer: they raise no false alarms and change no file.
 
 mod between;
 
@@ -29,9 +29,10 @@ fn openings() -> u64 {
     wanted.map_or(by_tier(60, 1500), |count| count.parse().expect("a number"))
 }
 
-/// Everything that an open store does to its files, on a small scale: logs rotate and grow,
-/// memtables are flushed, tables are compacted, moved and ingested, manifests roll over; sometimes
-/// the store is closed and reopened. Returns how often each happened.
+/// Makes every kind of change to a store's files until `over` is set. WALs rotate and grow,
+/// memtables are flushed, SSTables are compacted, moved and ingested, and manifests roll over.
+/// Sometimes the store is closed and reopened. Returns the numbers of flushes, compactions and
+/// opens.
 fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
     let mut dice = Dice::new(5, 0);
     let (mut flushes, mut compactions, mut rounds) = (0, 0, 0);
@@ -63,7 +64,8 @@ fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
     (flushes, compactions, rounds)
 }
 
-/// What the engine does when the history exceeds 16 MiB, only earlier, since each check reads all of it.
+/// Removes old manifests. The engine does that only when they exceed 16 MiB, which is too late
+/// here, because each check reads them all.
 fn trim_history(dir: &Path) {
     let listed = fs::read_dir(dir).expect("the store").map(|entry| entry.expect("a name").path());
     let is_manifest = |path: &PathBuf| path.to_string_lossy().contains("MANIFEST-");
@@ -93,7 +95,7 @@ fn ingest(db: &Db, round: u64) {
     writer.commit().expect("commit");
 }
 
-/// Checks the whole store; any finding is an error.
+/// Checks the whole store, and panics on any corruption.
 fn check_whole(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let report = check(vfs, dir, &CheckOptions::default(), &mut |found| {
         assert_no_damage(&found);
@@ -107,7 +109,7 @@ fn assert_no_damage(found: &Finding) {
     assert!(!found.is_damage(), "a false alarm: {} {found}", found.code);
 }
 
-/// Runs the three readers on all files of a view.
+/// Reads all WALs, the manifest and all SSTables of a view.
 fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let view = View::take(vfs, dir)?;
     assert!(view.state.is_some() && view.manifest.is_some());
@@ -138,7 +140,7 @@ fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     .map(drop)
 }
 
-/// Starts like the dump tools.
+/// Finds the live files, as the dump tools do when they start.
 fn look(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let live = store::live(vfs, dir)?;
     live.findings.iter().for_each(assert_no_damage);
@@ -156,8 +158,8 @@ const TOOLS: [(&str, &[&str]); 6] = [
     (BEACH, &["--db", "sand", "lsm"]),
 ];
 
-/// The store is opened thousands of times while a writer does everything possible to its files:
-/// nothing is ever reported as damaged, and no tool gives up because files changed.
+/// Opens the store thousands of times while a writer makes every kind of change to its files. No
+/// tool reports corruption, and none gives up because files changed.
 #[test]
 fn there_is_no_false_alarm_beside_a_busy_writer() {
     let beach = Beach::new();
@@ -215,8 +217,9 @@ const NOT_INSPECTING: [&str; 21] = [
     "repair",
 ];
 
-/// Everything that inspects a store or one of its files: tool, arguments. `TABLE`, `LOG` and `MANIFEST`
-/// stand for files; `-o` writes elsewhere. New commands must be added here, or the test below fails.
+/// Every command that inspects a store or one of its files, as the tool and its arguments. `TABLE`
+/// and `LOG` stand for files, and `-o` writes outside the store. New commands must be added here,
+/// or `every_inspecting_command_is_tested` fails.
 const LOOKING: &[(&str, &str)] = &[
     (BEACH, "--db sand get key001"),
     (BEACH, "--db sand scan"),
@@ -285,7 +288,8 @@ fn face(dir: &Path) -> BTreeMap<String, (Vec<u8>, [i64; 6])> {
     face
 }
 
-/// Runs all of them; nothing may have changed afterwards.
+/// Runs all commands of [`INSPECTING`], and asserts that none changes the store. Returns how many
+/// ran.
 fn look_with_everything(beach: &Beach) -> usize {
     let file = |part: &str| format!("sand/{}", beach.names(part).first().expect("a file"));
     let before = face(&beach.store());
@@ -309,9 +313,9 @@ fn look_with_everything(beach: &Beach) -> usize {
     ran
 }
 
-/// Every tool runs on an idle store that a writer holds open, and then on a closed one in a
-/// read-only directory: no content, size or time of a file or of the directory changes, and no lock
-/// is waited for.
+/// Runs every tool on an idle store that a writer holds open, and then on a closed store in a
+/// read-only directory. No tool waits for the lock, or changes the content, size or times of a file
+/// or of the directory.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn looking_changes_nothing_and_needs_no_lock() {
@@ -340,7 +344,7 @@ fn looking_changes_nothing_and_needs_no_lock() {
     assert_eq!(again, ran);
 }
 
-/// Every command in the tools' help is in the table above, or writes by design.
+/// Every command in the tools' help is in either `INSPECTING` or `NOT_INSPECTING`.
 #[test]
 fn every_command_that_looks_is_tried() {
     let beach = Beach::new();
@@ -361,7 +365,7 @@ fn every_command_that_looks_is_tried() {
     assert!(seen > 20, "{seen}");
 }
 
-/// A table that is deleted after a view was taken is still read, and its check is complete.
+/// An SSTable that is deleted after a view was taken can still be read completely through the view.
 #[test]
 fn what_a_view_has_opened_stays_readable() {
     let beach = Beach::busy();

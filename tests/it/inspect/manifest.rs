@@ -15,13 +15,13 @@ use beachdb::{Db, Options};
 
 use super::stores::{Beach, MANIFEST};
 
-/// A store on the simulated disk whose history has flushes, compactions, moves, tombstones and
-/// rollovers, with the same bytes in every run.
+/// Creates a store on the simulated disk whose history has flushes, compactions, moves, tombstones
+/// and manifest rollovers. The bytes are the same in every run.
 fn sea(rounds: u64, manifest_size: u64) -> SimVfs {
     sea_of(42, rounds, manifest_size)
 }
 
-/// The same with other identities.
+/// Like [`store_with_history`], but `seed` determines the ids of the store and its files.
 fn sea_of(seed: u64, rounds: u64, manifest_size: u64) -> SimVfs {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
     let options = Options::new()
@@ -41,7 +41,7 @@ fn sea_of(seed: u64, rounds: u64, manifest_size: u64) -> SimVfs {
     vfs
 }
 
-/// One round of writes: random, sequential, or deletes.
+/// Writes and flushes one round of sequential puts, random puts or deletes.
 fn tide(db: &Db, random: &mut SplitMix64, round: u64) {
     for n in 0..24 {
         let key = match round % 5 {
@@ -68,8 +68,8 @@ fn on_disk(vfs: &SimVfs) -> Beach {
     beach
 }
 
-/// With several rollovers, `lsm` after the last edit shows the same version as the dump, and after
-/// any other edit the sum of all edits up to it, read from all manifests.
+/// The history has several rollovers. After any edit, `lsm` shows the same version as the dump: the
+/// result of applying all edits up to that one, across all manifests.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
@@ -115,8 +115,8 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
     assert!(text.out.starts_with(&format!("version after edit {last}, ")), "{}", text.out);
 }
 
-/// Every table that an edit added has a story that begins with that edit and ends with its place in
-/// the tree; the output of a compaction refers to its inputs, and vice versa.
+/// The history of an SSTable begins with the edit that added it, and ends with its removal or its
+/// place in the tree. The output of a compaction refers to its inputs, and vice versa.
 #[test]
 fn a_file_has_a_life() {
     let beach = on_disk(&sea(12, 4 << 10));
@@ -153,8 +153,8 @@ fn a_file_has_a_life() {
     assert_eq!((nobody.code, nobody.out.as_str()), (1, "file 999999: no edit names it\n"));
 }
 
-/// The difference between two edits, applied to the tree after the first, gives the tree after the
-/// second; equal trees give status 0, others 1.
+/// Applying the diff of two edits to the tree after the first gives the tree after the second. The
+/// exit status is 0 for equal trees, and 1 otherwise.
 #[test]
 fn the_difference_of_two_edits_leads_from_one_to_the_other() {
     let beach = on_disk(&sea(12, 4 << 10));
@@ -181,7 +181,7 @@ fn the_difference_of_two_edits_leads_from_one_to_the_other() {
     assert_eq!(beach.run(MANIFEST, &["diff", "9", "99999", "sand"]).code, 2);
 }
 
-/// The sums by reason and by time both add up to the total, which is that of the edits.
+/// The sums by reason and the sums by time both add up to the total, which matches the edits.
 #[test]
 fn the_traffic_adds_up() {
     let beach = on_disk(&sea(12, 4 << 10));
@@ -206,7 +206,8 @@ fn the_traffic_adds_up() {
     assert!(text.out.contains("write amplification"), "{}", text.out);
 }
 
-/// A few edits, most of them close together, are summed up in steps that suit the whole history.
+/// The time buckets are sized for the length of the whole history, even if most edits are close
+/// together.
 #[test]
 fn the_steps_of_a_summary_suit_its_length() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -218,8 +219,8 @@ fn the_steps_of_a_summary_suit_its_length() {
     assert_eq!(ran.of_kind("summary")[0]["bucket_ms"], 1000);
 }
 
-/// Without the oldest manifests, and without one in the middle: every command reports which edits
-/// are missing, and shows the same as before for the rest.
+/// Removes the oldest manifest and one in the middle. Every command reports which edits are
+/// missing, and the rest of its output is unchanged.
 #[test]
 fn missing_pieces_of_the_history_are_told() {
     let beach = on_disk(&sea(40, 4 << 10));
@@ -245,8 +246,8 @@ fn missing_pieces_of_the_history_are_told() {
     assert_eq!(gone.code, 2, "{}", gone.err);
 }
 
-/// An append whose sync failed has an unknown outcome, and the next rollover decides that it never
-/// happened: an older manifest with one more edit, or half of one, gives the same history.
+/// An append whose fsync failed has an unknown outcome, and the next rollover discards it. So an
+/// older manifest with one extra edit, or half of one, gives the same history.
 #[test]
 fn edits_that_the_next_manifest_does_not_know_never_were() {
     let beach = on_disk(&sea(30, 4 << 10));
@@ -271,7 +272,8 @@ fn edits_that_the_next_manifest_does_not_know_never_were() {
     assert!(check.out.contains("BM011 notice"), "{}", check.out);
 }
 
-/// Numbers at the limit of their range, repeated and descending: every command finishes, and none panics.
+/// Edits have numbers that are at the limit of their type, repeated or descending. Every command
+/// finishes, and none panics.
 #[test]
 fn hostile_numbers_end_nothing() {
     let beach = on_disk(&sea(8, 4 << 10));
@@ -309,7 +311,7 @@ fn hostile_numbers_end_nothing() {
     }
 }
 
-/// Wrong arguments, missing stores, foreign files: the documented exit statuses.
+/// Wrong arguments, missing stores and foreign files give the documented exit statuses.
 #[test]
 fn statuses_are_those_of_the_contract() {
     let beach = Beach::busy();

@@ -1,4 +1,5 @@
-//! Keys whose last change is lost: `beach repair` names them, and keeps or leaves them out.
+//! Keys whose last write is lost: `beach repair` lists them, and either keeps or omits their older
+//! values.
 
 use std::fs;
 
@@ -10,11 +11,12 @@ use beachdb::{Db, Durability, Error, Options, Strategy, WriteBatch};
 
 use super::stores::{BEACH, Beach};
 
-/// A store whose newest table, with the last changes, is damaged. An older table has all keys, and a sound copy, `sound`,
-/// the right values. `kate`, written later, is only in the log.
+/// Creates a store whose newest SSTable, which has the last writes, is corrupt. An older SSTable
+/// has earlier values of the keys. The newest value of `kate` is only in the WAL. The directory
+/// `sound` has an intact copy of the store.
 fn damaged() -> Beach {
     let beach = Beach::new();
-    // So that the two tables stay apart.
+    // This strategy does not compact the two SSTables.
     let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
     for key in ["ada", "bob", "dan", "eve", "kate", "zoe"] {
         db.put(key, "old").expect("put");
@@ -42,8 +44,9 @@ fn damaged() -> Beach {
     beach
 }
 
-/// Exactly the keys that have an older value and were in the lost block are listed, as text and as JSON, and are there; what
-/// was written later is not among them, nor what is outside, nor `eve`, which is only within its range.
+/// The text and JSON output list exactly the keys that were in the lost block and have an older
+/// value, and the new store has those values. Keys that were written later are not listed. Neither
+/// are keys outside the block's range, nor `eve`, which is in the range but was not in the block.
 #[test]
 fn keys_that_may_be_outdated_are_listed() {
     let beach = damaged();
@@ -76,13 +79,14 @@ fn keys_that_may_be_outdated_are_listed() {
     );
 }
 
-/// What the hint names: the old log has all that the table has lost, deletes too.
+/// Runs the command that `repair` suggests. The retained WAL has everything that the SSTable lost,
+/// including deletes.
 #[test]
 fn what_is_lost_comes_back_from_old_logs() {
     let beach = damaged();
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
     let hint = ran.err.lines().last().expect("a hint");
-    // Times are known to the second.
+    // Write times have a resolution of one second.
     std::thread::sleep(std::time::Duration::from_millis(2100));
     let line = hint.replace("beach ", concat!("'", env!("CARGO_BIN_EXE_beach"), "' "));
     assert_cmd::Command::new("sh").args(["-c", &line]).current_dir(beach.home()).assert().success();
@@ -90,7 +94,8 @@ fn what_is_lost_comes_back_from_old_logs() {
     assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
 }
 
-/// Footer and manifest are gone, and a bit of the first block is flipped: the later blocks tell the table's id, and so the bit.
+/// The footer and the manifest are gone, and the first block has a flipped bit. The SSTable's id is
+/// derived from the later blocks, and then the checksum locates the bit.
 #[test]
 fn a_cut_table_is_not_read_by_its_damaged_first_block() {
     let beach = Beach::new();
@@ -109,8 +114,9 @@ fn a_cut_table_is_not_read_by_its_damaged_first_block() {
     assert!(scan.starts_with("00\t") && scan.lines().count() > 20 && !scan.contains('w'), "{scan}");
 }
 
-/// The plan names keys too: one with an older value, one that only a tombstone knows, and one that only an old log knows.
-/// Without the table's filter, it names all of the range.
+/// The plan lists three lost keys: one has an older value, one is known only from a tombstone, and
+/// one only from a retained WAL. Without the SSTable's Bloom filter, the plan lists all known keys
+/// in the lost range.
 #[test]
 fn a_plan_names_the_lost_keys_that_anything_knows() {
     let beach = Beach::new();
@@ -134,7 +140,8 @@ fn a_plan_names_the_lost_keys_that_anything_knows() {
     assert_eq!(named(), ["adacy", "bobdan"]);
 }
 
-/// The same repair without those keys: what may have been deleted is gone, and the new store is sound.
+/// The repair can omit keys that may be outdated. Keys that may have been deleted are then absent,
+/// and the new store is intact.
 #[test]
 fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
     let beach = damaged();
@@ -156,7 +163,8 @@ fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// What the manual says: the lost range is deleted and then loaded from a sound copy. The keys and values are the right ones.
+/// Follows the manual: deletes the lost range, then loads it from an intact copy. The result equals
+/// the copy.
 #[test]
 fn a_range_from_a_sound_copy_makes_the_keys_right() {
     let beach = damaged();
@@ -174,8 +182,8 @@ fn a_range_from_a_sound_copy_makes_the_keys_right() {
     assert_eq!((diff.code, diff.out.as_str()), (0, ""));
 }
 
-/// A table is missing, or nothing of it is readable: the manifest knows which ranges it deleted, so none of those keys
-/// shows again.
+/// An SSTable is missing or completely unreadable. The manifest records its range deletes, so none
+/// of the deleted keys reappears.
 #[test]
 fn a_deleted_range_stays_deleted_without_its_table() {
     for is_missing in [true, false] {

@@ -1,4 +1,4 @@
-//! Stores with range deletes: the tools say what reads return.
+//! Stores with range deletes: the tools agree with the engine's reads.
 
 use beachdb::{Db, Durability, Options, WriteBatch};
 
@@ -7,7 +7,8 @@ use super::stores::{BEACH, Beach};
 use crate::history::{Dice, content_of};
 use crate::support::by_tier;
 
-/// Random puts, deletes and range deletes of keys close to each other; they are only in the log, or in tables too.
+/// Writes random puts, deletes and range deletes on a few keys, and returns the live pairs. For
+/// even seeds they stay in the WAL, and for odd seeds some are flushed.
 fn written(beach: &Beach, seed: u64) -> Pairs {
     let mut dice = Dice::new(seed, 0);
     let is_flushed = seed % 2 == 1;
@@ -35,8 +36,8 @@ fn written(beach: &Beach, seed: u64) -> Pairs {
     pairs
 }
 
-/// A store that was loaded with the pairs that reads return is equal for `diff`, `find` returns the same keys, and
-/// `du` counts as many as live.
+/// The tools agree with the engine's reads: `diff` finds the store equal to a copy of its live
+/// pairs, `find` marks the same keys as returned, and `du` counts as many live keys.
 #[test]
 fn no_key_that_reads_return_counts_as_deleted() {
     for seed in 0..by_tier(3, 24) {

@@ -1,4 +1,4 @@
-//! `beach repair`: each kind of damage, and the content of the repaired store.
+//! `beach repair`: the content of the repaired store after each kind of corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -40,7 +40,7 @@ fn content_now(beach: &Beach) -> Content {
     found
 }
 
-/// Plans and runs a repair, and checks the result; the damaged store must stay unchanged.
+/// Plans and runs a repair, and checks the new store. The corrupt store must stay unchanged.
 fn repaired(beach: &Beach) -> (Ran, Content) {
     let bytes = |beach: &Beach| -> Vec<(String, Vec<u8>)> {
         let names = beach.names("").into_iter();
@@ -70,7 +70,7 @@ fn repaired(beach: &Beach) -> (Ran, Content) {
     (ran, found)
 }
 
-/// Whether one of the reported losses may have taken a key.
+/// Whether `key` is in the range of any reported loss.
 fn may_be_lost(losses: &[Value], key: &[u8]) -> bool {
     losses.iter().any(|loss| {
         let bound = |name: &str| loss[name].as_str().map(str::as_bytes);
@@ -79,7 +79,7 @@ fn may_be_lost(losses: &[Value], key: &[u8]) -> bool {
     })
 }
 
-/// Without damage nothing is done, even if an output directory is given.
+/// An intact store is not repaired, even if an output directory is given.
 #[test]
 fn a_sound_store_is_left_alone() {
     let beach = Beach::busy();
@@ -94,9 +94,9 @@ fn a_sound_store_is_left_alone() {
     assert_eq!(beach.run(BEACH, &["--db", "absent", "repair"]).code, 5);
 }
 
-/// CURRENT or a manifest is damaged in ways that can be restored: nothing is lost. If manifests or
-/// edits are gone, the remaining files give the same store, no deleted key reappears, and the
-/// report says that another missing file would go unnoticed.
+/// If the corruption of CURRENT or a manifest can be corrected, nothing is lost. If manifests or
+/// edits are gone, the remaining files give the same content, and no deleted key reappears. The
+/// report then warns that another missing file would go unnoticed.
 #[test]
 fn without_current_or_manifest_the_content_is_the_same() {
     type Damage = (fn(&Beach), bool);
@@ -144,12 +144,12 @@ fn without_manifests(beach: &Beach) {
     }
 }
 
-/// Losses that are certain.
+/// Returns the number of reported losses that are certain.
 fn certain(ran: &Ran) -> usize {
     ran.of_kind("loss").iter().filter(|loss| loss["certain"] == true).count()
 }
 
-/// The store on a simulated disk, as a kill leaves it.
+/// Copies a store from the simulated disk to real files, in the state that a kill would leave.
 fn killed(vfs: &SimVfs) -> Beach {
     let left = Beach::new();
     fs::create_dir(left.store()).expect("a directory");
@@ -160,8 +160,8 @@ fn killed(vfs: &SimVfs) -> Beach {
     left
 }
 
-/// Each edit of a manifest in turn becomes unreadable, including the first one after a rollover and
-/// those after it: only a readable edit can remove a table, so all keys are there.
+/// Makes each edit of a manifest unreadable in turn, including the first one after a rollover. Only
+/// a readable edit can remove an SSTable, so all keys survive.
 #[test]
 fn an_edit_that_cannot_be_read_costs_nothing() {
     let beach = Beach::new();
@@ -193,8 +193,8 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
     }
 }
 
-/// Killed during an ingest that other writes have overtaken: without a manifest, its tables are not
-/// considered committed, and the log's content is not considered superseded.
+/// The process is killed during an ingest that later writes have overtaken. Without a manifest,
+/// repair must not treat the ingest's SSTables as committed, or the WAL's content as superseded.
 #[test]
 fn an_ingest_that_was_not_committed_hides_no_log() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -224,8 +224,8 @@ fn one(key: &str) -> WriteBatch {
     batch
 }
 
-/// An iterator holds the table with a value, but not the one with its tombstone: compactions remove
-/// both from the tree, and the value does not reappear when no tombstone is left.
+/// An iterator pins the SSTable with a value, but not the SSTable with its tombstone. A compaction
+/// removes both from the tree. The value must not reappear, although no tombstone is left.
 #[test]
 fn what_an_iterator_holds_does_not_come_back() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
@@ -245,8 +245,9 @@ fn what_an_iterator_holds_does_not_come_back() {
     assert!(after.is_empty(), "{}", ran.out);
 }
 
-/// A log is shorter than the manifest says: the content of its end is unknown, and must not be
-/// reported as empty. The same if CURRENT, the manifests, and a table or log are gone.
+/// A WAL is shorter than the manifest records. The content of the missing end is unknown, and must
+/// not be reported as empty. The loss is also unknown if CURRENT, the manifests, and an SSTable or
+/// a WAL are gone.
 #[test]
 fn what_cannot_be_known_is_said_to_be_unknown() {
     let beach = Beach::log_of(9);
@@ -267,7 +268,8 @@ fn what_cannot_be_known_is_said_to_be_unknown() {
     }
 }
 
-/// One flipped bit in the log costs nothing. With two, that one record is lost and named, and later ones are there.
+/// One flipped bit in a WAL record is corrected. With two, that record is lost and reported, and
+/// later records survive.
 #[test]
 fn a_damaged_log_costs_what_is_damaged() {
     let beach = Beach::log_of(300);
@@ -294,7 +296,8 @@ fn a_damaged_log_costs_what_is_damaged() {
     assert!(after == expected);
 }
 
-/// A flipped bit in any part of a table: the checksum proves the original content, so nothing is lost.
+/// A flipped bit in any part of an SSTable loses nothing, because the checksum identifies the
+/// original content.
 #[test]
 fn a_flipped_bit_of_a_table_costs_nothing() {
     let beach = Beach::log_of(500);
@@ -314,8 +317,8 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
     }
 }
 
-/// A damaged block in a table: keys in other blocks are there with their latest values, and missing
-/// ones are within the reported range.
+/// One block of an SSTable is corrupt. The keys in other blocks survive with their latest values,
+/// and all missing keys are within the reported range.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_damaged_table_costs_its_bad_block() {
@@ -339,13 +342,13 @@ fn a_damaged_table_costs_its_bad_block() {
         assert!(after.iter().all(|(key, value)| before.get(key) == Some(value)));
         assert!(before.keys().all(|key| after.contains_key(key) || may_be_lost(&losses, key)));
     }
-    // Filter, properties, footer: their content is also in the data, or in the manifest.
+    // The Bloom filter, the properties and the footer can be rebuilt from the data or the manifest.
     for part in ["filter", "properties"] {
         let at = dump.of_kind(part)[0]["offset"].as_u64().expect("an offset") as usize + 9;
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
         let (ran, after) = repaired(&beach);
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
-        // A filter is rebuilt from the keys, and proven by its checksum.
+        // A Bloom filter is rebuilt from the keys, and verified against the stored checksum.
         let action = if part == "filter" { "copy" } else { "rewrite" };
         assert_eq!((ran.code, ran.of_kind("step")[0]["action"].as_str()), (0, Some(action)));
         assert!(after == before, "{part}");
@@ -357,12 +360,12 @@ fn a_damaged_table_costs_its_bad_block() {
     assert!(after == before);
 }
 
-/// A missing table, and one from another store: the other keys are unchanged, and all missing ones
-/// are within the reported range. An unreadable index costs nothing, since it is rebuilt from the
-/// blocks.
+/// An SSTable is missing, or replaced by one from another store. All other keys are unchanged, and
+/// all missing keys are within the reported range. An unreadable index loses nothing, because it is
+/// rebuilt from the blocks.
 #[test]
 fn a_lost_table_costs_its_keys() {
-    /// A kind of damage to a table, and the expected number of losses.
+    /// A way to corrupt an SSTable, and the expected number of losses.
     type Damage = (fn(&Beach, &str), usize);
     let damages: [Damage; 3] = [
         (|beach, name| fs::remove_file(beach.path(name)).expect("gone"), 1),
@@ -402,8 +405,8 @@ fn a_lost_table_costs_its_keys() {
     }
 }
 
-/// Everything at once: a bad block, a bad record, and neither CURRENT nor a manifest. Whatever is
-/// there is right, and the rest is in the report.
+/// The store has a corrupt block, a corrupt WAL record, and neither CURRENT nor a manifest. Every
+/// key is either correct or covered by a reported loss.
 #[test]
 fn everything_at_once() {
     let beach = Beach::busy();
@@ -429,7 +432,7 @@ fn everything_at_once() {
     }
 }
 
-/// The new store must go to an empty place.
+/// The output directory must be empty or absent.
 #[test]
 fn a_repair_replaces_nothing() {
     let beach = Beach::busy();
@@ -444,10 +447,10 @@ fn a_repair_replaces_nothing() {
     assert!(!beach.home().join("new").exists());
 }
 
-/// Histories of puts, deletes, flushes and compactions in small steps, cut off between two of them:
-/// jobs are unfinished, obsolete files still exist, tables have moved. Then the manifest is
-/// deleted, and the tables' properties and the logs alone give exactly the original content.
-/// Deleted keys and older values are still in tables, and must not reappear.
+/// Runs puts, deletes, flushes and compactions in small steps, and stops between two steps. Jobs
+/// are then unfinished, obsolete files still exist, and SSTables have moved. After the manifests
+/// are deleted, the SSTables' properties and the WALs alone must give exactly the original content.
+/// Deleted keys and older values are still in SSTables, and must not reappear.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_tree_is_put_together_from_its_tables() {

@@ -1,4 +1,4 @@
-//! `beach rewind`, against a model that remembers everything.
+//! Compares `beach rewind` (point-in-time recovery) with a model that keeps every past state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ fn key(number: u64) -> Vec<u8> {
     format!("k{number:02}").into_bytes()
 }
 
-/// A store on a simulated disk, and what it has held after each operation.
+/// A store on a simulated disk, and its content after each operation.
 struct Remembered {
     dice: Dice,
     vfs: SimVfs,
@@ -35,11 +35,11 @@ struct Remembered {
     db: Option<Db>,
     snapshots: Vec<Snapshot>,
     held: BTreeMap<SeqNo, Values>,
-    /// Checkpoints, also those of histories that were abandoned.
+    /// All checkpoints, including those of histories that a restore abandoned.
     copies: Vec<PathBuf>,
 }
 
-/// What a rewind has said.
+/// The output of a rewind.
 #[derive(Default)]
 struct Told {
     changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Attributes)>>,
@@ -101,7 +101,8 @@ impl Remembered {
         self.held.insert(seqno, values);
     }
 
-    /// Goes on with what a power failure leaves, or with a checkpoint of the latest checkpoint but one.
+    /// Reopens the store after a power loss or, if `restores` is set, from a copy of the second
+    /// newest checkpoint.
     fn start_again(&mut self, restores: bool) {
         self.snapshots.clear();
         self.vfs =
@@ -125,7 +126,8 @@ impl Remembered {
         self.db().checkpoint(&self.copies[self.copies.len() - 1]).expect("checkpoint");
     }
 
-    /// A restore happens only while the backups are of the history that the model has.
+    /// Runs one random operation. `may_restore` must be set only while all checkpoints belong to
+    /// the model's history.
     fn step(&mut self, may_restore: &mut bool) {
         self.runtime.sleep_us(100_000);
         let (number, more) = (self.dice.below(KEYS), 1 + self.dice.below(8));
@@ -168,8 +170,8 @@ impl Remembered {
         Told { totals: totals.expect("a rewind"), ..told }
     }
 
-    /// Checks a rewind against every state that the moment may mean. Returns how many keys differed from now at its
-    /// beginning, and how many of those were brought back.
+    /// Checks a rewind against every state in the interval `upto`. Returns how many keys differ
+    /// between the start of the interval and now, and how many of those the rewind recovered.
     fn check(&self, range: &KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> [usize; 2] {
         let told = self.rewind(range.clone(), upto, copies);
         let now_ms = self.db().now_ms();
@@ -212,13 +214,15 @@ fn all() -> KeyRange {
     KeyRange::prefix(b"k")
 }
 
-/// Random histories with everything that drops or confuses versions: snapshots, expiry, ingests, power failures, restores,
-/// checkpoints of abandoned histories. Nothing that is said is wrong; and the more the files have, the more is said.
+/// Runs random histories with everything that drops versions or makes them ambiguous: snapshots,
+/// expiry, ingests, power losses, restores, and checkpoints of abandoned histories. The rewind
+/// never reports a wrong value. With more retained WALs and checkpoints, it recovers more keys.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn what_is_not_listed_as_unknown_is_as_it_was() {
     let seeds = std::env::var("REWIND_SEEDS").map_or(18, |it| it.parse().expect("a number"));
-    // Without old logs, with a few, with all; without and with checkpoints.
+    // Indexed by the retained WALs (none, a few, all), and then by the use of checkpoints (without,
+    // with).
     let mut counts = [[[0, 0]; 2]; 3];
     for seed in 0..seeds {
         println!("seed {seed}");
@@ -245,7 +249,7 @@ fn what_is_not_listed_as_unknown_is_as_it_was() {
     assert!(percent[0][1] > percent[0][0], "{percent:?}");
 }
 
-/// The logs have every operation, so merges take nothing away.
+/// The retained WALs have every operation, so compactions lose no history.
 #[test]
 fn with_all_logs_everything_is_known() {
     let mut store = Remembered::new(1, Strategy::Hybrid, 1 << 20);
@@ -265,7 +269,8 @@ fn with_all_logs_everything_is_known() {
     }
 }
 
-/// A flush drops the value of that moment, and its table is merged with newer ones. The older value beneath is no answer.
+/// A flush drops the value of the target time, and its SSTable is compacted with newer ones. The
+/// rewind must not return the older value from a deeper level.
 #[test]
 fn a_doubt_outlives_the_table_that_raised_it() {
     let mut store = Remembered::new(1, Strategy::SizeTiered, 0);
@@ -282,7 +287,8 @@ fn a_doubt_outlives_the_table_that_raised_it() {
     assert_eq!((newer, store.check(&all(), (at, at), &[])), (1, [1, 0]));
 }
 
-/// One byte of a table or an old log is wrong, in the store and in the checkpoints that share the file.
+/// One byte of an SSTable or a retained WAL is corrupt, in the store and in the checkpoints that
+/// share the file.
 #[test]
 fn damage_makes_keys_unknown_and_none_wrong() {
     let mut damaged = 0;
@@ -304,7 +310,8 @@ fn damage_makes_keys_unknown_and_none_wrong() {
     assert!(damaged > by_tier(0, 50), "{damaged}");
 }
 
-/// Such a store loses values without any operation: it must not be taken for one that never had them.
+/// FIFO compaction removes values without any operation. The rewind must not conclude that they
+/// never existed.
 #[test]
 fn tables_that_were_dropped_for_their_age_are_not_forgotten() {
     let mut store = Remembered::new(1, Strategy::Fifo { size_max: 1000 }, 0);
@@ -317,8 +324,8 @@ fn tables_that_were_dropped_for_their_age_are_not_forgotten() {
     assert_eq!(store.check(&all(), (SeqNo(2), SeqNo(2)), &[])[0], 2 + store.db().iter().count());
 }
 
-/// No log is kept. The tables prove everything until a merge has applied the range delete; after that a checkpoint does,
-/// also one that was made later than the moment.
+/// No WAL is retained. The SSTables suffice until a compaction has applied the range delete. After
+/// that, a checkpoint supplies the values, even one that was made after the target time.
 #[test]
 fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
     let mut store = Remembered::new(1, Strategy::Hybrid, 0);
@@ -337,7 +344,8 @@ fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
     };
     assert_eq!(sums(&store, &[]), [21, 1, 19, 0, 0]);
     store.db().compact_all().expect("compact");
-    // The manifests that named the deleted range are gone, but the checkpoint is still recognised.
+    // The manifests that recorded the range delete are gone, but the checkpoint is still
+    // recognised.
     assert_eq!(sums(&store, &[]), [0, 0, 19, 2, 1]);
     assert_eq!(sums(&store, &store.copies), [21, 1, 19, 0, 0]);
 }

@@ -3,12 +3,13 @@
 use super::stores::{BEACH, Beach, Ran, WAL};
 use crate::support::by_tier;
 
-/// The only log of a store.
+/// Returns the name of the store's only WAL.
 fn log(beach: &Beach) -> String {
     beach.names(".wal").remove(0)
 }
 
-/// Salvages the store's log into `good.wal`, which is then removed.
+/// Salvages the store's WAL into the temporary file `good.wal`. Returns the output of the salvage,
+/// and the dump of that file.
 fn salvaged(beach: &Beach) -> (Ran, Ran) {
     let bad = format!("sand/{}", log(beach));
     let ran = beach.run(WAL, &["salvage", &bad, "-o", "good.wal", "--json"]);
@@ -18,9 +19,9 @@ fn salvaged(beach: &Beach) -> (Ran, Ran) {
     (ran, dump)
 }
 
-/// One byte of 3,000 records is overwritten: in the file's header, and in each region of frames all
-/// over the log. Every record except at most one is shown and saved, the place and the number of
-/// missing operations are reported, and the new log reads as sound.
+/// Overwrites one byte in a WAL of 3,000 records: in the file header, or in any field of frames all
+/// over the file. At most one record is lost. The offset and the number of missing operations are
+/// reported, and the new WAL is intact.
 #[test]
 fn one_bad_byte_costs_at_most_one_record() {
     let beach = Beach::log_of(3000);
@@ -73,8 +74,9 @@ fn one_bad_byte_costs_at_most_one_record() {
     }
 }
 
-/// Frames move when something of another size comes before them: every checksum in the new log is
-/// right for its offset, and any later harm to it is damage, not a torn tail.
+/// Frames move when an earlier part is replaced by one of a different size. Every checksum in the
+/// new WAL is right for its new offset, and any later change to the file is reported as corruption,
+/// not as a torn tail.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_salvaged_log_protects_itself() {
@@ -95,7 +97,7 @@ fn a_salvaged_log_protects_itself() {
         std::fs::write(&path, damaged).expect("the new log");
         assert_eq!(beach.run(WAL, &["good.wal"]).code, 3, "{at:#x}");
     }
-    // Salvaging a salvaged log loses nothing more.
+    // Salvaging a salvaged WAL loses nothing more.
     std::fs::write(&path, bytes).expect("the new log");
     let again = beach.run(WAL, &["salvage", "good.wal", "-o", "better.wal", "--json"]);
     assert_eq!(again.of_kind("summary")[0]["lost_bytes"], 0);
@@ -103,7 +105,8 @@ fn a_salvaged_log_protects_itself() {
     assert_eq!(std::fs::read(&path).expect("the new log"), better);
 }
 
-/// The log is intact, or has only what a crash leaves: status 0, and every record is there.
+/// If the WAL is intact or only has a torn tail, the exit status is 0, and every complete record is
+/// kept.
 #[test]
 fn a_torn_tail_is_dropped_and_no_loss() {
     let beach = Beach::log_of(30);
@@ -113,7 +116,7 @@ fn a_torn_tail_is_dropped_and_no_loss() {
     let frames: Vec<_> =
         dump.of_kind("frame").into_iter().filter(|frame| frame["kind"] == "batch").collect();
     let offset = frames[29]["offset"].as_u64().expect("an offset") as usize;
-    // Without the promises of a close, half of the last record is a torn tail.
+    // Without the sync promises of a close frame, a partial last record is a torn tail.
     beach.damage(&name, |bytes| {
         bytes[offset + 20..].fill(0);
     });
@@ -149,7 +152,7 @@ fn a_salvage_replaces_nothing() {
     assert_eq!(std::fs::read(beach.home().join(&bad)).expect("the log"), bytes);
 }
 
-/// The engine does not accept a log with a gap as complete.
+/// The engine does not accept a salvaged WAL with a gap as complete.
 #[test]
 fn a_store_does_not_open_with_a_gap() {
     let beach = Beach::log_of(40);
@@ -159,7 +162,7 @@ fn a_store_does_not_open_with_a_gap() {
     assert_eq!(beach.run(WAL, &["salvage", &bad, "-o", "good.wal"]).code, 6);
     let size = std::fs::metadata(beach.path(&name)).expect("the log").len();
     let mut good = std::fs::read(beach.home().join("good.wal")).expect("the new log");
-    // As large as the manifest says, so that it is read at all.
+    // Pad the file to the size in the manifest, or it would be rejected before it is read.
     good.resize(good.len().max(size as usize), 0);
     std::fs::write(beach.path(&name), good).expect("the log");
     for words in [&["--db", "sand", "scan"][..], &["--db", "sand", "put", "a", "b"]] {

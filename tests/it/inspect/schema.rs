@@ -1,8 +1,9 @@
 //! Checks output against the schemas in `docs/json`.
 //!
-//! `docs/json/NAME.schema.json` defines the objects that a command prints in its `$defs`, by their
-//! `"t"`; those that several commands print are in `common.schema.json`. The schemas allow
-//! additional fields, but these tests do not: a field without a schema is undocumented.
+//! `docs/json/NAME.schema.json` defines the objects that a command prints. They are in its `$defs`,
+//! keyed by their `"t"` field. Objects that several commands print are in `common.schema.json`. The
+//! schemas allow additional fields, but these tests do not, because a field without a schema is
+//! undocumented.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -32,7 +33,8 @@ pub(crate) fn schemas() -> impl Iterator<Item = (String, Value)> {
     })
 }
 
-/// The definition of a kind: the command's own, or else the common one.
+/// Returns the definition of an object kind and the schema that has it: the command's own, or else
+/// the common one.
 fn definition(name: &str, kind: &str) -> (Value, Value) {
     for name in [name, "common"] {
         let schema = schema(name);
@@ -55,7 +57,7 @@ fn compiled(name: &str, kind: &str) -> Arc<(Value, Validator)> {
     Arc::clone(CACHE.lock().entry((name.to_owned(), kind.to_owned())).or_insert_with(compile))
 }
 
-/// Checks one object against the schema of a command; returns what is wrong.
+/// Checks one object against the schema of a command, and returns the first violation.
 fn wrong(name: &str, object: &Value) -> Option<String> {
     let kind = object["t"].as_str().expect("a kind");
     let (definition, validator) = &*compiled(name, kind);
@@ -106,7 +108,8 @@ fn collect_names(part: &Value, names: &mut BTreeSet<String>) {
     }
 }
 
-/// A name is a lower-case word in backquotes. The section on input, which has no schema, is left out.
+/// A name is a lower-case word in backquotes in `docs/json.md`. The section on input has no schema,
+/// and is left out.
 #[test]
 fn every_name_on_the_page_is_in_a_schema() {
     let mut known = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Stores to inspect, and the tools run on them.
+//! Helpers that create stores and run the tools on them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub(super) struct Ran {
 }
 
 impl Ran {
-    /// The lines of NDJSON; the last one must be the summary.
+    /// Parses the output as NDJSON, and asserts that the last object is the summary.
     pub(super) fn objects(&self) -> Vec<Value> {
         let parsed = |line: &str| -> Value {
             serde_json::from_str(line).unwrap_or_else(|e| panic!("{line}: {e}"))
@@ -42,7 +42,7 @@ impl Ran {
     }
 }
 
-/// A directory with a store in it, `sand`.
+/// A temporary directory whose subdirectory `sand` is the store.
 pub(super) struct Beach {
     home: tempfile::TempDir,
 }
@@ -53,7 +53,8 @@ impl Beach {
         Beach { home: tempfile::tempdir().expect("a directory") }
     }
 
-    /// A closed store with a live log, several levels and a manifest of many edits, about 40 KiB.
+    /// Creates a closed store of about 40 KiB, with a live WAL, several levels and a manifest of
+    /// many edits.
     pub(super) fn busy() -> Beach {
         let beach = Beach::new();
         let options = Options::new().memtable_size(4 << 10).log_size(4 << 10).table_size(4 << 10);
@@ -70,7 +71,8 @@ impl Beach {
             db.delete(format!("key{:03}", round * 11)).expect("delete");
             db.flush().expect("flush");
             if round == 2 {
-                // A compaction without bounds would remove the manifest's history, which has deleted keys.
+                // An unbounded compaction would remove the older manifests, because they mention
+                // deleted keys.
                 db.compact("key"..).expect("compact");
             }
         }
@@ -83,7 +85,7 @@ impl Beach {
         beach
     }
 
-    /// `count` records of one operation each in the log, closed.
+    /// Creates a closed store whose WAL has `count` records of one put each.
     pub(super) fn log_of(count: u32) -> Beach {
         let beach = Beach::new();
         let db = Db::open(beach.store()).expect("open");
@@ -107,7 +109,7 @@ impl Beach {
         self.store().join(name)
     }
 
-    /// Sorted names in the store that begin or end with this.
+    /// Returns the sorted names of the store's files that begin or end with `part`.
     pub(super) fn names(&self, part: &str) -> Vec<String> {
         let listed = fs::read_dir(self.store()).expect("the store");
         let names = listed.map(|entry| entry.expect("a name").file_name().into_string());
@@ -124,7 +126,7 @@ impl Beach {
         fs::write(self.path(name), bytes).expect("the file");
     }
 
-    /// Runs a tool next to the store, whose directory is `sand`.
+    /// Runs a tool in the temporary directory, where the store's path is `sand`.
     pub(super) fn run(&self, tool: &str, words: &[&str]) -> Ran {
         let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
         let output = command.current_dir(self.home()).args(words).output().expect("it runs");

@@ -1,4 +1,4 @@
-//! `beach-walDump`, and the meaning of every byte in a log.
+//! `beach-walDump`, and the byte layout of a WAL.
 
 mod damaged;
 mod dump;

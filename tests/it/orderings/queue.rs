@@ -1,10 +1,11 @@
-//! The queue of waiting writers (`engine/write/queue`): one leads and commits for all who wait, then
-//! hands leadership on.
+//! Models the group commit queue (`engine/write/queue`). One writer leads and commits for all
+//! waiting writers, then passes the leadership on.
 //!
-//! The model has the engine's two kinds of locks, and the engine's steps in the same order. There is no lock
-//! around the log, since the queue itself must prevent two leaders at once. Left out are the flag `called`,
-//! which only says when to check the ticket, and the limit on a group's size. A panic is modelled by calling
-//! what dropping the lead does. `loom` fails a model in which a thread waits forever.
+//! The model has the engine's two kinds of locks, and the engine's steps in the same order. The WAL
+//! has no lock, because the queue itself must prevent two leaders at once. The model omits the
+//! limit on a group's size, and the flag `is_notified`, which only signals when to check the
+//! writer's state. A panic is modelled by running the steps of `LeaderGuard::drop`. `loom` fails a
+//! model in which a thread waits forever.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -17,16 +18,16 @@ use loom::thread;
 use crate::support::by_tier;
 use crate::support::child;
 
-/// Number of writers; with three, one can lead while another waits behind a third.
+/// The number of writers. With three, one can lead while the other two wait in the queue.
 const WRITERS: u64 = 3;
 
 /// How often a running writer may be preempted. The flaws below show up with one or two preemptions.
 const PREEMPTIONS_MAX: usize = by_tier(2, 4);
 
-/// The batch's number, or none if it was not committed.
+/// The number of a batch in the WAL, or `None` if the batch was not committed.
 type Outcome = Option<u64>;
 
-/// How the commits led by the last writer end.
+/// The result of any commit that the last writer leads.
 #[derive(Clone, Copy, PartialEq)]
 enum End {
     Commits,
@@ -34,7 +35,7 @@ enum End {
     Panics,
 }
 
-/// Deviations of the model from the engine.
+/// A bug that is injected into the model.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Flaw {
     None,
@@ -42,11 +43,11 @@ enum Flaw {
     LinesUpLater,
     /// A waiter is woken before its result is set.
     WakesThenTells,
-    /// Leadership is handed on before the group is committed.
+    /// The leadership is passed on before the group is committed.
     LeavesEarly,
-    /// A panic answers the followers, but keeps the lead.
+    /// A leader that panics wakes its followers, but keeps the leadership.
     KeepsTheLead,
-    /// Followers of a refused leader are told that their writes succeeded.
+    /// The followers of a leader whose commit fails get a successful result.
     HidesFailure,
 }
 
@@ -72,7 +73,7 @@ impl Ticket {
         }
     }
 
-    /// `None` if the writer has to lead.
+    /// Waits for the outcome of the write. Returns `None` if this writer must lead.
     fn wait(&self) -> Option<Outcome> {
         let mut turn = self.turn.lock().expect("a ticket");
         loop {
@@ -89,7 +90,8 @@ impl Ticket {
 struct Line {
     led: bool,
     waiting: VecDeque<Arc<Ticket>>,
-    /// How many have joined, to compare the order of numbers with the order of arrival.
+    /// The number of writers that have joined. It is used to compare commit order with arrival
+    /// order.
     entered: u64,
 }
 
@@ -97,7 +99,7 @@ struct Store {
     flaw: Flaw,
     line: Mutex<Line>,
     poisoned: AtomicBool,
-    /// Batches in the log; only the queue prevents two writers from counting at once.
+    /// The number of batches in the WAL. Only the queue prevents concurrent updates.
     log: AtomicU64,
     visible: AtomicU64,
 }
@@ -109,7 +111,7 @@ impl Store {
         Store { flaw, line, poisoned: AtomicBool::new(false), log, visible }
     }
 
-    /// The position in the order of arrival, and the outcome of the batch.
+    /// Writes one batch. Returns the writer's position in arrival order, and the outcome.
     fn write(&self, end: End) -> (u64, Outcome) {
         let (place, ticket) = self.enter();
         let followers = match ticket {
@@ -170,7 +172,7 @@ impl Store {
         first
     }
 
-    /// The number of the group's first batch.
+    /// Commits `count` batches, and returns the number of the first.
     fn commit_group(&self, count: u64, end: End) -> Outcome {
         if self.poisoned.load(Ordering::Acquire) || end == End::IsRefused {
             return None;
@@ -181,7 +183,7 @@ impl Store {
         Some(last + 1 - count)
     }
 
-    /// What dropping an unfinished lead does.
+    /// Models dropping a `LeaderGuard` before its commit has finished.
     fn abandon(&self, followers: &[Arc<Ticket>]) {
         self.poisoned.store(true, Ordering::Release);
         for follower in followers {
@@ -192,7 +194,7 @@ impl Store {
         }
     }
 
-    /// One write; its batch must be visible afterwards if it was committed.
+    /// Writes one batch, and asserts that it is visible if it was committed.
     fn checked_write(&self, end: End) -> (u64, Outcome) {
         let (place, outcome) = self.write(end);
         let visible = self.visible.load(Ordering::Acquire);
@@ -201,7 +203,8 @@ impl Store {
     }
 }
 
-/// Each writer writes once; in every order, all must return with the correct outcome.
+/// Runs the model with one write per writer. In every interleaving, all writers must return with
+/// the correct outcome.
 fn run_model(end: End, flaw: Flaw) {
     let mut builder = Builder::new();
     builder.preemption_bound = Some(PREEMPTIONS_MAX);
@@ -232,27 +235,29 @@ const FLAWS: [(Flaw, End, &str); 5] = [
     (Flaw::HidesFailure, End::IsRefused, "the answers are not what the log has"),
 ];
 
-/// All concurrent writers get an answer, the log has each batch once in order of arrival, and an
-/// answer comes only when the batch is visible: in every order, the numbers match the log.
+/// In every interleaving, all concurrent writers get a result, and the results match the WAL. The
+/// WAL has each batch once, in arrival order, and a writer returns only after its batch is visible.
 #[test]
 fn every_writer_is_led_once() {
     run_model(End::Commits, Flaw::None);
 }
 
-/// A refused leader fails its own group and no other: the log has exactly the batches reported as committed.
+/// A failed commit fails only its own group. The WAL has exactly the batches reported as committed.
 #[test]
 fn a_refused_leader_fails_its_group_alone() {
     run_model(End::IsRefused, Flaw::None);
 }
 
-/// A leader that panics leaves nobody waiting: all return, and the log has exactly the batches reported as committed.
+/// If a leader panics, all writers still return. The WAL has exactly the batches reported as
+/// committed.
 #[test]
 fn a_panic_gives_the_lead_on() {
     run_model(End::Panics, Flaw::None);
 }
 
-/// With one step changed, a thread waits forever, there are two leaders, or an answer is wrong, and the model
-/// fails with exactly that. Each runs in its own process, because `loom` cannot unwind from a deadlock.
+/// Each injected bug causes a deadlock, two leaders or a wrong result, and the model must fail with
+/// the expected message. Each runs in its own process, because `loom` cannot unwind from a
+/// deadlock.
 #[test]
 fn a_flaw_in_the_queue_is_found() {
     if let Some(name) = child::argument() {

@@ -1,5 +1,5 @@
-//! Checks the documentation: links lead somewhere, every page is reachable, every promise
-//! has its tests, and no text mentions the machine where it was written.
+//! Checks the documentation: no link is dead, every page is reachable, every guarantee has tests,
+//! and no text has a path from an author's machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ const PRIVATE: &[&str] = &[
     concat!("far", "m-"),
 ];
 
-/// Where readers start.
+/// The pages from which every other page must be reachable.
 const ENTRANCES: &[&str] = &["README.md", "docs/architecture.md"];
 
-/// The pages with numbered sentences, and the letter of each.
+/// The pages with numbered guarantees, each with the letter that its ids start with.
 const PROMISES: &[(&str, char)] = &[("docs/semantics.md", 'S'), ("docs/durability.md", 'D')];
 
-/// The page with a row for each of those sentences.
+/// The page that has a row of tests for each guarantee.
 const PROOFS: &str = "docs/testing.md";
 
-/// The number of promises that may lack a test. It must only decrease.
+/// The number of guarantees that may lack a test. It must only decrease.
 const UNPROVEN_MAX: usize = 0;
 
 /// Occurrences of [`PRIVATE`] words in text files.
@@ -37,7 +37,7 @@ pub(super) fn private_words(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Links between pages to a missing file, heading or anchor.
+/// Finds links between pages that point to a missing file, heading or anchor.
 pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (page, text) in pages(tree) {
@@ -54,7 +54,7 @@ pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Pages in `docs` that cannot be reached from [`ENTRANCES`].
+/// Finds pages in `docs` that cannot be reached from [`ENTRY_PAGES`].
 pub(super) fn unreachable_pages(tree: &Tree) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let mut next: Vec<String> = ENTRANCES.iter().map(|&page| page.to_owned()).collect();
@@ -69,8 +69,8 @@ pub(super) fn unreachable_pages(tree: &Tree) -> Vec<String> {
     all.map(|(page, _)| format!("{page}: no link leads here")).collect()
 }
 
-/// Promises without a row in [`PROOFS`], rows without a promise, rows that name a missing test, and
-/// too many promises without a test.
+/// Finds guarantees without a row in [`PROOFS`], rows without a guarantee, and rows that name a
+/// missing test. Also reports if too many guarantees have no test.
 pub(super) fn unproven_promises(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     let promised = promises(tree, &mut found);
@@ -93,7 +93,7 @@ pub(super) fn unproven_promises(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Commands that `.ci/run` takes from the front page, but that are not on it.
+/// Finds commands that `.ci/run` attributes to the README, but that the README lacks.
 pub(super) fn commands_missing_from_the_front_page(tree: &Tree) -> Vec<String> {
     let (Some(run), Some(page)) = (tree.files.get(".ci/run"), tree.files.get("README.md")) else {
         return Vec::new();
@@ -168,7 +168,7 @@ fn resolve(page: &str, target: &str) -> Option<(String, String)> {
     Some((parts.join("/"), anchor.to_owned()))
 }
 
-/// Why a link to this place is dead.
+/// Returns why a link to this file and anchor is dead, or `None` if the target exists.
 fn dead(tree: &Tree, file: &str, anchor: &str) -> Option<String> {
     let Some(text) = tree.files.get(file) else {
         let is_directory = tree.under(&format!("{file}/")).next().is_some();
@@ -194,7 +194,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
     found
 }
 
-/// The numbered sentences, `**S1**` with its anchor before it; they must be ascending and unique.
+/// Returns the ids of all guarantees, which are written as `**S1**` after an anchor. Adds a finding
+/// if an anchor is missing, or if the ids do not strictly ascend.
 fn promises(tree: &Tree, found: &mut Vec<String>) -> BTreeSet<String> {
     let mut promised = BTreeSet::new();
     for (page, letter) in PROMISES {
@@ -222,7 +223,7 @@ fn bold_number(line: &str, letter: char) -> Option<u32> {
     rest.split_once("**")?.0.parse().ok()
 }
 
-/// The rows `S1 a_test another_test` in the code blocks of a page.
+/// Parses the rows of the form `S1 a_test another_test` in the code blocks of a page.
 fn proofs(text: &str, found: &mut Vec<String>) -> BTreeMap<String, Vec<String>> {
     let mut rows = BTreeMap::new();
     for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
@@ -250,7 +251,7 @@ fn test_names(tree: &Tree) -> BTreeSet<&str> {
 mod tests {
     use super::*;
 
-    /// The word in a page, and in a program.
+    /// One file has a private path. The other has only similar words.
     #[test]
     fn a_private_word_is_found() {
         let word = PRIVATE[0];
@@ -285,7 +286,8 @@ mod tests {
         assert_eq!(found, expected);
     }
 
-    /// A page linked through another, and one that only links to others.
+    /// A page that is linked only indirectly is reachable. A page that has only outgoing links is
+    /// not.
     #[test]
     fn a_page_out_of_reach_is_found() {
         let tree = Tree::of(&[
@@ -297,7 +299,7 @@ mod tests {
         assert_eq!(unreachable_pages(&tree), ["docs/c.md: no link leads here"]);
     }
 
-    /// One error of each kind in a page of promises and its rows.
+    /// The guarantees and their rows have one error of each kind.
     #[test]
     fn a_promise_without_its_proof_is_found() {
         let tree = Tree::of(&[
@@ -323,7 +325,7 @@ mod tests {
         assert_eq!(unproven_promises(&tree), expected);
     }
 
-    /// A command that is on the front page, and one that is only partly there.
+    /// One command is in the README. The other is only a prefix of a line there.
     #[test]
     fn a_command_missing_from_the_front_page_is_found() {
         let run = "from_readme cargo test\nfrom_readme cargo run\n";

@@ -1,5 +1,6 @@
-//! Parses Rust source for these checks: tokens without comments and literals, the paths in them, and the
-//! declared modules. It is not a full parser: it knows just enough of the grammar not to be misled.
+//! Parses Rust source for the tidy checks. It yields the tokens without comments and literals, the
+//! paths in them, and the declared modules. It is not a full parser, and handles only as much of
+//! the grammar as the checks need.
 
 /// A word, `::`, or one punctuation character, and its line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +32,7 @@ pub(super) struct Source {
     pub(super) tokens: Vec<Token>,
     /// `mod name;` declarations.
     pub(super) modules: Vec<String>,
-    /// Those with `#[cfg(test)]`.
+    /// The declared modules that have `#[cfg(test)]`.
     pub(super) test_modules: Vec<String>,
 }
 
@@ -84,7 +85,8 @@ pub(super) fn paths(tokens: &[Token]) -> Vec<Path> {
     found
 }
 
-/// Expands the path that begins at `at` after `prefix`; returns the index after it.
+/// Expands the path that begins at `at`, and prepends `prefix` to each result. Returns the index
+/// after the path.
 fn unfold(
     tokens: &[Token],
     mut at: usize,
@@ -138,7 +140,7 @@ pub(super) fn text(tokens: &[Token], at: usize) -> &str {
     tokens.get(at).map_or("", |token| &token.text)
 }
 
-/// The names in `mod name;`.
+/// Returns the names of all `mod name;` declarations.
 fn declared(tokens: &[Token]) -> Vec<String> {
     let is_declaration = |w: &&[Token]| w[0].text == "mod" && w[2].text == ";";
     tokens.windows(3).filter(is_declaration).map(|w| w[1].text.clone()).collect()
@@ -262,7 +264,8 @@ fn quoted(rest: &[char], quote: char) -> usize {
     (at + 1).min(rest.len())
 }
 
-/// `r"…"`, `r#"…"#`, `br"…"`; 0 for a word that merely begins like one.
+/// Returns the length of the raw string (`r"…"`, `r#"…"#` or `br"…"`) at the start of `rest`, or 0
+/// if there is none.
 fn raw_string(rest: &[char]) -> usize {
     let prefix = rest.iter().take_while(|c| matches!(c, 'r' | 'b' | 'c')).count();
     let hashes = rest[prefix..].iter().take_while(|c| **c == '#').count();
@@ -322,7 +325,7 @@ mod tests {
         assert!(super::read("#![cfg(test)] use x::y;").tokens.is_empty());
     }
 
-    /// Line numbers after a comment, a string and a raw string with several lines.
+    /// Line numbers stay correct after a multi-line comment, string and raw string.
     #[test]
     fn tokens_know_their_line() {
         let source = "/*\n*/ \"\n\" r\"\n\"\nuse x::y; mod m { use super::z; }";

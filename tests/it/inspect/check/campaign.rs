@@ -1,5 +1,5 @@
-//! Every byte of every live file is flipped: the check names the file and the place, and the dump
-//! of the file still shows everything else.
+//! Flips a bit in every byte of every live file. The check must report the file and the offset, and
+//! the dump of the file must still show everything else.
 
 use std::path::Path;
 
@@ -14,7 +14,8 @@ use beachdb::vfs::{Access, Vfs};
 use super::{busy_store, damage, files, is_log, is_manifest, is_table};
 use crate::support::by_tier;
 
-/// What a dump shows of a file (frames, edits or entries), and the place of each frame or block.
+/// The number of items (frames, edits or entries) in the dump of a file, and the location of each
+/// frame or block.
 struct Shown {
     count: u64,
     /// (offset, size, number of items)
@@ -54,8 +55,8 @@ fn shown(vfs: &SimVfs, path: &Path) -> Shown {
     Shown { count, places }
 }
 
-/// The bits of a byte to flip: all in headers, footers and frame headers, otherwise one, which
-/// changes with the position.
+/// Returns the bits to flip in the byte at `offset`: all eight in file headers, footers and frame
+/// headers, and otherwise one that depends on the offset.
 fn bits(path: &Path, size: usize, sound: &Shown, offset: usize) -> Vec<u8> {
     let at = offset as u64;
     let is_head = match path {
@@ -68,7 +69,7 @@ fn bits(path: &Path, size: usize, sound: &Shown, offset: usize) -> Vec<u8> {
     if is_head { (0..8).collect() } else { vec![(offset % 8) as u8] }
 }
 
-/// What the dump of a file may lack if this byte is flipped.
+/// Returns how many items the dump may lack if the byte at `offset` is corrupt.
 fn at_most_lost(sound: &Shown, offset: usize) -> u64 {
     let at = offset as u64;
     let of = |(start, size, count): &(u64, u64, u64)| {
@@ -78,8 +79,8 @@ fn at_most_lost(sound: &Shown, offset: usize) -> u64 {
     in_data.unwrap_or(0)
 }
 
-/// One flipped bit at a time: each is damage, reported for this file and no other, at the frame,
-/// block or header that contains it. That includes the zeros after the closed end of the log.
+/// Flips one bit at a time. Each flip is reported as corruption in that file only, at the frame,
+/// block or header that contains it. That includes the zeros after the close frame of the WAL.
 #[test]
 fn every_flipped_bit_is_found_where_it_is() {
     const STRIDE: usize = by_tier(997, 1);

@@ -1,4 +1,4 @@
-//! Files that are missing, truncated, exchanged, older than the store, or from another store.
+//! Files that are missing, truncated, swapped, older than the store, or from another store.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,12 +9,13 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 
 use super::{busy_store, damage, files, findings, is_log, is_manifest, is_table};
 
-/// The files for which damage is reported.
+/// Returns the paths of the files that have findings.
 fn named(found: &[Finding]) -> BTreeSet<&Path> {
     found.iter().map(|finding| finding.path.as_path()).collect()
 }
 
-/// Changes a copy of the store, and compares the findings with the files at fault.
+/// Applies `change` to a copy of the store, and asserts that corruption is reported for exactly the
+/// `culprits`.
 fn assert_named(
     vfs: &SimVfs,
     what: &str,
@@ -29,8 +30,8 @@ fn assert_named(
     found
 }
 
-/// Each file in turn is deleted, emptied, halved, truncated by one byte, and extended by one. That
-/// file is named, and no other; a missing file has its own code.
+/// Each file in turn is deleted, emptied, halved, truncated by one byte, and extended by one byte.
+/// Only that file is reported. A missing file has its own code.
 #[test]
 fn a_file_that_is_gone_or_shorter_is_named() {
     let vfs = busy_store(2, |_| ());
@@ -60,7 +61,7 @@ fn a_file_that_is_gone_or_shorter_is_named() {
     }
 }
 
-/// Two tables are swapped: both are reported as different from those in the manifest.
+/// Two SSTables are swapped. Both are reported as not matching the manifest.
 #[test]
 fn two_tables_that_changed_places_are_both_named() {
     let vfs = busy_store(3, |_| ());
@@ -78,8 +79,8 @@ fn two_tables_that_changed_places_are_both_named() {
     }
 }
 
-/// Each file is replaced by the same file from a store with an identical history but another
-/// identity.
+/// Each file is replaced by the same file from a store with an identical history but a different
+/// id.
 #[test]
 fn a_file_of_another_store_is_named() {
     let (vfs, other) = (busy_store(4, |_| ()), busy_store(5, |_| ()));
@@ -107,8 +108,8 @@ fn a_file_of_another_store_is_named() {
 }
 
 /// Each file is replaced by each older copy of itself. An older CURRENT or manifest is always
-/// noticed, since the logs know about newer ones; for a log, only promises elsewhere can show that,
-/// and an older copy may be the complete log of an earlier state.
+/// detected, because the WALs refer to newer ones. An older WAL is detected only through sync
+/// promises in other files, since it may be the complete WAL of an earlier state.
 #[test]
 fn an_older_copy_is_named() {
     let mut older = Vec::new();

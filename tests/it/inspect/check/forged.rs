@@ -1,4 +1,5 @@
-//! Stores whose files are all intact but do not fit together, in ways that no crash explains.
+//! Stores whose files are each intact, but inconsistent with each other in ways that no crash
+//! explains.
 
 use std::path::Path;
 
@@ -14,8 +15,8 @@ use beachdb::vfs::sim::SimVfs;
 use super::{busy_store, damage, files, is_log, options};
 use crate::history::DIR;
 
-/// The store with a different manifest under the old name, of the size that the logs promise; its
-/// first edit is the state as modified by `change`.
+/// Replaces the manifest with a new one of the same name, padded to the size that the WALs promise.
+/// Its first edit has the whole state, as modified by `change`.
 fn forge(vfs: &SimVfs, change: impl FnOnce(&mut Edit)) {
     let view = View::take(vfs, Path::new(DIR)).expect("a view");
     let (state, manifest) = (view.state.expect("a state"), view.manifest.expect("a manifest"));
@@ -36,7 +37,7 @@ fn of(found: &[Finding], code: Code) -> Vec<&Finding> {
     found.iter().filter(|finding| finding.code == code).collect()
 }
 
-/// A manifest that says the same in one edit is as sound as the one it replaces.
+/// A manifest that has the same state in a single edit is accepted as intact.
 #[test]
 fn a_forged_manifest_with_nothing_changed_is_sound() {
     let vfs = busy_store(11, |_| ());
@@ -44,8 +45,8 @@ fn a_forged_manifest_with_nothing_changed_is_sound() {
     assert_eq!(damage(&vfs), []);
 }
 
-/// A slot and the bottom level are swapped, so that older versions are above newer ones: reported
-/// for the tables of the deeper level, with the key.
+/// L5 and the bottom level are swapped, so that older versions are above newer ones. The findings
+/// name the SSTables of the deeper level, and the key.
 #[test]
 fn an_older_version_above_a_newer_one_is_found() {
     let vfs = busy_store(12, |_| ());
@@ -65,8 +66,8 @@ fn an_older_version_above_a_newer_one_is_found() {
     assert!(inverted.iter().filter(|finding| placed(finding)).count() >= 3, "{inverted:?}");
 }
 
-/// A table of the slot is moved to the bottom level with false bounds: it is reported as different
-/// from its description, and as overlapping what is really there.
+/// An SSTable is moved from L5 to the bottom level, with false bounds in the manifest. It is
+/// reported as not matching the manifest, and as overlapping the other SSTables of that level.
 #[test]
 fn tables_that_overlap_are_found_by_their_own_bounds() {
     let vfs = busy_store(13, |_| ());
@@ -85,8 +86,8 @@ fn tables_that_overlap_are_found_by_their_own_bounds() {
     assert!(!of(&found, Code::TablesOverlap).is_empty(), "{found:?}");
 }
 
-/// The manifest's last sequence number is too low: tables exceed it, and operations seem to be
-/// missing before the log.
+/// The manifest's last sequence number is too low. SSTables then exceed it, and operations appear
+/// to be missing before the WAL.
 #[test]
 fn sequence_numbers_beyond_the_manifest_are_found() {
     let vfs = busy_store(14, |_| ());
@@ -97,8 +98,8 @@ fn sequence_numbers_beyond_the_manifest_are_found() {
     assert!(gap.len() == 1 && is_log(&gap[0].path) && gap[0].offset.is_some(), "{found:?}");
 }
 
-/// The older of two logs loses its end frame, as in a crash; but the newer one promises that
-/// everything before it was synced.
+/// The older of two WALs loses its end frame, as in a crash. That is corruption, because the newer
+/// WAL promises that everything before it was synced.
 #[test]
 fn a_log_that_breaks_off_before_a_synced_one_is_found() {
     let vfs = SimVfs::new();

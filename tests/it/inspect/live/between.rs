@@ -1,4 +1,5 @@
-//! What a writer does between two steps of an inspection, and files that do not belong together.
+//! Races in which a writer acts between two steps of an inspection, and files that are inconsistent
+//! with each other.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,8 +35,9 @@ fn succeed(sim: &SimVfs, db: &Db) {
     }
 }
 
-/// Just before the manifest that CURRENT names is opened, the writer creates another, and the old one is
-/// deleted. The inspection finds nothing wrong: whatever a second look does not confirm was not damage.
+/// Just before the inspection opens the manifest that CURRENT names, the writer rolls over to a new
+/// manifest, and the old one is deleted. The inspection reports nothing, because it reports
+/// corruption only if a second attempt confirms it.
 #[test]
 fn a_manifest_that_is_just_succeeded_is_not_called_missing() {
     let sim = SimVfs::new();
@@ -74,8 +76,9 @@ fn an_older_current_is_named_itself() {
     assert_eq!(told, [(Code::ManifestOlder, current.as_path())]);
 }
 
-/// The inspection determines the number that a log begins with; before the log is read, an ingest
-/// takes that number, and the log continues with a later write. The log is considered complete.
+/// The inspection determines the first sequence number of a WAL. Before it reads the WAL, an ingest
+/// takes that number, so the WAL starts with a later write. The WAL must still be considered
+/// complete.
 #[test]
 fn an_ingest_between_the_look_and_the_reading_is_no_gap() {
     let sim = SimVfs::new();

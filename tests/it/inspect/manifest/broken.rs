@@ -1,4 +1,4 @@
-//! Damaged manifests: every flipped bit, and a fixture for each kind of damage.
+//! Corrupt manifests: every flipped bit, and a fixture for each kind of corruption.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::support::by_tier;
 
 type Files = Vec<(String, Vec<u8>)>;
 
-/// Two flushes on the simulated disk: a manifest with five edits.
+/// Returns the files of a store after two flushes. Its manifest has five edits.
 fn small(seed: u64, manifest_size: u64) -> Files {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
     let options = Options::new().log_size(4096).manifest_size(manifest_size);
@@ -46,7 +46,7 @@ fn named<'f>(files: &'f mut Files, part: &str) -> &'f mut Vec<u8> {
     &mut found.expect("the file").1
 }
 
-/// The edits of a manifest with their offsets, and what is wrong with it.
+/// Returns the edits of a manifest with their offsets and sizes, and the findings.
 fn read(bytes: &[u8]) -> (Vec<(u64, u64, Edit)>, Vec<Finding>) {
     let vfs = SimVfs::new();
     vfs.create_dir_all(Path::new("db")).expect("a directory");
@@ -65,8 +65,8 @@ fn read(bytes: &[u8]) -> (Vec<(u64, u64, Edit)>, Vec<Finding>) {
     (edits, findings)
 }
 
-/// Every bit of a manifest is flipped: the damage is reported in the frame that contains it, and
-/// every other edit is shown unchanged.
+/// Flips every bit of a manifest. The corruption is reported in the frame that contains the bit,
+/// and every other edit is shown unchanged.
 #[test]
 fn every_flipped_bit_is_named_and_hides_no_other_edit() {
     let bytes = named(&mut small(42, 1 << 20), "MANIFEST").clone();
@@ -93,7 +93,8 @@ fn every_flipped_bit_is_named_and_hides_no_other_edit() {
     println!("{flips} flipped bits");
 }
 
-/// Truncated at every length: complete edits are shown; a cut in a frame is a torn tail, since no promise covers it.
+/// Truncates a manifest at every length. All complete edits are shown. A partial frame is a torn
+/// tail, because no sync promise covers it.
 #[test]
 fn every_cut_shows_what_is_whole() {
     let bytes = named(&mut small(42, 1 << 20), "MANIFEST").clone();
@@ -126,7 +127,7 @@ pub(super) fn append(bytes: &mut Vec<u8>, payload: &[u8]) {
     file.read_at(bytes, 0).expect("read");
 }
 
-/// The files of a store with this damage. Offsets are those of [`small`].
+/// Returns the files of [`small`], corrupted so that they cause a finding with this code.
 fn damaged(code: Code) -> Files {
     let mut files = small(42, 1 << 20);
     let edits = read(named(&mut files, "MANIFEST")).0;
@@ -170,7 +171,7 @@ fn damaged(code: Code) -> Files {
         Code::ManifestMissing => files.retain(|(name, _)| !name.starts_with("MANIFEST")),
         other => panic!("{other} is not a manifest's"),
     }
-    // Tables do not matter here, and the last log matters only for its promises.
+    // SSTables do not matter here, and the last WAL matters only for its sync promises.
     let promised = matches!(code, Code::ManifestCut | Code::ManifestOlder | Code::ManifestMissing);
     let last = files.iter().map(|(name, _)| name.clone()).filter(|it| it.ends_with(".wal")).max();
     files.retain(|(name, _)| {
@@ -184,8 +185,8 @@ fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/damaged/manifest")
 }
 
-/// There is a fixture in `fixtures/damaged/manifest` for each kind of damage to a manifest or
-/// CURRENT, with the tool's output. `BEACH_FIXTURES=1` recreates the files, `UPDATE_GOLDEN=1` the
+/// `fixtures/damaged/manifest` has a fixture, with the tool's output, for each kind of corruption
+/// of a manifest or CURRENT. `BEACH_FIXTURES=1` regenerates the files, and `UPDATE_GOLDEN=1` the
 /// output.
 #[test]
 fn every_kind_of_damage_has_a_fixture_and_a_dump() {

@@ -26,7 +26,7 @@ fn codes(dir: &Path) -> Vec<(Code, String)> {
     codes
 }
 
-/// Closed stores with and without history, a checkpoint, an ingest: there are no findings.
+/// Closed stores with and without older manifests, and a checkpoint, have no findings.
 #[test]
 fn a_healthy_directory_has_no_findings() {
     let beach = Beach::busy();
@@ -43,7 +43,8 @@ fn a_healthy_directory_has_no_findings() {
     assert_eq!(ran.of_kind("finding").len(), 0);
 }
 
-/// Everything that a crash, a person or another store may leave in a store's directory, one at a time.
+/// Tries each kind of stray file that a crash, a person or another store may leave in the
+/// directory.
 #[test]
 fn what_the_manifest_does_not_name_is_told() {
     let beach = Beach::busy();
@@ -87,7 +88,7 @@ fn orphans_are_what_the_next_writer_removes() {
     assert!(stays.iter().all(|(_, name)| beach.path(name).exists()));
 }
 
-/// A named file that is missing, truncated, extended, or a different one: the finding names it.
+/// A file of the manifest is missing, truncated, extended or replaced. The finding has its name.
 #[test]
 fn files_that_are_not_as_the_manifest_says_are_named() {
     let other = on_disk(&sea_of(43, 12, 1 << 20));
@@ -111,7 +112,7 @@ fn files_that_are_not_as_the_manifest_says_are_named() {
             1 => beach.damage(&name, |bytes| bytes.truncate(bytes.len() - 1)),
             2 => beach.damage(&name, |bytes| bytes.push(0)),
             3 => {
-                // Another table of the same size: only its identity differs.
+                // This SSTable has the same size, and differs only in its ids.
                 let bytes = fs::read(&path).expect("a table");
                 let same = fs::read(other.path(&name)).expect("its twin");
                 assert_eq!(bytes.len(), same.len());
@@ -125,7 +126,8 @@ fn files_that_are_not_as_the_manifest_says_are_named() {
     }
 }
 
-/// A writer flushes and compacts while the directory is checked repeatedly: no damage is reported.
+/// A writer flushes and compacts while the directory is checked repeatedly. No corruption is
+/// reported.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_writer_at_work_is_no_damage() {

@@ -1,4 +1,5 @@
-//! The page that plays a history, in a browser where there is one.
+//! The HTML page that animates a manifest's history. The tests run it in a browser if one is
+//! installed.
 
 use std::path::PathBuf;
 use std::{env, fs};
@@ -16,7 +17,7 @@ fn page_of(beach: &Beach) -> PathBuf {
     page
 }
 
-/// The page is played from start to end, where it shows the same tree as the tool.
+/// Plays the animation to its end, where the page must show the same tree as the tool.
 #[test]
 fn the_page_plays_in_a_browser() {
     let beach = on_disk(&sea(60, 8 << 10));
@@ -35,8 +36,8 @@ fn the_page_plays_in_a_browser() {
     }
 }
 
-/// Long keys, and keys with all bytes or with a closing script tag: the page has the same content
-/// as without them, and its script runs.
+/// Long keys, binary keys and keys with a closing script tag do not break the page or make it
+/// large, and its script runs.
 #[test]
 fn any_key_fits_into_the_page() {
     let beach = Beach::new();
@@ -63,7 +64,7 @@ fn any_key_fits_into_the_page() {
     visit("film", &format!("file://{}", page.display()), beach.home());
 }
 
-/// A history with as many edits as `BEACH_EDITS` says; prints how fast the page is.
+/// Prints how fast the page is for a history of `BEACH_EDITS` edits.
 #[test]
 #[ignore = "a measurement: BEACH_EDITS=10000 cargo test --test it long_history -- --ignored"]
 fn a_long_history_does_not_stall() {

@@ -1,4 +1,4 @@
-//! Every bit of a small table is flipped.
+//! Flips every bit of a small SSTable.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,7 @@ use beachdb::inspect::{Code, Compression};
 use super::made::{Memory, read, small, table};
 use crate::support::by_tier;
 
-/// The code for a damaged part.
+/// Returns the finding code for corruption in this part.
 fn code(part: &str) -> Code {
     match part {
         "footer" => Code::FooterDamaged,
@@ -21,9 +21,9 @@ fn code(part: &str) -> Code {
     }
 }
 
-/// Each bit of a table with many blocks, one at a time: the report blames the part that contains it
-/// and no other, names the bit, and shows every entry of all other blocks; the fix is the original
-/// byte.
+/// Flips each bit of an SSTable with many blocks, one at a time. The report blames only the part
+/// that contains the bit, names the bit, and shows every entry of all other blocks. The proposed
+/// fix restores the original byte.
 #[test]
 fn every_flipped_bit_costs_its_own_block_at_most() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -88,8 +88,8 @@ fn the_layout_has_no_gap_whatever_bit_is_flipped() {
     }
 }
 
-/// Each byte of a sound table is looked up: the answer is its region in the layout and, for data,
-/// the entry. In compressed blocks, every byte is an element of LZ4.
+/// Looks up each byte of an intact SSTable. The result is the byte's region in the layout and, in a
+/// data block, its entry. In a compressed block, every byte belongs to an LZ4 element.
 #[test]
 fn every_byte_has_a_name() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -128,7 +128,7 @@ fn every_byte_has_a_name() {
     }
 }
 
-/// A block with four-byte offsets, and keys without a common prefix: the fields still have no gaps.
+/// The layout also has no gaps for a block with four-byte offsets and keys without a common prefix.
 #[test]
 fn wide_blocks_are_laid_out_too() {
     let entries = (0..3u64).map(|n| (vec![b'a' + n as u8; 70], n, Some(vec![n as u8; 70_000])));

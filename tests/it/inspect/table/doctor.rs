@@ -1,4 +1,4 @@
-//! The doctor's diagnosis for each kind of damage, and its fixes.
+//! The diagnosis and the fixes of `beach-sstDump doctor` for each kind of corruption.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use beachdb::vfs::{Access, Vfs};
 use super::made::{Memory, Part, read, small, table};
 use crate::support::by_tier;
 
-/// A table with blocks of 4 KiB and more, without repeated bytes.
+/// Builds an SSTable with pseudo-random values, in blocks of at least 4 KiB.
 fn large(id: u64, first: u64) -> Vec<u8> {
     let mut state = id | 1;
     let entries = (first..first + 300).map(|n| {
@@ -33,7 +33,7 @@ fn part(bytes: &[u8], name: &str) -> Part {
     parts(bytes).into_iter().find(|part| part.name == name).expect("the part")
 }
 
-/// The table after applying the fixes.
+/// Returns the SSTable's bytes after the fixes are applied.
 fn mended(bytes: &[u8], diagnoses: &[Diagnosis]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for (offset, cure) in changes(diagnoses) {
@@ -52,8 +52,8 @@ fn examined(bytes: &[u8]) -> Vec<Diagnosis> {
     doctor(&Memory::of(bytes.to_vec()), &[]).expect("a diagnosis")
 }
 
-/// Filter, index and footer are overwritten, completely or by half; the parts rebuilt from the rest
-/// are identical to the originals. Until then, all data is still shown.
+/// The Bloom filter, the index or the footer is overwritten, completely or in part. All entries are
+/// still shown, and the part that is rebuilt from the others is identical to the original.
 #[test]
 fn parts_that_others_tell_are_made_again() {
     for bytes in [small(Compression::Lz4), large(9, 0)] {
@@ -76,8 +76,8 @@ fn parts_that_others_tell_are_made_again() {
     }
 }
 
-/// A table is truncated at every byte: it is never called sound; all blocks before the cut are
-/// shown; if the cut is after the properties, the table is fully restored.
+/// Truncates an SSTable at every byte. The truncation is always reported, and all complete blocks
+/// are shown. If the properties survive, the SSTable is fully restored.
 #[test]
 fn a_cut_table_is_told_and_shown_as_far_as_it_goes() {
     for bytes in [small(Compression::None), small(Compression::Lz4)] {
@@ -104,8 +104,8 @@ fn a_cut_table_is_told_and_shown_as_far_as_it_goes() {
     }
 }
 
-/// Without an index, and with a block damaged beyond repair: later blocks are found, and nothing is
-/// made up.
+/// The index is lost, and one block is corrupt beyond repair. Later blocks are still found, and no
+/// entry or fix is invented.
 #[test]
 fn blocks_behind_a_damaged_one_are_found_without_an_index() {
     for bytes in [small(Compression::Lz4), small(Compression::None), large(9, 0)] {
@@ -130,15 +130,16 @@ fn blocks_behind_a_damaged_one_are_found_without_an_index() {
     }
 }
 
-/// A filter whose header is lost, and that was built with an unusual number of probes: the rebuilt
-/// one does not match the stored checksum, so it is not offered as a fix.
+/// A Bloom filter has lost its header, and originally had bits that its keys do not produce. The
+/// rebuilt filter does not match the stored checksum, so it is not offered as a fix.
 #[test]
 fn a_cure_that_nothing_proves_is_none() {
     let bytes = large(9, 0);
     let filter = part(&bytes, "filter");
     let (start, end) = (filter.offset as usize, filter.end as usize);
     let mut damaged = bytes.clone();
-    // Another key's bits, with a valid checksum: it belongs to a filter that these keys do not produce.
+    // Change some bits and update the checksum, so that it belongs to a filter that these keys do
+    // not produce.
     damaged[start + 8] ^= 0x81;
     let crc = crc32(&damaged[start..end - 4]) ^ 9 ^ filter.offset as u32;
     damaged[end - 4..end].copy_from_slice(&crc.to_le_bytes());
@@ -162,7 +163,8 @@ fn bytes_behind_the_footer_are_cut_off() {
     }
 }
 
-/// Bytes are missing in the middle: the footer shows how many, and everything before them is shown.
+/// Bytes are missing in the middle. Their number is derived from the footer, and all entries before
+/// them are shown.
 #[test]
 fn bytes_missing_in_the_middle_are_counted() {
     let bytes = large(9, 0);
@@ -182,7 +184,8 @@ fn bytes_missing_in_the_middle_are_counted() {
     assert!(changes(&examined(&damaged)).is_empty());
 }
 
-/// A sector and a page of zeros or ones: located to the byte, not fixed, and no other block is lost.
+/// A sector or a page is overwritten with zeros or ones. The range is located exactly, no fix is
+/// offered, and no other block is lost.
 #[test]
 fn overwritten_sectors_are_named() {
     let bytes = large(9, 0);
@@ -221,8 +224,8 @@ fn elsewhere(offset: u64, size: u64, from_path: Option<PathBuf>, from_offset: u6
     DamageCause::Elsewhere { offset, size, from_offset, from_path }
 }
 
-/// A block over another of the same size, sectors from the same file, sectors from another table,
-/// and a whole block from an unavailable table.
+/// Overwrites data with a block of the same size, with sectors of the same file, with sectors of
+/// another SSTable, and with a whole block of an SSTable that is not available.
 #[test]
 fn bytes_from_elsewhere_are_traced() {
     let (bytes, other) = (large(9, 0), large(10, 600));
@@ -256,8 +259,8 @@ fn bytes_from_elsewhere_are_traced() {
     assert_eq!(examined(&damaged)[0].causes, [DamageCause::Unknown]);
 }
 
-/// A few bytes of a block are overwritten, in what all its keys begin with and at many other places: that is never taken for a
-/// block from another file.
+/// Overwrites a few bytes of a block, in the common prefix of its keys and at many other offsets.
+/// The block is never mistaken for one from another file.
 #[test]
 fn a_block_overwritten_in_part_is_no_stranger() {
     let bytes = large(9, 0);
@@ -277,7 +280,8 @@ fn a_block_overwritten_in_part_is_no_stranger() {
     }
 }
 
-/// A filter that lacks a key but has a correct checksum was written that way: no fix is made up.
+/// A Bloom filter that lacks a key but has a correct checksum was written that way, so no fix is
+/// offered.
 #[test]
 fn what_was_written_wrong_is_not_mended() {
     let bytes = large(9, 0);
@@ -308,7 +312,8 @@ fn crc32(bytes: &[u8]) -> u32 {
     !crc
 }
 
-/// The copy is complete and durable, or does not exist; the table is untouched, and nothing is overwritten.
+/// The fixed copy is either complete and durable, or absent. The original SSTable is unchanged, and
+/// no file is overwritten.
 #[test]
 fn a_mended_copy_is_written_beside_the_table() {
     let bytes = small(Compression::None);

@@ -1,4 +1,5 @@
-//! Tables for these tests: small, with several blocks, and the same bytes in every run.
+//! Builds the SSTables for these tests. They are small, have several blocks, and are identical in
+//! every run.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -93,8 +94,8 @@ pub(super) fn table(
     file.bytes.lock().expect("a lock").clone()
 }
 
-/// Two dozen entries in several blocks: two versions of a key, tombstones, binary data, and values
-/// that LZ4 can compress and others that it cannot.
+/// Builds an SSTable of 28 entries in several blocks. It has keys with two versions, tombstones,
+/// binary data, and both compressible and incompressible values.
 pub(super) fn small(compression: Compression) -> Vec<u8> {
     let entries = (0..24u64).flat_map(|n| {
         let user = format!("shore:{n:03}").into_bytes();
@@ -110,7 +111,7 @@ pub(super) fn small(compression: Compression) -> Vec<u8> {
     table(0x0123_4567_89ab_cdef, 160, compression, entries)
 }
 
-/// A part of a table as it appears in the report, in file order.
+/// The name and the byte range of one part of an SSTable, as the report gives them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Part {
     pub(super) name: String,
@@ -122,7 +123,7 @@ pub(super) struct Part {
 #[derive(Debug, Default)]
 pub(super) struct Read {
     pub(super) findings: Vec<Finding>,
-    /// Entries by the offset of their block: key, trailer, value.
+    /// Each entry as the offset of its block, its key, its trailer and its value.
     pub(super) entries: Vec<(u64, Vec<u8>, u64, Vec<u8>)>,
     pub(super) parts: Vec<Part>,
     pub(super) damaged: u64,

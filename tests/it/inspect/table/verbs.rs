@@ -10,7 +10,7 @@ use super::made::{read, small};
 use crate::inspect::stores::{Beach, Ran, SST};
 use crate::support::by_tier;
 
-/// A table file, `t.sst`, in its own directory.
+/// Writes `bytes` to the file `t.sst` in a new temporary directory.
 fn home(bytes: &[u8]) -> Beach {
     let beach = Beach::new();
     fs::write(beach.home().join("t.sst"), bytes).expect("a file");
@@ -23,8 +23,9 @@ fn json(beach: &Beach, words: &[&str], schema: &str) -> Ran {
     ran
 }
 
-/// Status and counts for each kind of lookup: found, with shadowed versions, absent and filtered,
-/// and a false positive; damage on the way has precedence over the result.
+/// Checks the exit status and the counts for each kind of lookup: found, with shadowed versions,
+/// rejected by the Bloom filter, and a false positive. Corruption in a searched block takes
+/// precedence over the result.
 #[test]
 fn get_says_what_the_filter_and_the_blocks_say() {
     let bytes = small(Compression::None);
@@ -34,7 +35,7 @@ fn get_says_what_the_filter_and_the_blocks_say() {
     let versions = found.of_kind("version");
     assert_eq!(versions.len(), 2);
     assert_eq!((&versions[0]["seqno"], &versions[1]["value"]), (&103.into(), &"older".into()));
-    // The value is where the output says.
+    // The value is at the reported offset.
     let at = versions[1]["offset"].as_u64().expect("an offset") as usize;
     assert_eq!(&bytes[at..at + 5], b"older");
     let text = beach.run(SST, &["get", "t.sst", "shore:004"]);
@@ -67,7 +68,7 @@ fn get_says_what_the_filter_and_the_blocks_say() {
     assert_eq!(beach.run(SST, &["get", "nowhere.sst", "k"]).code, 5);
 }
 
-/// A byte of each part, by decimal and hexadecimal offset, and one past the end.
+/// Looks up the first and last byte of each part, a hexadecimal offset, and an offset past the end.
 #[test]
 fn at_names_part_field_and_key() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -128,7 +129,7 @@ fn layout_and_hex_show_every_byte() {
     }
 }
 
-/// The counts in the histogram add up to the entries, whatever is counted.
+/// The counts by prefix and the counts by key size each add up to the number of entries.
 #[test]
 fn a_histogram_counts_every_entry() {
     let beach = Beach::busy();
@@ -146,7 +147,8 @@ fn a_histogram_counts_every_entry() {
     assert!(text.out.contains("value sizes in bytes") && text.out.contains("####"), "{}", text.out);
 }
 
-/// The doctor's status for a sound table, a damaged one, a fixed one, a partly fixed one, and one without a fix.
+/// Checks the exit status of `doctor` for an SSTable that is intact, corrupt, fixed, partly fixed
+/// or not fixable.
 #[test]
 fn the_doctor_ends_as_the_contract_says() {
     let bytes = small(Compression::None);
@@ -178,8 +180,8 @@ fn the_doctor_ends_as_the_contract_says() {
     assert_eq!((nothing.code, beach.home().join("d.sst").exists()), (3, false));
 }
 
-/// The dump of a store's tables, sound and damaged, matches its schema; findings include the level
-/// and the keys.
+/// The dump of a store's SSTables, intact or corrupt, matches its schema. Findings include the
+/// level and the key range.
 #[test]
 fn the_dump_is_as_its_schema_says() {
     let beach = Beach::busy();
@@ -204,7 +206,7 @@ fn the_dump_is_as_its_schema_says() {
     );
 }
 
-/// A small table for each kind of damage, with the output of dump and doctor.
+/// Returns a small SSTable for each kind of corruption, with the name of its fixture.
 fn cases() -> Vec<(&'static str, Vec<u8>)> {
     let sound = small(Compression::Lz4);
     let parts = read(&sound).expect("a reading").parts;
@@ -246,8 +248,8 @@ fn cases() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// The damaged tables are in `fixtures/damaged`, each with the tool's output, so that a change of
-/// the output shows in review.
+/// The corrupt SSTables are in `fixtures/damaged`, each with the output of the dump and of
+/// `doctor`, so that a change of the output shows up in review.
 #[test]
 fn what_is_said_about_damage_is_written_down() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/damaged");

@@ -1,4 +1,5 @@
-//! `fixtures/damaged`: a small log for each kind of damage, and the tool's output.
+//! Golden tests with `fixtures/damaged`: a small WAL for each kind of corruption, and the tool's
+//! output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,8 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/damaged")
 }
 
-/// The log of a store with a fixed seed: ten records, of which the first two are synced, and no clean close.
+/// Returns the WAL of a seeded store that was not closed. It has ten records, of which the first
+/// two are synced.
 fn sound(seed: u64) -> Vec<u8> {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
     let options = Options::new().log_size(1024).vfs(Arc::new(vfs.clone()));
@@ -35,13 +37,13 @@ fn sound(seed: u64) -> Vec<u8> {
     bytes
 }
 
-/// The offsets of the batches in [`sound`], and the end of the last one.
+/// Returns the offsets of the batch frames in an [`intact_wal`].
 fn batches(bytes: &[u8]) -> Vec<usize> {
     let is_batch = |at: &usize| bytes[*at..].starts_with(&[0xbe, 0xac, 1, 0]);
     (64..bytes.len() - 24).step_by(8).filter(is_batch).collect()
 }
 
-/// Damages [`sound`], given the offsets of its batches.
+/// Corrupts an [`intact_wal`], given the offsets of its batches.
 type Damage = fn(&mut Vec<u8>, &[usize]);
 
 const KINDS: &[(&str, i32, Damage)] = &[
@@ -78,7 +80,8 @@ fn golden(name: &str, found: &[u8]) {
     );
 }
 
-/// Each log is generated again, and must be identical to the stored one; so must the output.
+/// Each WAL is regenerated. Both the WAL and the tool's output must be identical to the golden
+/// files.
 #[test]
 fn each_kind_of_damage_is_told_as_it_is_written_down() {
     let log = sound(42);

@@ -1,14 +1,14 @@
-//! Which records of a log are shown, and the meaning of a single byte.
+//! Filtering the records of a WAL dump, and explaining a single byte with `at`.
 
 use crate::inspect::stores::{Beach, WAL};
 
-/// The log of a store, by the name that the tool gets.
+/// Returns the relative path of the store's WAL, to be passed to the tool.
 fn log(beach: &Beach) -> String {
     format!("sand/{}", beach.names(".wal").remove(0))
 }
 
-/// A byte of a batch is overwritten, and the dump is limited to a few records: the damage is shown
-/// whatever the filter, along with the requested records and nothing else.
+/// A byte of a batch is overwritten, and the dump is filtered. Every filter shows the corruption
+/// and the requested records, and nothing else.
 #[test]
 fn a_filter_hides_records_and_never_damage() {
     let beach = Beach::log_of(200);
@@ -42,7 +42,7 @@ fn a_filter_hides_records_and_never_damage() {
     assert_eq!(beach.run(WAL, &["--enc", "hex", "--key", "xyz", &log]).code, 2);
 }
 
-/// If a batch has other operations too, only those on the key are listed.
+/// With `--key`, the other operations of a matching batch are not listed.
 #[test]
 fn of_a_batch_only_the_operations_on_the_key_are_listed() {
     let beach = Beach::busy();
@@ -53,7 +53,7 @@ fn of_a_batch_only_the_operations_on_the_key_are_listed() {
     assert!(ops.iter().all(|line| line.starts_with("    \"tide\"#")), "{ops:?}");
 }
 
-/// The first record of the oldest log is lost: the manifest knows which one it must have been.
+/// The first record of the oldest WAL is lost. Its sequence number is derived from the manifest.
 #[test]
 fn the_manifest_says_what_was_lost_at_the_beginning() {
     let beach = Beach::log_of(9);
@@ -66,7 +66,8 @@ fn the_manifest_says_what_was_lost_at_the_beginning() {
     assert_eq!((&hole["seqno_before"], &hole["seqno_after"]), (&().into(), &2.into()), "{hole}");
 }
 
-/// A key, a byte past the end, and an unexplained byte, each with its status.
+/// Checks the output and the exit status for a byte of a key, a byte past the end, and a corrupt
+/// byte.
 #[test]
 fn a_byte_is_explained() {
     let beach = Beach::log_of(9);
@@ -96,7 +97,7 @@ fn a_byte_is_explained() {
     assert_eq!(beach.run(WAL, &["at", "sand/CURRENT", "0"]).code, 5);
 }
 
-/// A complete dump, with its objects checked against the schema.
+/// The JSON of a complete dump matches the schema.
 #[test]
 fn a_dump_is_as_documented() {
     let beach = Beach::busy();

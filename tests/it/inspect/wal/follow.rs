@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::inspect::stores::{Beach, WAL};
 
-/// A tool that keeps running, and its output.
+/// A running `beach-walDump --follow` process, and the lines of its output.
 struct Following {
     child: Child,
     lines: Receiver<String>,
@@ -61,7 +61,7 @@ impl Following {
     }
 }
 
-/// If a test fails, the process must not run forever.
+/// Kills the process, so that it does not run forever after a failed test.
 impl Drop for Following {
     fn drop(&mut self) {
         let _ = self.child.kill();
@@ -87,8 +87,8 @@ fn buffered(db: &Db, key: &str) {
     db.write(batch, Durability::Buffered).expect("write");
 }
 
-/// A writer writes, rotates its log with a flush, and continues: each record is printed once, in
-/// order, and a signal ends the tool.
+/// A writer writes, rotates its WAL with a flush, and continues. Each record is printed once, in
+/// order, and a signal stops the tool.
 #[test]
 fn a_live_log_is_followed_into_its_successor() {
     for signal in [Signal::INT, Signal::TERM] {
@@ -111,14 +111,15 @@ fn a_live_log_is_followed_into_its_successor() {
     }
 }
 
-/// A writer ends before it has synced: the next one writes those records again into its own log, which is no damage.
+/// A writer dies before it has synced. Recovery writes those records again into a new WAL, and the
+/// duplicates are not corruption.
 #[test]
 fn records_that_recovery_writes_again_are_no_damage() {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
     db.put("synced", "v").expect("put");
     buffered(&db, "again");
-    // The files as a kill would leave them.
+    // Copy the files as a kill would leave them.
     let left = beach.home().join("left");
     std::fs::create_dir(&left).expect("a directory");
     for name in beach.names("") {
@@ -132,8 +133,8 @@ fn records_that_recovery_writes_again_are_no_damage() {
     assert!(text.contains("\"again\"#2,PUT") && !text.contains("DAMAGED"), "{text}");
 }
 
-/// A frame appears byte by byte, as from a slow writer: nothing is printed until it is complete. A
-/// bad place with frames after it is reported once.
+/// A frame appears in parts, as from a slow writer, and is not printed until it is complete. A bad
+/// region with frames after it is reported once.
 #[test]
 fn half_a_frame_is_waited_for() {
     let beach = Beach::log_of(4);
@@ -146,7 +147,7 @@ fn half_a_frame_is_waited_for() {
         .map(|frame| frame["offset"].as_u64().expect("an offset") as usize)
         .collect();
     let whole = std::fs::read(beach.path(&name)).expect("the log");
-    // In place: a file that is truncated and rewritten is a different case.
+    // Write in place. A file that is truncated and rewritten is a different case.
     let file = OpenOptions::new().write(true).open(beach.path(&name)).expect("the log");
     let put = |from: usize, to: usize| {
         file.write_all_at(&whole[from..to], from as u64).expect("a write");
@@ -165,8 +166,8 @@ fn half_a_frame_is_waited_for() {
     assert!(following.is_silent());
 }
 
-/// The log is read between two writes, of which the later one arrived first: nothing is reported if
-/// the bad place is complete at the next look; otherwise it is a hole.
+/// The WAL is read between two writes, of which the later one became visible first. The gap is not
+/// reported if it is filled by the next poll. Otherwise it is a hole.
 #[test]
 fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
     let beach = Beach::log_of(6);
@@ -199,7 +200,7 @@ fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
     Ok(())
 }
 
-/// A log that has a successor will not grow: the output ends by itself, with a summary.
+/// A WAL that has a successor cannot grow, so the tool prints a summary and exits.
 #[test]
 fn a_finished_log_ends_the_output() {
     let beach = Beach::new();
@@ -213,8 +214,8 @@ fn a_finished_log_ends_the_output() {
     assert!(lines.last().is_some_and(|line| line.contains("\"complete\":true")));
 }
 
-/// The log being read is replaced by another store's, as when a backup is restored: the tool
-/// reports that it is gone, with status 4, instead of waiting.
+/// The followed WAL is replaced by another store's, as when a backup is restored. The tool exits
+/// with status 4 instead of waiting.
 #[test]
 fn a_log_that_was_replaced_is_not_waited_for() {
     for is_store in [true, false] {

@@ -1,4 +1,4 @@
-//! Logs crafted to take long, or to fill memory.
+//! WALs that are crafted to exhaust a reader's time or memory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use beachdb::{Result, WriteBatch};
 const ID: FileId = FileId(0x0123_4567_89ab_cdef);
 const SIZE: usize = 16 << 20;
 
-/// Bad places that each claim the rest of the file: believing them all would mean reading 160 GB.
+/// The number of forged frame headers that each claim the rest of the file. Trusting them all would
+/// mean reading 160 GB.
 const CLAIMS: u64 = 10_000;
 
 fn header() -> Vec<u8> {
@@ -63,7 +64,7 @@ impl File for Counted {
     }
 }
 
-/// Reads a log, which must take no more reads than a few times its size.
+/// Reads a WAL, and asserts that the bytes read stay within a small multiple of its size.
 fn read(bytes: &[u8], what: &str) -> Result<LogTotals> {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("000002.wal");
@@ -93,8 +94,9 @@ fn batch(seqno: u64) -> Vec<u8> {
     [&BatchPayload::encode_first(SeqNo(seqno))[..], batch.as_bytes()].concat()
 }
 
-/// Noise, the start of a frame repeated, good and bad frames in turn, frames of another file that
-/// claim all the rest: the time to read each grows with the file's size, not with its square.
+/// The inputs are noise, repeated frame magics, alternating good and bad frames, and frames of
+/// another file that claim all remaining bytes. The time to read each must be linear in the file's
+/// size, not quadratic.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn no_log_takes_long() -> Result<()> {
@@ -126,7 +128,8 @@ fn no_log_takes_long() -> Result<()> {
     assert!(totals.torn + totals.damaged > 100_000, "{totals:?}");
     assert_eq!(totals.batches, seqno.div_ceil(2));
 
-    // The header is valid for another id; the payload reaches to the end of the file and is incomplete.
+    // Each forged header is valid for another file id, and claims a payload up to the end of the
+    // file.
     let mut claims = header();
     let other = FileId(ID.0 ^ 0xffff);
     let mut count = 0;

@@ -1,4 +1,4 @@
-//! Every byte of a log or manifest belongs to exactly one region, whatever happened to the file.
+//! Every byte of a WAL or manifest belongs to exactly one region, even in a corrupt file.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ fn bytes_of(regions: &[Region], purpose: Purpose) -> u64 {
     regions.iter().filter(|region| region.purpose == purpose).map(|region| region.size).sum()
 }
 
-/// The sizes add up to the file's without gaps, and nothing in a sound file is unexplained.
+/// The regions cover the file without gaps, and nothing in an intact file is unexplained.
 #[test]
 fn a_sound_file_is_explained_to_the_last_byte() -> Result<()> {
     let beach = Beach::busy();
@@ -53,8 +53,8 @@ fn a_sound_file_is_explained_to_the_last_byte() -> Result<()> {
     Ok(())
 }
 
-/// Each byte of a small log is overwritten in turn: the regions still have no gaps, the damage is
-/// unexplained, and that part includes the byte, or is in the frame around it.
+/// Overwrites each byte of a small WAL in turn. The regions still have no gaps. The byte is in a
+/// small unexplained or torn region, and the rest of the file stays explained.
 #[test]
 fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
     let beach = Beach::log_of(6);
@@ -76,7 +76,7 @@ fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
     Ok(())
 }
 
-/// The key and the value of an operation are found by their offsets, with their content.
+/// `region_at` finds every region by its first and last byte, and a value's region has its content.
 #[test]
 fn a_byte_is_known_by_its_offset() -> Result<()> {
     let beach = Beach::log_of(3);
