@@ -82,8 +82,8 @@ impl BackupDir {
         };
         let store = store.canonicalize().map_err(|error| Error::io("open", store, error))?;
         let absolute = std::path::absolute(dir).map_err(|error| Error::io("find", dir, error))?;
-        let there = absolute.ancestors().find_map(|it| it.canonicalize().ok());
-        if there.is_some_and(|it| it.starts_with(&store)) {
+        let existing = absolute.ancestors().find_map(|it| it.canonicalize().ok());
+        if existing.is_some_and(|it| it.starts_with(&store)) {
             return refused("it is in the store itself");
         }
         if !OsVfs.exists(dir)? {
@@ -126,31 +126,32 @@ impl BackupDir {
     /// [`Error::Corruption`] if the verification finds corruption; otherwise as [`Db::checkpoint`].
     /// No backup is made in either case.
     pub fn make(&self, db: &Db, verify_by: Option<&CheckOptions<'_>>) -> Result<Backup> {
-        let (unfinished, remains) = self.clear()?;
-        let last = named(&self.dir)?.pop().map(|(name, _)| name);
+        let (unfinished, remains) = self.remove_unfinished()?;
+        let last = list_backups(&self.dir)?.pop().map(|(name, _)| name);
         let path =
             self.dir.join(BackupName::after(last, ThreadRuntime::default().now_ms()).to_string());
-        let mut backups = complete(&self.dir)?;
+        let mut backups = complete_backups(&self.dir)?;
         let (origin, earlier) = (Source::of(db, &backups), backups.pop());
-        let made = (|| {
+        let result = (|| {
             let source = TableSource::Links { earlier: earlier.as_deref() };
             let checkpoint = db.checkpoint_from(&unfinished, source)?;
             origin.write(&unfinished)?;
-            let shared_tables = shared(&unfinished, &self.store)?.len() as u64;
-            let known = earlier.map_or(Ok(Vec::new()), |earlier| shared(&unfinished, &earlier))?;
+            let shared_tables = shared_table_numbers(&unfinished, &self.store)?.len() as u64;
+            let known = earlier
+                .map_or(Ok(Vec::new()), |earlier| shared_table_numbers(&unfinished, &earlier))?;
             if let Some(options) = verify_by {
                 verify(&unfinished, &CheckOptions { known: &known, ..*options })
-                    .map_err(|error| self.at_source(error))?;
+                    .map_err(|error| self.attribute_to_store(error))?;
             }
             self.rename(&unfinished, &path)?;
             let new_tables = checkpoint.tables - known.len() as u64;
             Ok(Backup { path: path.clone(), checkpoint, new_tables, shared_tables, remains })
         })();
-        if made.is_err() {
+        if result.is_err() {
             // If the removal fails, the next backup removes the directory.
             let _ = remove(&unfinished);
         }
-        made
+        result
     }
 
     /// Removes the oldest backups, keeping `count`, and returns how many were removed. Backups of
@@ -170,7 +171,7 @@ impl BackupDir {
     /// # Errors
     /// [`Error::Io`] if the directory cannot be read or changed.
     pub fn remove_old(&self, count: usize) -> Result<(usize, Vec<Error>)> {
-        let all = complete(&self.dir)?;
+        let all = complete_backups(&self.dir)?;
         let newest = all.last().and_then(|backup| Source::read(backup));
         let is_own = |backup: &PathBuf| newest.is_none_or(|it| it.continues(backup, &self.store));
         let (mut backups, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
@@ -180,34 +181,34 @@ impl BackupDir {
         {
             kept += usize::from(check_removable(&backup).is_ok());
         }
-        let (unfinished, _) = self.clear()?;
-        let (mut removed, mut remains) = (0, Vec::from_iter(of_another_store(&others)));
+        let (unfinished, _) = self.remove_unfinished()?;
+        let (mut removed, mut errors) = (0, Vec::from_iter(other_store_error(&others)));
         for backup in backups {
             // Check first, so that a backup that belongs to another user is not left half removed.
             if let Err(error) =
                 check_removable(&backup).and_then(|()| OsVfs::check_writable(&backup))
             {
-                remains.push(error);
+                errors.push(error);
                 continue;
             }
             self.rename(&backup, &unfinished)?;
             remove(&unfinished)?;
             removed += 1;
         }
-        Ok((removed, remains))
+        Ok((removed, errors))
     }
 
     /// Removes unfinished backups. Returns a free path for the next unfinished backup, and the
     /// errors of the removals that failed.
-    fn clear(&self) -> Result<(PathBuf, Vec<Error>)> {
+    fn remove_unfinished(&self) -> Result<(PathBuf, Vec<Error>)> {
         let names = OsVfs.list(&self.dir)?;
         let unfinished = names.iter().filter(|name| is_unfinished(name));
-        let remains = unfinished.filter_map(|name| remove(&self.dir.join(name)).err()).collect();
+        let errors = unfinished.filter_map(|name| remove(&self.dir.join(name)).err()).collect();
         let others = (2..).map(|count| format!("{UNFINISHED}-{count}"));
-        let mut places =
+        let mut paths =
             std::iter::once(UNFINISHED.to_owned()).chain(others).map(|name| self.dir.join(name));
-        let free = places.find(|place| fs::symlink_metadata(place).is_err());
-        Ok((free.expect("there is always another name"), remains))
+        let free = paths.find(|place| fs::symlink_metadata(place).is_err());
+        Ok((free.expect("there is always another name"), errors))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -217,7 +218,7 @@ impl BackupDir {
 
     /// Reports corruption in a copied SSTable under the path of the store's own file, if that
     /// exists, because the copy will be removed.
-    fn at_source(&self, error: Error) -> Error {
+    fn attribute_to_store(&self, error: Error) -> Error {
         match error {
             Error::Corruption(damage) => {
                 let own = self.store.join(damage.path.file_name().unwrap_or_default());
@@ -232,7 +233,7 @@ impl BackupDir {
 
 /// Returns an error that explains why these backups of another store are kept, or `None` if there
 /// are none.
-fn of_another_store(backups: &[PathBuf]) -> Option<Error> {
+fn other_store_error(backups: &[PathBuf]) -> Option<Error> {
     let (first, last) = (backups.first()?.display(), backups.last()?.display());
     let which = match backups.len() {
         1 => format!("the backup {last}, which is"),
@@ -267,7 +268,7 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
     if path.join(names::CURRENT).exists() {
         return Ok(vec![path.to_owned()]);
     }
-    let found = if path.is_dir() { complete(path)? } else { Vec::new() };
+    let found = if path.is_dir() { complete_backups(path)? } else { Vec::new() };
     Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
         let detail = if path.is_dir() { "there is none in it" } else { "no such directory" };
         Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
@@ -277,8 +278,8 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
 /// Returns the backups in `dir` that are newer than `chosen`. They were skipped because they are
 /// incomplete.
 #[cfg(feature = "cli")]
-pub(crate) fn passed_over(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
-    let all = named(dir)?.into_iter().map(|(_, path)| path);
+pub(crate) fn skipped_backups(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
+    let all = list_backups(dir)?.into_iter().map(|(_, path)| path);
     Ok(all.skip_while(|path| path != chosen).skip(1).collect())
 }
 
@@ -287,7 +288,7 @@ pub(crate) fn passed_over(dir: &Path, chosen: &Path) -> Result<Vec<PathBuf>> {
 #[must_use]
 pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
     let (name, file) = (backup.file_name()?, damaged.file_name()?);
-    let backups = complete(backup.parent()?).ok()?;
+    let backups = complete_backups(backup.parent()?).ok()?;
     let at = backups.iter().position(|other| other.file_name() == Some(name))?;
     let is_apart = |other: &&PathBuf| identity(&other.join(file)) != identity(damaged);
     backups[..at].iter().rfind(is_apart).cloned()
@@ -362,7 +363,7 @@ fn is_unfinished(name: &str) -> bool {
 }
 
 /// All entries of a directory that are named like backups, oldest first.
-fn named(dir: &Path) -> Result<Vec<(BackupName, PathBuf)>> {
+fn list_backups(dir: &Path) -> Result<Vec<(BackupName, PathBuf)>> {
     let names = OsVfs.list(dir)?;
     let found = names.iter().filter_map(|name| Some((BackupName::parse(name)?, dir.join(name))));
     let mut found: Vec<_> = found.collect();
@@ -371,13 +372,13 @@ fn named(dir: &Path) -> Result<Vec<(BackupName, PathBuf)>> {
 }
 
 /// The complete backups in a directory, oldest first.
-fn complete(dir: &Path) -> Result<Vec<PathBuf>> {
-    let paths = named(dir)?.into_iter().map(|(_, path)| path);
+fn complete_backups(dir: &Path) -> Result<Vec<PathBuf>> {
+    let paths = list_backups(dir)?.into_iter().map(|(_, path)| path);
     Ok(paths.filter(|path| path.join(names::CURRENT).is_file()).collect())
 }
 
 /// Returns the numbers of the SSTables that two directories share through hard links, ascending.
-fn shared(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
+fn shared_table_numbers(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
     let names = OsVfs.list(dir)?;
     let tables = names.iter().filter_map(|name| match names::parse(name) {
         FileName::Table(number) => Some((name, number)),
@@ -458,7 +459,7 @@ pub(crate) fn retire(dir: &Path) -> Result<()> {
 /// Returns a directory's creation time in nanoseconds since 1970, if the file system records it. A
 /// copy has a new creation time, while a move keeps it.
 #[cfg(feature = "server")]
-pub(crate) fn birth_of(dir: &Path) -> Option<u64> {
+pub(crate) fn creation_time_ns(dir: &Path) -> Option<u64> {
     let made = fs::metadata(dir).and_then(|found| found.created()).ok()?;
     let since = made.duration_since(std::time::UNIX_EPOCH).ok()?;
     u64::try_from(since.as_nanos()).ok()

@@ -19,7 +19,7 @@ pub(super) struct Source {
     store: StoreId,
     /// How many times the store's sequence number was found to be lower than at the previous
     /// backup.
-    setbacks: u64,
+    rollbacks: u64,
     seqno: SeqNo,
 }
 
@@ -29,8 +29,9 @@ impl Source {
         let (store, seqno) = (db.store_id(), db.snapshot().seqno());
         let mut sources = earlier.iter().rev().filter_map(|it| Source::read(it.as_ref()));
         let last = sources.find(|it| it.store == store);
-        let setbacks = last.map_or(0, |it| it.setbacks.saturating_add(u64::from(it.seqno > seqno)));
-        Source { store, setbacks, seqno }
+        let rollbacks =
+            last.map_or(0, |it| it.rollbacks.saturating_add(u64::from(it.seqno > seqno)));
+        Source { store, rollbacks, seqno }
     }
 
     /// Reads the source of a backup. Returns `None` for a backup that an earlier version made, or
@@ -39,15 +40,19 @@ impl Source {
         let file = OsVfs.open(&backup.join(names::LOCK), Access::Read).ok()?;
         let text = String::from_utf8(read_all(&*file, 1 << 10).ok()?).ok()?;
         let words: Vec<&str> = text.lines().nth(1)?.split(' ').collect();
-        let ["source", store, setbacks, seqno, ..] = words[..] else { return None };
+        let ["source", store, rollbacks, seqno, ..] = words[..] else { return None };
         let store = StoreId(u64::from_str_radix(store, 16).ok()?);
-        Some(Source { store, setbacks: setbacks.parse().ok()?, seqno: SeqNo(seqno.parse().ok()?) })
+        Some(Source {
+            store,
+            rollbacks: rollbacks.parse().ok()?,
+            seqno: SeqNo(seqno.parse().ok()?),
+        })
     }
 
     /// Records this source in a backup, durably.
     pub(super) fn write(self, backup: &Path) -> Result<()> {
-        let Source { store, setbacks, seqno } = self;
-        let line = format!("source {:016x} {setbacks} {}\n", store.0, seqno.0);
+        let Source { store, rollbacks, seqno } = self;
+        let line = format!("source {:016x} {rollbacks} {}\n", store.0, seqno.0);
         let file = OsVfs.open(&backup.join(names::LOCK), Access::ReadWrite)?;
         file.write_at(format!("{}\n{line}", crate::runtime::process_id()).as_bytes(), 0)?;
         file.sync()
@@ -56,7 +61,7 @@ impl Source {
     /// Whether `backup` holds an earlier state of this source store, whose directory is `store`.
     pub(super) fn continues(self, backup: &Path, store: &Path) -> bool {
         if let Some(other) = Source::read(backup) {
-            return (other.store, other.setbacks) == (self.store, self.setbacks);
+            return (other.store, other.rollbacks) == (self.store, self.rollbacks);
         }
         // Without a recorded source, the backup must be younger than the store, and not ahead of it.
         let existed = oldest_manifest(store).filter(|header| header.store == self.store);
@@ -64,7 +69,7 @@ impl Source {
             .zip(oldest_manifest(backup))
             .is_some_and(|(store, backup)| store.created_ms <= backup.created_ms);
         is_younger
-            && self.setbacks == 0
+            && self.rollbacks == 0
             && Db::open_read_only(backup).is_ok_and(|it| it.snapshot().seqno() <= self.seqno)
     }
 }

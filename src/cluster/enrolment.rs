@@ -15,7 +15,7 @@ use super::log::{RaftLog, birth_in, owner_in};
 use super::machine::{StateMachine, StoreMoment};
 use super::wire::{Cable, Dismissal, PeerErrand, PeerTls, Wire};
 use super::wrong;
-use crate::backup::{birth_of, remove, retire};
+use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
@@ -98,7 +98,7 @@ pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
 /// acknowledged later. Together with another server that was offline, it could then form a majority
 /// without those writes.
 fn check_birth(me: &NodeIdentity, db: &Db, dir: &Path, noted: Option<u64>) -> Result<()> {
-    let found = birth_of(&log_dir(dir));
+    let found = creation_time_ns(&log_dir(dir));
     let is_same = noted != Some(0) && noted.zip(found).is_none_or(|(noted, found)| noted == found);
     let members = StoreMoment(db.snapshot()).members().map_err(wrong)?;
     if is_same || members.is_alone(me.node) {
@@ -196,7 +196,7 @@ pub(super) fn own_log(
     if !me.cluster.is_empty() {
         check_birth(&me, db, dir, log.birth()?)?;
     }
-    if let Some(birth) = birth_of(&place)
+    if let Some(birth) = creation_time_ns(&place)
         && log.birth()? != Some(birth)
     {
         log.set_birth(birth).map_err(failed)?;

@@ -45,7 +45,7 @@ impl Leaf {
     }
 }
 
-/// One writer inserts two entries and makes each visible; a reader must find every visible one.
+/// One writer inserts two entries and makes each visible. A reader must find every visible entry.
 fn leaf_model(publish: Ordering, show: Ordering) -> bool {
     holds(move || {
         let leaf = Arc::new((Leaf::new(), AtomicU64::new(0)));

@@ -61,7 +61,7 @@ pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Out
 pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
     let target = args.store.dir()?;
     let backup = backup::newest(from)?;
-    for newer in backup::passed_over(from, &backup)? {
+    for newer in backup::skipped_backups(from, &backup)? {
         out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT", newer.display()));
     }
     session::warn_of_missing_parent(target, out);
