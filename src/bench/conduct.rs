@@ -44,7 +44,7 @@ impl Second {
 }
 
 /// An observer of a running workload.
-pub(crate) trait WorkloadWatch {
+pub(crate) trait WorkloadObserver {
     /// Called about ten times a second, on the thread that called [`super::Bench::run`], with the
     /// number of operations done and the total, if known. Returning `false` stops the workload.
     fn tick(&mut self, done: u64, total: Option<u64>) -> bool;
@@ -66,7 +66,7 @@ pub(super) struct Jobs {
 }
 
 /// The results of all jobs of a workload.
-pub(super) struct Ran {
+pub(super) struct JobResults {
     /// The counts of each measured thread.
     pub(super) tallies: Vec<ThreadCounts>,
     pub(super) background: Option<ThreadCounts>,
@@ -74,16 +74,17 @@ pub(super) struct Ran {
 }
 
 /// Runs each job on its own thread, until the measured jobs finish or any job fails.
-pub(super) fn conduct(
+pub(super) fn run_jobs(
     jobs: Jobs,
     runtime: &Arc<dyn Runtime>,
-    watch: &mut dyn WorkloadWatch,
-) -> Result<Ran> {
+    observer: &mut dyn WorkloadObserver,
+) -> Result<JobResults> {
     let db = Arc::clone(&jobs.front[0].db);
-    let front = Crew::start(jobs.front, "bench", runtime);
-    let back = Crew::start(jobs.back.into_iter().collect(), "bench-back", runtime);
+    let front = BenchThreads::start(jobs.front, "bench", runtime);
+    let back = BenchThreads::start(jobs.back.into_iter().collect(), "bench-back", runtime);
     let (_, last_stall_us) = stalls(&db.stats());
-    let mut seconds = Seconds { next_us: SECOND_US, last_stall_us, ..Seconds::default() };
+    let mut seconds =
+        IntervalTracker { next_us: SECOND_US, last_stall_us, ..IntervalTracker::default() };
     let mut tallies = Vec::new();
     let began_us = runtime.monotonic_us();
     let elapsed = || runtime.monotonic_us() - began_us;
@@ -94,12 +95,12 @@ pub(super) fn conduct(
         let (now_us, done) = (elapsed(), front.done());
         let over = jobs.duration_us.is_some_and(|duration_us| now_us >= duration_us);
         let failed = tallies.iter().any(|(_, tally): &(usize, ThreadCounts)| tally.error.is_some());
-        let wanted = watch.tick(done, jobs.total);
-        if over || failed || !wanted {
+        let should_continue = observer.tick(done, jobs.total);
+        if over || failed || !should_continue {
             front.stop();
         }
         let is_end = tallies.len() == front.workers.len();
-        seconds.look(&db, now_us, done, is_end, watch);
+        seconds.report_if_due(&db, now_us, done, is_end, observer);
     }
     back.stop();
     back.help();
@@ -114,7 +115,7 @@ pub(super) fn conduct(
         return Err(error);
     }
     let background = background.pop().map(|(_, tally)| tally);
-    Ok(Ran {
+    Ok(JobResults {
         tallies: tallies.into_iter().map(|(_, tally)| tally).collect(),
         background,
         // The worst second is reported only if there were at least two whole seconds.
@@ -123,14 +124,14 @@ pub(super) fn conduct(
 }
 
 /// The running threads of a workload. Dropping this joins them, so no thread outlives its workload.
-struct Crew {
+struct BenchThreads {
     workers: Vec<Arc<dyn Worker>>,
     controls: Vec<Arc<Controls>>,
     results: Receiver<(usize, ThreadCounts)>,
 }
 
-impl Crew {
-    fn start(jobs: Vec<ThreadJob>, name: &str, runtime: &Arc<dyn Runtime>) -> Crew {
+impl BenchThreads {
+    fn start(jobs: Vec<ThreadJob>, name: &str, runtime: &Arc<dyn Runtime>) -> BenchThreads {
         let (sender, results) = mpsc::channel();
         let (mut workers, mut controls) = (Vec::new(), Vec::new());
         for (index, job) in jobs.into_iter().enumerate() {
@@ -150,7 +151,7 @@ impl Crew {
         for worker in &workers {
             worker.wake();
         }
-        Crew { workers, controls, results }
+        BenchThreads { workers, controls, results }
     }
 
     /// Runs the jobs on the calling thread if the runtime has no threads of its own.
@@ -179,7 +180,7 @@ impl Crew {
     }
 }
 
-impl Drop for Crew {
+impl Drop for BenchThreads {
     fn drop(&mut self) {
         self.stop();
         for worker in &self.workers {
@@ -190,31 +191,31 @@ impl Drop for Crew {
 
 /// Divides a workload into one-second intervals for reporting.
 #[derive(Default)]
-struct Seconds {
+struct IntervalTracker {
     next_us: u64,
     last_us: u64,
     last_done: u64,
     last_stall_us: u64,
-    told: u64,
+    reported: u64,
     whole: u64,
     worst: Option<f64>,
 }
 
-impl Seconds {
+impl IntervalTracker {
     /// Reports the current interval if it has ended.
-    fn look(
+    fn report_if_due(
         &mut self,
         db: &Db,
         now_us: u64,
         done: u64,
         is_end: bool,
-        watch: &mut dyn WorkloadWatch,
+        observer: &mut dyn WorkloadObserver,
     ) {
         let length_us = now_us - self.last_us;
         let is_whole = now_us >= self.next_us;
         // A very short final interval is not representative. Report it only if it is the only
         // interval.
-        let is_last = is_end && (length_us > TICK_US || self.told == 0);
+        let is_last = is_end && (length_us > TICK_US || self.reported == 0);
         if !is_whole && !is_last {
             return;
         }
@@ -232,9 +233,9 @@ impl Seconds {
             self.whole += 1;
             self.worst = Some(self.worst.map_or(second.rate(), |worst| worst.min(second.rate())));
         }
-        self.told += 1;
+        self.reported += 1;
         (self.last_us, self.last_done) = (now_us, done);
         self.next_us = (now_us / SECOND_US + 1) * SECOND_US;
-        watch.second(&second);
+        observer.second(&second);
     }
 }

@@ -15,26 +15,26 @@ pub(crate) struct StatsChange {
 
 impl StatsChange {
     /// The increase of a counter.
-    pub(crate) fn rise(&self, counter: impl Fn(&Stats) -> u64) -> u64 {
+    pub(crate) fn delta(&self, counter: impl Fn(&Stats) -> u64) -> u64 {
         counter(&self.after).saturating_sub(counter(&self.before))
     }
 
     /// Average duration of a sync in microseconds.
     pub(crate) fn sync_mean_us(&self) -> Option<f64> {
-        ratio(self.rise(|it| it.sync_us), self.rise(|it| it.syncs))
+        ratio(self.delta(|it| it.sync_us), self.delta(|it| it.syncs))
     }
 
     /// The hit rate of the block cache.
     pub(crate) fn cache_hit_rate(&self) -> Option<f64> {
-        let hits = self.rise(|it| it.reads.cache_hits);
-        ratio(hits, hits + self.rise(|it| it.reads.cache_misses))
+        let hits = self.delta(|it| it.reads.cache_hits);
+        ratio(hits, hits + self.delta(|it| it.reads.cache_misses))
     }
 
     /// SSTable bytes written per byte of keys and values flushed. Excludes the WAL.
     pub(crate) fn write_amplification(&self) -> Option<f64> {
-        let flushed = self.rise(|it| it.lifetime.flushed_bytes);
-        let written = flushed + self.rise(|it| it.lifetime.compacted_bytes_out);
-        ratio(written, self.rise(|it| it.lifetime.user_bytes))
+        let flushed = self.delta(|it| it.lifetime.flushed_bytes);
+        let written = flushed + self.delta(|it| it.lifetime.compacted_bytes_out);
+        ratio(written, self.delta(|it| it.lifetime.user_bytes))
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
 
     /// Ratios cover only the increase between the two readings, and are `None` if there was none.
     #[test]
-    fn differences_are_those_of_counters() {
+    fn ratios_use_counter_deltas() {
         let mut before = Stats { syncs: 2, ..Stats::default() };
         before.reads.cache_hits = 1;
         let mut after = Stats { syncs: 6, sync_us: 100, ..Stats::default() };
@@ -121,7 +121,7 @@ mod tests {
         after.lifetime.compacted_bytes_out = 12;
         let none = StatsChange { before: after.clone(), after: after.clone() };
         let change = StatsChange { before, after };
-        assert_eq!((change.rise(|it| it.syncs), change.rise(|it| it.reads.cache_hits)), (4, 3));
+        assert_eq!((change.delta(|it| it.syncs), change.delta(|it| it.reads.cache_hits)), (4, 3));
         assert_eq!((change.sync_mean_us(), change.cache_hit_rate()), (Some(25.0), Some(0.75)));
         assert_eq!(change.write_amplification(), Some(2.0));
         assert_eq!((none.sync_mean_us(), none.cache_hit_rate()), (None, None));
@@ -139,17 +139,17 @@ mod tests {
             half.record(us * 1000);
         }
         all.add(&rest);
-        let told = all.percentiles().expect("some");
-        assert_eq!(told.samples, 1000);
-        for (is, wanted) in [
-            (told.p50_us, 500.0),
-            (told.p99_us, 990.0),
-            (told.p999_us, 999.0),
-            (told.max_us, 1000.0),
+        let percentiles = all.percentiles().expect("some");
+        assert_eq!(percentiles.samples, 1000);
+        for (actual, expected) in [
+            (percentiles.p50_us, 500.0),
+            (percentiles.p99_us, 990.0),
+            (percentiles.p999_us, 999.0),
+            (percentiles.max_us, 1000.0),
         ] {
-            assert!((is / wanted - 1.0_f64).abs() < 0.01, "{is} is not {wanted}");
+            assert!((actual / expected - 1.0_f64).abs() < 0.01, "{actual} is not {expected}");
         }
         all.record(u64::MAX);
-        assert!(all.percentiles().is_some_and(|told| told.max_us > 3.5e9));
+        assert!(all.percentiles().is_some_and(|percentiles| percentiles.max_us > 3.5e9));
     }
 }

@@ -16,7 +16,7 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
 use super::figures::{Latency, Percentiles};
-use super::stream::{Values, numbers};
+use super::stream::{Values, lane_rng};
 use crate::runtime::Runtime;
 use crate::runtime::inline::SplitMix64;
 use crate::text::parse_duration;
@@ -110,7 +110,7 @@ impl std::fmt::Display for CommandMix {
 
 /// Generates key numbers with the chosen distribution.
 #[derive(Debug)]
-struct KeyDrawer {
+struct KeyGenerator {
     how: KeyDraw,
     count: u64,
     next: u64,
@@ -121,11 +121,11 @@ struct KeyDrawer {
 /// The exponent of the Zipf distribution.
 const THETA: f64 = 0.99;
 
-impl KeyDrawer {
-    fn new(how: KeyDraw, count: u64, seed: u64) -> KeyDrawer {
+impl KeyGenerator {
+    fn new(how: KeyDraw, count: u64, seed: u64) -> KeyGenerator {
         let terms = if how == KeyDraw::Zipf { count } else { 0 };
         let zeta = (1..=terms).map(|rank| (rank as f64).powf(-THETA)).sum();
-        KeyDrawer { how, count, next: 0, zeta, random: numbers(seed, 0) }
+        KeyGenerator { how, count, next: 0, zeta, random: lane_rng(seed, 0) }
     }
 
     /// Zipf ranks are drawn as in "Quickly generating billion-record synthetic databases" by Gray et al.
@@ -179,7 +179,7 @@ struct LoadClient {
 /// Generates the requests for all connections.
 struct Sender<'a> {
     settings: &'a LoadSettings,
-    drawer: KeyDrawer,
+    drawer: KeyGenerator,
     random: SplitMix64,
     values: Values,
 }
@@ -204,7 +204,7 @@ impl Sender<'_> {
 }
 
 /// The load test fails if no reply arrives for this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Puts load on a server until `duration` has passed or `requests` requests have been answered.
 ///
@@ -229,9 +229,9 @@ pub(crate) fn load(
         let (output, input, due_ns) = Default::default();
         clients.push(LoadClient { stream, output, input, due_ns, is_writable: true });
     }
-    let drawer = KeyDrawer::new(settings.draw, keys.max(1), seed);
+    let drawer = KeyGenerator::new(settings.draw, keys.max(1), seed);
     let mut sender =
-        Sender { settings, drawer, random: numbers(seed, 1), values: Values::new(value_size) };
+        Sender { settings, drawer, random: lane_rng(seed, 1), values: Values::new(value_size) };
     let (mut latency, mut report) = (Latency::default(), LoadReport::default());
     let step_ns = settings.rate.map(|rate| 1_000_000_000 / rate.max(1));
     let began_ns = runtime.monotonic_ns();
@@ -241,8 +241,8 @@ pub(crate) fn load(
     loop {
         let now_ns = runtime.monotonic_ns();
         let is_over = now_ns >= end_ns || sent >= requests;
-        if let (Some(step_ns), Some(patience)) = (step_ns, settings.give_up) {
-            let late_ns = now_ns.saturating_sub(next_ns + patience.as_nanos() as u64);
+        if let (Some(step_ns), Some(give_up)) = (step_ns, settings.give_up) {
+            let late_ns = now_ns.saturating_sub(next_ns + give_up.as_nanos() as u64);
             report.unsent += late_ns / step_ns;
             next_ns += late_ns / step_ns * step_ns;
         }
@@ -268,7 +268,7 @@ pub(crate) fn load(
         if is_over && waiting == 0 {
             break;
         }
-        if now_ns > answered_ns + PATIENCE.as_nanos() as u64 {
+        if now_ns > answered_ns + REPLY_TIMEOUT.as_nanos() as u64 {
             return Err(ErrorKind::TimedOut.into());
         }
         // The shortest nonzero poll timeout is a millisecond, in which many requests may become
@@ -284,13 +284,13 @@ pub(crate) fn load(
         }
         for event in &events {
             let client = &mut clients[event.token().0];
-            client.notice(event)?;
+            client.on_event(event)?;
             let now_ns = runtime.monotonic_ns();
-            while let Some(is_refusal) = client.take_answer() {
+            while let Some(is_error) = client.take_reply() {
                 let due_ns = client.due_ns.pop_front().unwrap_or(now_ns);
                 latency.record(now_ns.saturating_sub(due_ns));
                 report.answers += 1;
-                report.refusals += u64::from(is_refusal);
+                report.refusals += u64::from(is_error);
                 answered_ns = now_ns;
             }
         }
@@ -317,15 +317,15 @@ impl LoadClient {
     }
 
     /// Handles a readiness event, and reads all available input.
-    fn notice(&mut self, event: &Event) -> io::Result<()> {
+    fn on_event(&mut self, event: &Event) -> io::Result<()> {
         self.is_writable |= event.is_writable();
-        let mut piece = [0; 16 << 10];
+        let mut chunk = [0; 16 << 10];
         while event.is_readable() {
-            match self.stream.read(&mut piece) {
+            match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(size) => {
-                    self.input.extend_from_slice(&piece[..size]);
-                    if size < piece.len() {
+                    self.input.extend_from_slice(&chunk[..size]);
+                    if size < chunk.len() {
                         break;
                     }
                 }
@@ -338,7 +338,7 @@ impl LoadClient {
     }
 
     /// Removes the first reply if it is complete, and returns whether it is an error.
-    fn take_answer(&mut self) -> Option<bool> {
+    fn take_reply(&mut self) -> Option<bool> {
         let line = self.input.iter().position(|byte| *byte == b'\n')? + 1;
         let first = self.input[0];
         let digits = str::from_utf8(&self.input[1..line]).unwrap_or_default().trim_end();
@@ -361,9 +361,9 @@ mod tests {
     /// Counts the draws per key: sequential and uniform draws are even, and Zipf draws favour a few
     /// keys.
     #[test]
-    fn keys_are_drawn_as_asked() {
+    fn keys_follow_the_chosen_distribution() {
         let counts = |how| {
-            let (mut drawer, mut counts) = (KeyDrawer::new(how, 100, 7), vec![0; 100]);
+            let (mut drawer, mut counts) = (KeyGenerator::new(how, 100, 7), vec![0; 100]);
             (0..100_000).for_each(|_| counts[drawer.draw() as usize] += 1);
             counts.sort_unstable_by(|a, b| b.cmp(a));
             counts
@@ -379,9 +379,9 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_read_and_kept() {
+    fn a_command_mix_is_parsed_and_followed() {
         let mix = CommandMix::parse("get=3,set").unwrap();
-        let (mut random, mut gets) = (numbers(1, 1), 0);
+        let (mut random, mut gets) = (lane_rng(1, 1), 0);
         (0..10_000).for_each(|_| gets += u64::from(mix.draw(&mut random) == LoadCommand::Get));
         assert!((7300..7700).contains(&gets), "{gets}");
         assert!(

@@ -28,7 +28,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use conduct::{Second, WorkloadWatch};
+pub(crate) use conduct::{Second, WorkloadObserver};
 pub(crate) use figures::{Percentiles, StatsChange, stalls};
 #[cfg(feature = "server")]
 pub(crate) use load::{LoadSettings, load};
@@ -120,9 +120,9 @@ impl Bench {
             return Ok(None);
         }
         let is_empty = self.open()?.stats().last_seqno.0 == 0;
-        let wanted = self.value_size(workload);
+        let needed_size = self.value_size(workload);
         let others = |all: &Vec<Written>| {
-            let loaded = |one: &Written| one.workload.fills_all() && one.value_size == wanted;
+            let loaded = |one: &Written| one.workload.fills_all() && one.value_size == needed_size;
             let deletes = |one: &Written| one.workload == Workload::DeleteRandom;
             !all.first().is_some_and(loaded) || all.iter().any(deletes)
         };
@@ -136,7 +136,7 @@ impl Bench {
         &mut self,
         workload: Workload,
         like: Option<Workload>,
-        watch: &mut dyn WorkloadWatch,
+        observer: &mut dyn WorkloadObserver,
     ) -> Result<WorkloadReport> {
         let is_fresh = workload.is_fresh() && !self.settings.use_existing;
         let db = if is_fresh { self.begin_empty()? } else { self.open()? };
@@ -144,26 +144,26 @@ impl Bench {
         let (before, usage) = (db.stats(), Usage::now());
         self.run_count += 1;
         let value_size = self.value_size(like.unwrap_or(workload));
-        let ran = match workload.kind() {
+        let results = match workload.kind() {
             WorkloadKind::Ops | WorkloadKind::Scan => {
-                self.work(&db, workload, value_size, watch)?
+                self.run_threads(&db, workload, value_size, observer)?
             }
-            WorkloadKind::Upkeep => self.upkeep(&db, workload, watch)?,
+            WorkloadKind::Maintenance => self.run_maintenance(&db, workload, observer)?,
         };
-        let tally = ThreadCounts::sum(&ran.tallies);
-        let asks = workload.asks();
+        let tally = ThreadCounts::sum(&results.tallies);
+        let does_lookups = workload.does_lookups();
         Ok(WorkloadReport {
             workload,
             ops: tally.ops,
             seconds: tally.seconds(),
-            found: asks.then_some(tally.found),
+            found: does_lookups.then_some(tally.found),
             gets: tally.gets,
             bytes: tally.bytes,
             durability: workload.writes().then(|| self.settings.durability(workload)),
             sampled_every: self.settings.sample_every(workload),
             latency: tally.latency.percentiles(),
-            worst_second: ran.worst_second,
-            background_ops: ran.background.map(|tally| tally.ops),
+            worst_second: results.worst_second,
+            background_ops: results.background.map(|tally| tally.ops),
             stats: StatsChange { before, after: db.stats() },
             usage: Usage::now().since(&usage),
         })
@@ -212,13 +212,13 @@ impl Bench {
     }
 
     /// Runs a workload that is a single call to the store, and times it.
-    fn upkeep(
+    fn run_maintenance(
         &self,
         db: &Db,
         workload: Workload,
-        watch: &mut dyn WorkloadWatch,
-    ) -> Result<conduct::Ran> {
-        watch.tick(0, Some(1));
+        observer: &mut dyn WorkloadObserver,
+    ) -> Result<conduct::JobResults> {
+        observer.tick(0, Some(1));
         let began_ns = self.runtime.monotonic_ns();
         match workload {
             Workload::Flush => db.flush()?,
@@ -229,7 +229,7 @@ impl Bench {
         }
         let ended_ns = self.runtime.monotonic_ns();
         let tally = ThreadCounts { ops: 1, began_ns, ended_ns, ..ThreadCounts::new() };
-        Ok(conduct::Ran { tallies: vec![tally], background: None, worst_second: None })
+        Ok(conduct::JobResults { tallies: vec![tally], background: None, worst_second: None })
     }
 
     fn value_size(&self, workload: Workload) -> usize {
@@ -237,30 +237,30 @@ impl Bench {
     }
 
     /// Runs a workload on benchmark threads, and records its writes for verification.
-    fn work(
+    fn run_threads(
         &mut self,
         db: &Arc<Db>,
         workload: Workload,
         value_size: usize,
-        watch: &mut dyn WorkloadWatch,
-    ) -> Result<conduct::Ran> {
+        observer: &mut dyn WorkloadObserver,
+    ) -> Result<conduct::JobResults> {
         let jobs = self.jobs(db, workload, &Values::new(value_size));
         let all = jobs.front.iter().chain(&jobs.back);
         let streams: Vec<Stream> = all.map(|job| job.stream.clone()).collect();
-        let ran = conduct::conduct(jobs, &self.runtime, watch)?;
+        let results = conduct::run_jobs(jobs, &self.runtime, observer)?;
         if let Some(written) = &mut self.written
-            && (workload.writes() || ran.background.is_some())
+            && (workload.writes() || results.background.is_some())
         {
-            let taken = ran.tallies.iter().chain(&ran.background).map(|tally| tally.taken);
+            let taken = results.tallies.iter().chain(&results.background).map(|tally| tally.taken);
             let streams = streams.into_iter().zip(taken).collect();
             written.push(Written { workload, streams, value_size });
         }
-        Ok(ran)
+        Ok(results)
     }
 
     fn jobs(&self, db: &Arc<Db>, workload: Workload, values: &Values) -> conduct::Jobs {
         let settings = &self.settings;
-        let (total, space) = (settings.ops(workload), settings.space(workload));
+        let (total, space) = (settings.ops(workload), settings.key_count(workload));
         let first = self.run_count * LANES_PER_WORKLOAD;
         let job = |does: Workload, lane: u64, share: ThreadShare, sample_every: u64| ThreadJob {
             db: Arc::clone(db),

@@ -126,7 +126,7 @@ impl Settings {
     }
 
     /// The number of keys that the workload draws from.
-    pub(super) fn space(&self, workload: Workload) -> u64 {
+    pub(super) fn key_count(&self, workload: Workload) -> u64 {
         // As in other benchmarks, `fillsync` uses only a thousandth of the keys, because synced
         // writes are slow.
         if workload == Workload::FillSync { (self.num / 1000).max(1) } else { self.num }
@@ -134,10 +134,10 @@ impl Settings {
 
     pub(super) fn ops(&self, workload: Workload) -> u64 {
         match (self.ops, self.duration) {
-            _ if workload.walks() => self.space(workload),
+            _ if workload.is_full_pass() => self.key_count(workload),
             (Some(ops), _) => ops,
             (None, Some(_)) => u64::MAX,
-            (None, None) => self.space(workload),
+            (None, None) => self.key_count(workload),
         }
     }
 

@@ -35,14 +35,14 @@ pub(crate) enum KeyOp {
 
 /// Builds keys in a reused buffer, in which only the number changes.
 #[derive(Clone, Debug)]
-pub(crate) struct KeySpelling {
+pub(crate) struct KeyBuilder {
     bytes: Vec<u8>,
 }
 
-impl KeySpelling {
+impl KeyBuilder {
     /// Creates a builder for keys of `size` bytes, which must be at least [`KEY_SIZE_MIN`].
-    pub(crate) fn new(size: usize) -> KeySpelling {
-        KeySpelling { bytes: vec![PADDING; size + 1] }
+    pub(crate) fn new(size: usize) -> KeyBuilder {
+        KeyBuilder { bytes: vec![PADDING; size + 1] }
     }
 
     /// The key for a number.
@@ -68,7 +68,7 @@ impl KeySpelling {
 
 /// Returns the random number generator for a lane (an independent random stream). Adjacent lanes
 /// are uncorrelated.
-pub(super) fn numbers(seed: u64, lane: u64) -> SplitMix64 {
+pub(super) fn lane_rng(seed: u64, lane: u64) -> SplitMix64 {
     let mixed = SplitMix64::new(seed.wrapping_mul(0xd134_2543_de82_ef95) ^ lane).next_u64();
     SplitMix64::new(mixed)
 }
@@ -105,7 +105,7 @@ impl ThreadShare {
 #[derive(Clone, Debug)]
 pub(crate) struct Stream {
     pub(super) workload: Workload,
-    dice: SplitMix64,
+    rng: SplitMix64,
     share: ThreadShare,
     shuffle: Shuffle,
     /// Operations taken so far.
@@ -119,7 +119,7 @@ impl Stream {
     pub(crate) fn new(workload: Workload, seed: u64, lane: u64, share: ThreadShare) -> Stream {
         Stream {
             workload,
-            dice: numbers(seed, lane),
+            rng: lane_rng(seed, lane),
             // All threads need the same order, whatever their lane.
             shuffle: Shuffle::new(share.space, seed),
             share,
@@ -129,7 +129,7 @@ impl Stream {
     }
 
     fn random(&mut self) -> u64 {
-        self.dice.below(self.share.space)
+        self.rng.below(self.share.space)
     }
 
     /// Returns the next key of the share, or a random key of the share once all have been written.
@@ -143,17 +143,17 @@ impl Stream {
 
     /// Returns a random key of the share that has already been written.
     fn earlier(&mut self) -> u64 {
-        self.share.first + self.dice.below(self.next - self.share.first)
+        self.share.first + self.rng.below(self.next - self.share.first)
     }
 
     fn write_heavy(&mut self) -> KeyOp {
-        let draw = self.dice.below(100);
+        let draw = self.rng.below(100);
         if self.next == self.share.first {
             return KeyOp::Put(self.sequential());
         }
         match draw {
             0..5 => KeyOp::Get(self.earlier()),
-            _ if self.dice.below(OVERWRITE_ONE_IN) == 0 => KeyOp::Put(self.earlier()),
+            _ if self.rng.below(OVERWRITE_ONE_IN) == 0 => KeyOp::Put(self.earlier()),
             _ => KeyOp::Put(self.sequential()),
         }
     }
@@ -163,7 +163,7 @@ impl Iterator for Stream {
     type Item = KeyOp;
 
     fn next(&mut self) -> Option<KeyOp> {
-        let walked = self.workload.walks() && self.next == self.share.end;
+        let walked = self.workload.is_full_pass() && self.next == self.share.end;
         let empty = self.share.first == self.share.end;
         if self.taken >= self.share.ops || walked || empty {
             return None;
@@ -172,11 +172,11 @@ impl Iterator for Stream {
         use Workload::*;
         Some(match self.workload {
             A => self.write_heavy(),
-            B => match self.dice.below(100) {
+            B => match self.rng.below(100) {
                 0..95 => KeyOp::Get(self.random()),
                 _ => KeyOp::Put(self.random()),
             },
-            C => match self.dice.below(100) {
+            C => match self.rng.below(100) {
                 0..99 => KeyOp::GetAbsent(self.random()),
                 _ => KeyOp::Get(self.random()),
             },
@@ -209,7 +209,7 @@ struct Shuffle {
 impl Shuffle {
     fn new(space: u64, seed: u64) -> Shuffle {
         let bits = (64 - space.saturating_sub(1).leading_zeros()).max(1);
-        Shuffle { space, bits, offset: numbers(seed, u64::MAX).next_u64() }
+        Shuffle { space, bits, offset: lane_rng(seed, u64::MAX).next_u64() }
     }
 
     fn at(&self, number: u64) -> u64 {
@@ -238,7 +238,7 @@ impl Shuffle {
 const POOL_SIZE: usize = 1 << 20;
 
 /// The size of a chunk of the pool. A chunk is random printable bytes, followed by a copy of them.
-const PIECE_SIZE: usize = 100;
+const CHUNK_SIZE: usize = 100;
 
 /// Generates values of one size as consecutive slices of a pool that is much larger than a block.
 ///
@@ -254,10 +254,10 @@ pub(crate) struct Values {
 impl Values {
     /// Creates a deterministic generator of values of `size` bytes.
     pub(crate) fn new(size: usize) -> Values {
-        let mut dice = numbers(301, 0);
+        let mut rng = lane_rng(301, 0);
         let mut pool = Vec::new();
         while pool.len() < POOL_SIZE.max(size) {
-            let half: Vec<u8> = (0..PIECE_SIZE / 2).map(|_| b' ' + dice.below(95) as u8).collect();
+            let half: Vec<u8> = (0..CHUNK_SIZE / 2).map(|_| b' ' + rng.below(95) as u8).collect();
             pool.extend_from_slice(&half);
             pool.extend_from_slice(&half);
         }
@@ -300,7 +300,7 @@ mod tests {
 
     /// Tests key spaces of many sizes around powers of two, with one thread and with three.
     #[test]
-    fn a_walk_takes_every_key_once_whatever_the_threads() {
+    fn a_fill_writes_every_key_once_with_any_thread_count() {
         for space in (1..70).chain([1000, 1023, 1024, 1025]) {
             for workload in [Workload::FillSeq, Workload::FillUniqueRandom] {
                 for threads in [1, 3] {
@@ -321,11 +321,11 @@ mod tests {
 
     /// Counts the operations in the fixed workloads.
     #[test]
-    fn the_fixed_workloads_are_what_they_are_said_to_be() {
-        let share = |ops: &[KeyOp], wanted: fn(&KeyOp) -> bool| {
-            ops.iter().filter(|op| wanted(op)).count() as f64 / ops.len() as f64
+    fn the_fixed_workloads_have_the_documented_mix() {
+        let share = |ops: &[KeyOp], predicate: fn(&KeyOp) -> bool| {
+            ops.iter().filter(|op| predicate(op)).count() as f64 / ops.len() as f64
         };
-        let near = |share: f64, wanted: f64| (share - wanted).abs() < 0.01;
+        let near = |share: f64, expected: f64| (share - expected).abs() < 0.01;
         let a = stream(Workload::A, 1, 0, 1, 100_000);
         assert!(near(share(&a, |op| matches!(op, KeyOp::Put(_))), 0.95));
         let puts: Vec<KeyOp> = a.iter().copied().filter(|op| matches!(op, KeyOp::Put(_))).collect();
@@ -344,7 +344,7 @@ mod tests {
 
     /// Draws are uniform: each quarter of the keys gets its share, within a percent.
     #[test]
-    fn draws_are_even() {
+    fn random_keys_are_uniform() {
         let ops = stream(Workload::ReadRandom, 5, 0, 1, 100_000);
         let mut quarters = [0; 4];
         for op in ops {
@@ -356,7 +356,7 @@ mod tests {
 
     /// Threads draw different keys.
     #[test]
-    fn threads_have_lanes_of_their_own() {
+    fn threads_have_independent_streams() {
         let [one, two] = [0, 1].map(|t| stream(Workload::Overwrite, 5, t, 2, 1000));
         assert_ne!(one, two);
     }
@@ -364,8 +364,8 @@ mod tests {
     /// Keys sort like their numbers and can be parsed. An absent key sorts between two adjacent
     /// keys.
     #[test]
-    fn keys_are_numbers_in_their_order() {
-        let mut keys = KeySpelling::new(16);
+    fn keys_sort_in_numeric_order() {
+        let mut keys = KeyBuilder::new(16);
         let spelled: Vec<Vec<u8>> =
             [0, 1, 255, 256, 1 << 40, u64::MAX].map(|n| keys.key(n).to_vec()).to_vec();
         assert!(spelled.is_sorted());
@@ -381,7 +381,7 @@ mod tests {
     /// The halves of a chunk are equal, and chunks differ. The pool wraps around at its end, and
     /// grows for a value that is larger than the default pool.
     #[test]
-    fn values_are_half_repetition() {
+    fn values_are_half_compressible() {
         let mut values = Values::new(100);
         let first = values.take().to_vec();
         assert_eq!(first[..50], first[50..]);

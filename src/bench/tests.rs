@@ -12,7 +12,7 @@ struct Silent {
     seconds: Vec<Second>,
 }
 
-impl WorkloadWatch for Silent {
+impl WorkloadObserver for Silent {
     fn tick(&mut self, _: u64, _: Option<u64>) -> bool {
         true
     }
@@ -42,23 +42,23 @@ fn small(num: u64) -> Settings {
 
 #[track_caller]
 fn run(bench: &mut Bench, workload: Workload) -> WorkloadReport {
-    let mut watch = Silent::default();
+    let mut observer = Silent::default();
     if let Some(load) = bench.prepare(workload).expect("a store") {
-        bench.run(load, Some(workload), &mut watch).expect("a load");
+        bench.run(load, Some(workload), &mut observer).expect("a load");
     }
-    let report = bench.run(workload, None, &mut watch).expect("a workload");
-    let told: u64 = watch.seconds.iter().map(|second| second.ops).sum();
-    assert!(told >= report.ops, "{workload}: the seconds have {told} of {}", report.ops);
+    let report = bench.run(workload, None, &mut observer).expect("a workload");
+    let reported: u64 = observer.seconds.iter().map(|second| second.ops).sum();
+    assert!(reported >= report.ops, "{workload}: the seconds have {reported} of {}", report.ops);
     report
 }
 
 /// Checks what each workload writes and finds, starting from a store with all keys.
 #[test]
-fn workloads_do_what_they_say() {
+fn workloads_write_and_find_the_expected_keys() {
     let mut bench = bench(small(2000));
     let fill = run(&mut bench, Workload::FillSeq);
     assert_eq!((fill.ops, fill.bytes, fill.found), (2000, 2000 * 116, None));
-    assert!(fill.stats.after.flushes > 0 && fill.stats.rise(|it| it.wal_bytes) > 2000 * 116);
+    assert!(fill.stats.after.flushes > 0 && fill.stats.delta(|it| it.wal_bytes) > 2000 * 116);
     let read = run(&mut bench, Workload::ReadRandom);
     assert_eq!((read.ops, read.gets, read.found), (2000, 2000, Some(2000)));
     assert_eq!(run(&mut bench, Workload::ReadMissing).found, Some(0));
@@ -69,12 +69,12 @@ fn workloads_do_what_they_say() {
     assert_eq!((seek.ops, seek.found), (2000, Some(2000)));
     assert!(seek.bytes > 1900 * 50 * 116 && seek.bytes <= 2000 * 50 * 116);
     assert_eq!(run(&mut bench, Workload::Overwrite).ops, 2000);
-    assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: 2000 });
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 2000 });
     assert_eq!(run(&mut bench, Workload::DeleteRandom).ops, 2000);
     let left = run(&mut bench, Workload::ReadSeq).ops;
     // With 2000 draws, the chance that a key is never drawn is 1 in e.
     assert!((650..820).contains(&left), "{left}");
-    assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: left });
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: left });
     bench.close().expect("a good end");
 }
 
@@ -87,10 +87,10 @@ fn a_fill_begins_with_an_empty_store() {
     run(&mut bench, Workload::FillRandom);
     let there = run(&mut bench, Workload::ReadSeq).ops;
     assert!((1180..1350).contains(&there), "{there}");
-    assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: there });
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: there });
     let sync = run(&mut bench, Workload::FillSync);
     assert_eq!((sync.ops, sync.durability), (2, Some(Durability::Sync)));
-    assert!(sync.stats.rise(|it| it.syncs) >= 2);
+    assert!(sync.stats.delta(|it| it.syncs) >= 2);
 }
 
 /// B and C find all keys with values of the right size, whatever the store held before. A finds
@@ -109,7 +109,7 @@ fn the_fixed_workloads_have_the_store_they_need() {
     let found = c.found.expect("it asks");
     assert_eq!((c.ops, c.gets), (2000, 2000));
     assert!((5..50).contains(&found), "{found}");
-    assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: 2000 });
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 2000 });
     run(&mut bench, Workload::DeleteRandom);
     assert_eq!(bench.prepare(Workload::C).expect("a store"), Some(Workload::FillUniqueRandom));
 }
@@ -120,16 +120,16 @@ fn threads_and_batches_change_nothing_about_what_is_written() {
     let mut bench = bench(Settings { threads: 3, batch: 7, ..small(1000) });
     let fill = run(&mut bench, Workload::FillUniqueRandom);
     assert_eq!(fill.ops, 1000);
-    assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: 1000 });
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 1000 });
     let read = run(&mut bench, Workload::ReadWhileWriting);
     assert_eq!((read.ops, read.found), (1000, Some(1000)));
     assert!(read.background_ops.is_some());
-    assert_eq!(bench.verify().expect("a scan"), Verification::Sound { keys: 1000 });
+    assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 1000 });
 }
 
 /// `--ops` limits random reads to a quarter of the keys, but does not limit fills and scans.
 #[test]
-fn a_limit_of_operations_holds_for_all_but_walks() {
+fn the_operation_limit_does_not_apply_to_full_passes() {
     let mut bench = bench(Settings { ops: Some(500), ..small(2000) });
     assert_eq!(run(&mut bench, Workload::FillSeq).ops, 2000);
     assert_eq!(run(&mut bench, Workload::ReadRandom).ops, 500);
@@ -143,16 +143,16 @@ fn verification_finds_a_wrong_store() {
         let mut bench = bench(small(100));
         run(&mut bench, Workload::FillSeq);
         spoil(&bench.open().expect("open"));
-        let Verification::Wrong(text) = bench.verify().expect("a scan") else {
+        let Verification::Mismatch(text) = bench.verify().expect("a scan") else {
             panic!("not found")
         };
         text
     };
-    let key = |number| stream::KeySpelling::new(16).key(number).to_vec();
+    let key = |number| stream::KeyBuilder::new(16).key(number).to_vec();
     assert!(key(1) < key(2));
-    let text = verdict(|db| drop(db.delete(stream::KeySpelling::new(16).key(7))));
+    let text = verdict(|db| drop(db.delete(stream::KeyBuilder::new(16).key(7))));
     assert_eq!(text, "100 keys were written, 99 are there");
-    let text = verdict(|db| drop(db.put(stream::KeySpelling::new(16).key(100), "x")));
+    let text = verdict(|db| drop(db.put(stream::KeyBuilder::new(16).key(100), "x")));
     assert!(text.starts_with("nobody has written the key"), "{text}");
     let text = verdict(|db| drop(db.put("zebra", "x")));
     assert!(text.contains("zebra"), "{text}");
@@ -161,7 +161,7 @@ fn verification_finds_a_wrong_store() {
 /// Every n-th operation is timed, starting with the first. A sampling interval of 0 disables
 /// timing.
 #[test]
-fn sampling_is_as_asked_for() {
+fn latency_is_sampled_at_the_configured_interval() {
     for (every, samples) in [(Some(1), Some(160)), (Some(16), Some(10)), (Some(0), None)] {
         let mut bench = bench(Settings { sample: every, ..small(160) });
         let report = run(&mut bench, Workload::FillRandom);
@@ -176,7 +176,7 @@ fn sampling_is_as_asked_for() {
 
 /// Invalid settings are rejected before anything is opened.
 #[test]
-fn impossible_settings_are_refused() {
+fn invalid_settings_are_rejected() {
     for settings in [
         small(0),
         Settings { threads: 0, ..small(1) },
@@ -192,7 +192,7 @@ fn impossible_settings_are_refused() {
 
 /// Every workload name parses, and the error for an unknown name lists the valid names.
 #[test]
-fn workloads_are_known_by_name() {
+fn workload_names_parse() {
     for workload in <Workload as clap::ValueEnum>::value_variants() {
         assert_eq!(clap::ValueEnum::from_str(workload.name(), false), Ok(*workload));
     }
@@ -205,7 +205,7 @@ fn workloads_are_known_by_name() {
 
 /// A store that was not empty at the start is never replaced.
 #[test]
-fn a_store_that_was_there_is_not_emptied() {
+fn an_existing_store_is_not_emptied() {
     let vfs: Arc<dyn Vfs> = Arc::new(SimVfs::new());
     let runtime: Arc<dyn Runtime> = Arc::new(InlineRuntime::new(1));
     let options = Options::new().vfs(vfs).runtime(Arc::clone(&runtime));

@@ -1,7 +1,7 @@
 //! Verifies that the store holds exactly the keys that the benchmark wrote.
 
 use super::Written;
-use super::stream::{KeyOp, KeySpelling};
+use super::stream::{KeyBuilder, KeyOp};
 use crate::{Db, Result};
 
 /// One in this many pairs is also read by a get.
@@ -11,7 +11,7 @@ const SAMPLE_EVERY: u64 = 101;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verification {
     /// The store holds exactly the keys that were written.
-    Sound {
+    Correct {
         /// Number of keys.
         keys: u64,
     },
@@ -22,7 +22,7 @@ pub(crate) enum Verification {
         keys: u64,
     },
     /// Verification failed, for the given reason.
-    Wrong(String),
+    Mismatch(String),
 }
 
 /// Replays the streams, and returns for each key number whether the key must exist.
@@ -44,8 +44,8 @@ pub(super) fn expected(space: u64, written: &[Written]) -> Vec<bool> {
 
 /// Scans the store, and compares its keys with `expected`.
 pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Result<Verification> {
-    let keys = KeySpelling::new(key_size);
-    let wrong = |what| Ok(Verification::Wrong(what));
+    let keys = KeyBuilder::new(key_size);
+    let wrong = |what| Ok(Verification::Mismatch(what));
     let mut count = 0;
     let mut last = Vec::new();
     for pair in db.iter() {
@@ -66,9 +66,13 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
         count += 1;
         last = key;
     }
-    match expected.map(|all| all.iter().filter(|is_there| **is_there).count() as u64) {
+    match expected.map(|all| all.iter().filter(|exists| **exists).count() as u64) {
         None => Ok(Verification::Readable { keys: count }),
-        Some(wanted) if wanted == count => Ok(Verification::Sound { keys: count }),
-        Some(wanted) => wrong(format!("{wanted} keys were written, {count} are there")),
+        Some(expected_count) if expected_count == count => {
+            Ok(Verification::Correct { keys: count })
+        }
+        Some(expected_count) => {
+            wrong(format!("{expected_count} keys were written, {count} are there"))
+        }
     }
 }

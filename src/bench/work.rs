@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use super::figures::Latency;
-use super::stream::{KeyOp, KeySpelling, Stream, Values};
+use super::stream::{KeyBuilder, KeyOp, Stream, Values};
 use super::workload::Workload;
 use crate::runtime::Runtime;
 use crate::{Db, Durability, Error, Result, WriteBatch};
@@ -81,8 +81,8 @@ impl ThreadCounts {
 impl ThreadJob {
     /// Runs until the work is done, `controls.stop` is set, or the store returns an error.
     pub(super) fn run(self, controls: &Controls) -> ThreadCounts {
-        let hand = ThreadAtWork {
-            keys: KeySpelling::new(self.key_size),
+        let thread = ThreadState {
+            keys: KeyBuilder::new(self.key_size),
             copy: Vec::new(),
             pending: WriteBatch::new(),
             tally: ThreadCounts::new(),
@@ -91,14 +91,14 @@ impl ThreadJob {
             job: &self,
             controls,
         };
-        hand.run()
+        thread.run()
     }
 }
 
 /// The state of a running benchmark thread.
-struct ThreadAtWork<'a> {
+struct ThreadState<'a> {
     job: &'a ThreadJob,
-    keys: KeySpelling,
+    keys: KeyBuilder,
     values: Values,
     /// A buffer for the values read after a seek.
     copy: Vec<u8>,
@@ -109,7 +109,7 @@ struct ThreadAtWork<'a> {
     tally: ThreadCounts,
 }
 
-impl ThreadAtWork<'_> {
+impl ThreadState<'_> {
     fn run(mut self) -> ThreadCounts {
         self.tally.began_ns = self.job.clock.monotonic_ns();
         let worked = match self.job.stream.workload {
@@ -130,9 +130,9 @@ impl ThreadAtWork<'_> {
             self.tally.taken += 1;
             match op {
                 KeyOp::Put(_) | KeyOp::Delete(_) => self.write(op)?,
-                KeyOp::Get(number) => self.timed(|hand| hand.get(number, false))?,
-                KeyOp::GetAbsent(number) => self.timed(|hand| hand.get(number, true))?,
-                KeyOp::Seek(number) => self.timed(|hand| hand.seek(number))?,
+                KeyOp::Get(number) => self.timed(|thread| thread.get(number, false))?,
+                KeyOp::GetAbsent(number) => self.timed(|thread| thread.get(number, true))?,
+                KeyOp::Seek(number) => self.timed(|thread| thread.seek(number))?,
             }
             self.controls.done.store(self.tally.ops, Relaxed);
         }
@@ -172,14 +172,14 @@ impl ThreadAtWork<'_> {
     /// whole; for larger batches, the commit is timed.
     fn write(&mut self, op: KeyOp) -> Result<()> {
         if self.job.batch == 1 {
-            return self.timed(|hand| {
-                hand.add(op);
-                hand.commit()
+            return self.timed(|thread| {
+                thread.add(op);
+                thread.commit()
             });
         }
         self.add(op);
         let is_full = self.pending.len() as u64 == self.job.batch;
-        if is_full { self.timed(ThreadAtWork::commit) } else { Ok(()) }
+        if is_full { self.timed(ThreadState::commit) } else { Ok(()) }
     }
 
     /// Adds a put or a delete to the batch.
@@ -216,10 +216,10 @@ impl ThreadAtWork<'_> {
     /// Seeks and reads the following pairs. Like an application, uses a new cursor each time and
     /// copies the values.
     fn seek(&mut self, number: u64) -> Result<()> {
-        let wanted = self.keys.key(number);
+        let target = self.keys.key(number);
         let mut cursor = self.job.db.cursor();
-        cursor.seek(wanted)?;
-        self.tally.found += u64::from(cursor.key() == wanted);
+        cursor.seek(target)?;
+        self.tally.found += u64::from(cursor.key() == target);
         for _ in 0..SEEK_PAIRS {
             if !cursor.valid() {
                 break;

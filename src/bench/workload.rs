@@ -61,7 +61,7 @@ pub(crate) enum WorkloadKind {
     /// One thread scans the whole store.
     Scan,
     /// A single call to the store.
-    Upkeep,
+    Maintenance,
 }
 
 use Workload::*;
@@ -76,7 +76,7 @@ impl Workload {
     pub(crate) fn kind(self) -> WorkloadKind {
         match self {
             ReadSeq | ReadReverse => WorkloadKind::Scan,
-            Flush | Compact | WaitCompact | Stats => WorkloadKind::Upkeep,
+            Flush | Compact | WaitCompact | Stats => WorkloadKind::Maintenance,
             _ => WorkloadKind::Ops,
         }
     }
@@ -93,7 +93,7 @@ impl Workload {
 
     /// Whether the workload needs a store that already has data.
     pub(crate) fn needs_data(self) -> bool {
-        !self.is_fresh() && self.kind() != WorkloadKind::Upkeep
+        !self.is_fresh() && self.kind() != WorkloadKind::Maintenance
     }
 
     /// Whether the workload writes to the store.
@@ -107,12 +107,12 @@ impl Workload {
     }
 
     /// Whether the workload visits every key once and then ends.
-    pub(super) fn walks(self) -> bool {
+    pub(super) fn is_full_pass(self) -> bool {
         self.fills_all() || self.kind() == WorkloadKind::Scan
     }
 
     /// Whether the workload looks up keys, and so reports how many it found.
-    pub(super) fn asks(self) -> bool {
+    pub(super) fn does_lookups(self) -> bool {
         self.is_fixed() || matches!(self, ReadRandom | ReadMissing | SeekRandom | ReadWhileWriting)
     }
 

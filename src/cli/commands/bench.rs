@@ -57,7 +57,7 @@ pub(super) fn bench(args: &Args, wanted: &BenchArgs, out: &mut Output) -> Outcom
     }
     let verdict = if wanted.no_verify { None } else { Some(session.bench.verify()?) };
     session.bench.close()?;
-    if let Some(Verification::Wrong(what)) = verdict {
+    if let Some(Verification::Mismatch(what)) = verdict {
         return Err(CommandError::Damaged(format!("the store is not what was written: {what}")));
     }
     print::tables(&session.rows, out)?;

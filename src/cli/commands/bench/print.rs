@@ -60,21 +60,21 @@ pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> Outcome<()> {
         max_us: measured(latency.map(|it| it.max_us)),
         blocks_per_get: measured(blocks_per_get(report)),
         cache_hit_rate: measured(stats.cache_hit_rate()),
-        filter_negatives: stats.rise(|it| it.reads.filter_negative),
-        wal_bytes: stats.rise(|it| it.wal_bytes),
-        syncs: stats.rise(|it| it.syncs),
+        filter_negatives: stats.delta(|it| it.reads.filter_negative),
+        wal_bytes: stats.delta(|it| it.wal_bytes),
+        syncs: stats.delta(|it| it.syncs),
         sync_mean_us: measured(stats.sync_mean_us()),
         sync_p50_us: synced(stats.after.sync_times.p50_us),
         sync_p99_us: synced(stats.after.sync_times.p99_us),
-        flushes: stats.rise(|it| it.flushes),
-        flushed_bytes: stats.rise(|it| it.lifetime.flushed_bytes),
-        compactions: stats.rise(|it| it.lifetime.compactions),
-        compacted_bytes: stats.rise(|it| it.lifetime.compacted_bytes_out),
+        flushes: stats.delta(|it| it.flushes),
+        flushed_bytes: stats.delta(|it| it.lifetime.flushed_bytes),
+        compactions: stats.delta(|it| it.lifetime.compactions),
+        compacted_bytes: stats.delta(|it| it.lifetime.compacted_bytes_out),
         write_amplification: measured(stats.write_amplification()),
         read_amplification: stats.after.read_amplification,
         space_amplification_max: measured(stats.after.space_amplification),
-        stalls: stats.rise(|it| stalls(it).0),
-        stall_us: stats.rise(|it| stalls(it).1),
+        stalls: stats.delta(|it| stalls(it).0),
+        stall_us: stats.delta(|it| stalls(it).1),
         cpu_seconds: measured(usage.cpu_seconds),
         rss_peak_bytes: Nullable(usage.rss_peak_bytes),
         disk_read_bytes: Nullable(usage.disk_read_bytes),
@@ -86,7 +86,7 @@ pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> Outcome<()> {
 pub(super) fn line(row: &WorkloadRun) -> String {
     let report = &row.report;
     match report.workload.kind() {
-        WorkloadKind::Upkeep => format!("{}: {:.1} s", row.name, report.seconds),
+        WorkloadKind::Maintenance => format!("{}: {:.1} s", row.name, report.seconds),
         WorkloadKind::Ops | WorkloadKind::Scan => {
             let [p50, p99, ..] = latencies(report);
             format!("{}: {} ops/s, p50 {p50} us, p99 {p99} us", row.name, rounded(rate(report)))
@@ -123,16 +123,16 @@ fn costs(report: &WorkloadReport) -> String {
     [
         cell(blocks_per_get(report), 2),
         cell(stats.cache_hit_rate(), 3),
-        stats.rise(|it| it.reads.filter_negative).to_string(),
-        size(stats.rise(|it| it.wal_bytes)),
-        stats.rise(|it| it.syncs).to_string(),
+        stats.delta(|it| it.reads.filter_negative).to_string(),
+        size(stats.delta(|it| it.wal_bytes)),
+        stats.delta(|it| it.syncs).to_string(),
         cell(stats.sync_mean_us(), 0),
-        size(stats.rise(|it| it.lifetime.flushed_bytes)),
-        size(stats.rise(|it| it.lifetime.compacted_bytes_out)),
+        size(stats.delta(|it| it.lifetime.flushed_bytes)),
+        size(stats.delta(|it| it.lifetime.compacted_bytes_out)),
         cell(stats.write_amplification(), 2),
         after.read_amplification.to_string(),
         cell(after.space_amplification, 2),
-        cell(Some(stats.rise(|it| stalls(it).1) as f64 / 1000.0), 1),
+        cell(Some(stats.delta(|it| stalls(it).1) as f64 / 1000.0), 1),
         cell(report.usage.cpu_seconds, 2),
         report.usage.rss_peak_bytes.map_or("-".to_owned(), size),
     ]
@@ -146,7 +146,7 @@ pub(super) fn summary(
     out: &mut Output,
 ) -> Outcome<()> {
     let (verdict, keys, text) = match verdict {
-        Some(Verification::Sound { keys }) => {
+        Some(Verification::Correct { keys }) => {
             ("sound", Some(*keys), format!("verified: {keys} keys, exactly those written"))
         }
         Some(Verification::Readable { keys }) => {
@@ -167,7 +167,7 @@ pub(super) fn summary(
 
 /// Operations per second; `None` for workloads that are a single call.
 pub(super) fn rate(report: &WorkloadReport) -> Option<f64> {
-    let is_many = report.workload.kind() != WorkloadKind::Upkeep && report.seconds > 0.0;
+    let is_many = report.workload.kind() != WorkloadKind::Maintenance && report.seconds > 0.0;
     is_many.then(|| report.ops as f64 / report.seconds)
 }
 
@@ -177,7 +177,7 @@ fn mb_per_second(report: &WorkloadReport) -> Option<f64> {
 
 fn blocks_per_get(report: &WorkloadReport) -> Option<f64> {
     (report.gets > 0).then(|| {
-        let blocks = report.stats.rise(|it| it.reads.cache_hits + it.reads.blocks_read);
+        let blocks = report.stats.delta(|it| it.reads.cache_hits + it.reads.blocks_read);
         blocks as f64 / report.gets as f64
     })
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use crate::bench::{Second, WorkloadWatch};
+use crate::bench::{Second, WorkloadObserver};
 use crate::cli::{CommandError, Orderly, Outcome, ProgressBar};
 
 const HEADER: &str = "workload,second,ops,ops_per_second,memtable_bytes,immutable_memtables,\
@@ -42,7 +42,7 @@ pub(super) struct WorkloadWatcher<'a> {
     pub(super) failed: Option<CommandError>,
 }
 
-impl WorkloadWatch for WorkloadWatcher<'_> {
+impl WorkloadObserver for WorkloadWatcher<'_> {
     fn tick(&mut self, done: u64, total: Option<u64>) -> bool {
         self.progress.reach(done, total);
         self.failed.is_none() && self.orderly.check().is_ok()
