@@ -109,7 +109,7 @@ fn stretches(n: u64, tables: u64) -> u64 {
 }
 
 fn main() -> Result<()> {
-    let (count, rounds) = harness::extent(400_000, 5);
+    let (count, rounds) = harness::entries_and_rounds(400_000, 5);
 
     let temporary = tempfile::tempdir().expect("a directory for the tables");
     let mut dir = Dir { vfs: OsVfs, path: temporary.path(), next: 0 };

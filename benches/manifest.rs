@@ -14,11 +14,11 @@ use beachdb::{Db, Options};
 use harness::{cpu_ns, median};
 
 fn main() {
-    let asked: Vec<u64> = harness::numbers().collect();
-    let counts = match (harness::is_measuring(), asked.is_empty()) {
+    let requested: Vec<u64> = harness::numbers().collect();
+    let counts = match (harness::is_measuring(), requested.is_empty()) {
         (false, _) => vec![100],
         (true, true) => vec![10_000, 30_000, 100_000],
-        (true, false) => asked,
+        (true, false) => requested,
     };
     println!("{:>8} {:>10} {:>10} {:>10}   milliseconds", "tables", "open", "flush", "ingest");
     for count in counts {

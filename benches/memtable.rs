@@ -19,7 +19,7 @@ use harness::{Key, binary, cpu_ns, decimal, median, scatter};
 
 const VALUE: [u8; 100] = [b'v'; 100];
 
-type Spelling = fn(u64) -> Key;
+type KeyFormat = fn(u64) -> Key;
 
 /// The keys in write order, the same keys in read order, and keys that are never written.
 struct Workload {
@@ -131,11 +131,11 @@ fn workloads(count: u64) -> Vec<Workload> {
         order.sort_by_key(|n| scatter(n ^ salt << 40));
         order
     };
-    let workload = |name, order: Vec<u64>, spelling: Spelling| Workload {
+    let workload = |name, order: Vec<u64>, key_format: KeyFormat| Workload {
         name,
-        keys: order.iter().map(|n| spelling(2 * n)).collect(),
-        read_keys: shuffled(1).iter().map(|n| spelling(2 * n)).collect(),
-        absent: shuffled(2).iter().map(|n| spelling(2 * n + 1)).collect(),
+        keys: order.iter().map(|n| key_format(2 * n)).collect(),
+        read_keys: shuffled(1).iter().map(|n| key_format(2 * n)).collect(),
+        absent: shuffled(2).iter().map(|n| key_format(2 * n + 1)).collect(),
     };
     vec![
         workload("random, binary", shuffled(3), binary),
@@ -145,7 +145,7 @@ fn workloads(count: u64) -> Vec<Workload> {
 }
 
 fn main() {
-    let (count, rounds) = harness::extent(400_000, 7);
+    let (count, rounds) = harness::entries_and_rounds(400_000, 7);
 
     println!("{:<20} {:<10} {}", "", "", PHASES.map(|phase| format!("{phase:>9}")).concat());
     for workload in workloads(count) {

@@ -25,21 +25,22 @@ fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let mut words = arguments.iter().filter(|argument| !argument.starts_with("--"));
     let workload = words.next().map_or("all", String::as_str);
-    let asked = words.next().and_then(|count| count.parse().ok());
-    let count = |usual: u64| if harness::is_measuring() { asked.unwrap_or(usual) } else { 1000 };
-    let wanted = |name: &str| workload == "all" || workload == name;
+    let requested = words.next().and_then(|count| count.parse().ok());
+    let count =
+        |usual: u64| if harness::is_measuring() { requested.unwrap_or(usual) } else { 1000 };
+    let is_selected = |name: &str| workload == "all" || workload == name;
 
     for (name, key) in [("seq", decimal as fn(u64) -> Key), ("random", binary)] {
         for (place, memtable_size) in [("memory", 1 << 30), ("64 MiB", 64 << 20)] {
-            if wanted(name) {
+            if is_selected(name) {
                 fill(&format!("{name}, {place}"), memtable_size, count(2_000_000), 1, 1, key);
             }
         }
     }
-    if wanted("batch") {
+    if is_selected("batch") {
         fill("random, batches of 100", 1 << 30, count(2_000_000), 1, 100, binary);
     }
-    if wanted("threads") {
+    if is_selected("threads") {
         for threads in [2, 8, 16, 64] {
             fill(
                 &format!("random, {threads} threads"),
@@ -51,13 +52,13 @@ fn main() {
             );
         }
     }
-    if wanted("sync") {
+    if is_selected("sync") {
         durable("durable, 1 thread", count(5_000), 1);
     }
-    if wanted("merging") {
-        durable_while_merging(count(2_000_000));
+    if is_selected("merging") {
+        durable_while_compacting(count(2_000_000));
     }
-    if wanted("group") {
+    if is_selected("group") {
         for threads in [2, 8, 16, 64] {
             durable(&format!("durable, {threads} threads"), count(50_000), threads);
         }
@@ -96,7 +97,7 @@ fn fill(name: &str, memtable_size: u64, count: u64, threads: u64, batch: u64, ke
 }
 
 /// Loads `count` pairs, then measures durable puts for as long as a full compaction runs.
-fn durable_while_merging(count: u64) {
+fn durable_while_compacting(count: u64) {
     let (_dir, db) = store(4 << 20);
     let mut batch = WriteBatch::new();
     for n in 0..count {

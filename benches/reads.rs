@@ -262,33 +262,34 @@ fn resident() -> u64 {
     digits.unwrap_or(0u64) * 1024
 }
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-fn chosen(variable: &str, name: &str) -> bool {
+fn is_selected(variable: &str, name: &str) -> bool {
     std::env::var(variable).map_or(true, |wanted| wanted == name)
 }
 
 fn main() {
-    let (pairs, rounds) = harness::extent(2_000_000, 5);
-    let workload = Workload::new(number("PAIRS").unwrap_or(pairs));
+    let (pairs, rounds) = harness::entries_and_rounds(2_000_000, 5);
+    let workload = Workload::new(env_number("PAIRS").unwrap_or(pairs));
 
     // This phase runs first, while the process has not freed any memory yet.
-    if chosen("PHASE", "memory") {
+    if is_selected("PHASE", "memory") {
         memory(workload.pairs);
     }
-    if chosen("PHASE", "tombstones") {
+    if is_selected("PHASE", "tombstones") {
         let ns = tombstones(workload.pairs.min(100_000));
         println!("a tombstone is skipped in {ns:.1} ns");
     }
 
-    let phases: Vec<Phase> = PHASES.into_iter().filter(|phase| chosen("PHASE", phase.0)).collect();
+    let phases: Vec<Phase> =
+        PHASES.into_iter().filter(|phase| is_selected("PHASE", phase.0)).collect();
     if phases.is_empty() {
         return;
     }
     let mut stores = Vec::new();
-    for (name, tables) in SHAPES.iter().filter(|shape| chosen("SHAPE", shape.0)) {
+    for (name, tables) in SHAPES.iter().filter(|shape| is_selected("SHAPE", shape.0)) {
         let dir = tempfile::tempdir().expect("a directory for the store");
         let db = build(dir.path(), &workload, *tables);
         // The first scan fills the cache.

@@ -20,7 +20,7 @@ pub(crate) fn numbers() -> impl Iterator<Item = u64> {
 
 /// Returns the number of entries and the number of rounds. A numeric argument overrides `rounds`.
 /// Both numbers are small without `--bench`.
-pub(crate) fn extent(entries: u64, rounds: u64) -> (u64, u64) {
+pub(crate) fn entries_and_rounds(entries: u64, rounds: u64) -> (u64, u64) {
     if is_measuring() { (entries, numbers().next().unwrap_or(rounds)) } else { (2_000, 1) }
 }
 
@@ -36,9 +36,9 @@ pub(crate) fn cpu_ns() -> u64 {
         .unwrap_or_else(|| START.elapsed().as_nanos() as u64)
 }
 
-pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
+pub(crate) fn median(mut samples: Vec<f64>) -> f64 {
+    samples.sort_by(f64::total_cmp);
+    samples[samples.len() / 2]
 }
 
 /// Hashes `n` to a pseudo-random number.
