@@ -16,7 +16,7 @@ use crate::Error;
 use crate::cli::{self, Status};
 use crate::runtime::streams::{stderr, stdout};
 use crate::text::json::{fields, line};
-use practice::Rehearsal;
+use practice::PracticeStore;
 
 #[link(wasm_import_module = "host")]
 unsafe extern "C" {
@@ -25,7 +25,7 @@ unsafe extern "C" {
 }
 
 /// Installs the panic hook and returns the argument of the current call.
-fn begin(size: usize) -> String {
+fn read_argument(size: usize) -> String {
     std::panic::set_hook(Box::new(|panic| drop(writeln!(stderr(), "error: {panic}"))));
     let mut bytes = vec![0; size];
     // SAFETY: the script writes `size` bytes.
@@ -36,7 +36,7 @@ fn begin(size: usize) -> String {
 /// Runs a command line, split into words as by a shell, and returns its exit status.
 #[unsafe(no_mangle)]
 extern "C" fn command(size: usize) -> u8 {
-    let words = shlex::split(&begin(size)).unwrap_or_default();
+    let words = shlex::split(&read_argument(size)).unwrap_or_default();
     let program = words.first().cloned().unwrap_or_default();
     let words = words.into_iter().map(OsString::from);
     let ended = match program.as_str() {
@@ -56,19 +56,21 @@ extern "C" fn command(size: usize) -> u8 {
 }
 
 thread_local! {
-    static STORE: RefCell<Option<Rehearsal>> = const { RefCell::new(None) };
+    static STORE: RefCell<Option<PracticeStore>> = const { RefCell::new(None) };
 }
 
 /// Handles the request `METHOD ADDRESS BODY`. Writes the response body to standard output and
 /// returns the HTTP status.
 #[unsafe(no_mangle)]
 extern "C" fn request(size: usize) -> u16 {
-    let request = begin(size);
+    let request = read_argument(size);
     let mut parts = request.splitn(3, ' ');
     let [method, address, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let answer = STORE.with_borrow_mut(|store| match store {
-        Some(store) => store.answer(method, address, body.as_bytes()),
-        None => store.insert(Rehearsal::first()?).answer(method, address, body.as_bytes()),
+        Some(store) => store.handle_request(method, address, body.as_bytes()),
+        None => {
+            store.insert(PracticeStore::first()?).handle_request(method, address, body.as_bytes())
+        }
     });
     let (status, body) = match answer {
         Ok(Some(body)) => (200, body),

@@ -17,11 +17,11 @@ const SHOWN_MAX: usize = 1024;
 
 /// A power failure, with the plan for unsynced data and names.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cut(CrashPlan);
+pub(super) struct PowerLoss(CrashPlan);
 
-impl Cut {
+impl PowerLoss {
     /// Returns the power failure that the web UI calls `name`.
-    pub(super) fn asked(name: &str, seed: u64) -> Result<Cut> {
+    pub(super) fn from_name(name: &str, seed: u64) -> Result<PowerLoss> {
         let (data, dir) = match name {
             "keeps" => (DataPlan::KeepAll, DirPlan::KeepAll),
             "loses" => (DataPlan::LoseAll, DirPlan::LoseAll),
@@ -33,49 +33,49 @@ impl Cut {
                 ));
             }
         };
-        Ok(Cut(CrashPlan { data, dir, seed }))
+        Ok(PowerLoss(CrashPlan { data, dir, seed }))
     }
 
     /// Returns the disk as it is after this power failure.
-    pub(super) fn of(self, disk: &SimVfs) -> SimVfs {
+    pub(super) fn apply(self, disk: &SimVfs) -> SimVfs {
         disk.crash(&self.0)
     }
 }
 
 /// The disk just before an fsync, and the number of events up to that point.
 #[derive(Debug)]
-pub(super) struct SyncMoment {
+pub(super) struct SyncPoint {
     pub(super) disk: SimVfs,
     pub(super) events: usize,
 }
 
 /// The states of the disk before each fsync of an operation.
 #[derive(Debug)]
-pub(super) struct SyncMoments(Vec<SyncMoment>);
+pub(super) struct SyncPoints(Vec<SyncPoint>);
 
-impl SyncMoments {
+impl SyncPoints {
     /// Runs `work`, and captures the disk before each fsync.
     pub(super) fn during<T>(
         disk: &SimVfs,
         feed: &EventFeed,
         work: impl FnOnce() -> T,
-    ) -> (SyncMoments, T) {
-        let (moments, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
-        let (seen, mut done) = (Arc::clone(&moments), disk.op_count());
+    ) -> (SyncPoints, T) {
+        let (points, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
+        let (seen, mut done) = (Arc::clone(&points), disk.op_count());
         disk.set_observer(Box::new(move |count, disk| {
             // The observer is called twice with the same count only just before an fsync.
             if std::mem::replace(&mut done, count) == count {
-                seen.lock().push(SyncMoment { disk: disk.kill(), events: events.len() });
+                seen.lock().push(SyncPoint { disk: disk.kill(), events: events.len() });
             }
         }));
         let worked = work();
         disk.clear_observer();
-        let moments = std::mem::take(&mut *moments.lock());
-        (SyncMoments(moments), worked)
+        let points = std::mem::take(&mut *points.lock());
+        (SyncPoints(points), worked)
     }
 
     /// Picks a random sync point. Returns `None` if nothing was synced.
-    pub(super) fn choose(mut self, cut: Cut) -> Option<SyncMoment> {
+    pub(super) fn choose(mut self, cut: PowerLoss) -> Option<SyncPoint> {
         let index = cut.0.seed.checked_rem(self.0.len() as u64)?;
         Some(self.0.swap_remove(index as usize))
     }
@@ -93,7 +93,7 @@ pub(super) fn files(disk: &SimVfs) -> Vec<u8> {
 
 /// Returns a range of a file in hexadecimal, limited to `SHOWN_MAX` bytes and to the end of the
 /// file.
-fn within(bytes: &[u8], from: usize, to: usize) -> String {
+fn hex_range(bytes: &[u8], from: usize, to: usize) -> String {
     hex::encode(&bytes[from.min(bytes.len())..to.min(from + SHOWN_MAX).min(bytes.len())])
 }
 
@@ -108,15 +108,15 @@ pub(super) fn report(
     let (written, kept, recovered) = (cut.dump(), kept.dump(), recovered.dump());
     let safe = cut.crash(&CrashPlan { dir: DirPlan::KeepAll, ..CrashPlan::LOSE_ALL }).dump();
     let named = cut.crash(&CrashPlan::LOSE_ALL).dump();
-    let at_stake = |(path, written): (&PathBuf, &Vec<u8>)| {
+    let unsynced_part = |(path, written): (&PathBuf, &Vec<u8>)| {
         let safe = safe.get(path)?;
         let differs = |at: &usize| written[*at] != safe.get(*at).copied().unwrap_or(0);
         let from = (0..written.len()).find(differs).unwrap_or(0);
         let to = (0..written.len()).rfind(differs).map_or(0, |last| last + 1);
         let is_new = !named.contains_key(path);
         (to > 0 || is_new).then(|| {
-            let kept = kept.get(path).map(|bytes| within(bytes, from, to));
-            fields!(name: name(path), is_new, offset: from, size: to - from, written: within(written, from, to), kept: Nullable(kept))
+            let kept = kept.get(path).map(|bytes| hex_range(bytes, from, to));
+            fields!(name: name(path), is_new, offset: from, size: to - from, written: hex_range(written, from, to), kept: Nullable(kept))
         })
     };
     let files: Vec<_> = written
@@ -124,7 +124,7 @@ pub(super) fn report(
         .filter(|(path, _)| {
             !path.ends_with("LOCK") && path.extension().is_none_or(|it| it != "old")
         })
-        .filter_map(at_stake)
+        .filter_map(unsynced_part)
         .collect();
     let removed: Vec<_> =
         kept.keys().filter(|path| !recovered.contains_key(*path)).map(|path| name(path)).collect();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use tokio::sync::broadcast::Receiver;
 
-use super::plug::{Cut, SyncMoment, SyncMoments};
+use super::plug::{PowerLoss, SyncPoint, SyncPoints};
 use crate::live::practice::{self, Beginning, ENTRIES, Ledger, SHOP, VALUE_SIZE_MAX, shaped};
 use crate::live::{EventFeed, FeedItem, Picture, ShownFiles, traced};
 use crate::runtime::Runtime;
@@ -23,8 +23,8 @@ const TICK_US: u64 = 250_000;
 
 /// The practice store, and the state that outlives a simulated crash.
 #[derive(Debug)]
-pub(super) struct Rehearsal {
-    life: Life,
+pub(super) struct PracticeStore {
+    process: SimProcess,
     ledger: Ledger,
     /// The number of practice stores that were created before this store.
     earlier: u64,
@@ -32,7 +32,7 @@ pub(super) struct Rehearsal {
 
 /// The state of a simulated process, from opening the store until the process is killed.
 #[derive(Debug)]
-struct Life {
+struct SimProcess {
     disk: SimVfs,
     files: ShownFiles,
     runtime: HostRuntime,
@@ -40,7 +40,7 @@ struct Life {
     opened_us: u64,
     feed: Arc<EventFeed>,
     events: Receiver<Arc<FeedItem>>,
-    picture: Picture,
+    observer: Picture,
 }
 
 fn on(disk: &SimVfs) -> Options {
@@ -48,7 +48,7 @@ fn on(disk: &SimVfs) -> Options {
     Options::new().vfs(Arc::new(disk.clone())).old_logs_size(0)
 }
 
-fn tell(line: &[u8]) {
+fn emit(line: &[u8]) {
     // The page accepts all output, so the result can be ignored.
     let _ = HostStream(3).write_all(line);
 }
@@ -57,87 +57,87 @@ fn key_in(address: &str, path: &str) -> Option<Vec<u8>> {
     Some(percent_decode_str(address.strip_prefix(path)?).collect())
 }
 
-impl Life {
-    fn of_new_store(earlier: u64, beginning: Beginning) -> Result<Life> {
+impl SimProcess {
+    fn of_new_store(earlier: u64, beginning: Beginning) -> Result<SimProcess> {
         let disk = SimVfs::new();
         beginning.create(on(&disk), practice::name(earlier).as_ref())?;
-        Life::begin(earlier, disk)
+        SimProcess::begin(earlier, disk)
     }
 
-    fn begin(earlier: u64, disk: SimVfs) -> Result<Life> {
+    fn begin(earlier: u64, disk: SimVfs) -> Result<SimProcess> {
         let files = ShownFiles { vfs: Arc::new(disk.clone()), dir: practice::name(earlier).into() };
         let (runtime, feed) = (HostRuntime::default(), Arc::new(EventFeed::default()));
         let options = on(&disk).runtime(Arc::new(runtime.clone())).listener(Arc::clone(&feed) as _);
         let began_us = runtime.monotonic_us();
         let db = shaped(options).create(false).open(&files.dir)?;
         let opened_us = runtime.monotonic_us() - began_us;
-        let (events, picture) = (feed.watch(), Picture::new(files.clone()));
-        Ok(Life { disk, files, runtime, db, opened_us, feed, events, picture })
+        let (events, observer) = (feed.watch(), Picture::new(files.clone()));
+        Ok(SimProcess { disk, files, runtime, db, opened_us, feed, events, observer })
     }
 
     /// Sends the full state to the page.
-    fn greet(&mut self) -> Result<()> {
-        (self.events, self.picture) = (self.feed.watch(), Picture::new(self.files.clone()));
-        tell(&self.picture.hello(&self.db, &self.feed)?);
-        tell(&Picture::opened(&self.db));
+    fn emit_state(&mut self) -> Result<()> {
+        (self.events, self.observer) = (self.feed.watch(), Picture::new(self.files.clone()));
+        emit(&self.observer.hello(&self.db, &self.feed)?);
+        emit(&Picture::opened(&self.db));
         self.tick()
     }
 
     fn tick(&mut self) -> Result<()> {
-        let lines = self.picture.tick(&self.db, &self.feed, self.runtime.monotonic_us())?;
-        lines.iter().for_each(|line| tell(line));
+        let lines = self.observer.tick(&self.db, &self.feed, self.runtime.monotonic_us())?;
+        lines.iter().for_each(|line| emit(line));
         Ok(())
     }
 
     /// Sends up to `count` pending events to the page, oldest first.
-    fn tell_events(&mut self, count: usize) {
+    fn emit_events(&mut self, count: usize) {
         for item in std::iter::from_fn(|| self.events.try_recv().ok()).take(count) {
-            let lines = self.picture.change(&item, &self.db, self.runtime.monotonic_us());
-            lines.iter().for_each(|line| tell(line));
+            let lines = self.observer.change(&item, &self.db, self.runtime.monotonic_us());
+            lines.iter().for_each(|line| emit(line));
         }
     }
 
     /// Runs the background jobs. The events of each step are sent before the next step can delete
     /// the SSTables that they refer to.
-    fn work(&mut self) -> Result<()> {
-        self.tell_events(usize::MAX);
+    fn run_background_jobs(&mut self) -> Result<()> {
+        self.emit_events(usize::MAX);
         if self.db.stats().memtable_entries >= ENTRIES {
             self.db.flush()?;
-            self.tell_events(usize::MAX);
+            self.emit_events(usize::MAX);
         }
         while self.runtime.workers.step_one(0) {
-            self.tell_events(usize::MAX);
+            self.emit_events(usize::MAX);
         }
         Ok(())
     }
 }
 
-impl Rehearsal {
-    pub(super) fn first() -> Result<Rehearsal> {
-        Rehearsal::new(0, SHOP)
+impl PracticeStore {
+    pub(super) fn first() -> Result<PracticeStore> {
+        PracticeStore::new(0, SHOP)
     }
 
-    fn new(earlier: u64, beginning: Beginning) -> Result<Rehearsal> {
-        let life = Life::of_new_store(earlier, beginning)?;
-        Ok(Rehearsal { life, ledger: Ledger::of(beginning), earlier })
+    fn new(earlier: u64, beginning: Beginning) -> Result<PracticeStore> {
+        let process = SimProcess::of_new_store(earlier, beginning)?;
+        Ok(PracticeStore { process, ledger: Ledger::of(beginning), earlier })
     }
 
     /// Handles a request and returns the response body, or `None` if the requested key does not
     /// exist.
-    pub(super) fn answer(
+    pub(super) fn handle_request(
         &mut self,
         method: &str,
         address: &str,
         body: &[u8],
     ) -> Result<Option<Vec<u8>>> {
         let (path, query) = address.split_once('?').unwrap_or((address, ""));
-        let said = |name| query.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+        let param = |name| query.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
         if body.len() > VALUE_SIZE_MAX {
             return Err(Error::InvalidArgument(format!(
                 "a value has at most {VALUE_SIZE_MAX} bytes here"
             )));
         }
-        let db = &self.life.db;
+        let db = &self.process.db;
         if let Some(key) = key_in(path, "/v1/explain/") {
             let (trace, value) = db.get_traced(&key);
             return Ok(Some(traced(
@@ -148,7 +148,7 @@ impl Rehearsal {
             )));
         }
         if let Some(name) = path.strip_prefix("/v1/files/") {
-            return self.life.files.explained(name, said("part"), said("at")).map(Some);
+            return self.process.files.explained(name, param("part"), param("at")).map(Some);
         }
         match (method, key_in(path, KEYS), path) {
             ("GET", Some(key), _) => return Ok(db.get(key)?.map(|value| value.to_vec())),
@@ -160,71 +160,76 @@ impl Rehearsal {
                 };
                 self.ledger.acknowledge((path.to_owned(), value));
             }
-            ("GET", None, "/v1/events") => self.life.greet()?,
+            ("GET", None, "/v1/events") => self.process.emit_state()?,
             ("GET", None, "/practice/files") => {
-                return Ok(Some(super::plug::files(&self.life.disk)));
+                return Ok(Some(super::plug::files(&self.process.disk)));
             }
             ("POST", None, "/practice/tick") => {
-                self.life.runtime.sleep_us(TICK_US);
-                self.life.tick()?;
+                self.process.runtime.sleep_us(TICK_US);
+                self.process.tick()?;
             }
             ("POST", None, "/practice/begin") => {
-                *self = Rehearsal::new(self.earlier + 1, Beginning::asked(query))?;
-                self.life.greet()?;
+                *self = PracticeStore::new(self.earlier + 1, Beginning::asked(query))?;
+                self.process.emit_state()?;
             }
-            ("POST", None, "/practice/kill") => self.recover(self.life.disk.kill(), None)?,
+            ("POST", None, "/practice/kill") => self.recover(self.process.disk.kill(), None)?,
             ("POST", None, "/practice/plug") => {
-                let cut =
-                    Cut::asked(said("disk").unwrap_or_default(), self.life.runtime.random_u64())?;
-                let key = format!("{KEYS}{}", said("key").unwrap_or_default());
-                let report =
-                    self.pull_the_plug(said("during").unwrap_or_default(), (key, body), cut)?;
-                self.life.work()?;
+                let cut = PowerLoss::from_name(
+                    param("disk").unwrap_or_default(),
+                    self.process.runtime.random_u64(),
+                )?;
+                let key = format!("{KEYS}{}", param("key").unwrap_or_default());
+                let report = self.simulate_power_loss(
+                    param("during").unwrap_or_default(),
+                    (key, body),
+                    cut,
+                )?;
+                self.process.run_background_jobs()?;
                 return Ok(Some(report));
             }
             _ => return Err(Error::InvalidArgument(format!("there is no {method} {path}"))),
         }
-        self.life.work().map(|()| Some(Vec::new()))
+        self.process.run_background_jobs().map(|()| Some(Vec::new()))
     }
 
     /// Reopens the store on the disk left by a crash, and reports whether every acknowledged write
     /// survived.
     fn recover(&mut self, disk: SimVfs, power: Option<bool>) -> Result<()> {
-        tell(&object(&fields!("killed", acked: self.ledger.acked(), power)));
-        self.life = Life::begin(self.earlier, disk)?;
+        emit(&object(&fields!("killed", acked: self.ledger.acked(), power)));
+        self.process = SimProcess::begin(self.earlier, disk)?;
         let found = self.ledger.keys().into_iter().map(|path| {
-            let value = self.life.db.get(key_in(&path, KEYS).unwrap_or_default())?;
+            let value = self.process.db.get(key_in(&path, KEYS).unwrap_or_default())?;
             Ok((path, value.map(|value| value.to_vec())))
         });
         let verdict = self.ledger.compare(&found.collect::<Result<_>>()?);
-        self.life.greet()?;
-        tell(&object(&fields!("opened", ..verdict, ms: self.life.opened_us as f64 / 1000.0)));
+        self.process.emit_state()?;
+        emit(&object(&fields!("opened", ..verdict, ms: self.process.opened_us as f64 / 1000.0)));
         Ok(())
     }
 
     /// Simulates a power failure just before an fsync of a put, a flush or a compaction. The
     /// operation runs to completion. Then the disk is reset to its state before that fsync, and
     /// only the events up to that point are sent.
-    fn pull_the_plug(
+    fn simulate_power_loss(
         &mut self,
         during: &str,
         (path, value): (String, &[u8]),
-        cut: Cut,
+        cut: PowerLoss,
     ) -> Result<Vec<u8>> {
-        let (key, db) = (key_in(&path, KEYS).unwrap_or_default(), &self.life.db);
+        let (key, db) = (key_in(&path, KEYS).unwrap_or_default(), &self.process.db);
         if during == "compaction" {
             db.flush()?;
-            self.life.tell_events(usize::MAX);
+            self.process.emit_events(usize::MAX);
         }
-        let Life { db, disk, feed, .. } = &self.life;
+        let SimProcess { db, disk, feed, .. } = &self.process;
         let before = db.stats().last_seqno;
-        let (moments, worked) = SyncMoments::during(disk, feed, || match during {
+        let (points, worked) = SyncPoints::during(disk, feed, || match during {
             "put" => db.put(&key, value).map(drop),
             "flush" => db.flush(),
             _ => db.compact::<&[u8], _>(..),
         });
         worked?;
-        let Some(SyncMoment { disk, events }) = moments.choose(cut) else {
+        let Some(SyncPoint { disk, events }) = points.choose(cut) else {
             let why = if during == "flush" {
                 "the memtable is empty"
             } else {
@@ -232,14 +237,14 @@ impl Rehearsal {
             };
             return Err(Error::InvalidArgument(format!("{why}; put something first")));
         };
-        self.life.tell_events(events);
+        self.process.emit_events(events);
         if during == "put" {
             self.ledger.doubt((path, Some(value.to_vec())));
         }
-        let kept = cut.of(&disk);
+        let kept = cut.apply(&disk);
         // Recovery modifies the disk, so give it a copy.
         self.recover(kept.kill(), Some(true))?;
-        let put = (during == "put").then(|| self.life.db.stats().last_seqno > before);
-        Ok(super::plug::report(&disk, &kept, (&self.life.disk, self.life.db.recovery()), put))
+        let put = (during == "put").then(|| self.process.db.stats().last_seqno > before);
+        Ok(super::plug::report(&disk, &kept, (&self.process.disk, self.process.db.recovery()), put))
     }
 }
