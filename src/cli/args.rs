@@ -18,7 +18,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 
 use crate::cli::output::{Color, preferred_width};
-use crate::cli::{CommandError, Encoding, Outcome, Status, ValueDecoder};
+use crate::cli::{CliResult, CommandError, Encoding, Status, ValueDecoder};
 use crate::text::{parse_duration, parse_size};
 use crate::{FORMAT_VERSION, Keyspace};
 
@@ -86,7 +86,7 @@ pub(crate) struct Common {
 impl Common {
     /// Decodes an argument into bytes according to `--enc`. Fails with a usage error if the
     /// encoding is invalid. `name` is the argument's name in the help text.
-    pub(crate) fn decode(&self, name: &str, argument: &OsStr) -> Outcome<Vec<u8>> {
+    pub(crate) fn decode(&self, name: &str, argument: &OsStr) -> CliResult<Vec<u8>> {
         match self.enc {
             None => Ok(argument.as_encoded_bytes().to_vec()),
             Some(encoding) => encoding
@@ -140,8 +140,8 @@ pub(crate) struct StoreArgs {
 
 impl StoreArgs {
     /// Returns the store's directory, or a usage error with a hint if none was given.
-    pub(crate) fn dir(&self) -> Outcome<&Path> {
-        self.named().ok_or_else(|| {
+    pub(crate) fn dir(&self) -> CliResult<&Path> {
+        self.dir_if_given().ok_or_else(|| {
             CommandError::Usage("no store named; give --db DIR or set BEACH_DB=DIR".to_owned())
         })
     }
@@ -152,7 +152,7 @@ impl StoreArgs {
     }
 
     /// The store's directory, if one was given.
-    pub(crate) fn named(&self) -> Option<&Path> {
+    pub(crate) fn dir_if_given(&self) -> Option<&Path> {
         self.db.as_deref().filter(|dir| !dir.as_os_str().is_empty())
     }
 }
@@ -208,8 +208,8 @@ pub(crate) fn parse<A: Parser>(
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(feature = "server")]
-    let words = config::with_file(words)?;
-    let parsed = match cfg!(unix).then(|| parse_quickly(&words)).flatten() {
+    let words = config::with_config_file(words)?;
+    let parsed = match cfg!(unix).then(|| parse_fast_path(&words)).flatten() {
         Some(args) => Ok(args),
         None => {
             parse(&words).or_else(|error| hyphens::parse_put_value(&words).unwrap_or(Err(error)))
@@ -225,7 +225,7 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
 ///
 /// Returns `None` for any other command line, including an invalid one, because the complete
 /// definition reports better errors.
-fn parse_quickly(words: &[OsString]) -> Option<Args> {
+fn parse_fast_path(words: &[OsString]) -> Option<Args> {
     type Augment = fn(clap::Command) -> clap::Command;
     const QUICK: [(&str, Augment); 4] = [
         ("put", PutArgs::augment_args),
@@ -234,11 +234,12 @@ fn parse_quickly(words: &[OsString]) -> Option<Args> {
         ("scan", ScanArgs::augment_args),
     ];
     let (name, augment) = QUICK.into_iter().find(|(name, _)| words.iter().any(|it| it == name))?;
-    let whole = StoreArgs::augment_args(Common::augment_args(clap::Command::new("beach")));
-    let whole = whole.disable_help_subcommand(true).subcommand(augment(clap::Command::new(name)));
-    let given = whole.try_get_matches_from(words).ok()?;
-    given.subcommand()?;
-    Args::from_arg_matches(&given).ok()
+    let command = StoreArgs::augment_args(Common::augment_args(clap::Command::new("beach")));
+    let command =
+        command.disable_help_subcommand(true).subcommand(augment(clap::Command::new(name)));
+    let matches = command.try_get_matches_from(words).ok()?;
+    matches.subcommand()?;
+    Args::from_arg_matches(&matches).ok()
 }
 
 /// The version of the program and the format versions it supports.
@@ -263,13 +264,13 @@ mod tests {
         parse_beach(words(line)).unwrap_or_else(|error| panic!("{line:?}: {error}"))
     }
 
-    fn refused(line: &[&str]) -> i32 {
+    fn error_code(line: &[&str]) -> i32 {
         parse_beach(words(line)).unwrap_err().exit_code()
     }
 
     /// Runs clap's own checks on each binary's definition: no conflicts and no invalid defaults.
     #[test]
-    fn the_definitions_are_sound() {
+    fn clap_definitions_are_valid() {
         definition::<Args>().debug_assert();
         definition::<crate::cli::dump::WalArgs>().debug_assert();
         definition::<crate::cli::dump::TableArgs>().debug_assert();
@@ -279,7 +280,7 @@ mod tests {
 
     /// Tries each global option before the subcommand, and before and after its arguments.
     #[test]
-    fn global_options_stand_before_and_after_the_verb() {
+    fn global_options_work_before_and_after_the_subcommand() {
         for line in [
             &["--db", "d", "--enc", "hex", "--json", "-q", "--wait", "1.5", "put", "6b", "76"][..],
             &["put", "--db", "d", "--enc", "hex", "--json", "-q", "--wait", "1.5", "6b", "76"],
@@ -330,16 +331,16 @@ mod tests {
             let Some(Verb::Scan(scan)) = parsed(&["scan", "--from", value]).verb else { panic!() };
             assert_eq!(scan.range.from.unwrap(), value);
         }
-        assert_eq!(refused(&["put", "--help", "k"]), 0);
-        assert_eq!(refused(&["put", "k", "v", "--help"]), 0);
-        assert_eq!(refused(&["put", "-q", "k"]), 2);
-        assert_eq!(refused(&["put", "k", "--db", "d"]), 2);
+        assert_eq!(error_code(&["put", "--help", "k"]), 0);
+        assert_eq!(error_code(&["put", "k", "v", "--help"]), 0);
+        assert_eq!(error_code(&["put", "-q", "k"]), 2);
+        assert_eq!(error_code(&["put", "k", "--db", "d"]), 2);
         assert!(parsed(&["put", "k", "v", "-q"]).warning.is_none());
     }
 
     /// The fast path and the complete parser give the same result.
     #[test]
-    fn the_quick_way_to_read_a_line_changes_nothing() {
+    fn fast_path_matches_the_complete_parser() {
         let options =
             [&[][..], &["--db", "get"], &["-q", "--json"], &["--in", "users", "--decode", "json"]];
         let verbs = [
@@ -355,15 +356,15 @@ mod tests {
         for (before, verb) in options.iter().flat_map(|it| verbs.iter().map(move |verb| (it, verb)))
         {
             for line in [[*before, verb].concat(), [*verb, before].concat()] {
-                let quick = parse_quickly(&words(&line)).map(|args| format!("{args:?}"));
+                let quick = parse_fast_path(&words(&line)).map(|args| format!("{args:?}"));
                 let whole = parse::<Args>(words(&line)).map(|args| format!("{args:?}"));
                 if let Some(quick) = quick {
                     assert_eq!(quick, whole.unwrap(), "{line:?}");
                 }
             }
         }
-        assert!(parse_quickly(&words(&["--db", "shop", "put", "k", "v"])).is_some());
-        assert!(parse_quickly(&words(&["put", "k", "--help"])).is_none());
+        assert!(parse_fast_path(&words(&["--db", "shop", "put", "k", "v"])).is_some());
+        assert!(parse_fast_path(&words(&["put", "k", "--help"])).is_none());
     }
 
     /// Checks the exit statuses that a script gets.
@@ -385,10 +386,10 @@ mod tests {
             &["--enc", "rot13", "get", "k"],
             &["dump", "--format", "xml"],
         ] {
-            assert_eq!(refused(line), 2, "{line:?}");
+            assert_eq!(error_code(line), 2, "{line:?}");
         }
         for line in [&["--help"][..], &["-h"], &["--version"], &["put", "--help"]] {
-            assert_eq!(refused(line), 0, "{line:?}");
+            assert_eq!(error_code(line), 0, "{line:?}");
         }
         assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 3"));
     }

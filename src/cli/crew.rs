@@ -48,7 +48,7 @@ pub(crate) type ServerCommand = fn(number: u64, program: &Path, dir: &Path) -> C
 pub(crate) type ServerAddresses = [SocketAddr; 2];
 
 /// How long a server may take to answer a status request.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The ports for the servers. They are below the ephemeral range, because an outgoing connection
 /// could take an ephemeral port while its server is down.
@@ -56,7 +56,7 @@ const PORTS: Range<u16> = 20_000..32_000;
 
 /// A cluster of child processes. Dropping it kills them.
 #[derive(Debug)]
-pub(crate) struct ServerCrew {
+pub(crate) struct LocalCluster {
     members: Vec<Member>,
     command: ServerCommand,
 }
@@ -72,13 +72,13 @@ pub(crate) fn free_addresses(count: u64) -> io::Result<Vec<ServerAddresses>> {
     (0..count).map(|_| Ok([free()?, free()?])).collect()
 }
 
-impl ServerCrew {
+impl LocalCluster {
     /// Starts a cluster with a server for each of these addresses.
     pub(crate) fn start(
         dir: &Path,
         addresses: Vec<ServerAddresses>,
         command: ServerCommand,
-    ) -> io::Result<ServerCrew> {
+    ) -> io::Result<LocalCluster> {
         let member = |(number, [listen, peer_listen]): (u64, ServerAddresses)| Member {
             node: AtomicU64::new(number),
             dir: dir.join(format!("n{number}")),
@@ -87,11 +87,11 @@ impl ServerCrew {
             process: Mutex::default(),
             condition: Mutex::new(ServerCondition::Down),
         };
-        let crew = ServerCrew { members: (1..).zip(addresses).map(member).collect(), command };
-        let first = crew.members[0].peer_listen.to_string();
-        crew.run(0, &["--bootstrap"])?;
-        (1..crew.count()).try_for_each(|number| crew.run(number, &["--join", &first]))?;
-        Ok(crew)
+        let cluster = LocalCluster { members: (1..).zip(addresses).map(member).collect(), command };
+        let first = cluster.members[0].peer_listen.to_string();
+        cluster.run(0, &["--bootstrap"])?;
+        (1..cluster.count()).try_for_each(|number| cluster.run(number, &["--join", &first]))?;
+        Ok(cluster)
     }
 
     fn run(&self, number: u64, words: &[&str]) -> io::Result<()> {
@@ -124,24 +124,29 @@ impl ServerCrew {
     /// Waits until every server reports that all servers are voters. Until then, the cluster
     /// tolerates fewer failures than its size suggests. With `fully_applied`, also waits until all
     /// servers have applied the whole Raft log.
-    pub(crate) fn settle(&self, within: Duration, alike: bool) -> io::Result<()> {
+    pub(crate) fn wait_until_ready(
+        &self,
+        timeout: Duration,
+        fully_applied: bool,
+    ) -> io::Result<()> {
         let began = waiting::now();
-        let ask = |member: &Member| {
-            ask_status(&mut Caller::connect_with_patience(member.listen, PATIENCE).ok()?)
+        let query = |member: &Member| {
+            query_status(&mut Caller::connect_with_patience(member.listen, STATUS_TIMEOUT).ok()?)
         };
         loop {
-            let all: Option<Vec<ClusterStatus>> = self.members.iter().map(ask).collect();
+            let all: Option<Vec<ClusterStatus>> = self.members.iter().map(query).collect();
             let all = all.unwrap_or_default();
             let votes = |it: &ClusterStatus| it.members.iter().filter(|it| it.votes).count();
             let last = all.iter().map(|it| it.last).max();
-            let is_done =
-                |it| votes(it) == self.members.len() && (!alike || Some(it.applied) == last);
+            let is_done = |it| {
+                votes(it) == self.members.len() && (!fully_applied || Some(it.applied) == last)
+            };
             if !all.is_empty() && all.iter().all(is_done) {
                 return Ok(());
             }
-            if began.elapsed() > within {
+            if began.elapsed() > timeout {
                 let what =
-                    format!("the servers are not all up after {} s: {all:?}", within.as_secs());
+                    format!("the servers are not all up after {} s: {all:?}", timeout.as_secs());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, what));
             }
             waiting::pause(Duration::from_millis(20));
@@ -178,12 +183,12 @@ impl ServerCrew {
         }
     }
 
-    pub(crate) fn tell(&self, number: u64, order: ProcessOrder) {
+    pub(crate) fn send_signal(&self, number: u64, signal: ProcessOrder) {
         let member = &self.members[number as usize];
         let process = member.process.lock();
         let Some(process) = &*process else { return };
-        process.tell(order);
-        match order {
+        process.tell(signal);
+        match signal {
             ProcessOrder::Pause => *member.condition.lock() = ServerCondition::Paused,
             ProcessOrder::Continue => *member.condition.lock() = ServerCondition::Up,
             ProcessOrder::End => {}
@@ -191,8 +196,8 @@ impl ServerCrew {
     }
 
     /// Shuts a server down gracefully, and waits for it to exit.
-    pub(crate) fn end(&self, number: u64) -> io::Result<()> {
-        self.tell(number, ProcessOrder::End);
+    pub(crate) fn shut_down(&self, number: u64) -> io::Result<()> {
+        self.send_signal(number, ProcessOrder::End);
         let process = self.members[number as usize].process.lock().take();
         let Some(mut process) = process else { return Ok(()) };
         let status = process.wait()?;
@@ -220,20 +225,20 @@ impl ServerCrew {
 }
 
 /// Parses the answer to `RAFT STATUS`.
-pub(crate) fn status_of(answer: &Answer) -> Option<ClusterStatus> {
+pub(crate) fn parse_status(answer: &Answer) -> Option<ClusterStatus> {
     let Answer::Bytes(Some(json)) = answer else { return None };
     serde_json::from_slice(json).ok()
 }
 
 /// Asks a server for the status of its cluster.
-pub(crate) fn ask_status(caller: &mut Caller) -> Option<ClusterStatus> {
-    caller.ask(&["RAFT", "STATUS"]).ok().and_then(|answer| status_of(&answer))
+pub(crate) fn query_status(caller: &mut Caller) -> Option<ClusterStatus> {
+    caller.ask(&["RAFT", "STATUS"]).ok().and_then(|answer| parse_status(&answer))
 }
 
 /// The outcome of a request to a server.
 #[derive(Debug)]
 pub(crate) enum RequestOutcome {
-    Told(Answer),
+    Replied(Answer),
     /// The request was not executed.
     Refused,
     /// The request may or may not have been executed.
@@ -252,7 +257,7 @@ impl RequestOutcome {
             Ok(Answer::Refusal(why)) if why.starts_with("ERR the outcome is unknown") => {
                 RequestOutcome::Unknown
             }
-            Ok(answer) => RequestOutcome::Told(answer),
+            Ok(answer) => RequestOutcome::Replied(answer),
         }
     }
 }

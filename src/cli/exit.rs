@@ -34,7 +34,7 @@ pub(crate) enum Status {
     /// No result: the store stayed locked past `--wait`, or changed while it was being read.
     Undecided = 4,
     /// I/O error, no such store, not a BeachDB file, an unsupported format version.
-    Trouble = 5,
+    Failure = 5,
     /// Finished with losses that the command allows: salvage, repair, lenient load.
     Losses = 6,
     /// A durability or consistency guarantee was violated. Only the crash tester uses this status.
@@ -47,7 +47,7 @@ impl Status {
         Status::Usage,
         Status::Violated,
         Status::Damage,
-        Status::Trouble,
+        Status::Failure,
         Status::Undecided,
         Status::Losses,
         Status::Negative,
@@ -62,7 +62,7 @@ impl Status {
             (Status::Usage, "wrong usage, or an input line that cannot be parsed"),
             (Status::Damage, "corruption: a damaged file was read"),
             (Status::Undecided, "undecided: the store stayed locked, or changed meanwhile"),
-            (Status::Trouble, "I/O error, no such store, or not a BeachDB file"),
+            (Status::Failure, "I/O error, no such store, or not a BeachDB file"),
             (Status::Losses, "finished with losses: a salvage, a repair, a lenient load"),
             (Status::Violated, "beach-crash: an acknowledged write was lost"),
         ];
@@ -76,8 +76,8 @@ impl Status {
 
     /// Returns the status with the higher precedence.
     pub(crate) fn combine(self, other: Status) -> Status {
-        let stands = Status::PRECEDENCE.into_iter().find(|one| *one == self || *one == other);
-        stands.unwrap_or_default()
+        let winner = Status::PRECEDENCE.into_iter().find(|one| *one == self || *one == other);
+        winner.unwrap_or_default()
     }
 
     /// The status that an error of the engine leads to.
@@ -94,7 +94,7 @@ impl Status {
             | Error::Outdated { .. }
             | Error::NotInMemory
             | Error::Closed
-            | Error::ReadOnly => Status::Trouble,
+            | Error::ReadOnly => Status::Failure,
         }
     }
 }
@@ -135,7 +135,7 @@ pub(crate) enum CommandError {
 }
 
 /// The result type of commands.
-pub(crate) type Outcome<T = Status> = Result<T, CommandError>;
+pub(crate) type CliResult<T = Status> = Result<T, CommandError>;
 
 impl CommandError {
     /// Returns the error for a command that writes or waits, which the browser build does not
@@ -178,8 +178,8 @@ impl CommandError {
     pub(crate) fn code(&self) -> u8 {
         match self {
             CommandError::Signal(signal) => 128 + (*signal as u8 & 0x7f),
-            CommandError::During(story) => {
-                cause(story).map_or(Status::Trouble.code(), CommandError::code)
+            CommandError::During(wrapped) => {
+                cause(wrapped).map_or(Status::Failure.code(), CommandError::code)
             }
             other => other.status().code(),
         }
@@ -192,12 +192,12 @@ impl CommandError {
             | CommandError::Served(error)
             | CommandError::ServedAt(error, _) => Status::of(error),
             CommandError::Usage(_) => Status::Usage,
-            CommandError::Stream(..) => Status::Trouble,
+            CommandError::Stream(..) => Status::Failure,
             CommandError::Damaged(_) => Status::Damage,
             CommandError::Vacuous(_) => Status::Undecided,
             CommandError::ClosedPipe | CommandError::Signal(_) => Status::Done,
-            CommandError::During(story) => {
-                cause(story).map_or(Status::Trouble, CommandError::status)
+            CommandError::During(wrapped) => {
+                cause(wrapped).map_or(Status::Failure, CommandError::status)
             }
         }
     }
@@ -206,7 +206,7 @@ impl CommandError {
     pub(crate) fn is_quiet(&self) -> bool {
         match self {
             CommandError::ClosedPipe | CommandError::Signal(_) => true,
-            CommandError::During(story) => cause(story).is_some_and(CommandError::is_quiet),
+            CommandError::During(wrapped) => cause(wrapped).is_some_and(CommandError::is_quiet),
             _ => false,
         }
     }
@@ -247,13 +247,13 @@ impl fmt::Display for CommandError {
             | CommandError::Vacuous(text) => {
                 f.write_str(text)?;
             }
-            CommandError::Stream(text, error) => write!(f, "{text}: {}", plain(error))?,
+            CommandError::Stream(text, error) => write!(f, "{text}: {}", os_error_text(error))?,
             CommandError::ClosedPipe => f.write_str("the output was closed")?,
             CommandError::Signal(signal) => write!(f, "stopped by signal {signal}")?,
-            CommandError::During(story) => write!(f, "{story:#}")?,
+            CommandError::During(wrapped) => write!(f, "{wrapped:#}")?,
         }
         if let CommandError::Engine(Error::Corruption(damage)) = self
-            && let Some(code) = refusal_code(damage)
+            && let Some(code) = open_failure_code(damage)
         {
             write!(f, " (beach explain {code})")?;
         }
@@ -268,8 +268,8 @@ impl fmt::Display for CommandError {
 impl std::error::Error for CommandError {}
 
 /// The original error under its context.
-fn cause(story: &anyhow::Error) -> Option<&CommandError> {
-    story.downcast_ref()
+fn cause(wrapped: &anyhow::Error) -> Option<&CommandError> {
+    wrapped.downcast_ref()
 }
 
 impl From<Error> for CommandError {
@@ -297,7 +297,7 @@ fn next_step_for(damage: &Corruption) -> String {
 
 /// Returns the finding code for corruption that keeps a store from opening. Returns `None` for
 /// corruption inside an SSTable, because the store still opens.
-fn refusal_code(damage: &Corruption) -> Option<Code> {
+fn open_failure_code(damage: &Corruption) -> Option<Code> {
     let is_in_table =
         damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
     if is_in_table { None } else { check::code_of(&OsVfs, damage) }
@@ -336,7 +336,7 @@ pub(crate) fn is_vacant(dir: &Path) -> bool {
 }
 
 /// The operating system's message without the `(os error 28)` that Rust appends.
-fn plain(error: &io::Error) -> String {
+fn os_error_text(error: &io::Error) -> String {
     let text = error.to_string();
     match text.find(" (os error") {
         Some(end) => text[..end].to_lowercase(),
@@ -350,7 +350,7 @@ mod tests {
 
     /// `combine` follows the documented precedence for every pair, in both orders.
     #[test]
-    fn the_more_important_status_stands() {
+    fn the_status_with_higher_precedence_wins() {
         let order = [2, 7, 3, 5, 4, 6, 1, 0];
         let of = |code| Status::PRECEDENCE.into_iter().find(|one| one.code() == code).unwrap();
         for (rank, high) in order.into_iter().enumerate() {
@@ -389,8 +389,8 @@ mod tests {
 
     /// An error wrapped in context differs only in its text.
     #[test]
-    fn the_story_of_a_failure_changes_nothing_but_its_text() {
-        let story = |failure: CommandError| {
+    fn context_changes_only_the_text_of_an_error() {
+        let with_context = |failure: CommandError| {
             CommandError::during("tour")(CommandError::during("step 5")(failure))
         };
         for bare in [
@@ -399,9 +399,9 @@ mod tests {
             || CommandError::Usage("key too long".to_owned()),
             || CommandError::from(Error::corruption("db/000012.wal", 16, "bad")),
         ] {
-            let (bare, told) = (bare(), story(bare()));
-            assert_eq!((bare.code(), bare.is_quiet()), (told.code(), told.is_quiet()));
-            assert_eq!(told.to_string(), format!("tour: step 5: {bare}"));
+            let (bare, wrapped) = (bare(), with_context(bare()));
+            assert_eq!((bare.code(), bare.is_quiet()), (wrapped.code(), wrapped.is_quiet()));
+            assert_eq!(wrapped.to_string(), format!("tour: step 5: {bare}"));
         }
     }
 

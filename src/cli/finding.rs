@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::SeqNo;
 use crate::cli::output::{RED, YELLOW};
-use crate::cli::{Outcome, Output, Status, fields, plural};
+use crate::cli::{CliResult, Output, Status, fields, plural};
 use crate::inspect::{Code, Finding, Severity};
 
 /// Prints a finding as NDJSON.
-pub(crate) fn report(out: &mut Output, found: &Finding) -> Outcome<()> {
+pub(crate) fn report(out: &mut Output, found: &Finding) -> CliResult<()> {
     out.report(fields!("finding", ..found, next: found.next_step()))
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn missing(sides: (Option<SeqNo>, Option<SeqNo>), ops: Option<u64>) -
 }
 
 /// Prints a finding on standard output.
-pub(crate) fn print(out: &mut Output, found: &Finding) -> Outcome<()> {
+pub(crate) fn print(out: &mut Output, found: &Finding) -> CliResult<()> {
     report(out, found)?;
     let line = line(out, found);
     let head = format!("{} {}", found.code, found.severity());

@@ -38,13 +38,13 @@ pub(crate) use crate::text::{
 };
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
-pub(crate) use exit::{CommandError, Outcome, Status, quoted};
+pub(crate) use exit::{CliResult, CommandError, Status, quoted};
 #[cfg(not(unix))]
 pub(crate) use no_progress::NoBar as ProgressBar;
 pub(crate) use output::{Output, plural, size};
 #[cfg(unix)]
 pub(crate) use progress::ProgressBar;
-pub(crate) use signals::Orderly;
+pub(crate) use signals::ShutdownGuard;
 pub(crate) use text_table::TextTable;
 
 /// Runs `beach` with these arguments, the program's name first.
@@ -56,7 +56,7 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 pub(crate) fn run_parsed<A>(
     parsed: Result<A, clap::Error>,
     common: impl Fn(&A) -> &args::Common,
-    work: impl FnOnce(&A, &mut Output) -> Outcome,
+    work: impl FnOnce(&A, &mut Output) -> CliResult,
 ) -> ExitCode {
     let args = match parsed {
         Ok(args) => args,
@@ -64,7 +64,8 @@ pub(crate) fn run_parsed<A>(
             let printed = output::print_help(&error);
             return match printed.map_err(CommandError::output) {
                 Err(failure) if !error.use_stderr() => {
-                    conclude(Err(failure), &mut Output::standard(&args::Common::default())).into()
+                    finish_command(Err(failure), &mut Output::standard(&args::Common::default()))
+                        .into()
                 }
                 // If standard error is closed, there is nowhere to report that.
                 _ => u8::try_from(error.exit_code()).unwrap_or(Status::Usage.code()).into(),
@@ -75,13 +76,13 @@ pub(crate) fn run_parsed<A>(
     limits::raise_open_files();
     let ready = signals::install().map_err(CommandError::trying("install signal handlers"));
     let outcome = ready.and_then(|()| work(&args, &mut out));
-    signals::end(conclude(outcome, &mut out))
+    signals::end(finish_command(outcome, &mut out))
 }
 
 /// Flushes the output, reports the error if there is one, and returns the exit status. Every binary
 /// ends here.
-fn conclude(outcome: Outcome, out: &mut Output) -> u8 {
-    let flushed = out.finish();
+fn finish_command(outcome: CliResult, out: &mut Output) -> u8 {
+    let flushed = out.flush_stdout();
     let failure = match (outcome, flushed) {
         (Ok(status), Ok(())) => return status.code(),
         (Err(failure), _) | (Ok(_), Err(failure)) => failure,
@@ -98,9 +99,9 @@ mod tests {
     use std::io::{self, Write};
 
     /// Standard output whose flush fails with the given error.
-    struct Broken(io::ErrorKind);
+    struct FailingWriter(io::ErrorKind);
 
-    impl Write for Broken {
+    impl Write for FailingWriter {
         fn write(&mut self, _: &[u8]) -> io::Result<usize> {
             Ok(0)
         }
@@ -110,22 +111,23 @@ mod tests {
         }
     }
 
-    fn ended(outcome: Outcome, flush: io::ErrorKind) -> u8 {
-        let mut out = Output::into(Box::new(Broken(flush)), Box::new(io::sink()), false, false);
-        conclude(outcome, &mut out)
+    fn exit_code(outcome: CliResult, flush: io::ErrorKind) -> u8 {
+        let mut out =
+            Output::into(Box::new(FailingWriter(flush)), Box::new(io::sink()), false, false);
+        finish_command(outcome, &mut out)
     }
 
     /// A failed command outranks a failed flush, and a failed flush outranks success.
     #[test]
-    fn the_end_of_the_output_counts_and_a_failure_before_it_counts_more() {
+    fn a_command_error_outranks_a_flush_error_which_outranks_success() {
         let damage = || Err(CommandError::Damaged("the dump is cut".to_owned()));
-        assert_eq!(ended(Ok(Status::Done), io::ErrorKind::BrokenPipe), 0);
-        assert_eq!(ended(Ok(Status::Negative), io::ErrorKind::BrokenPipe), 0);
-        assert_eq!(ended(Ok(Status::Done), io::ErrorKind::StorageFull), 5);
-        assert_eq!(ended(damage(), io::ErrorKind::BrokenPipe), 3);
-        assert_eq!(ended(damage(), io::ErrorKind::StorageFull), 3);
-        assert_eq!(ended(Err(CommandError::Signal(2)), io::ErrorKind::BrokenPipe), 130);
+        assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::BrokenPipe), 0);
+        assert_eq!(exit_code(Ok(Status::Negative), io::ErrorKind::BrokenPipe), 0);
+        assert_eq!(exit_code(Ok(Status::Done), io::ErrorKind::StorageFull), 5);
+        assert_eq!(exit_code(damage(), io::ErrorKind::BrokenPipe), 3);
+        assert_eq!(exit_code(damage(), io::ErrorKind::StorageFull), 3);
+        assert_eq!(exit_code(Err(CommandError::Signal(2)), io::ErrorKind::BrokenPipe), 130);
         let mut out = Output::into(Box::new(Vec::new()), Box::new(io::sink()), false, false);
-        assert_eq!(conclude(Ok(Status::Losses), &mut out), 6);
+        assert_eq!(finish_command(Ok(Status::Losses), &mut out), 6);
     }
 }

@@ -23,7 +23,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::cli::{
-    ByteString, CommandError, Common, Encoding, KeyFields, Outcome, Status, TextTable,
+    ByteString, CliResult, CommandError, Common, Encoding, KeyFields, Status, TextTable,
     ValueDecoder, fields, waiting,
 };
 use crate::inspect::Op;
@@ -71,14 +71,14 @@ impl Color {
 
 /// The standard streams, and the options for what is written to them.
 pub(crate) struct Output {
-    data: Box<dyn Write>,
-    notes: Box<dyn Write>,
+    stdout: Box<dyn Write>,
+    stderr: Box<dyn Write>,
     options: Common,
-    data_color: bool,
-    notes_color: bool,
+    stdout_color: bool,
+    stderr_color: bool,
     is_terminal: bool,
     /// A buffer that is reused for each line, because there may be millions of lines.
-    pub(crate) spare: Vec<u8>,
+    pub(crate) line_buffer: Vec<u8>,
     /// The names of keyspaces, if the command has looked them up.
     pub(crate) keyspaces: BTreeMap<Keyspace, String>,
     /// The engine that wrote the store being read, or `None` for BeachDB.
@@ -92,36 +92,36 @@ impl Output {
         common.color.apply();
         Output {
             options: common.clone(),
-            data_color: AutoStream::choice(&io::stdout()) != ColorChoice::Never,
-            notes_color: AutoStream::choice(&io::stderr()) != ColorChoice::Never,
+            stdout_color: AutoStream::choice(&io::stdout()) != ColorChoice::Never,
+            stderr_color: AutoStream::choice(&io::stderr()) != ColorChoice::Never,
             is_terminal: io::stdout().is_terminal(),
-            spare: Vec::new(),
+            line_buffer: Vec::new(),
             keyspaces: BTreeMap::new(),
             engine: None,
-            data: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
-            notes: Box::new(stderr),
+            stdout: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
+            stderr: Box::new(stderr),
         }
     }
 
     /// Creates an output for tests, which writes to the given streams and is not a terminal.
     #[cfg(test)]
     pub(crate) fn into(
-        data: Box<dyn Write>,
-        notes: Box<dyn Write>,
+        stdout: Box<dyn Write>,
+        stderr: Box<dyn Write>,
         json: bool,
         quiet: bool,
     ) -> Output {
-        let [data_color, notes_color, is_terminal] = [false; 3];
+        let [stdout_color, stderr_color, is_terminal] = [false; 3];
         let options = Common { json, quiet, ..Common::default() };
-        let (spare, keyspaces) = (Vec::new(), BTreeMap::new());
+        let (line_buffer, keyspaces) = (Vec::new(), BTreeMap::new());
         Output {
-            data,
-            notes,
+            stdout,
+            stderr,
             options,
-            data_color,
-            notes_color,
+            stdout_color,
+            stderr_color,
             is_terminal,
-            spare,
+            line_buffer,
             keyspaces,
             engine: None,
         }
@@ -151,7 +151,7 @@ impl Output {
 
     /// Replaces this program's symbols and bars with ASCII on a terminal whose locale is not UTF-8.
     /// Not meant for keys and values.
-    pub(crate) fn drawn(&self, text: &str) -> String {
+    pub(crate) fn ascii_fallback(&self, text: &str) -> String {
         if !self.is_terminal || has_unicode() {
             return text.to_owned();
         }
@@ -167,7 +167,7 @@ impl Output {
     }
 
     /// Sleeps for `length`. Fails instead if the reader has closed standard output.
-    pub(crate) fn pause(&self, length: Duration) -> Outcome<()> {
+    pub(crate) fn pause(&self, length: Duration) -> CliResult<()> {
         if is_deserted(&io::stdout()) {
             return Err(CommandError::ClosedPipe);
         }
@@ -182,11 +182,11 @@ impl Output {
 
     /// Colors text for standard output, if colors are on.
     fn painted(&self, color: &str, text: impl fmt::Display) -> String {
-        if self.data_color { format!("\x1b[{color}m{text}\x1b[0m") } else { text.to_string() }
+        if self.stdout_color { format!("\x1b[{color}m{text}\x1b[0m") } else { text.to_string() }
     }
 
     /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
-    pub(crate) fn page(&mut self, markdown: &str) -> Outcome<()> {
+    pub(crate) fn page(&mut self, markdown: &str) -> CliResult<()> {
         let Some(width) = self.width() else { return self.lines(markdown) };
         // Parts with an odd index lie between an opening and a closing delimiter.
         let styled = |text: String, mark: &str, color: &str| -> String {
@@ -295,12 +295,12 @@ impl Output {
     }
 
     /// Writes bytes unchanged.
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Outcome<()> {
-        self.data.write_all(bytes).map_err(CommandError::output)
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> CliResult<()> {
+        self.stdout.write_all(bytes).map_err(CommandError::output)
     }
 
     /// Writes a line of text, unless output is JSON. Control characters other than tabs are escaped, line feeds too.
-    pub(crate) fn line(&mut self, line: impl fmt::Display) -> Outcome<()> {
+    pub(crate) fn line(&mut self, line: impl fmt::Display) -> CliResult<()> {
         if self.options.json {
             return Ok(());
         }
@@ -308,28 +308,28 @@ impl Output {
     }
 
     /// Writes each line of a text like [`Output::line`].
-    pub(crate) fn lines(&mut self, text: impl fmt::Display) -> Outcome<()> {
+    pub(crate) fn lines(&mut self, text: impl fmt::Display) -> CliResult<()> {
         text.to_string().split('\n').try_for_each(|line| self.line(line))
     }
 
     /// Like [`Output::line`], for a line that was built in a buffer.
-    pub(crate) fn buffered_line(&mut self, line: &[u8]) -> Outcome<()> {
+    pub(crate) fn buffered_line(&mut self, line: &[u8]) -> CliResult<()> {
         self.styled_line(&printable(&String::from_utf8_lossy(line)))
     }
 
     /// Like [`Output::line`], with the start of the line in a color.
-    pub(crate) fn colored_line(&mut self, color: &str, start: &str, rest: &str) -> Outcome<()> {
+    pub(crate) fn colored_line(&mut self, color: &str, start: &str, rest: &str) -> CliResult<()> {
         self.styled_line(&(self.painted(color, printable(start)) + &printable(rest)))
     }
 
     /// Writes a path or name that a script may pass to another command. It is escaped only on a terminal.
-    pub(crate) fn name_line(&mut self, name: impl fmt::Display) -> Outcome<()> {
+    pub(crate) fn name_line(&mut self, name: impl fmt::Display) -> CliResult<()> {
         if self.is_terminal { self.line(name) } else { self.styled_line(&name.to_string()) }
     }
 
     /// Writes text and a line feed without escaping, unless output is JSON. The text must contain
     /// no control characters from untrusted input.
-    fn styled_line(&mut self, text: &str) -> Outcome<()> {
+    fn styled_line(&mut self, text: &str) -> CliResult<()> {
         if self.options.json {
             return Ok(());
         }
@@ -338,14 +338,14 @@ impl Output {
     }
 
     /// Writes a text table, unless output is JSON.
-    pub(crate) fn table(&mut self, table: &TextTable) -> Outcome<()> {
+    pub(crate) fn table(&mut self, table: &TextTable) -> CliResult<()> {
         if self.options.json {
             return Ok(());
         }
-        let (text, hidden) = table.render(self.data_color, self.width());
+        let (text, hidden) = table.render(self.stdout_color, self.width());
         self.styled_line(&text)?;
         if !hidden.is_empty() {
-            self.finish()?;
+            self.flush_stdout()?;
             self.hint(format_args!("columns hidden to fit the terminal: {}", hidden.join(", ")));
         }
         Ok(())
@@ -356,7 +356,7 @@ impl Output {
         &mut self,
         bytes: &str,
         levels: impl IntoIterator<Item = (Level, LevelStats)>,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         let mut rows = TextTable::new(&format!("level\ttables\t{bytes}\tentries\ttombstones"));
         for (level, sums) in levels.into_iter().filter(|(_, sums)| sums.tables > 0) {
             let LevelStats { tables, bytes, entries, tombstones, .. } = sums;
@@ -367,72 +367,72 @@ impl Output {
     }
 
     /// Writes a JSON object, whose first field `t` is its kind, if output is JSON.
-    pub(crate) fn report(&mut self, report: impl Serialize) -> Outcome<()> {
+    pub(crate) fn report(&mut self, report: impl Serialize) -> CliResult<()> {
         if self.options.json { self.ndjson(report) } else { Ok(()) }
     }
 
     /// Writes the summary object that ends JSON output.
-    pub(crate) fn summary(&mut self, sums: impl Serialize) -> Outcome<()> {
+    pub(crate) fn summary(&mut self, sums: impl Serialize) -> CliResult<()> {
         self.report(fields!("summary", ..sums, engine: self.engine, complete: true))
     }
 
     /// Ends a command: writes the summary and returns the status.
-    pub(crate) fn end(&mut self, status: Status, sums: impl Serialize) -> Outcome {
+    pub(crate) fn end(&mut self, status: Status, sums: impl Serialize) -> CliResult {
         self.summary(sums).map(|()| status)
     }
 
     /// Writes a line of NDJSON, even without `--json`.
-    pub(crate) fn ndjson(&mut self, fields: impl Serialize) -> Outcome<()> {
-        json::write(&mut self.spare, &fields).map_err(CommandError::output)?;
-        self.spare.push(b'\n');
-        self.data.write_all(&self.spare).map_err(CommandError::output)
+    pub(crate) fn ndjson(&mut self, fields: impl Serialize) -> CliResult<()> {
+        json::write(&mut self.line_buffer, &fields).map_err(CommandError::output)?;
+        self.line_buffer.push(b'\n');
+        self.stdout.write_all(&self.line_buffer).map_err(CommandError::output)
     }
 
     /// Flushes standard output.
-    pub(crate) fn finish(&mut self) -> Outcome<()> {
-        self.data.flush().map_err(CommandError::output)
+    pub(crate) fn flush_stdout(&mut self) -> CliResult<()> {
+        self.stdout.flush().map_err(CommandError::output)
     }
 
     /// Writes a hint to standard error, unless `-q`.
     pub(crate) fn hint(&mut self, text: impl fmt::Display) {
         if !self.options.quiet {
-            self.note("2", "", text);
+            self.write_message("2", "", text);
         }
     }
 
     /// Writes a warning to standard error, even with `-q`.
     pub(crate) fn warn(&mut self, text: impl fmt::Display) {
-        self.note("33", "warning: ", text);
+        self.write_message("33", "warning: ", text);
     }
 
     /// Writes to standard error why the command failed.
     pub(crate) fn error(&mut self, text: impl fmt::Display) {
-        self.note("31", "error: ", text);
+        self.write_message("31", "error: ", text);
     }
 
     /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
-    fn note(&mut self, style: &str, label: &str, text: impl fmt::Display) {
+    fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
         let text = shortened(text.to_string());
         // Only an indented line continues a message, so a file name cannot forge a second one.
         let text = text.split("\n  ").map(printable).collect::<Vec<_>>().join("\n  ");
-        let message = match (self.notes_color, label) {
+        let message = match (self.stderr_color, label) {
             (false, _) => format!("{label}{text}\n"),
             (true, "") => format!("\x1b[{style}m{text}\x1b[0m\n"),
             (true, _) => format!("\x1b[1;{style}m{label}\x1b[0m{text}\n"),
         };
         // If standard error is closed, there is nowhere to report that.
-        let _ = self.notes.write_all(message.as_bytes());
+        let _ = self.stderr.write_all(message.as_bytes());
     }
 }
 
 /// Standard output as a plain writer; map its errors with [`CommandError::output`].
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.data.write(bytes)
+        self.stdout.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.data.flush()
+        self.stdout.flush()
     }
 }
 
@@ -514,9 +514,9 @@ mod tests {
     use super::*;
 
     /// A writer that fails with the given error: a closed pipe or a full disk.
-    struct Broken(io::ErrorKind);
+    struct FailingWriter(io::ErrorKind);
 
-    impl Write for Broken {
+    impl Write for FailingWriter {
         fn write(&mut self, _: &[u8]) -> io::Result<usize> {
             Err(self.0.into())
         }
@@ -530,7 +530,8 @@ mod tests {
     #[test]
     fn a_closed_pipe_is_quiet_and_a_full_disk_is_not() {
         let fail = |kind| {
-            let mut out = Output::into(Box::new(Broken(kind)), Box::new(io::sink()), false, false);
+            let mut out =
+                Output::into(Box::new(FailingWriter(kind)), Box::new(io::sink()), false, false);
             out.line("x").unwrap_err()
         };
         let closed = fail(io::ErrorKind::BrokenPipe);
@@ -542,7 +543,7 @@ mod tests {
 
     /// JSON is printed only with `--json`, and then text is not.
     #[test]
-    fn people_and_scripts_are_told_in_their_own_way() {
+    fn output_is_either_text_or_json() {
         for (json, expected) in
             [(false, "x\n"), (true, "{\"t\":\"summary\",\"n\":1,\"complete\":true}\n")]
         {
@@ -551,13 +552,13 @@ mod tests {
             let mut out = Output::into(data, Box::new(io::sink()), json, false);
             out.line("x").unwrap();
             out.summary(fields!(n: 1)).unwrap();
-            out.finish().unwrap();
+            out.flush_stdout().unwrap();
             assert_eq!(io::read_to_string(file.reopen().unwrap()).unwrap(), expected);
         }
     }
 
     #[test]
-    fn words_take_the_ending_that_they_need() {
+    fn plurals_have_the_right_ending() {
         let words = ["table", "entry", "key", "batch", "flush", "byte"].map(|word| plural(2, word));
         assert_eq!(words, ["2 tables", "2 entries", "2 keys", "2 batches", "2 flushes", "2 bytes"]);
         assert_eq!([plural(1, "entry"), plural(0, "entry")], ["1 entry", "0 entries"]);

@@ -9,14 +9,14 @@ use crate::cli::output::has_unicode;
 use crate::cli::{Output, waiting};
 
 /// How long work runs before its bar appears.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SHOW_DELAY: Duration = Duration::from_secs(1);
 
 /// Two templates for a bar: the first for a known total, the second for an unknown total.
 type Templates = [&'static str; 2];
 
 const BYTES: Templates =
     ["{prefix} {wide_bar} {bytes}/{total_bytes} {eta}", "{prefix} {bytes} {bytes_per_sec}"];
-const THINGS: Templates = [
+const ITEMS: Templates = [
     "{prefix} {wide_bar} {human_pos}/{human_len} {eta} {msg}",
     "{prefix} {human_pos} {per_sec} {msg}",
 ];
@@ -26,7 +26,7 @@ const THINGS: Templates = [
 pub(crate) struct ProgressBar {
     bar: indicatif::ProgressBar,
     templates: Templates,
-    waiting: bool,
+    is_delayed: bool,
     began: Instant,
 }
 
@@ -38,7 +38,7 @@ impl Output {
 
     /// Starts a bar that counts records, files, …
     pub(crate) fn count_bar(&self, label: &'static str, total: Option<u64>) -> ProgressBar {
-        ProgressBar::begin(label, THINGS, total, !self.is_quiet())
+        ProgressBar::begin(label, ITEMS, total, !self.is_quiet())
     }
 
     /// Starts a bar over the bytes of a file that is printed; hidden when the output itself is on the terminal.
@@ -52,13 +52,14 @@ impl ProgressBar {
         label: &'static str,
         templates: Templates,
         total: Option<u64>,
-        is_wanted: bool,
+        is_enabled: bool,
     ) -> ProgressBar {
         let bar = indicatif::ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden());
         bar.set_style(style(templates[1]));
         bar.set_prefix(label);
-        let waiting = is_wanted && std::io::stderr().is_terminal();
-        let mut progress = ProgressBar { bar, templates, waiting, began: waiting::now() };
+        let waiting = is_enabled && std::io::stderr().is_terminal();
+        let mut progress =
+            ProgressBar { bar, templates, is_delayed: waiting, began: waiting::now() };
         progress.reach(0, total);
         progress
     }
@@ -74,8 +75,8 @@ impl ProgressBar {
 
     /// Updates the position.
     pub(crate) fn set(&mut self, position: u64) {
-        if self.waiting && self.began.elapsed() >= PATIENCE {
-            self.waiting = false;
+        if self.is_delayed && self.began.elapsed() >= SHOW_DELAY {
+            self.is_delayed = false;
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
         }
         self.bar.set_position(position);
@@ -105,17 +106,17 @@ mod tests {
 
     /// An invalid template is silently replaced by a default, so each is checked here.
     #[test]
-    fn every_template_is_understood_and_nothing_shows_before_its_time() {
-        for templates in [BYTES, THINGS] {
+    fn templates_are_valid_and_the_bar_is_hidden_until_the_delay_ends() {
+        for templates in [BYTES, ITEMS] {
             assert!(templates.map(ProgressStyle::with_template).iter().all(Result::is_ok));
             for total in [None, Some(10)] {
                 let mut progress = ProgressBar::begin("load", templates, total, true);
-                progress.waiting = true;
+                progress.is_delayed = true;
                 progress.set(5);
-                assert!(progress.bar.is_hidden() && progress.waiting);
-                progress.began -= PATIENCE;
+                assert!(progress.bar.is_hidden() && progress.is_delayed);
+                progress.began -= SHOW_DELAY;
                 progress.set(6);
-                assert!(!progress.waiting);
+                assert!(!progress.is_delayed);
             }
         }
     }

@@ -1,13 +1,13 @@
 //! Prints Raft log entries as the operations that they contain, for all tools.
 
 use crate::Attributes;
-use crate::cli::{Outcome, Output, fields};
+use crate::cli::{CliResult, Output, fields};
 use crate::cluster::ShownEntry;
 use crate::inspect::Op;
 
 /// Prints a key-value pair from a Raft log as a decoded entry. Returns false if the caller must
 /// still print the raw pair.
-pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> Outcome<bool> {
+pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> CliResult<bool> {
     let Some(entry) = ShownEntry::read(key, value) else { return Ok(false) };
     match out.is_json() {
         true => report(&entry, out)?,
@@ -41,7 +41,7 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
 }
 
 /// Prints an entry as NDJSON, one object per operation.
-pub(crate) fn report(entry: &ShownEntry, out: &mut Output) -> Outcome<()> {
+pub(crate) fn report(entry: &ShownEntry, out: &mut Output) -> CliResult<()> {
     let ShownEntry { index, leader, term, batch } = entry;
     for op in batch.iter().flat_map(|batch| batch.ops()) {
         let op = out.op_fields(op);

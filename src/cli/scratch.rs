@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cli::{CommandError, Outcome};
+use crate::cli::{CliResult, CommandError};
 
 /// A temporary directory that is removed on drop. It remains if the process is killed.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub(crate) struct ScratchDir(pub(crate) PathBuf);
 impl ScratchDir {
     /// Creates the directory. Fails if it already exists, so that it is never shared with another
     /// process.
-    pub(crate) fn create(verb: &str) -> Outcome<ScratchDir> {
+    pub(crate) fn create(verb: &str) -> CliResult<ScratchDir> {
         let dir = std::env::temp_dir().join(format!("beach-{verb}-{}", std::process::id()));
         fs::create_dir(&dir).map_err(CommandError::file("make", &dir))?;
         Ok(ScratchDir(dir))
@@ -28,6 +28,6 @@ impl Drop for ScratchDir {
 }
 
 /// Whether the directory exists and is not empty.
-pub(crate) fn is_taken(dir: &Path) -> bool {
+pub(crate) fn is_non_empty(dir: &Path) -> bool {
     fs::read_dir(dir).is_ok() && !super::exit::is_vacant(dir)
 }

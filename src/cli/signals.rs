@@ -13,9 +13,9 @@ use std::process::ExitCode;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use crate::cli::{CommandError, Outcome};
+use crate::cli::{CliResult, CommandError};
 
-static AT_ONCE: AtomicBool = AtomicBool::new(true);
+static EXIT_IMMEDIATELY: AtomicBool = AtomicBool::new(true);
 static CAUGHT: AtomicUsize = AtomicUsize::new(0);
 static TOO_LARGE: AtomicBool = AtomicBool::new(false);
 
@@ -31,11 +31,11 @@ pub(crate) fn install() -> io::Result<()> {
     for signal in [SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)) {
         // The order matters. Under a `ShutdownGuard`, the first signal finds `EXIT_IMMEDIATELY`
         // false, is recorded, and then sets the flag for the second signal.
-        flag::register_conditional_default(signal, &AT_ONCE)?;
+        flag::register_conditional_default(signal, &EXIT_IMMEDIATELY)?;
         flag::register_usize(signal, &CAUGHT, signal as usize)?;
         // A server reloads its files on SIGHUP, so repeated SIGHUPs must not end it.
         if signal != SIGHUP {
-            flag::register(signal, &AT_ONCE)?;
+            flag::register(signal, &EXIT_IMMEDIATELY)?;
         }
     }
     // With a handler for SIGXFSZ, a write beyond the file size limit fails as on a full disk,
@@ -61,31 +61,31 @@ pub(crate) fn end(code: u8) -> ExitCode {
 
 /// Defers the first signal for as long as this guard exists, so that the command can clean up.
 #[derive(Debug)]
-pub(crate) struct Orderly(());
+pub(crate) struct ShutdownGuard(());
 
-impl Orderly {
+impl ShutdownGuard {
     /// Defers the first signal. Call [`ShutdownGuard::check`] often from here on.
-    pub(crate) fn begin() -> Orderly {
-        AT_ONCE.store(false, SeqCst);
-        Orderly(())
+    pub(crate) fn begin() -> ShutdownGuard {
+        EXIT_IMMEDIATELY.store(false, SeqCst);
+        ShutdownGuard(())
     }
 
     /// Fails with [`CommandError::Signal`] if a signal has arrived.
-    pub(crate) fn check(&self) -> Outcome<()> {
+    pub(crate) fn check(&self) -> CliResult<()> {
         check()
     }
 }
 
 /// Fails with [`CommandError::Signal`] if a [`ShutdownGuard`] has deferred a signal.
-pub(crate) fn check() -> Outcome<()> {
+pub(crate) fn check() -> CliResult<()> {
     match CAUGHT.load(SeqCst) {
         0 => Ok(()),
         signal => Err(CommandError::Signal(signal as i32)),
     }
 }
 
-impl Drop for Orderly {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
-        AT_ONCE.store(true, SeqCst);
+        EXIT_IMMEDIATELY.store(true, SeqCst);
     }
 }

@@ -17,7 +17,10 @@ const READS_MAX: u32 = 10;
 /// [`Error::Locked`], which names the holder.
 ///
 /// The pauses are random, so that many waiting processes do not all retry at once.
-pub(crate) fn while_locked<T>(wait: Duration, mut open: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn retry_while_locked<T>(
+    wait: Duration,
+    mut open: impl FnMut() -> Result<T>,
+) -> Result<T> {
     let began = now();
     loop {
         match open() {
@@ -33,7 +36,7 @@ pub(crate) fn while_locked<T>(wait: Duration, mut open: impl FnMut() -> Result<T
 
 /// Calls `read`, which opens the store, and retries while it fails with [`Error::Moved`]. Makes at
 /// most [`READS_MAX`] attempts.
-pub(crate) fn while_moved<T>(mut read: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn retry_while_moved<T>(mut read: impl FnMut() -> Result<T>) -> Result<T> {
     for _ in 1..READS_MAX {
         match read() {
             Err(Error::Moved { .. }) => pause(jitter() / 10),
@@ -71,7 +74,7 @@ mod tests {
     #[test]
     fn the_lock_is_waited_for() {
         let mut attempts = 0;
-        let opened = while_locked(Duration::from_secs(60), || {
+        let opened = retry_while_locked(Duration::from_secs(60), || {
             attempts += 1;
             if attempts < 3 { Err(locked()) } else { Ok(attempts) }
         });
@@ -85,7 +88,7 @@ mod tests {
     fn waiting_ends_and_names_the_holder() {
         for wait in [Duration::ZERO, Duration::from_millis(120)] {
             let (began, mut attempts) = (now(), 0);
-            let error = while_locked(wait, || -> Result<()> {
+            let error = retry_while_locked(wait, || -> Result<()> {
                 attempts += 1;
                 Err(locked())
             });
@@ -103,8 +106,8 @@ mod tests {
             attempts += 1;
             Err(Error::ReadOnly)
         };
-        assert!(while_locked(Duration::from_secs(60), &mut fail).is_err());
-        assert!(while_moved(&mut fail).is_err());
+        assert!(retry_while_locked(Duration::from_secs(60), &mut fail).is_err());
+        assert!(retry_while_moved(&mut fail).is_err());
         assert_eq!(attempts, 2);
     }
 
@@ -113,14 +116,14 @@ mod tests {
     fn a_moved_file_is_read_again_a_few_times() {
         let moved = || Error::Moved { path: PathBuf::from("db/000007.sst") };
         let mut attempts = 0;
-        let error = while_moved(|| -> Result<()> {
+        let error = retry_while_moved(|| -> Result<()> {
             attempts += 1;
             Err(moved())
         });
         assert!(matches!(error, Err(Error::Moved { .. })));
         assert_eq!(attempts, READS_MAX);
         let mut left = 2;
-        let read = while_moved(|| {
+        let read = retry_while_moved(|| {
             left -= 1;
             if left >= 0 { Err(moved()) } else { Ok(()) }
         });

@@ -18,14 +18,14 @@ use super::{Args, ClapResult, definition};
 use crate::text::saved;
 
 /// Appends the options from the file that neither the command line nor the environment sets.
-pub(super) fn with_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
-    let Some(given) = given_to_serve(&words) else { return Ok(words) };
-    let Ok(Some(path)) = given.try_get_one::<PathBuf>("config") else { return Ok(words) };
-    let wrong = |why: String| {
+pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
+    let Some(matches) = serve_matches(&words) else { return Ok(words) };
+    let Ok(Some(path)) = matches.try_get_one::<PathBuf>("config") else { return Ok(words) };
+    let invalid = |why: String| {
         clap::Error::raw(ErrorKind::ValueValidation, format!("{}{why}\n", path.display()))
     };
     let text =
-        File::open(path).and_then(saved::read).map_err(|error| wrong(format!(": {error}")))?;
+        File::open(path).and_then(saved::read).map_err(|error| invalid(format!(": {error}")))?;
     let options = options();
     let mut seen = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -33,13 +33,13 @@ pub(super) fn with_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
             continue;
         }
         let (option, word) =
-            read_line(line, &options).map_err(|why| wrong(format!(":{number}: {why}")))?;
+            read_line(line, &options).map_err(|why| invalid(format!(":{number}: {why}")))?;
         let name = option.get_id();
         if seen.contains(&name) {
-            return Err(wrong(format!(":{number}: {line:?} repeats an option from above")));
+            return Err(invalid(format!(":{number}: {line:?} repeats an option from above")));
         }
         seen.push(name);
-        let source = given.value_source(name.as_str());
+        let source = matches.value_source(name.as_str());
         if matches!(source, None | Some(ValueSource::DefaultValue)) {
             words.push(word.into());
         }
@@ -49,9 +49,9 @@ pub(super) fn with_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
 
 /// Returns the effective options of `serve`, as lines of a configuration file.
 pub(crate) fn effective(words: &[OsString]) -> Vec<String> {
-    let given = given_to_serve(words).unwrap_or_default();
+    let matches = serve_matches(words).unwrap_or_default();
     let line = |option: &Arg| {
-        let mut values = given.try_get_raw(option.get_id().as_str()).ok()??;
+        let mut values = matches.try_get_raw(option.get_id().as_str()).ok()??;
         Some(format!("{} {}", option.get_long()?, values.next()?.display()))
     };
     options().iter().filter_map(line).collect()
@@ -59,18 +59,18 @@ pub(crate) fn effective(words: &[OsString]) -> Vec<String> {
 
 /// Returns the parsed arguments if the command is `serve`. Ignores errors, which the real parse
 /// reports later.
-fn given_to_serve(words: &[OsString]) -> Option<ArgMatches> {
+fn serve_matches(words: &[OsString]) -> Option<ArgMatches> {
     words.iter().find(|word| *word == "serve")?;
     let lenient = definition::<Args>().ignore_errors(true);
-    let (verb, given) = lenient.try_get_matches_from(words).ok()?.remove_subcommand()?;
-    (verb == "serve").then_some(given)
+    let (verb, matches) = lenient.try_get_matches_from(words).ok()?.remove_subcommand()?;
+    (verb == "serve").then_some(matches)
 }
 
 /// Returns the options that a configuration file can set.
 fn options() -> Vec<Arg> {
-    let mut whole = definition::<Args>();
-    whole.build();
-    let serve = whole.find_subcommand("serve").into_iter().flat_map(Command::get_arguments);
+    let mut command = definition::<Args>();
+    command.build();
+    let serve = command.find_subcommand("serve").into_iter().flat_map(Command::get_arguments);
     serve.filter(|option| option.get_env().is_some()).cloned().collect()
 }
 

@@ -26,14 +26,14 @@ pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
         tried[index] = OsString::from("\0");
         // Do not call `parse`: with this word replaced, it might apply a different `--color`
         // setting to the error.
-        let given = definition::<Args>().try_get_matches_from(&tried).ok()?;
-        let mut args = Args::from_arg_matches(&given).ok()?;
+        let matches = definition::<Args>().try_get_matches_from(&tried).ok()?;
+        let mut args = Args::from_arg_matches(&matches).ok()?;
         let Some(Verb::Put(put)) = &mut args.verb else { return None };
         let value = put.value.as_mut().filter(|value| **value == tried[index])?;
         value.clone_from(word);
         if option_named(definition::<Args>().find_subcommand("put")?, word).is_some() {
             let word = word.display();
-            return Some(Err(missing(format!(
+            return Some(Err(missing_value_error(format!(
                 "put has no value: {word} is one of its options. Is a variable empty? To store that text, write: put KEY -- {word}"
             ))));
         }
@@ -50,18 +50,19 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
         TAKE_ANY_VALUE.iter().any(|it| option == it) && has_hyphen(value)
     };
     for [option, value] in words[..end].array_windows().filter(is_suspect) {
-        let whole = definition::<Args>();
-        let Ok(given) = whole.clone().try_get_matches_from(words) else { continue };
-        let Some(verb) = given.subcommand_name().and_then(|it| whole.find_subcommand(it)) else {
+        let command = definition::<Args>();
+        let Ok(matches) = command.clone().try_get_matches_from(words) else { continue };
+        let Some(verb) = matches.subcommand_name().and_then(|it| command.find_subcommand(it))
+        else {
             continue;
         };
         let takes_value = option_named(verb, option).is_some_and(Arg::is_allow_hyphen_values_set);
         // `del --from -q` would delete nearly every key, so for `del` global options are rejected
         // as values too.
-        let is_global = verb.get_name() == "del" && option_named(&whole, value).is_some();
+        let is_global = verb.get_name() == "del" && option_named(&command, value).is_some();
         if takes_value && (is_global || option_named(verb, value).is_some()) {
             let (option, value) = (option.display(), value.display());
-            return Err(missing(format!(
+            return Err(missing_value_error(format!(
                 "{option} has no value: {value} is another option. Is a variable empty? To use that text, write: {option}={value}"
             )));
         }
@@ -82,7 +83,7 @@ fn option_named<'c>(command: &'c Command, word: &OsStr) -> Option<&'c Arg> {
     })
 }
 
-fn missing(message: String) -> clap::Error {
+fn missing_value_error(message: String) -> clap::Error {
     clap::Error::raw(ErrorKind::MissingRequiredArgument, message + "\n")
 }
 

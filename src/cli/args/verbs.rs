@@ -434,14 +434,14 @@ pub(crate) struct StatsArgs {
     ///
     /// Asks the server that has the store open, or else reads the files, which do not show reads and stalls. On a terminal
     /// the screen is redrawn; otherwise each step is a line.
-    #[arg(long, value_name = "SECS", num_args = 0..=1, default_missing_value = "1", value_parser = parse_step)]
+    #[arg(long, value_name = "SECS", num_args = 0..=1, default_missing_value = "1", value_parser = parse_interval)]
     pub watch: Option<Duration>,
     /// With --watch, end after N steps
     #[arg(long, value_name = "N", requires = "watch")]
     pub count: Option<u64>,
 }
 
-fn parse_step(text: &str) -> Result<Duration, String> {
+fn parse_interval(text: &str) -> Result<Duration, String> {
     let step = Some(parse_duration(text)?).filter(|step| step.as_millis() >= 10);
     step.ok_or_else(|| "a step takes at least 0.01 seconds".to_owned())
 }

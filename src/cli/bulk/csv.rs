@@ -9,7 +9,7 @@ use std::str;
 
 use super::rows::{self, Quotes, Row};
 use super::sheet::NOT_UTF8;
-use super::{DumpItem, DumpStyle, Lines, Problem, Record, Total, formulas};
+use super::{DumpItem, DumpStyle, InputError, Lines, Record, Total, formulas};
 use crate::Attributes;
 use crate::cli::Encoding;
 use crate::cli::encode::{decode_base64, excerpt, is_text, printable};
@@ -26,7 +26,7 @@ pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
 pub(super) fn next(
     lines: &mut Lines,
     columns: &mut Option<Vec<&'static str>>,
-) -> Option<Result<DumpItem, Problem>> {
+) -> Option<Result<DumpItem, InputError>> {
     loop {
         // In a BeachDB dump an opening quote is always intended, so the lines after it belong to a
         // value and are never reparsed as rows.
@@ -40,11 +40,11 @@ pub(super) fn next(
             if !columns.contains(&"t") && cells.iter().all(Vec::is_empty) {
                 continue;
             }
-            return Some(read_item(columns, cells).map_err(|why| lines.problem(why)));
+            return Some(read_item(columns, cells).map_err(|why| lines.error(why)));
         }
-        let named = match name_columns(&cells) {
+        let named = match parse_header(&cells) {
             Ok(named) => columns.insert(named),
-            Err(why) => return Some(Err(lines.problem(why))),
+            Err(why) => return Some(Err(lines.error(why))),
         };
         if named.contains(&"t") {
             return Some(Ok(DumpItem::Header));
@@ -52,12 +52,12 @@ pub(super) fn next(
     }
 }
 
-fn name_columns(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
+fn parse_header(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
     let mut columns = Vec::new();
     for cell in cells {
         let shown = excerpt(cell);
         match HEADER.split(',').chain([APOSTROPHE_COLUMN]).find(|name| name.as_bytes() == cell) {
-            None => return Err(format!("unknown column \"{shown}\"; {WANTED}")),
+            None => return Err(format!("unknown column \"{shown}\"; {EXPECTED_COLUMNS}")),
             Some(name) if columns.contains(&name) => {
                 return Err(format!("the column \"{shown}\" occurs twice"));
             }
@@ -68,15 +68,15 @@ fn name_columns(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
     if one_of(["key", "key_b64"]) && one_of(["value", "value_b64"]) {
         Ok(columns)
     } else {
-        Err(WANTED.to_owned())
+        Err(EXPECTED_COLUMNS.to_owned())
     }
 }
 
-const WANTED: &str = "a dump has the columns key and value, or key_b64, value_b64; of any other file, name the column with the keys: --key COLUMN";
+const EXPECTED_COLUMNS: &str = "a dump has the columns key and value, or key_b64, value_b64; of any other file, name the column with the keys: --key COLUMN";
 
 pub(super) fn is_header(line: &[u8]) -> bool {
     let mut row = Row::new(b',', Quotes::Strict);
-    line.len() < 1000 && row.add(line).is_ok() && !row.is_open() && name_columns(&row.cells).is_ok()
+    line.len() < 1000 && row.add(line).is_ok() && !row.is_open() && parse_header(&row.cells).is_ok()
 }
 
 fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, String> {
@@ -102,20 +102,21 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         None | Some(b"entry") => {
             let mut text = |name: &str| match cell(name).filter(|cell| !cell.is_empty()) {
                 None => Ok(None),
-                Some(cell) => String::from_utf8(cell).map(Some).map_err(|_| wrong(name)),
+                Some(cell) => String::from_utf8(cell).map(Some).map_err(|_| unreadable_cell(name)),
             };
             let keyspace = text("keyspace")?;
             let expires_ms =
-                text("expires_ms")?.map(|it| it.parse().map_err(|_| wrong("expires_ms")));
-            let tag = text("tag")?.map_or(Ok(0), |it| it.parse().map_err(|_| wrong("tag")))?;
-            let key = either("key", cell("key"), cell("key_b64"))?;
+                text("expires_ms")?.map(|it| it.parse().map_err(|_| unreadable_cell("expires_ms")));
+            let tag =
+                text("tag")?.map_or(Ok(0), |it| it.parse().map_err(|_| unreadable_cell("tag")))?;
+            let key = decode_cell_pair("key", cell("key"), cell("key_b64"))?;
             if key.is_empty() && !columns.contains(&"t") {
                 return Err("the key is empty".to_owned());
             }
             Ok(DumpItem::Record(Record {
                 keyspace,
                 key,
-                value: either("value", cell("value"), cell("value_b64"))?,
+                value: decode_cell_pair("value", cell("value"), cell("value_b64"))?,
                 attributes: Attributes { expires_ms: expires_ms.transpose()?, tag },
             }))
         }
@@ -128,12 +129,16 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
     }
 }
 
-fn wrong(name: &str) -> String {
+fn unreadable_cell(name: &str) -> String {
     format!("{name} is not readable")
 }
 
 /// Returns the bytes from the plain cell or the Base64 cell, whichever is not empty.
-fn either(name: &str, plain: Option<Vec<u8>>, base64: Option<Vec<u8>>) -> Result<Vec<u8>, String> {
+fn decode_cell_pair(
+    name: &str,
+    plain: Option<Vec<u8>>,
+    base64: Option<Vec<u8>>,
+) -> Result<Vec<u8>, String> {
     let base64 = base64.unwrap_or_default();
     match plain.filter(|text| !text.is_empty()) {
         Some(_) if !base64.is_empty() => Err(format!("{name} and {name}_b64 are both filled")),

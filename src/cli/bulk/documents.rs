@@ -1,49 +1,49 @@
 //! Reads JSON that does not have one object per line: an array of objects, or objects that span
 //! lines.
 
-use super::{Lines, Problem};
+use super::{InputError, Lines};
 
 /// Splits the input into JSON objects.
 #[derive(Debug, Default)]
 pub(super) struct Documents {
     /// The number of open arrays that enclose the next object.
-    arrays: usize,
+    open_arrays: usize,
     /// The line on which the most recent object starts.
-    first: u64,
+    first_line: u64,
 }
 
 impl Documents {
     /// The text of the next object; `None` at the end of the input.
-    pub(super) fn next(&mut self, lines: &mut Lines) -> Option<Result<Vec<u8>, Problem>> {
+    pub(super) fn next(&mut self, lines: &mut Lines) -> Option<Result<Vec<u8>, InputError>> {
         self.read(lines).transpose()
     }
 
     /// Returns an error located at the most recent object.
-    pub(super) fn problem(&self, why: String) -> Problem {
-        Problem::Line { number: self.first, lines: None, why }
+    pub(super) fn error(&self, why: String) -> InputError {
+        InputError::Line { number: self.first_line, lines: None, why }
     }
 
-    fn read(&mut self, lines: &mut Lines) -> Result<Option<Vec<u8>>, Problem> {
+    fn read(&mut self, lines: &mut Lines) -> Result<Option<Vec<u8>>, InputError> {
         let mut text = Vec::new();
         loop {
             text.clear();
             let found = lines.read_through(&mut text, |it| !it.is_ascii_whitespace() && it != b',');
-            self.first = lines.number();
+            self.first_line = lines.number();
             match (found?, text.last()) {
-                (false, _) if self.arrays > 0 => {
-                    self.arrays = 0;
+                (false, _) if self.open_arrays > 0 => {
+                    self.open_arrays = 0;
                     let why = "the JSON array is cut off: its end is missing".to_owned();
-                    return Err(Problem::Line { number: self.first, lines: Some(0), why });
+                    return Err(InputError::Line { number: self.first_line, lines: Some(0), why });
                 }
                 (false, _) => return Ok(None),
-                (true, Some(b'[')) => self.arrays += 1,
-                (true, Some(b']')) if self.arrays > 0 => self.arrays -= 1,
+                (true, Some(b'[')) => self.open_arrays += 1,
+                (true, Some(b']')) if self.open_arrays > 0 => self.open_arrays -= 1,
                 (true, Some(b'{')) => break,
                 (true, _) => {
                     // Skip the rest of the line, which would only repeat this error.
                     lines.read_through(&mut text, |byte| byte == b'\n')?;
                     let what = "this is no object; the input can be one object a line, as jq -c '.[]' prints them, or an array of objects";
-                    return Err(Problem::in_line(self.first, what));
+                    return Err(InputError::in_line(self.first_line, what));
                 }
             }
         }
@@ -68,7 +68,7 @@ impl Documents {
         // After a stray quote or brace, this object has swallowed the rest of the input.
         let lines = text.split_inclusive(|byte| *byte == b'\n').count() as u64;
         let why = "the JSON object is cut off: its end is missing".to_owned();
-        self.arrays = 0;
-        Err(Problem::Line { number: self.first, lines: Some(lines), why })
+        self.open_arrays = 0;
+        Err(InputError::Line { number: self.first_line, lines: Some(lines), why })
     }
 }

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formulas_are_told_from_numbers_and_text() {
+    fn formulas_are_distinguished_from_numbers_and_text() {
         for cell in ["=1+1", "+49 30 1234", "-2+3", "@SUM(1)", " =1", "\t=1", "＝1", "-inf", "+A1"]
         {
             assert!(is_formula(cell), "{cell}");

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Cursor, Read};
 
-use super::Problem;
+use super::InputError;
 use crate::inspect::recognise;
 use crate::text::saved::{self, Charset};
 
@@ -16,24 +16,24 @@ const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
 
 const UTF_32: &str = "it looks like UTF-32 text; convert it with: iconv -f UTF-32 -t UTF-8";
 
-const UNMARKED: &str =
+const UTF_16_WITHOUT_BOM: &str =
     "UTF-16 text without a byte order mark; `load` reads it with --charset utf-16le or utf-16be";
 
 /// Reads lines and counts them; skips blank ones.
 pub(crate) struct Lines {
     input: Box<dyn BufRead>,
     /// Text that was read and then pushed back. It is read again before the rest of the input.
-    given_back: Cursor<Vec<u8>>,
+    pushed_back: Cursor<Vec<u8>>,
     line: Vec<u8>,
     ending: &'static [u8],
     peeked: bool,
     /// Whether the rest of an overlong line has yet to be skipped.
-    is_within_line: bool,
+    is_in_overlong_line: bool,
     /// Whether the input ended in the middle of the current line or row.
     is_unterminated: bool,
     number: u64,
     /// The line in which the current row starts.
-    first: u64,
+    row_first_line: u64,
     /// Lines below this number were first read as part of a quoted cell.
     reread_below: u64,
     position: u64,
@@ -45,22 +45,22 @@ impl Lines {
     pub(crate) fn open(
         mut input: Box<dyn BufRead>,
         charset: Option<Charset>,
-    ) -> Result<Lines, Problem> {
+    ) -> Result<Lines, InputError> {
         if let [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] =
-            input.fill_buf().map_err(Problem::Io)?
+            input.fill_buf().map_err(InputError::Io)?
         {
-            return Err(Problem::in_line(1, UTF_32));
+            return Err(InputError::in_line(1, UTF_32));
         }
         Ok(Lines {
-            input: saved::utf8(input, charset).map_err(Problem::Io)?,
-            given_back: Cursor::default(),
+            input: saved::utf8(input, charset).map_err(InputError::Io)?,
+            pushed_back: Cursor::default(),
             line: Vec::new(),
             ending: b"",
             peeked: false,
-            is_within_line: false,
+            is_in_overlong_line: false,
             is_unterminated: false,
             number: 0,
-            first: 0,
+            row_first_line: 0,
             reread_below: 0,
             position: 0,
         })
@@ -77,7 +77,7 @@ impl Lines {
     }
 
     /// Whether the last line read ended with a carriage return, which BeachDB never writes.
-    pub(super) fn had_return(&self) -> bool {
+    pub(super) fn had_carriage_return(&self) -> bool {
         self.ending.starts_with(b"\r")
     }
 
@@ -88,45 +88,45 @@ impl Lines {
 
     /// Whether the current row starts in a line that was first read as part of a quoted cell.
     pub(super) fn is_rereading(&self) -> bool {
-        self.first < self.reread_below
+        self.row_first_line < self.reread_below
     }
 
     /// Returns an error located at the last line read, or at the row that ends on that line.
-    pub(crate) fn problem(&self, why: impl Into<String>) -> Problem {
-        self.problem_since(self.first, why)
+    pub(crate) fn error(&self, why: impl Into<String>) -> InputError {
+        self.error_since(self.row_first_line, why)
     }
 
     /// Returns an error that covers the lines from `number` to the last line read.
-    pub(super) fn problem_since(&self, number: u64, why: impl Into<String>) -> Problem {
+    pub(super) fn error_since(&self, number: u64, why: impl Into<String>) -> InputError {
         let lines = Some(self.number.saturating_sub(number) + 1);
-        Problem::Line { number, lines, why: why.into() }
+        InputError::Line { number, lines, why: why.into() }
     }
 
     /// Fails if the first bytes are recognizably not text.
-    pub(crate) fn expect(&mut self, expected: &'static str) -> Result<(), Problem> {
+    pub(crate) fn expect_text(&mut self, expected: &'static str) -> Result<(), InputError> {
         // An I/O error shows up again when the first line is read.
         let head = self.input.fill_buf().unwrap_or_default();
         // In English UTF-16 text, every second byte is zero.
         let zeros: Vec<bool> = head.iter().take(6).map(|byte| *byte == 0).collect();
         let is_utf16 = zeros.len() == 6 && zeros.windows(2).all(|pair| pair[0] != pair[1]);
-        recognise(head).or(is_utf16.then_some(UNMARKED)).map_or(Ok(()), |what| {
-            Err(Problem::Foreign { expected, detail: format!("it looks like {what}") })
+        recognise(head).or(is_utf16.then_some(UTF_16_WITHOUT_BOM)).map_or(Ok(()), |what| {
+            Err(InputError::WrongFileType { expected, detail: format!("it looks like {what}") })
         })
     }
 
     /// Returns the buffered bytes that have not been consumed yet.
-    pub(super) fn buffered(&mut self) -> Result<&[u8], Problem> {
-        self.input.fill_buf().map_err(Problem::Io)
+    pub(super) fn buffered(&mut self) -> Result<&[u8], InputError> {
+        self.input.fill_buf().map_err(InputError::Io)
     }
 
     /// The first line that is not blank, or as much of it as has arrived.
-    pub(super) fn head(&mut self) -> Result<&[u8], Problem> {
+    pub(super) fn head(&mut self) -> Result<&[u8], InputError> {
         let mut lines = self.buffered()?.split(|byte| *byte == b'\n');
         Ok(lines.find(|line| line.iter().any(|byte| !b" \r".contains(byte))).unwrap_or_default())
     }
 
     /// Skips the first `count` lines, including blank lines.
-    pub(super) fn skip(&mut self, count: u64) -> Result<(), Problem> {
+    pub(super) fn skip(&mut self, count: u64) -> Result<(), InputError> {
         self.peeked &= self.number > count;
         while self.number < count {
             self.line.clear();
@@ -138,9 +138,9 @@ impl Lines {
     }
 
     /// Pushes back the line that was just read.
-    pub(super) fn step_back(&mut self) {
+    pub(super) fn unread_line(&mut self) {
         let line = std::mem::take(&mut self.line);
-        self.give_back(line, self.number - 1);
+        self.push_back(line, self.number - 1);
     }
 
     /// Rewinds to the second line of a row whose opening quote turned out to be stray.
@@ -152,16 +152,16 @@ impl Lines {
         // The quote on the last line may be a real opening quote, so that line is not marked as
         // reread, unless the input ended first.
         self.reread_below = self.number + u64::from(self.is_unterminated);
-        self.give_back(continuations, self.first);
+        self.push_back(continuations, self.row_first_line);
     }
 
     /// Pushes back `text`, which holds the lines after line `number` without the final line ending.
-    fn give_back(&mut self, mut text: Vec<u8>, number: u64) {
+    fn push_back(&mut self, mut text: Vec<u8>, number: u64) {
         text.extend_from_slice(self.ending);
         self.position -= text.len() as u64;
         // Reading from memory does not fail.
-        let _ = self.given_back.read_to_end(&mut text);
-        self.given_back = Cursor::new(text);
+        let _ = self.pushed_back.read_to_end(&mut text);
+        self.pushed_back = Cursor::new(text);
         (self.number, self.peeked, self.is_unterminated) = (number, false, false);
     }
 
@@ -171,41 +171,41 @@ impl Lines {
         &mut self,
         text: &mut Vec<u8>,
         mut is_last: impl FnMut(u8) -> bool,
-    ) -> Result<bool, Problem> {
+    ) -> Result<bool, InputError> {
         // In this mode, `number` is the line currently being read.
         self.number = self.number.max(1);
         let (start, first) = (text.len(), self.number);
         let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
         self.number += text[start..].iter().filter(|byte| **byte == b'\n').count() as u64;
-        match found.map_err(Problem::Io)? {
+        match found.map_err(InputError::Io)? {
             Ok(is_found) => Ok(is_found),
             // The start of the next object cannot be found, so reading cannot continue.
             Err(why) => {
                 let why = format!("the object in line {first} {why}");
-                Err(Problem::Io(io::Error::new(io::ErrorKind::InvalidData, why)))
+                Err(InputError::Io(io::Error::new(io::ErrorKind::InvalidData, why)))
             }
         }
     }
 
     /// Returns the next line that is not blank without consuming it.
-    pub(crate) fn peek(&mut self) -> Result<Option<&[u8]>, Problem> {
+    pub(crate) fn peek(&mut self) -> Result<Option<&[u8]>, InputError> {
         let found = self.next_line()?.is_some();
         self.peeked = found;
         Ok(found.then_some(&self.line[..]))
     }
 
     /// The next line that is not blank, without its line ending.
-    pub(crate) fn next_line(&mut self) -> Result<Option<&[u8]>, Problem> {
+    pub(crate) fn next_line(&mut self) -> Result<Option<&[u8]>, InputError> {
         if std::mem::take(&mut self.peeked) {
             return Ok(Some(&self.line));
         }
         loop {
             self.line.clear();
-            self.first = self.number + 1;
+            self.row_first_line = self.number + 1;
             if !self.append_line()? {
                 return Ok(None);
             }
-            self.ending = split_end(&mut self.line);
+            self.ending = split_line_ending(&mut self.line);
             if self.line.iter().any(|byte| *byte != b' ') {
                 return Ok(Some(&self.line));
             }
@@ -216,28 +216,28 @@ impl Lines {
     pub(crate) fn next_parsed<T>(
         &mut self,
         parse: impl FnOnce(&[u8]) -> Result<T, String>,
-    ) -> Option<Result<T, Problem>> {
+    ) -> Option<Result<T, InputError>> {
         let parsed = match self.next_line() {
             Ok(Some(line)) => parse(line),
             Ok(None) => return None,
             Err(problem) => return Some(Err(problem)),
         };
-        Some(parsed.map_err(|why| self.problem(why)))
+        Some(parsed.map_err(|why| self.error(why)))
     }
 
     /// Reads the next line of a quoted cell that spans lines, even if it is blank. The result
     /// starts with the previous line's ending. Returns `None` at the end of the input.
-    pub(super) fn continue_line(&mut self) -> Result<Option<&[u8]>, Problem> {
+    pub(super) fn continue_line(&mut self) -> Result<Option<&[u8]>, InputError> {
         self.line.clear();
         self.line.extend_from_slice(self.ending);
         let found = self.append_line()?;
-        self.ending = split_end(&mut self.line);
+        self.ending = split_line_ending(&mut self.line);
         Ok(found.then_some(&self.line[..]))
     }
 
-    fn append_line(&mut self) -> Result<bool, Problem> {
-        if std::mem::take(&mut self.is_within_line) {
-            self.position += self.source().skip_until(b'\n').map_err(Problem::Io)? as u64;
+    fn append_line(&mut self) -> Result<bool, InputError> {
+        if std::mem::take(&mut self.is_in_overlong_line) {
+            self.position += self.source().skip_until(b'\n').map_err(InputError::Io)? as u64;
         }
         let (mut line, start) = (std::mem::take(&mut self.line), self.position);
         // `skip_until` searches many bytes at a time.
@@ -245,13 +245,13 @@ impl Lines {
             let last = { bytes }.skip_until(b'\n').ok()?.checked_sub(1)?;
             (bytes[last] == b'\n').then_some(last)
         };
-        let found = self.read_until(&mut line, line_end).map_err(Problem::Io)?;
+        let found = self.read_until(&mut line, line_end).map_err(InputError::Io)?;
         self.line = line;
         self.is_unterminated = found == Ok(false);
-        self.is_within_line = found.is_err();
+        self.is_in_overlong_line = found.is_err();
         let has_line = self.position > start || found.is_err();
         self.number += u64::from(has_line);
-        found.map(|_| has_line).map_err(|why| self.problem(format!("the line {why}")))
+        found.map(|_| has_line).map_err(|why| self.error(format!("the line {why}")))
     }
 
     /// Appends input to `text`, up to and including the byte at the index that `find` returns.
@@ -291,8 +291,8 @@ impl Lines {
     }
 
     fn source(&mut self) -> &mut dyn BufRead {
-        match self.given_back.position() < self.given_back.get_ref().len() as u64 {
-            true => &mut self.given_back,
+        match self.pushed_back.position() < self.pushed_back.get_ref().len() as u64 {
+            true => &mut self.pushed_back,
             false => &mut self.input,
         }
     }
@@ -300,13 +300,13 @@ impl Lines {
 
 /// Returns an upper bound on the bytes that escaping has added to this text, in any dump format.
 fn escape_overhead(text: &[u8]) -> usize {
-    let count = |wanted: u8| text.iter().filter(|byte| **byte == wanted).count();
+    let count = |needle: u8| text.iter().filter(|byte| **byte == needle).count();
     // JSON writes a control character as `\u0000`, and CSV doubles a quote.
     5 * count(b'\\') + count(b'"') / 2
 }
 
 /// Removes and returns the line ending.
-fn split_end(line: &mut Vec<u8>) -> &'static [u8] {
+fn split_line_ending(line: &mut Vec<u8>) -> &'static [u8] {
     let ending: &[u8] = match line.as_slice() {
         [.., b'\r', b'\n'] => b"\r\n",
         [.., b'\n'] => b"\n",

@@ -116,12 +116,12 @@ impl fmt::Display for Total {
 
 /// An error in reading or parsing an input.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Problem {
+pub(crate) enum InputError {
     /// An I/O error.
     #[error("could not read the input: {0}")]
     Io(io::Error),
     /// A line that does not follow the format; reading can continue after it.
-    #[error("{}: {why}", place(*number, *lines))]
+    #[error("{}: {why}", line_range_text(*number, *lines))]
     Line {
         /// The line number, starting at 1.
         number: u64,
@@ -136,7 +136,7 @@ pub(crate) enum Problem {
     Damaged(String),
     /// The input is an entirely different kind of file.
     #[error("not a {expected}: {detail}")]
-    Foreign {
+    WrongFileType {
         /// The expected kind of file.
         expected: &'static str,
         /// A description of the input that was found instead.
@@ -144,14 +144,14 @@ pub(crate) enum Problem {
     },
 }
 
-impl Problem {
+impl InputError {
     /// Returns an error located at a single line.
-    pub(crate) fn in_line(number: u64, why: impl Into<String>) -> Problem {
-        Problem::Line { number, lines: Some(1), why: why.into() }
+    pub(crate) fn in_line(number: u64, why: impl Into<String>) -> InputError {
+        InputError::Line { number, lines: Some(1), why: why.into() }
     }
 }
 
-fn place(number: u64, lines: Option<u64>) -> String {
+fn line_range_text(number: u64, lines: Option<u64>) -> String {
     match lines {
         Some(count @ 2..) => format!("lines {number} to {}", number + count - 1),
         _ => format!("line {number}"),
@@ -159,7 +159,7 @@ fn place(number: u64, lines: Option<u64>) -> String {
 }
 
 /// Lists the first few of these names for a message.
-fn some_of(names: &[impl AsRef<str>]) -> String {
+fn list_first_names(names: &[impl AsRef<str>]) -> String {
     const SHOWN_MAX: usize = 20;
     let shown = names.iter().take(SHOWN_MAX).map(|name| excerpt(name.as_ref()));
     let more = names.len().checked_sub(SHOWN_MAX).filter(|more| *more > 0);
@@ -181,19 +181,19 @@ enum DumpItem {
 pub(crate) struct DumpReader {
     pub(crate) lines: Lines,
     form: InputForm,
-    wanted: SheetArgs,
-    tally: RecordSum,
-    promised: bool,
+    options: SheetArgs,
+    checksum: RecordSum,
+    has_header: bool,
     ended: bool,
     skipped: u64,
     /// The first key and the most recent key of a TSV file without a header.
-    ends: Option<[Vec<u8>; 2]>,
+    first_and_last_key: Option<[Vec<u8>; 2]>,
     /// Whether a TSV file without a header shows signs that it is not output of `scan`.
-    is_strange: bool,
+    is_unlike_scan_output: bool,
     /// Whether a record of a TSV file without a header had the empty key.
     has_empty_key: bool,
     /// Whether the format was given explicitly rather than detected.
-    is_told: bool,
+    is_format_explicit: bool,
     /// With `--key`: the hashes of the first keys. `repeated` holds the number of rows with a
     /// duplicate key, and the first duplicate key.
     seen: HashSet<u64>,
@@ -222,34 +222,35 @@ impl DumpReader {
     pub(crate) fn open(
         input: Box<dyn BufRead>,
         format: Option<Format>,
-        wanted: SheetArgs,
-    ) -> Result<DumpReader, Problem> {
-        let mut lines = Lines::open(input, wanted.charset)?;
-        lines.expect(DUMP)?;
+        options: SheetArgs,
+    ) -> Result<DumpReader, InputError> {
+        let mut lines = Lines::open(input, options.charset)?;
+        lines.expect_text(DUMP)?;
         let wrapped = line_of_wrapped_json(lines.buffered()?);
-        let form = InputForm::of(&mut lines, format, &wanted).map_err(|problem| match wrapped {
+        let form = InputForm::of(&mut lines, format, &options).map_err(|problem| match wrapped {
             Some(line) => {
                 let why = format!(
                     "JSON starts in line {line}; remove the comments or Markdown fences around it"
                 );
-                Problem::in_line(1, why)
+                InputError::in_line(1, why)
             }
             None => problem,
         })?;
-        let (tally, promised, ended) = (RecordSum::default(), false, false);
-        let (skipped, ends, is_strange, is_told) = (0, None, false, format.is_some());
+        let (checksum, has_header, ended) = (RecordSum::default(), false, false);
+        let (skipped, first_and_last_key, is_unlike_scan_output, is_format_explicit) =
+            (0, None, false, format.is_some());
         Ok(DumpReader {
             lines,
             form,
-            wanted,
-            tally,
-            promised,
+            options,
+            checksum,
+            has_header,
             ended,
             skipped,
-            ends,
-            is_strange,
+            first_and_last_key,
+            is_unlike_scan_output,
             has_empty_key: false,
-            is_told,
+            is_format_explicit,
             seen: HashSet::new(),
             repeated: None,
         })
@@ -257,7 +258,7 @@ impl DumpReader {
 
     /// Returns a hint about how another program's file was interpreted, if the user may have
     /// intended something else.
-    pub(crate) fn doubt(&self) -> Option<String> {
+    pub(crate) fn interpretation_hint(&self) -> Option<String> {
         if let Some((count, first)) = &self.repeated {
             let (rows, first) = (plural(*count, "row"), excerpt(first));
             let least = if self.seen.len() == SEEN_MAX { "at least " } else { "" };
@@ -265,7 +266,7 @@ impl DumpReader {
                 "{least}{rows} replaced an earlier one with the same key; the first was {first}"
             ));
         }
-        let [first, _] = self.ends.as_ref().filter(|_| self.is_strange)?;
+        let [first, _] = self.first_and_last_key.as_ref().filter(|_| self.is_unlike_scan_output)?;
         Some(format!(
             "each line was read as key, tab and value with backslash escapes, the first one ({}) too, and quotes as text; see --key and --escapes",
             excerpt(first)
@@ -273,21 +274,21 @@ impl DumpReader {
     }
 
     /// Returns an error located at the last record read.
-    pub(crate) fn problem(&self, why: String) -> Problem {
+    pub(crate) fn error(&self, why: String) -> InputError {
         match &self.form {
-            InputForm::Json(documents) => documents.problem(why),
-            _ => self.lines.problem(why),
+            InputForm::Json(documents) => documents.error(why),
+            _ => self.lines.error(why),
         }
     }
 
-    fn accept(&mut self, item: DumpItem) -> Result<Option<Record>, Problem> {
+    fn accept(&mut self, item: DumpItem) -> Result<Option<Record>, InputError> {
         match item {
             DumpItem::Record(record) => {
-                check_sizes(&record.key, &record.value).map_err(|why| self.problem(why))?;
-                if matches!(self.form, InputForm::Tsv) && !self.promised {
-                    self.note_order(&record)?;
+                check_sizes(&record.key, &record.value).map_err(|why| self.error(why))?;
+                if matches!(self.form, InputForm::Tsv) && !self.has_header {
+                    self.check_scan_order(&record)?;
                 }
-                if self.wanted.key.is_some() {
+                if self.options.key.is_some() {
                     let hash = xxhash_rust::xxh3::xxh3_64(&record.key);
                     if self.seen.contains(&hash) {
                         self.repeated.get_or_insert_with(|| (0, record.key.clone())).0 += 1;
@@ -295,19 +296,19 @@ impl DumpReader {
                         self.seen.insert(hash);
                     }
                 }
-                self.tally.add(&record);
+                self.checksum.add(&record);
                 Ok(Some(record))
             }
-            DumpItem::Header if self.promised || self.tally.total().records > 0 => {
-                Err(self.problem("a second dump starts here".to_owned()))
+            DumpItem::Header if self.has_header || self.checksum.total().records > 0 => {
+                Err(self.error("a second dump starts here".to_owned()))
             }
             DumpItem::Header => {
-                self.promised = true;
+                self.has_header = true;
                 Ok(None)
             }
-            DumpItem::End(promised) => {
+            DumpItem::End(expected) => {
                 self.ended = true;
-                self.verify(promised)?;
+                self.verify(expected)?;
                 Ok(None)
             }
         }
@@ -316,46 +317,54 @@ impl DumpReader {
     /// Checks whether a TSV record looks like output of `scan`, which is sorted by key. In such
     /// output an empty key can only come first. Anywhere else, it is a blank row that a spreadsheet
     /// left below the data.
-    fn note_order(&mut self, Record { key, value, .. }: &Record) -> Result<(), Problem> {
-        if key.is_empty() && value.is_empty() && self.ends.is_some() && !self.is_told {
+    fn check_scan_order(&mut self, Record { key, value, .. }: &Record) -> Result<(), InputError> {
+        if key.is_empty()
+            && value.is_empty()
+            && self.first_and_last_key.is_some()
+            && !self.is_format_explicit
+        {
             let what = "neither key nor value; --lenient skips such a line, --format tsv stores it";
-            return Err(self.lines.problem(what));
+            return Err(self.lines.error(what));
         }
-        if key.is_empty() && std::mem::replace(&mut self.has_empty_key, true) && !self.is_told {
+        if key.is_empty()
+            && std::mem::replace(&mut self.has_empty_key, true)
+            && !self.is_format_explicit
+        {
             let what = "a second line without a key; --lenient skips it, --format tsv stores it over the first";
-            return Err(self.lines.problem(what));
+            return Err(self.lines.error(what));
         }
         // Look for signs that a spreadsheet saved the file, or that it has a header row.
         let is_quoted = |cell: &[u8]| matches!(cell, [b'"', .., b'"']);
         let is_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
-        self.is_strange |= self.lines.had_return() || is_quoted(key) || is_quoted(value);
-        self.is_strange |= is_header && self.ends.is_none();
-        match &mut self.ends {
+        self.is_unlike_scan_output |=
+            self.lines.had_carriage_return() || is_quoted(key) || is_quoted(value);
+        self.is_unlike_scan_output |= is_header && self.first_and_last_key.is_none();
+        match &mut self.first_and_last_key {
             Some([_, last]) => {
-                self.is_strange |= key <= last;
+                self.is_unlike_scan_output |= key <= last;
                 last.clone_from(key);
             }
-            None => self.ends = Some([key.clone(), key.clone()]),
+            None => self.first_and_last_key = Some([key.clone(), key.clone()]),
         }
         Ok(())
     }
 
     /// Checks the count and checksum against the end line. Does nothing if lines were skipped,
     /// because a mismatch is then expected.
-    fn verify(&self, promised: Total) -> Result<(), Problem> {
-        let found = self.tally.total();
-        if self.skipped == 0 && found != promised {
-            let text = format!("the dump should have {promised}, but has {found}");
-            return Err(Problem::Damaged(text));
+    fn verify(&self, expected: Total) -> Result<(), InputError> {
+        let found = self.checksum.total();
+        if self.skipped == 0 && found != expected {
+            let text = format!("the dump should have {expected}, but has {found}");
+            return Err(InputError::Damaged(text));
         }
         Ok(())
     }
 
-    fn end(&mut self) -> Option<Result<Record, Problem>> {
-        if self.promised && !self.ended {
+    fn end(&mut self) -> Option<Result<Record, InputError>> {
+        if self.has_header && !self.ended {
             self.ended = true;
-            let text = format!("the dump is cut off: no end line after {}", self.tally.total());
-            return Some(Err(Problem::Damaged(text)));
+            let text = format!("the dump is cut off: no end line after {}", self.checksum.total());
+            return Some(Err(InputError::Damaged(text)));
         }
         None
     }
@@ -363,32 +372,34 @@ impl DumpReader {
 
 /// After an [`InputError::Line`], iteration continues with the next line.
 impl Iterator for DumpReader {
-    type Item = Result<Record, Problem>;
+    type Item = Result<Record, InputError>;
 
-    fn next(&mut self) -> Option<Result<Record, Problem>> {
+    fn next(&mut self) -> Option<Result<Record, InputError>> {
         loop {
-            let (lines, wanted) = (&mut self.lines, &self.wanted);
-            let json = |text: &[u8]| match wanted.key {
-                Some(_) => ndjson::parse_keyed(text, wanted).map(DumpItem::Record),
+            let (lines, options) = (&mut self.lines, &self.options);
+            let json = |text: &[u8]| match options.key {
+                Some(_) => ndjson::parse_keyed(text, options).map(DumpItem::Record),
                 None => ndjson::parse(text),
             };
             let item = match &mut self.form {
                 InputForm::Ndjson => lines.next_parsed(json),
                 InputForm::Json(documents) => documents.next(lines).map(|text| {
-                    text.and_then(|text| json(&text).map_err(|why| documents.problem(why)))
+                    text.and_then(|text| json(&text).map_err(|why| documents.error(why)))
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
                     // `scan` escapes bytes that are not UTF-8, so its output never contains them.
-                    if !self.promised && !self.is_told && str::from_utf8(line).is_err() {
+                    if !self.has_header && !self.is_format_explicit && str::from_utf8(line).is_err()
+                    {
                         return Err(format!(
                             "{NOT_UTF8}; --format tsv stores the bytes as they are"
                         ));
                     }
-                    if !self.promised && !self.is_told {
+                    if !self.has_header && !self.is_format_explicit {
                         rows::check_not_utf16(line.split(|byte| *byte == b'\t'))?;
                     }
-                    let has_escapes = wanted.escapes != Some(false);
-                    self.is_strange |= wanted.escapes.is_none() && line.contains(&b'\\');
+                    let has_escapes = options.escapes != Some(false);
+                    self.is_unlike_scan_output |=
+                        options.escapes.is_none() && line.contains(&b'\\');
                     tsv::parse(line, has_escapes)
                 }),
                 InputForm::Csv(columns) => csv::next(lines, columns),
@@ -397,19 +408,20 @@ impl Iterator for DumpReader {
             let Some(item) = item else { return self.end() };
             // Every line of a dump has a line ending. A line without one is truncated, even if it
             // parses.
-            let is_cut = matches!(item, Ok(DumpItem::Record(_)) | Err(Problem::Line { .. }));
-            if is_cut && self.promised && !self.ended && self.lines.is_unterminated() {
+            let may_be_truncated =
+                matches!(item, Ok(DumpItem::Record(_)) | Err(InputError::Line { .. }));
+            if may_be_truncated && self.has_header && !self.ended && self.lines.is_unterminated() {
                 return self.end();
             }
             let accepted = match self.ended {
-                true => Err(self.problem("there is more after the dump's end line".to_owned())),
+                true => Err(self.error("there is more after the dump's end line".to_owned())),
                 false => item.and_then(|item| self.accept(item)),
             };
             match accepted {
                 Ok(Some(record)) => return Some(Ok(record)),
                 Ok(None) => {}
                 Err(problem) => {
-                    self.skipped += u64::from(matches!(problem, Problem::Line { .. }));
+                    self.skipped += u64::from(matches!(problem, InputError::Line { .. }));
                     return Some(Err(problem));
                 }
             }
@@ -423,8 +435,8 @@ impl InputForm {
     fn of(
         lines: &mut Lines,
         format: Option<Format>,
-        wanted: &SheetArgs,
-    ) -> Result<InputForm, Problem> {
+        options: &SheetArgs,
+    ) -> Result<InputForm, InputError> {
         // A TSV key may also start with `[`, but it is followed by a tab.
         let head = lines.head()?;
         let is_array = head.trim_ascii_start().starts_with(b"[") && !head.contains(&b'\t');
@@ -433,26 +445,26 @@ impl InputForm {
         }
         let first = lines.peek()?;
         let found = first.and_then(detect);
-        let is_json = match wanted.key {
+        let is_json = match options.key {
             Some(_) => first.is_some_and(|first| first.trim_ascii_start().starts_with(b"{")),
             None => found == Some(Format::Ndjson),
         };
         if format.map_or(is_json, |format| format == Format::Ndjson) {
-            let spans_lines = first.is_some_and(is_cut_off);
+            let spans_lines = first.is_some_and(is_unfinished_object);
             if spans_lines {
-                lines.step_back();
+                lines.unread_line();
                 return Ok(InputForm::Json(Documents::default()));
             }
             return Ok(InputForm::Ndjson);
         }
-        if wanted.key.is_some() {
-            return Ok(InputForm::Sheet(Sheet::open(lines, wanted, format)?));
+        if options.key.is_some() {
+            return Ok(InputForm::Sheet(Sheet::open(lines, options, format)?));
         }
         let no_dump = |why| {
             let detail = format!(
                 "{why}; if it is a dump, give its --format; of a CSV or TSV file with a header, name the column with the keys: --key COLUMN"
             );
-            Problem::Foreign { expected: DUMP, detail }
+            InputError::WrongFileType { expected: DUMP, detail }
         };
         match (format.or(found), first) {
             (Some(Format::Csv), _) => Ok(InputForm::Csv(None)),
@@ -479,7 +491,7 @@ fn detect(line: &[u8]) -> Option<Format> {
 }
 
 /// Whether the line starts a JSON object that continues on the next line.
-fn is_cut_off(line: &[u8]) -> bool {
+fn is_unfinished_object(line: &[u8]) -> bool {
     // A JSON string cannot span lines, so a line that ends inside a string is invalid.
     let is_unfinished = |why: String| why.contains("EOF while") && !why.ends_with("a string");
     RawFields::parse(line).is_err_and(is_unfinished)

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total, some_of};
+use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total, list_first_names};
 use crate::text::excerpt;
 use crate::text::json::{self, RawFields};
 use crate::text::operation::{record, whole_number};
@@ -31,24 +31,24 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
 }
 
 /// Parses another program's JSON object into a record. Numbers keep their original spelling.
-pub(super) fn parse_keyed(text: &[u8], wanted: &SheetArgs) -> Result<Record, String> {
+pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<Record, String> {
     let RawFields(mut fields) = RawFields::parse(text)?;
-    let mut take = |wanted: &Option<String>| {
-        let Some(wanted) = wanted else { return Ok(None) };
-        let place = fields.iter().position(|(name, _)| name == wanted);
+    let mut take = |field_name: &Option<String>| {
+        let Some(field_name) = field_name else { return Ok(None) };
+        let place = fields.iter().position(|(name, _)| name == field_name);
         let place = place.ok_or_else(|| {
             let names: Vec<&str> = fields.iter().map(|(name, _)| &**name).collect();
             let advice = fields.iter().find(|(_, value)| is_nested(value)).map_or("", |_| NESTED);
-            format!("no field {wanted:?}; there are: {}{advice}", some_of(&names))
+            format!("no field {field_name:?}; there are: {}{advice}", list_first_names(&names))
         })?;
         Ok::<_, String>(Some(fields.remove(place).1))
     };
-    let (key, value) = (take(&wanted.key)?, take(&wanted.value)?);
+    let (key, value) = (take(&options.key)?, take(&options.value)?);
     let is_key =
         |key: &&RawValue| !matches!(key.get().as_bytes(), [b'{' | b'[' | b'n', ..] | b"\"\"");
     let advice = key.filter(|key| is_nested(key)).map_or("", |_| NESTED);
     let key = key.filter(is_key).map(plain).ok_or_else(|| {
-        let name = wanted.key.as_deref().unwrap_or_default();
+        let name = options.key.as_deref().unwrap_or_default();
         format!("no key: {name:?} is neither text nor a number{advice}")
     })?;
     let value = value.map_or_else(|| compact_object(&fields, text.len()), plain);

@@ -4,7 +4,7 @@
 //! rejects that, and any other ambiguous input.
 
 use super::lines::LINE_SIZE_MAX;
-use super::{Lines, Problem};
+use super::{InputError, Lines};
 use crate::VALUE_SIZE_MAX;
 use crate::text::json::FIELDS_MAX;
 
@@ -17,9 +17,9 @@ pub(super) enum Quotes {
     /// A cell that contains a quote must itself be quoted, as in BeachDB's dumps.
     Strict,
     /// Like `Strict`, but allows a quote inside an unquoted cell, as in `5'9" tall`.
-    Usual,
+    Lenient,
     /// Quotes are ordinary characters.
-    Plain,
+    Literal,
 }
 
 /// A row that is being read; a quoted cell may span lines.
@@ -43,8 +43,8 @@ const CLOSED_TOO_LATE: &str =
 pub(super) const TOO_MANY_CELLS: &str = "the row has more than 1,048,576 columns";
 const CELL_TOO_LONG: &str = "a cell is longer than 256 MiB";
 const ROW_TOO_LONG: &str = "the row is longer than 384 MiB";
-const WITHIN: &str = "a quote within a cell that is not quoted";
-const AFTER_SPACE: &str = "a space before an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
+const QUOTE_IN_UNQUOTED_CELL: &str = "a quote within a cell that is not quoted";
+const QUOTE_AFTER_SPACE: &str = "a space before an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
 
 const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above it";
 
@@ -58,7 +58,7 @@ pub(super) fn next(
     separator: u8,
     quotes: Quotes,
     may_reread: bool,
-) -> Result<Option<Cells>, Problem> {
+) -> Result<Option<Cells>, InputError> {
     let mut row = Row::new(separator, quotes);
     let Some(line) = lines.next_line()? else { return Ok(None) };
     let mut added = row.add(line);
@@ -85,7 +85,7 @@ pub(super) fn next(
         Ok(()) => Ok(Some(row.cells)),
         Err(why) => {
             lines.reread_row(continuations);
-            Err(lines.problem(why))
+            Err(lines.error(why))
         }
     }
 }
@@ -124,14 +124,14 @@ impl Row {
     pub(super) fn add(&mut self, line: &[u8]) -> Result<(), &'static str> {
         let mut rest = line;
         loop {
-            let behind = match (self.open.take(), rest.strip_prefix(b"\"")) {
+            let remainder = match (self.open.take(), rest.strip_prefix(b"\"")) {
                 (Some(cell), _) => self.quoted(cell, rest)?,
-                (None, Some(quoted)) if self.quotes != Quotes::Plain => {
+                (None, Some(quoted)) if self.quotes != Quotes::Literal => {
                     self.quoted(Vec::new(), quoted)?
                 }
                 (None, _) => self.unquoted(rest)?,
             };
-            match behind {
+            match remainder {
                 Some([separator, next @ ..]) if *separator == self.separator => rest = next,
                 None | Some([]) => return Ok(()),
                 Some(_) if self.quotes == Quotes::Strict => return Err(CLOSED_EARLY),
@@ -160,12 +160,12 @@ impl Row {
             cell.extend_from_slice(&rest[..end]);
             rest = &rest[end + 1..];
             match rest.strip_prefix(b"\"") {
-                Some(behind) => {
+                Some(remainder) => {
                     cell.push(b'"');
-                    rest = behind;
+                    rest = remainder;
                 }
                 None => {
-                    self.admit(cell.len())?;
+                    self.check_room(cell.len())?;
                     self.cells.push(cell);
                     return Ok(Some(rest));
                 }
@@ -175,19 +175,21 @@ impl Row {
 
     fn unquoted<'l>(&mut self, rest: &'l [u8]) -> Result<Option<&'l [u8]>, &'static str> {
         let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
-        let (cell, behind) = rest.split_at(end);
+        let (cell, remainder) = rest.split_at(end);
         match self.quotes {
-            Quotes::Strict if cell.contains(&b'"') => return Err(WITHIN),
-            Quotes::Usual if cell.trim_ascii_start().starts_with(b"\"") => return Err(AFTER_SPACE),
+            Quotes::Strict if cell.contains(&b'"') => return Err(QUOTE_IN_UNQUOTED_CELL),
+            Quotes::Lenient if cell.trim_ascii_start().starts_with(b"\"") => {
+                return Err(QUOTE_AFTER_SPACE);
+            }
             _ => {}
         }
-        self.admit(cell.len())?;
+        self.check_room(cell.len())?;
         self.cells.push(cell.to_vec());
-        Ok(Some(behind))
+        Ok(Some(remainder))
     }
 
     /// Checks that the row has room for one more cell of this size.
-    fn admit(&mut self, size: usize) -> Result<(), &'static str> {
+    fn check_room(&mut self, size: usize) -> Result<(), &'static str> {
         self.size += size;
         match (self.cells.len(), self.size) {
             (FIELDS_MAX.., _) => Err(TOO_MANY_CELLS),

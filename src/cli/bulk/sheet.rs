@@ -7,7 +7,7 @@ use std::hash::Hash;
 use clap::builder::BoolishValueParser;
 
 use super::rows::{self, Cells, Quotes, Row};
-use super::{Format, Lines, Problem, Record, some_of};
+use super::{Format, InputError, Lines, Record, list_first_names};
 use crate::VALUE_SIZE_MAX;
 use crate::text::encode::{Encoding, excerpt};
 use crate::text::saved::Charset;
@@ -105,14 +105,15 @@ impl Sheet {
     /// opened.
     pub(super) fn open(
         lines: &mut Lines,
-        wanted: &SheetArgs,
+        options: &SheetArgs,
         format: Option<Format>,
-    ) -> Result<Sheet, Problem> {
-        lines.skip(wanted.skip)?;
-        let has_escapes = wanted.escapes == Some(true);
-        let quotes = if wanted.no_quotes || has_escapes { Quotes::Plain } else { Quotes::Usual };
+    ) -> Result<Sheet, InputError> {
+        lines.skip(options.skip)?;
+        let has_escapes = options.escapes == Some(true);
+        let quotes =
+            if options.no_quotes || has_escapes { Quotes::Literal } else { Quotes::Lenient };
         let is_tsv = format == Some(Format::Tsv);
-        let mut separators = match wanted.separator.or(is_tsv.then_some(b'\t')) {
+        let mut separators = match options.separator.or(is_tsv.then_some(b'\t')) {
             Some(separator) => vec![separator],
             None => SEPARATORS.to_vec(),
         };
@@ -121,15 +122,13 @@ impl Sheet {
             separators = vec![*separator];
             lines.next_line()?;
         }
-        let (separator, names, is_padded) = find_header(lines, wanted, &separators, quotes)?;
-        let key = wanted.key.as_ref().and_then(|key| find(&names, key)).unwrap_or_default();
-        let value = wanted.value.as_ref().and_then(|value| find(&names, value));
+        let (separator, names, is_padded) = find_header(lines, options, &separators, quotes)?;
+        let key = options.key.as_ref().and_then(|key| find(&names, key)).unwrap_or_default();
+        let value = options.value.as_ref().and_then(|value| find(&names, value));
         let is_used = |at: usize| value.is_none() || at == key || Some(at) == value;
         let twice = repeated(&names).find(|at| is_used(*at) && !names[*at].is_empty());
         if let Some(at) = twice {
-            return Err(
-                lines.problem(format!("two columns are called \"{}\"", excerpt(&names[at])))
-            );
+            return Err(lines.error(format!("two columns are called \"{}\"", excerpt(&names[at]))));
         }
         let columns = names.into_iter().map(|name| {
             let field = [&serde_json::to_vec(&name).unwrap_or_default(), &b":"[..]].concat();
@@ -147,7 +146,7 @@ impl Sheet {
     }
 
     /// Returns the next record. Skips blank rows.
-    pub(super) fn next(&self, lines: &mut Lines) -> Option<Result<Record, Problem>> {
+    pub(super) fn next(&self, lines: &mut Lines) -> Option<Result<Record, InputError>> {
         loop {
             let row = match rows::next(lines, self.separator, self.quotes, true).transpose()? {
                 Ok(row) => row,
@@ -156,7 +155,7 @@ impl Sheet {
             if row.iter().any(|cell| !is_blank(cell)) {
                 let trusted = rows::check_reread(lines, row.len(), self.columns.len());
                 let record = trusted.and_then(|()| self.record(row));
-                return Some(record.map_err(|why| lines.problem(why)));
+                return Some(record.map_err(|why| lines.error(why)));
             }
         }
     }
@@ -282,10 +281,10 @@ fn is_footer(cell: &[u8]) -> bool {
 
 /// Returns the index of the column with this name. Case is ignored unless several columns would
 /// then match.
-fn find(names: &[String], wanted: &str) -> Option<usize> {
-    let mut alike = (0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(wanted));
+fn find(names: &[String], column_name: &str) -> Option<usize> {
+    let mut alike = (0..names.len()).filter(|at| names[*at].eq_ignore_ascii_case(column_name));
     let only = alike.next().filter(|_| alike.next().is_none());
-    names.iter().position(|name| name == wanted).or(only)
+    names.iter().position(|name| name == column_name).or(only)
 }
 
 /// The separator, the names of the columns, and whether they are padded.
@@ -298,13 +297,13 @@ type ColumnNames = (u8, Vec<String>, bool);
 /// the header, but the error mentions the later line that matched.
 fn find_header(
     lines: &mut Lines,
-    wanted: &SheetArgs,
+    requested: &SheetArgs,
     separators: &[u8],
     quotes: Quotes,
-) -> Result<ColumnNames, Problem> {
+) -> Result<ColumnNames, InputError> {
     let missing = |names: &[String]| {
-        let wanted = [&wanted.key, &wanted.value].into_iter().flatten();
-        wanted.into_iter().find(|name| find(names, name).is_none()).cloned()
+        let requested = [&requested.key, &requested.value].into_iter().flatten();
+        requested.into_iter().find(|name| find(names, name).is_none()).cloned()
     };
     let filled = |names: &[String]| names.iter().filter(|name| !name.trim().is_empty()).count();
     let (mut above, mut later) = ((0, Vec::new()), None);
@@ -330,14 +329,14 @@ fn find_header(
     }
     let (number, names) = above;
     if number == 0 {
-        return Err(Problem::in_line(1, "there is no text in it"));
+        return Err(InputError::in_line(1, "there is no text in it"));
     }
-    let (missing, names) = (missing(&names).unwrap_or_default(), some_of(&names));
+    let (missing, names) = (missing(&names).unwrap_or_default(), list_first_names(&names));
     let advice = later.map_or(String::new(), |line| {
         format!("; if line {line} names the columns, add --skip {}", line - 1)
     });
     let why = format!("no column {missing:?}; there are: {names}{advice}");
-    Err(Problem::in_line(number, why))
+    Err(InputError::in_line(number, why))
 }
 
 /// Parses the next line as a header, once with each separator. A quoted name may span lines.
@@ -346,9 +345,9 @@ fn read_header(
     separators: &[u8],
     quotes: Quotes,
     is_header: impl Fn(&[String]) -> bool,
-) -> Result<Option<Vec<ColumnNames>>, Problem> {
+) -> Result<Option<Vec<ColumnNames>>, InputError> {
     let mut rows: Vec<Row> = separators.iter().map(|it| Row::new(*it, quotes)).collect();
-    let (mut wrong, mut number, mut size) = (None, 0, 0);
+    let (mut parse_error, mut number, mut size) = (None, 0, 0);
     for _ in 0..HEADER_LINES_MAX {
         let line = match number {
             0 => lines.next_line()?,
@@ -358,22 +357,22 @@ fn read_header(
         size += line.len();
         if size > HEADER_SIZE_MAX {
             let limit = HEADER_SIZE_MAX >> 20;
-            return Err(lines.problem(format!("the header is longer than {limit} MiB")));
+            return Err(lines.error(format!("the header is longer than {limit} MiB")));
         }
         if str::from_utf8(line).is_err() {
-            return Err(lines.problem(NOT_UTF8));
+            return Err(lines.error(NOT_UTF8));
         }
         // Bare carriage returns can get this far: the line ending is detected from the input's
         // first bytes only, and a pipe may deliver less than a line.
         if number == 0 && line.contains(&b'\r') {
-            return Err(lines.problem(BARE_RETURN));
+            return Err(lines.error(BARE_RETURN));
         }
         rows.retain_mut(|row| {
             let added = if number == 0 || row.is_open() { row.add(line) } else { Ok(()) };
-            added.map_err(|why| wrong = Some(why)).is_ok()
+            added.map_err(|why| parse_error = Some(why)).is_ok()
         });
-        if let Some(why @ rows::TOO_MANY_CELLS) = wrong {
-            return Err(lines.problem(why));
+        if let Some(why @ rows::TOO_MANY_CELLS) = parse_error {
+            return Err(lines.error(why));
         }
         if number == 0 {
             number = lines.number();
@@ -386,8 +385,8 @@ fn read_header(
     rows.retain(|row| !row.is_open());
     match rows.is_empty() && number > 0 {
         true => {
-            let why = wrong.unwrap_or(rows::NEVER_CLOSED).to_owned();
-            Err(Problem::in_line(number, why))
+            let why = parse_error.unwrap_or(rows::NEVER_CLOSED).to_owned();
+            Err(InputError::in_line(number, why))
         }
         false => {
             let readings =

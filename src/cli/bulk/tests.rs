@@ -26,7 +26,7 @@ fn dump_in(style: DumpStyle, format: Format, records: &[Record]) -> Vec<u8> {
     out
 }
 
-fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader, Problem> {
+fn open(input: &[u8], format: Option<Format>) -> Result<DumpReader, InputError> {
     DumpReader::open(Box::new(io::Cursor::new(input.to_vec())), format, SheetArgs::default())
 }
 
@@ -111,7 +111,7 @@ proptest! {
             let header = bytes.iter().position(|byte| *byte == b'\n').unwrap();
             for cut in 0..bytes.len() - 1 {
                 let items: Vec<_> = open(&bytes[..cut], Some(format)).into_iter().flatten().collect();
-                let is_noticed = items.iter().any(|it| matches!(it, Err(Problem::Damaged(_))));
+                let is_noticed = items.iter().any(|it| matches!(it, Err(InputError::Damaged(_))));
                 prop_assert!(is_noticed || cut < header, "{:?} cut at {}: {:?}", format, cut, items);
                 let records: Vec<Record> = items.into_iter().flatten().collect();
                 prop_assert!(pairs.starts_with(&records), "{:?} cut at {}: {:?}", format, cut, records);
@@ -124,10 +124,10 @@ proptest! {
 fn truncated_json_yields_only_whole_objects() {
     let objects =
         [r#"{"id":"a","n":123}"#, r#"{"id":"b}","n":[4,{"x":56}]}"#, r#"{"n":"\"}","id":789}"#];
-    let read = |text: &str| -> Vec<Result<Record, Problem>> {
-        let wanted = SheetArgs { key: Some("id".to_owned()), ..SheetArgs::default() };
+    let read = |text: &str| -> Vec<Result<Record, InputError>> {
+        let options = SheetArgs { key: Some("id".to_owned()), ..SheetArgs::default() };
         let input = Box::new(io::Cursor::new(text.as_bytes().to_vec()));
-        DumpReader::open(input, None, wanted).map_or_else(|why| vec![Err(why)], Iterator::collect)
+        DumpReader::open(input, None, options).map_or_else(|why| vec![Err(why)], Iterator::collect)
     };
     let array = format!("[{}]", objects.join(","));
     for text in [objects.join("\n"), array.replace(',', ",\n  "), array] {
@@ -182,7 +182,7 @@ fn a_dump_that_was_changed_is_noticed() {
         let swapped = [lines[0], lines[2], lines[1], lines[3]].join("\n");
         for changed in [fewer, more, swapped, text.replace("zz", "zy")] {
             let last = open(changed.as_bytes(), None).unwrap().last().unwrap();
-            assert!(matches!(last, Err(Problem::Damaged(_))), "{changed}");
+            assert!(matches!(last, Err(InputError::Damaged(_))), "{changed}");
         }
         let (_, problems) = read([text.as_str(), &text].concat().as_bytes());
         assert!(problems[0].contains("after the dump's end line"), "{problems:?}");
@@ -192,7 +192,7 @@ fn a_dump_that_was_changed_is_noticed() {
 /// Typical user files: no header, no end line, Windows line endings, a byte order mark, blank
 /// lines.
 #[test]
-fn files_from_elsewhere_are_read_and_told_apart() {
+fn files_from_other_programs_are_detected_and_read() {
     let two = entries(&[("a", "1"), ("b", "2")]);
     for input in [
         "{\"key\":\"a\",\"value\":\"1\"}\r\n\r\n{\"value\":\"2\",\"key\":\"b\",\"more\":[]}",
@@ -209,7 +209,10 @@ fn files_from_elsewhere_are_read_and_told_apart() {
     assert_eq!(read(b"#a\t\n"), (entries(&[("#a", "")]), vec![]));
     assert_eq!(read(b"key,value\na,\"1\r\n2\n\"\"3\"\n").0, entries(&[("a", "1\\r\\n2\\n\\\"3")]));
     for no_dump in [&b""[..], b"\r\n", b"just words\n", b"id,name\n1,x\n", b"a\0\t\0b\0\n\0"] {
-        assert!(matches!(open(no_dump, None), Err(Problem::Foreign { .. })), "{no_dump:?}");
+        assert!(
+            matches!(open(no_dump, None), Err(InputError::WrongFileType { .. })),
+            "{no_dump:?}"
+        );
     }
     assert!(open(b"", Some(Format::Tsv)).unwrap().next().is_none());
 }
@@ -266,7 +269,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
 
 /// Without strict quoting the value would be everything up to the end of the file.
 #[test]
-fn a_quote_that_is_never_closed_is_told_where_it_opens() {
+fn an_unclosed_quote_is_reported_where_it_opens() {
     let (found, problems) = read(b"key,value\na,\"1\nb,2\nc,3\n");
     assert_eq!(found, entries(&[("b", "2"), ("c", "3")]));
     assert_eq!(problems, ["line 2: a quote that opens here is never closed"]);

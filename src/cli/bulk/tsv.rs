@@ -24,18 +24,19 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
                 value: Encoding::Escape.decode(value).map_err(|why| format!("value: {why}"))?,
                 ..Record::default()
             };
-            more.map_or(Some(()), |more| parse_more(&mut record, more)).ok_or(TABS)?;
+            more.map_or(Some(()), |more| parse_extra_cell(&mut record, more))
+                .ok_or(TOO_MANY_TABS)?;
             Ok(DumpItem::Record(record))
         }
-        (Some(line), None, ..) => parse_mark(line),
-        _ => Err(TABS.to_owned()),
+        (Some(line), None, ..) => parse_header_or_end_line(line),
+        _ => Err(TOO_MANY_TABS.to_owned()),
     }
 }
 
-const TABS: &str = "more than one tab (a tab within a value is written \\t; of a table with a header, name the column with the keys: --key COLUMN)";
+const TOO_MANY_TABS: &str = "more than one tab (a tab within a value is written \\t; of a table with a header, name the column with the keys: --key COLUMN)";
 
 /// Parses `expires_ms=0 tag=7 keyspace=users`; each part is optional.
-fn parse_more(record: &mut Record, cell: &[u8]) -> Option<()> {
+fn parse_extra_cell(record: &mut Record, cell: &[u8]) -> Option<()> {
     let mut rest = str::from_utf8(cell).ok().filter(|cell| !cell.is_empty())?;
     while !rest.is_empty() {
         if let Some(name) = rest.strip_prefix("keyspace=") {
@@ -89,7 +90,7 @@ fn cell(bytes: &[u8], style: DumpStyle) -> String {
     first.bytes().map(|byte| format!("\\x{byte:02x}")).collect::<String>() + rest
 }
 
-fn parse_mark(line: &[u8]) -> Result<DumpItem, String> {
+fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {
     let words: Vec<&str> = str::from_utf8(line).unwrap_or_default().splitn(4, ' ').collect();
     match words[..] {
         ["#beach-dump", version] => match version.strip_prefix("version=") {

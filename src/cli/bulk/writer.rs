@@ -18,7 +18,7 @@ pub(crate) struct DumpStyle {
 pub(crate) struct DumpWriter {
     format: Format,
     style: DumpStyle,
-    tally: RecordSum,
+    checksum: RecordSum,
     formulas: u64,
 }
 
@@ -40,12 +40,12 @@ impl DumpWriter {
             }
             Format::Csv => writeln!(out, "{}", csv::HEADER)?,
         }
-        Ok(DumpWriter { format, style, tally: RecordSum::default(), formulas: 0 })
+        Ok(DumpWriter { format, style, checksum: RecordSum::default(), formulas: 0 })
     }
 
     /// Writes one record.
     pub(crate) fn record(&mut self, record: &Record, out: &mut dyn Write) -> io::Result<()> {
-        self.tally.add(record);
+        self.checksum.add(record);
         match self.format {
             Format::Ndjson => {
                 let Record { keyspace, key, value, attributes } = record;
@@ -65,7 +65,7 @@ impl DumpWriter {
 
     /// Writes the end line. Without it, the dump counts as truncated.
     pub(crate) fn finish(&self, out: &mut dyn Write) -> io::Result<Total> {
-        let total = self.tally.total();
+        let total = self.checksum.total();
         let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
         match self.format {
             Format::Ndjson => {

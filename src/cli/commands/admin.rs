@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{foreign, session};
 use crate::cli::args::StatsArgs;
 use crate::cli::{
-    Args, CommandError, Nullable, Outcome, Output, Status, TextTable, fields, plural, size,
+    Args, CliResult, CommandError, Nullable, Output, Status, TextTable, fields, plural, size,
 };
 use crate::inspect::foreign::ForeignStore;
 use crate::vfs::os::OsVfs;
@@ -22,10 +22,10 @@ pub(super) use compact::compact;
 pub(super) use lsm::{lsm, print_levels, print_lsm};
 
 /// Flushes the data that is only in the WAL to an SSTable.
-pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
+pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
     #[cfg(feature = "server")]
-    if let Some(figures) = super::served::ServedStore::compact(args, &[b"LOG"])? {
-        return out.end(Status::Done, fields!(tables: figures.first()));
+    if let Some(counts) = super::served::RemoteStore::compact(args, &[b"LOG"])? {
+        return out.end(Status::Done, fields!(tables: counts.first()));
     }
     let db = session::open_writer(args, false, out)?;
     db.flush()?;
@@ -36,7 +36,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> Outcome {
 
 /// Writes a checkpoint of the store to a new directory. Uses a read-only handle, so it works while
 /// another process is writing.
-pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcome {
+pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
     session::warn_of_missing_parent(target, out);
     let made = session::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
@@ -55,9 +55,9 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> Outcom
 ///
 /// Per-process counters (syncs, stalls, cache hits) are omitted, because they are zero in a process
 /// that has just opened the store.
-pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcome {
-    match wanted.watch {
-        Some(every) if cfg!(unix) => return watch::watch(args, every, wanted.count, out),
+pub(super) fn stats(args: &Args, options: &StatsArgs, out: &mut Output) -> CliResult {
+    match options.watch {
+        Some(every) if cfg!(unix) => return watch::watch(args, every, options.count, out),
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}
     }
@@ -65,7 +65,7 @@ pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcom
         return foreign_stats(&store, out);
     }
     let db = session::open_reader(args, out)?;
-    let (figures, stats) = (figures(&db), db.stats());
+    let (figures, stats) = (stats_fields(&db), db.stats());
     let mut table = table_of(&figures);
     let (write, space) = (stats.write_amplification(), stats.space_amplification);
     table.row(format_args!("read amplification\t{}", stats.read_amplification));
@@ -77,11 +77,11 @@ pub(super) fn stats(args: &Args, wanted: &StatsArgs, out: &mut Output) -> Outcom
 }
 
 /// Shows statistics computed from the files of another engine's store.
-fn foreign_stats(store: &ForeignStore, out: &mut Output) -> Outcome {
+fn foreign_stats(store: &ForeignStore, out: &mut Output) -> CliResult {
     let survey = foreign::survey(store, out)?;
-    let status = foreign::tell(&survey.findings, out)?;
+    let status = foreign::report_damage(&survey.findings, out)?;
     let total: LevelStats = survey.tables.iter().map(|(_, table)| table).sum();
-    let figures = fields!(
+    let values = fields!(
         last_seq: survey.last_seqno,
         memtable_entries: survey.log_ops,
         logs: survey.logs,
@@ -92,13 +92,13 @@ fn foreign_stats(store: &ForeignStore, out: &mut Output) -> Outcome {
         entries: total.entries,
         tombstones: total.tombstones,
     );
-    out.table(&table_of(&figures))?;
-    out.end(status, figures)
+    out.table(&table_of(&values))?;
+    out.end(status, values)
 }
 
-fn table_of(figures: &impl Serialize) -> TextTable {
+fn table_of(values: &impl Serialize) -> TextTable {
     let mut table = TextTable::new("figure\tvalue");
-    for (name, number) in json!(figures).as_object().into_iter().flatten() {
+    for (name, number) in json!(values).as_object().into_iter().flatten() {
         let bytes = number.as_u64().filter(|_| name.ends_with("bytes"));
         let shown = bytes.map_or(number.to_string(), size);
         table.row(format_args!("{}\t{shown}", name.replace('_', " ")));
@@ -117,7 +117,7 @@ fn amplification(stats: &Stats) -> impl Serialize + use<> {
     )
 }
 
-fn figures(db: &Db) -> impl Serialize + use<> {
+fn stats_fields(db: &Db) -> impl Serialize + use<> {
     let (stats, recovery) = (db.stats(), db.recovery());
     let tables = db.tables();
     let levels = lsm::levels_of(&tables);

@@ -3,24 +3,24 @@
 use std::io::BufRead;
 
 use super::batches::BatchWriter;
-use super::input::{self, refuse};
+use super::input::{self, to_command_error};
 use super::session;
 use crate::SeqNo;
 use crate::cli::args::ApplyArgs;
-use crate::cli::bulk::{Lines, Operation, Problem, parse_operation};
-use crate::cli::{Args, ByteString, CommandError, Outcome, Output, Status, fields, plural};
+use crate::cli::bulk::{InputError, Lines, Operation, parse_operation};
+use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, plural};
 use crate::text::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
-pub(super) fn apply(args: &Args, wanted: &ApplyArgs, out: &mut Output) -> Outcome {
-    let (input, _) = input::open(&wanted.file)?;
-    let writer = BatchWriter::new(args, session::durability(wanted.no_sync))?;
+pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
+    let (input, _) = input::open(&options.file)?;
+    let writer = BatchWriter::new(args, session::durability(options.no_sync))?;
     let (batch, conditions) = (writer.new_batch(), Conditions::default());
     let mut applier =
-        Applier { wanted, writer, batch, conditions, operations: 0, batches: 0, unmet: 0 };
+        Applier { options, writer, batch, conditions, operations: 0, batches: 0, unmet: 0 };
     let applied = applier.run(input, out);
     let Applier { writer, operations, batches, unmet, .. } = applier;
-    let closed = writer.close(applied.is_err(), wanted.no_sync, out);
+    let closed = writer.close(applied.is_err(), options.no_sync, out);
     let seq = applied?;
     closed?;
     let (done, together) = (plural(operations, "operation"), plural(batches, "batch"));
@@ -30,7 +30,7 @@ pub(super) fn apply(args: &Args, wanted: &ApplyArgs, out: &mut Output) -> Outcom
 }
 
 struct Applier<'a> {
-    wanted: &'a ApplyArgs,
+    options: &'a ApplyArgs,
     writer: BatchWriter<'a>,
     /// The operations that are not committed yet.
     batch: PendingBatch,
@@ -44,34 +44,34 @@ struct Applier<'a> {
 
 impl Applier<'_> {
     /// Applies the whole input, and returns the store's last sequence number.
-    fn run(&mut self, input: Box<dyn BufRead>, out: &mut Output) -> Outcome<SeqNo> {
-        let wanted = self.wanted;
-        let refused = |why| refuse(&wanted.file, why);
-        let mut lines = Lines::open(input, None).map_err(refused)?;
-        lines.expect("list of operations in NDJSON").map_err(refused)?;
-        let (mut needs_commit, mut is_partial) = (wanted.require_commit, false);
+    fn run(&mut self, input: Box<dyn BufRead>, out: &mut Output) -> CliResult<SeqNo> {
+        let options = self.options;
+        let input_error = |why| to_command_error(&options.file, why);
+        let mut lines = Lines::open(input, None).map_err(input_error)?;
+        lines.expect_text("list of operations in NDJSON").map_err(input_error)?;
+        let (mut needs_commit, mut is_partial) = (options.require_commit, false);
         while let Some(operation) = lines.next_parsed(parse_operation) {
-            let (operation, line) = (operation.map_err(refused)?, lines.number());
+            let (operation, line) = (operation.map_err(input_error)?, lines.number());
             let is_commit = matches!(operation, Operation::Commit(_));
             if let Operation::Commit(commit) = &operation {
                 (needs_commit, is_partial) =
                     (needs_commit || commit.is_from_feed, commit.is_partial);
             }
             self.conditions.note(line, &operation).map_err(|why| {
-                refused(lines.problem(format!("{why}: first, or after {{\"op\":\"commit\"}}")))
+                input_error(lines.error(format!("{why}: first, or after {{\"op\":\"commit\"}}")))
             })?;
-            self.batch.push(line, operation).map_err(|why| wrong_line(line, &why))?;
+            self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
             // Conditions guard all operations up to the next commit, so such a batch must not be
             // split.
             let may_split = self.conditions.is_empty() && !needs_commit;
-            if is_commit || may_split && (1..=self.batch.count()).contains(&wanted.batch) {
+            if is_commit || may_split && (1..=self.batch.count()).contains(&options.batch) {
                 self.commit(line, out)?;
             }
             if is_commit {
                 self.conditions = Conditions::default();
             }
         }
-        let truncated = |why: String| Err(refused(Problem::Damaged(why)));
+        let truncated = |why: String| Err(input_error(InputError::Damaged(why)));
         match self.batch.count() {
             0 if is_partial => {
                 let why = "the change feed is cut off within a first copy or a sorted load, so the store has only a part of that";
@@ -90,8 +90,8 @@ impl Applier<'_> {
     }
 
     /// Writes the batch and reports the result. An empty batch is acknowledged too, since a client may wait for that.
-    fn commit(&mut self, line: u64, out: &mut Output) -> Outcome<()> {
-        let (count, ack) = (self.batch.count(), self.wanted.ack);
+    fn commit(&mut self, line: u64, out: &mut Output) -> CliResult<()> {
+        let (count, ack) = (self.batch.count(), self.options.ack);
         let is_json = ack || out.is_json();
         match self.writer.commit(self.batch.take(), out)? {
             BatchEnd::Written(results) => {
@@ -121,12 +121,12 @@ impl Applier<'_> {
                     out.hint(format_args!("line {line}: {} {what}", out.user_key(key)));
                 }
             }
-            BatchEnd::Refused(line, why) => return Err(wrong_line(line, &why)),
+            BatchEnd::Refused(line, why) => return Err(line_error(line, &why)),
         }
-        out.finish()
+        out.flush_stdout()
     }
 }
 
-fn wrong_line(line: u64, why: &str) -> CommandError {
+fn line_error(line: u64, why: &str) -> CommandError {
     CommandError::Usage(format!("line {line}: {why}; nothing of its batch was written"))
 }

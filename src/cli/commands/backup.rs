@@ -7,29 +7,29 @@ use crate::Error;
 use crate::backup::{self, BackupDir};
 use crate::cli::args::BackupArgs;
 use crate::cli::{
-    Args, ByteString, CommandError, Outcome, Output, Status, fields, plural, size, waiting,
+    Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::utc;
 use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
-pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Outcome {
+pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
     let store = args.store.dir()?;
-    session::warn_of_missing_parent(&wanted.dir, out);
+    session::warn_of_missing_parent(&backup_args.dir, out);
     let bar = out.bytes_bar("verify", None);
-    let (backups, made) = check::watched(bar, |options| {
+    let (backups, made) = check::with_progress(bar, |options| {
         session::read(args, out, |db| {
-            let open = || BackupDir::open(&wanted.dir, store);
-            let backups = waiting::while_locked(args.store.wait, open)?;
-            let made = backups.make(&db, (!wanted.no_verify).then_some(options))?;
+            let open = || BackupDir::open(&backup_args.dir, store);
+            let backups = waiting::retry_while_locked(args.store.wait, open)?;
+            let made = backups.make(&db, (!backup_args.no_verify).then_some(options))?;
             Ok((backups, made))
         })
     })?;
     // Print the path first, because the backup exists even if removing old backups fails.
     out.name_line(made.path.display())?;
-    out.finish()?;
+    out.flush_stdout()?;
     let remove_old = |count| backups.remove_old(count as usize);
-    let (removed, old) = wanted.keep.map_or(Ok((0, Vec::new())), remove_old)?;
+    let (removed, old) = backup_args.keep.map_or(Ok((0, Vec::new())), remove_old)?;
     for why in made.remains.iter().chain(&old) {
         match why {
             Error::InvalidArgument(why) => out.warn(why),
@@ -58,17 +58,17 @@ pub(super) fn back_up(args: &Args, wanted: &BackupArgs, out: &mut Output) -> Out
 }
 
 /// Creates a store from a backup.
-pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
+pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     let target = args.store.dir()?;
     let backup = backup::newest(from)?;
     for newer in backup::skipped_backups(from, &backup)? {
         out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT", newer.display()));
     }
     session::warn_of_missing_parent(target, out);
-    let restored = check::watched(out.bytes_bar("restore", None), |options| {
+    let restored = check::with_progress(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });
-    let restored = restored.map_err(|error| refused(error, &backup, target))?;
+    let restored = restored.map_err(|error| with_restore_advice(error, &backup, target))?;
     OsVfs::hand_over_store(target, &backup);
     let made = restored.checkpoint;
     let (tables, bytes) = (made.tables, made.table_bytes);
@@ -89,7 +89,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> Outcome {
 }
 
 /// Adds advice to the error for a corrupt backup: restore an older backup, or repair this backup.
-fn refused(error: Error, backup: &Path, target: &Path) -> CommandError {
+fn with_restore_advice(error: Error, backup: &Path, target: &Path) -> CommandError {
     let Error::Corruption(damage) = &error else { return error.into() };
     let target = target.display();
     let next = match backup::older(backup, &damage.path) {

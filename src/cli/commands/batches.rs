@@ -7,9 +7,9 @@
 use std::ops::Bound;
 
 #[cfg(feature = "server")]
-use super::served::ServedStore;
+use super::served::RemoteStore;
 use super::session;
-use crate::cli::{Args, Outcome, Output};
+use crate::cli::{Args, CliResult, Output};
 use crate::text::operation::{
     BatchEnd, BatchTransaction, Executed, OperationResult, PendingBatch, check_sizes, execute,
 };
@@ -22,7 +22,7 @@ pub(super) struct BatchWriter<'a> {
     args: &'a Args,
     durability: Durability,
     #[cfg(feature = "server")]
-    server: Option<ServedStore>,
+    server: Option<RemoteStore>,
     /// The last sequence number in the store, once this process has had it open.
     seqno: Option<SeqNo>,
     had_directory: bool,
@@ -30,7 +30,7 @@ pub(super) struct BatchWriter<'a> {
 }
 
 impl<'a> BatchWriter<'a> {
-    pub(super) fn new(args: &'a Args, durability: Durability) -> Outcome<BatchWriter<'a>> {
+    pub(super) fn new(args: &'a Args, durability: Durability) -> CliResult<BatchWriter<'a>> {
         Ok(BatchWriter {
             args,
             durability,
@@ -48,7 +48,7 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Writes a batch atomically, unless one of its conditions or operations fails.
-    pub(super) fn commit(&mut self, batch: PendingBatch, out: &mut Output) -> Outcome<BatchEnd> {
+    pub(super) fn commit(&mut self, batch: PendingBatch, out: &mut Output) -> CliResult<BatchEnd> {
         if batch.is_empty() {
             return Ok(BatchEnd::Written(Vec::new()));
         }
@@ -65,7 +65,7 @@ impl<'a> BatchWriter<'a> {
 
     /// Returns a sequence number that covers all batches written so far. Creates the store if it
     /// does not exist yet.
-    pub(super) fn seqno(&mut self, out: &mut Output) -> Outcome<SeqNo> {
+    pub(super) fn seqno(&mut self, out: &mut Output) -> CliResult<SeqNo> {
         #[cfg(feature = "server")]
         if (self.server.is_some() || self.seqno.is_none())
             && let Some(server) = self.server(out)?
@@ -80,7 +80,7 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Whether the next batch goes through a server.
-    pub(super) fn is_served(&mut self, _out: &mut Output) -> Outcome<bool> {
+    pub(super) fn is_served(&mut self, _out: &mut Output) -> CliResult<bool> {
         #[cfg(feature = "server")]
         return Ok(self.server(_out)?.is_some());
         #[cfg(not(feature = "server"))]
@@ -89,10 +89,10 @@ impl<'a> BatchWriter<'a> {
 
     /// Closes the store. If the command failed after creating the store and never wrote to it,
     /// removes the store.
-    pub(super) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> Outcome<()> {
+    pub(super) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {
         match session::stop_keeping(self.args)? {
             Some(db) if has_failed && !self.has_written && db.recovery().created => {
-                session::unmake(self.args, db, self.had_directory, out)
+                session::remove_new_store(self.args, db, self.had_directory, out)
             }
             Some(db) => session::close(db, no_sync),
             None => Ok(()),
@@ -102,14 +102,14 @@ impl<'a> BatchWriter<'a> {
     /// Returns the server that has the store open. If there is no server, opens the store in this
     /// process and returns `None`.
     #[cfg(feature = "server")]
-    fn server(&mut self, out: &mut Output) -> Outcome<Option<&mut ServedStore>> {
+    fn server(&mut self, out: &mut Output) -> CliResult<Option<&mut RemoteStore>> {
         if self.server.is_none() && session::kept(self.args.store.dir()?).is_none() {
-            self.server = ServedStore::of(self.args)?;
+            self.server = RemoteStore::of(self.args)?;
             if self.server.is_none() {
                 match session::keep_open(self.args, out) {
                     // A server has started while this process waited for the lock.
                     Err(error @ crate::cli::CommandError::Served(_)) => {
-                        self.server = Some(ServedStore::of(self.args)?.ok_or(error)?);
+                        self.server = Some(RemoteStore::of(self.args)?.ok_or(error)?);
                     }
                     opened => drop(opened?),
                 }
@@ -152,7 +152,7 @@ fn execute_all(
     for operation in batch.operations() {
         let (line, index) = (operation.line, operation.keyspace);
         let (name, keyspace) = (&batch.keyspaces()[index], &mut keyspaces[index]);
-        let mut tx = OwnTransaction { tx, name, keyspace, now_ms, ahead_ms };
+        let mut tx = LocalTransaction { tx, name, keyspace, now_ms, ahead_ms };
         let (key, sum) = match execute(&mut tx, operation.words[0], &operation.words[1..]) {
             Ok(Executed::Done) => continue,
             Ok(Executed::Unmet) => return Ok(BatchEnd::Unmet(line)),
@@ -167,7 +167,7 @@ fn execute_all(
 }
 
 /// A transaction in this process, restricted to one keyspace.
-struct OwnTransaction<'a> {
+struct LocalTransaction<'a> {
     tx: &'a mut Transaction,
     name: &'a str,
     /// [`Keyspace::NOWHERE`] until the first write creates it.
@@ -176,7 +176,7 @@ struct OwnTransaction<'a> {
     ahead_ms: u64,
 }
 
-impl OwnTransaction<'_> {
+impl LocalTransaction<'_> {
     /// Returns the key to write, creating its keyspace if necessary. The keyspace prefix counts
     /// towards the key size limit.
     fn key_to_write<'k>(&mut self, key: &'k [u8]) -> Result<KeyRef<'k>> {
@@ -189,7 +189,7 @@ impl OwnTransaction<'_> {
     }
 }
 
-impl BatchTransaction for OwnTransaction<'_> {
+impl BatchTransaction for LocalTransaction<'_> {
     type Error = Error;
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {

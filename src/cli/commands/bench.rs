@@ -12,12 +12,14 @@ use std::sync::Arc;
 use crate::bench::{Bench, Settings, Verification, Workload, WorkloadReport};
 use crate::cli::args::BenchArgs;
 use crate::cli::scratch::{self, ScratchDir};
-use crate::cli::{Args, CommandError, Nullable, Orderly, Outcome, Output, Status, fields, waiting};
+use crate::cli::{
+    Args, CliResult, CommandError, Nullable, Output, ShutdownGuard, Status, fields, waiting,
+};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Error, Level, Result};
-use compare::Earlier;
-use watcher::{SecondsFile, WorkloadWatcher};
+use compare::EarlierRun;
+use watcher::{TraceFile, WorkloadWatcher};
 
 /// A workload's report.
 struct WorkloadRun {
@@ -27,35 +29,35 @@ struct WorkloadRun {
 }
 
 /// Runs the workloads.
-pub(super) fn bench(args: &Args, wanted: &BenchArgs, out: &mut Output) -> Outcome {
+pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliResult {
     #[cfg(feature = "server")]
-    if let Some(address) = wanted.load.server {
-        return load::run(address, &wanted.settings, &wanted.load, out);
+    if let Some(address) = options.load.server {
+        return load::run(address, &options.settings, &options.load, out);
     }
-    let wanted = &wanted.settings;
-    wanted.check()?;
-    let earlier = wanted.compare.as_deref().map(Earlier::read).transpose()?;
-    let trace = wanted.trace.as_deref().map(SecondsFile::create).transpose()?;
-    let (dir, scratch) = place(args, wanted)?;
+    let options = &options.settings;
+    options.check()?;
+    let earlier = options.compare.as_deref().map(EarlierRun::read).transpose()?;
+    let trace = options.trace.as_deref().map(TraceFile::create).transpose()?;
+    let (dir, scratch) = choose_dir(args, options)?;
     if scratch.is_some() {
         let dir = dir.display();
         out.hint(format!("working in {dir}, removed afterwards; --db DIR uses another disk"));
     }
-    let setup = print::setup(wanted, &dir);
+    let setup = print::setup(options, &dir);
     if let Some(earlier) = &earlier {
         earlier.warn_of_other_setup(&setup, out);
     }
     out.report(fields!("setup", ..setup))?;
     let mut session = Session {
-        bench: open(args, wanted, &dir)?,
-        orderly: Orderly::begin(),
+        bench: open(args, options, &dir)?,
+        shutdown: ShutdownGuard::begin(),
         trace,
         rows: Vec::new(),
     };
-    for workload in &wanted.workloads {
+    for workload in &options.workloads {
         session.run(*workload, out)?;
     }
-    let verdict = if wanted.no_verify { None } else { Some(session.bench.verify()?) };
+    let verdict = if options.no_verify { None } else { Some(session.bench.verify()?) };
     session.bench.close()?;
     if let Some(Verification::Mismatch(what)) = verdict {
         return Err(CommandError::Damaged(format!("the store is not what was written: {what}")));
@@ -71,13 +73,13 @@ pub(super) fn bench(args: &Args, wanted: &BenchArgs, out: &mut Output) -> Outcom
 /// Returns the store's directory and, if it is temporary, a guard that removes it after the run.
 ///
 /// Benchmarks overwrite data, so a directory that is not empty is used only with `--use-existing`.
-fn place(args: &Args, wanted: &Settings) -> Outcome<(PathBuf, Option<ScratchDir>)> {
-    if args.store.named().is_none() && !wanted.use_existing {
+fn choose_dir(args: &Args, settings: &Settings) -> CliResult<(PathBuf, Option<ScratchDir>)> {
+    if args.store.dir_if_given().is_none() && !settings.use_existing {
         let scratch = ScratchDir::create("bench")?;
         return Ok((scratch.0.clone(), Some(scratch)));
     }
     let dir = args.store.dir()?;
-    if scratch::is_taken(dir) && !wanted.use_existing {
+    if scratch::is_non_empty(dir) && !settings.use_existing {
         return Err(CommandError::Usage(format!(
             "{} is not empty; use a new directory, or --use-existing to write into this store",
             dir.display()
@@ -88,7 +90,7 @@ fn place(args: &Args, wanted: &Settings) -> Outcome<(PathBuf, Option<ScratchDir>
 
 /// Removes the files of a store that this run created.
 #[allow(clippy::disallowed_methods, reason = "the store is closed, and this run's own")]
-fn empty(dir: &Path) -> Result<()> {
+fn clear_dir(dir: &Path) -> Result<()> {
     let failed = |error| Error::io("remove", dir, error);
     for entry in std::fs::read_dir(dir).map_err(failed)? {
         std::fs::remove_file(entry.map_err(failed)?.path()).map_err(failed)?;
@@ -97,29 +99,29 @@ fn empty(dir: &Path) -> Result<()> {
 }
 
 /// Prepares the run; the first workload opens the store.
-fn open(args: &Args, wanted: &Settings, dir: &Path) -> Outcome<Bench> {
+fn open(args: &Args, settings: &Settings, dir: &Path) -> CliResult<Bench> {
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
-    let options = wanted.options().runtime(Arc::clone(&runtime));
+    let options = settings.options().runtime(Arc::clone(&runtime));
     let (dir, wait) = (dir.to_owned(), args.store.wait);
     let opener = move |fresh: bool| {
         if fresh {
-            empty(&dir)?;
+            clear_dir(&dir)?;
         }
-        waiting::while_locked(wait, || options.clone().open(&dir))
+        waiting::retry_while_locked(wait, || options.clone().open(&dir))
     };
-    Ok(Bench::new(wanted.clone(), runtime, Box::new(opener))?)
+    Ok(Bench::new(settings.clone(), runtime, Box::new(opener))?)
 }
 
 struct Session {
     bench: Bench,
-    orderly: Orderly,
-    trace: Option<SecondsFile>,
+    shutdown: ShutdownGuard,
+    trace: Option<TraceFile>,
     rows: Vec<WorkloadRun>,
 }
 
 impl Session {
     /// Runs a workload, after loading the data that it needs.
-    fn run(&mut self, workload: Workload, out: &mut Output) -> Outcome<()> {
+    fn run(&mut self, workload: Workload, out: &mut Output) -> CliResult<()> {
         if let Some(load) = self.bench.prepare(workload)? {
             self.run_one("load", load, Some(workload), out)?;
             for settle in [Workload::Flush, Workload::WaitCompact] {
@@ -135,18 +137,18 @@ impl Session {
         workload: Workload,
         like: Option<Workload>,
         out: &mut Output,
-    ) -> Outcome<()> {
-        self.orderly.check()?;
+    ) -> CliResult<()> {
+        self.shutdown.check()?;
         let mut watcher = WorkloadWatcher {
             name,
             progress: out.count_bar(name, None),
-            orderly: &self.orderly,
+            shutdown: &self.shutdown,
             trace: self.trace.as_mut(),
             failed: None,
         };
         let report = self.bench.run(workload, like, &mut watcher)?;
         watcher.failed.map_or(Ok(()), Err)?;
-        self.orderly.check()?;
+        self.shutdown.check()?;
         let row = WorkloadRun { name, report };
         if workload == Workload::Stats {
             let levels = (0..).map(Level).zip(row.report.stats.after.levels);
@@ -155,7 +157,7 @@ impl Session {
         }
         if out.is_json() {
             print::report(&row, out)?;
-            out.finish()?;
+            out.flush_stdout()?;
         } else {
             out.hint(print::line(&row));
         }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
 use super::user::write_secret;
-use crate::cli::{ByteString, CommandError, Outcome, Output, Status, fields};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields};
 
 /// `cert`.
 #[derive(Clone, Debug, clap::Args)]
@@ -20,24 +20,24 @@ pub(crate) struct CertArgs {
 
 /// Creates a private key and a self-signed certificate. Clients must be configured to trust the
 /// certificate.
-pub(super) fn cert(wanted: &CertArgs, out: &mut Output) -> Outcome {
+pub(super) fn cert(options: &CertArgs, out: &mut Output) -> CliResult {
     let [certificate, key] = ["pem", "key"].map(|end| {
-        let mut path = wanted.path.clone().into_os_string();
+        let mut path = options.path.clone().into_os_string();
         path.push(format!(".{end}"));
         PathBuf::from(path)
     });
-    if let Some(there) = [&certificate, &key].into_iter().find(|path| path.exists()) {
-        return Err(CommandError::Usage(format!("{} already exists", there.display())));
+    if let Some(existing) = [&certificate, &key].into_iter().find(|path| path.exists()) {
+        return Err(CommandError::Usage(format!("{} already exists", existing.display())));
     }
-    let made = || {
-        let mut wishes = CertificateParams::new(wanted.names.clone())?;
-        wishes.distinguished_name = DistinguishedName::new();
-        wishes.distinguished_name.push(DnType::CommonName, "BeachDB test certificate");
+    let generate = || {
+        let mut params = CertificateParams::new(options.names.clone())?;
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, "BeachDB test certificate");
         let pair = KeyPair::generate()?;
-        Ok((wishes.self_signed(&pair)?.pem(), pair.serialize_pem()))
+        Ok((params.self_signed(&pair)?.pem(), pair.serialize_pem()))
     };
     let (text, secret) =
-        made().map_err(|error: rcgen::Error| CommandError::Usage(error.to_string()))?;
+        generate().map_err(|error: rcgen::Error| CommandError::Usage(error.to_string()))?;
     write_secret(&key, &secret)?;
     write_secret(&certificate, &text)?;
     if !out.is_json() {

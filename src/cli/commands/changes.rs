@@ -3,13 +3,18 @@
 use std::time::Duration;
 
 use super::session;
-use crate::cli::{Args, Outcome, Output, Status, fields};
+use crate::cli::{Args, CliResult, Output, Status, fields};
 use crate::text::changes::ChangeLines;
 
 /// The interval between polls of the WAL.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut Output) -> Outcome {
+pub(super) fn changes(
+    args: &Args,
+    since: Option<&str>,
+    follow: bool,
+    out: &mut Output,
+) -> CliResult {
     // Drop the store handle immediately. Otherwise its open SSTables would keep using disk space
     // after they are deleted.
     let mut feed = session::read(args, out, |db| ChangeLines::since(&db, since))?;
@@ -21,7 +26,7 @@ pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut 
             Some(change) => feed.add(change, &mut lines),
             None if feed.changes.awaits_sync && !has_synced => {
                 has_synced = true;
-                ask_for_sync(args.store.dir()?);
+                request_sync(args.store.dir()?);
                 continue;
             }
             None => feed.add_position(&mut lines),
@@ -31,8 +36,8 @@ pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut 
             if !follow {
                 break;
             }
-            out.finish()?;
-            out.pause(PAUSE * if has_synced { 5 } else { 1 })?;
+            out.flush_stdout()?;
+            out.pause(POLL_INTERVAL * if has_synced { 5 } else { 1 })?;
             has_synced = false;
         }
     }
@@ -43,7 +48,7 @@ pub(super) fn changes(args: &Args, since: Option<&str>, follow: bool, out: &mut 
 }
 
 /// Asks the server, if one is running, to sync its buffered writes.
-fn ask_for_sync(_dir: &std::path::Path) {
+fn request_sync(_dir: &std::path::Path) {
     #[cfg(feature = "server")]
     if let Some(mut server) = crate::server::Caller::beside(_dir) {
         // If the sync fails, the writes are not durable, so it is correct not to show them.

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::foreign;
 use crate::cli::output::{GREEN, RED};
 use crate::cli::{
-    Args, ByteString, Outcome, Output, ProgressBar, Status, TextTable, fields, finding, plural,
+    Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, fields, finding, plural,
     size,
 };
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
@@ -17,21 +17,21 @@ use crate::vfs::os::OsVfs;
 /// The maximum number of SSTables read in parallel. The number of processors limits it further.
 const THREADS_MAX: usize = 2;
 
-pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outcome {
+pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> CliResult {
     if let Some((store, _)) = foreign::open(args, out)? {
         let survey = foreign::survey(&store, out)?;
         survey.findings.iter().try_for_each(|found| finding::print(out, found))?;
         return end(&survey.report, None, out);
     }
     let dir = args.store.dir()?;
-    let mut report = whole(dir, out)?;
+    let mut report = check_store(dir, out)?;
     let covered = match with_coverage {
-        true => Some(cover(dir, &mut report, out)?),
+        true => Some(report_coverage(dir, &mut report, out)?),
         false => None,
     };
     let status = end(&report, covered, out)?;
     if report.damaged > 0 && !out.is_json() {
-        out.finish()?;
+        out.flush_stdout()?;
         out.hint(format_args!(
             "to see what is lost, without writing anything: beach --db {} repair",
             dir.display()
@@ -41,7 +41,11 @@ pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> Outco
 }
 
 /// Reports the purpose of the bytes in each file.
-fn cover(dir: &Path, report: &mut CheckReport, out: &mut Output) -> Outcome<coverage::Bytes> {
+fn report_coverage(
+    dir: &Path,
+    report: &mut CheckReport,
+    out: &mut Output,
+) -> CliResult<coverage::Bytes> {
     let mut table =
         TextTable::new("file\tbytes\tfield\tpadding\tallocated\ttorn\tother\tunexplained");
     let sum = coverage(&OsVfs, dir, &mut |file, findings| {
@@ -62,14 +66,14 @@ fn row(name: &str, bytes: &coverage::Bytes) -> String {
     format!("{name}\t{total}\t{field}\t{padding}\t{preallocated}\t{torn}\t{other}\t{unexplained}")
 }
 
-fn whole(dir: &Path, out: &mut Output) -> Outcome<CheckReport> {
-    watched(out.bytes_bar("check", None), |options| {
+fn check_store(dir: &Path, out: &mut Output) -> CliResult<CheckReport> {
+    with_progress(out.bytes_bar("check", None), |options| {
         inspect(&OsVfs, dir, options, &mut |found| finding::print(out, &found))
     })
 }
 
 /// Runs a check with a suitable number of threads and a progress bar.
-pub(super) fn watched<T>(bar: ProgressBar, check: impl FnOnce(&CheckOptions<'_>) -> T) -> T {
+pub(super) fn with_progress<T>(bar: ProgressBar, check: impl FnOnce(&CheckOptions<'_>) -> T) -> T {
     let bar = RefCell::new(bar);
     let progress = |done, total| bar.borrow_mut().reach(done, Some(total));
     let threads = processors().min(THREADS_MAX);
@@ -77,10 +81,10 @@ pub(super) fn watched<T>(bar: ProgressBar, check: impl FnOnce(&CheckOptions<'_>)
 }
 
 /// Prints the last line and returns the exit status.
-fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output) -> Outcome {
+fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output) -> CliResult {
     let mut status = if report.damaged > 0 { Status::Damage } else { Status::Done };
     for error in &report.failed {
-        out.finish()?;
+        out.flush_stdout()?;
         out.error(error);
         status = status.combine(Status::of(error));
     }
@@ -96,9 +100,9 @@ fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output)
 fn line(report: &CheckReport) -> String {
     let read = format!(
         "{}, {}, {}",
-        counted(report.files, "file"),
+        plural_with_separators(report.files, "file"),
         size(report.bytes),
-        counted(report.entries, "entry"),
+        plural_with_separators(report.entries, "entry"),
     );
     let mut line = match report.damaged {
         0 if report.failed.is_empty() => format!("sound: {read}"),
@@ -115,7 +119,7 @@ fn line(report: &CheckReport) -> String {
 }
 
 /// `40,000 entries`: a count with thousands separators.
-fn counted(count: u64, word: &str) -> String {
+fn plural_with_separators(count: u64, word: &str) -> String {
     let mut text = plural(count, word);
     for at in (1..count.to_string().len()).rev().skip(2).step_by(3) {
         text.insert(at, ',');
@@ -125,7 +129,7 @@ fn counted(count: u64, word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::counted;
+    use super::plural_with_separators;
 
     /// A comma separates every three digits from the right, and never comes first.
     #[test]
@@ -139,7 +143,7 @@ mod tests {
             (999_999, "999,999 files"),
             (1_234_567, "1,234,567 files"),
         ] {
-            assert_eq!(counted(count, "file"), text);
+            assert_eq!(plural_with_separators(count, "file"), text);
         }
     }
 }

@@ -6,9 +6,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::session;
-use super::stage::StageArgs;
-use crate::cli::crew::status_of;
-use crate::cli::{Args, CommandError, Outcome, Output, Status, TextTable, fields, plural};
+use super::stage::DemoServerArgs;
+use crate::cli::crew::parse_status;
+use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::cluster::{ClusterStatus, leave};
 use crate::server::{Answer, Caller};
 use crate::{Clock, Options};
@@ -24,7 +24,7 @@ pub(crate) struct ClusterArgs {
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ClusterVerb {
     /// Run three servers and show them in the browser, where you can kill, pause and disconnect them
-    Demo(StageArgs),
+    Demo(DemoServerArgs),
     /// Show the members, the leader and each member's progress; exit with 1 if there is no leader
     Status,
     /// Print the command that starts one more server, which joins with a new store
@@ -55,9 +55,9 @@ pub(crate) enum ClusterVerb {
 }
 
 /// Runs a cluster command.
-pub(super) fn cluster(args: &Args, wanted: &ClusterArgs, out: &mut Output) -> Outcome {
-    match wanted.verb {
-        ClusterVerb::Demo(ref wanted) => demo::demo(wanted, out),
+pub(super) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> CliResult {
+    match options.verb {
+        ClusterVerb::Demo(ref options) => demo::demo(options, out),
         ClusterVerb::Status => status(args, out),
         ClusterVerb::Add => add(args, out),
         ClusterVerb::Promote { node } => change(args, "PROMOTE", node, out),
@@ -67,14 +67,14 @@ pub(super) fn cluster(args: &Args, wanted: &ClusterArgs, out: &mut Output) -> Ou
     }
 }
 
-fn ask(args: &Args, words: &[&str]) -> Outcome<Answer> {
+fn call_server(args: &Args, words: &[&str]) -> CliResult<Answer> {
     let dir = args.store.dir()?;
-    let nobody = || {
+    let no_server = || {
         let what =
             format!("no server has {} open; give the store of a running server", dir.display());
         CommandError::Usage(what)
     };
-    let answer = Caller::beside(dir).ok_or_else(nobody)?.ask(words);
+    let answer = Caller::beside(dir).ok_or_else(no_server)?.ask(words);
     match answer.map_err(CommandError::trying("talk to the server"))? {
         Answer::Refusal(why) => {
             Err(CommandError::Usage(why.split_once(' ').map_or(&*why, |(_, why)| why).to_owned()))
@@ -83,15 +83,15 @@ fn ask(args: &Args, words: &[&str]) -> Outcome<Answer> {
     }
 }
 
-fn ask_status(args: &Args) -> Outcome<ClusterStatus> {
-    let answer = ask(args, &["RAFT", "STATUS"])?;
-    let strange = || CommandError::trying("understand the server")(io::Error::other("no status"));
-    status_of(&answer).ok_or_else(strange)
+fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
+    let answer = call_server(args, &["RAFT", "STATUS"])?;
+    let no_status = || CommandError::trying("understand the server")(io::Error::other("no status"));
+    parse_status(&answer).ok_or_else(no_status)
 }
 
-fn add(args: &Args, out: &mut Output) -> Outcome {
-    let ClusterStatus { node: asked, free_number: node, members, .. } = ask_status(args)?;
-    let join = members.into_iter().find(|it| it.node == asked).map(|it| it.address);
+fn add(args: &Args, out: &mut Output) -> CliResult {
+    let ClusterStatus { node: queried_node, free_number: node, members, .. } = fetch_status(args)?;
+    let join = members.into_iter().find(|it| it.node == queried_node).map(|it| it.address);
     let join = join.unwrap_or_default();
     out.line(format_args!(
         "beach --db n{node} serve --node {node} --peer-listen ADDRESS --join {join}"
@@ -100,8 +100,8 @@ fn add(args: &Args, out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(node, join))
 }
 
-fn status(args: &Args, out: &mut Output) -> Outcome {
-    let status = ask_status(args)?;
+fn status(args: &Args, out: &mut Output) -> CliResult {
+    let status = fetch_status(args)?;
     let mut rows = TextTable::new("node\taddress\trole\tlast entry\tlast heard");
     for it in &status.members {
         let role = match (status.leader == Some(it.node), it.votes) {
@@ -126,12 +126,12 @@ fn status(args: &Args, out: &mut Output) -> Outcome {
     out.end(done, fields!(cluster, node, term, leader, last, committed, applied))
 }
 
-fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> Outcome {
-    ask(args, &["RAFT", what, &node.to_string()])?;
+fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> CliResult {
+    call_server(args, &["RAFT", what, &node.to_string()])?;
     out.end(Status::Done, fields!(node))
 }
 
-fn recover(args: &Args, out: &mut Output) -> Outcome {
+fn recover(args: &Args, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     let db = session::open_writer_with(args, false, out, |it: Options| it.clock(Clock::Written))?;
     let entries = leave(Arc::new(db), dir)?;

@@ -9,13 +9,13 @@ use crate::cli::args::{ExplainArgs, ExplainVerb};
 use crate::cli::commands::session;
 use crate::cli::output::BOLD;
 use crate::cli::{
-    Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural,
+    Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
 };
 use crate::inspect::Code;
 use crate::{Level, Trace, TraceOutcome, TracePlace, TraceStep, ValueKind};
 
-pub(super) fn explain(args: &Args, wanted: &ExplainArgs, out: &mut Output) -> Outcome {
-    match (&wanted.verb, &wanted.code) {
+pub(super) fn explain(args: &Args, options: &ExplainArgs, out: &mut Output) -> CliResult {
+    match (&options.verb, &options.code) {
         (Some(ExplainVerb::Get { key }), _) => get(args, key, out),
         (None, Some(code)) => page(code.parse().map_err(unknown)?, out),
         (None, None) => codes(out),
@@ -28,16 +28,16 @@ fn unknown(why: String) -> CommandError {
     ))
 }
 
-fn page(code: Code, out: &mut Output) -> Outcome {
+fn page(code: Code, out: &mut Output) -> CliResult {
     let title = format!("{code} · {} ({})", code.title(), code.severity());
-    out.colored_line(BOLD, &out.drawn(&title), "")?;
+    out.colored_line(BOLD, &out.ascii_fallback(&title), "")?;
     out.line("")?;
     out.page(code.page())?;
     out.report(fields!("code", ..code, page: code.page()))?;
     out.end(Status::Done, fields!(codes: 1))
 }
 
-fn codes(out: &mut Output) -> Outcome {
+fn codes(out: &mut Output) -> CliResult {
     let mut table = TextTable::new("code\tseverity\ttitle");
     for code in Code::ALL {
         out.report(fields!("code", ..code))?;
@@ -47,7 +47,7 @@ fn codes(out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(codes: Code::ALL.len()))
 }
 
-fn get(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
+fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     #[cfg(feature = "server")]
     let served = served::trace(args, &key, out)?;
@@ -66,9 +66,11 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
     print_steps(&trace, out)?;
     // An error is reported after the steps that led to it.
     let value = value?;
-    out.line(out.drawn(&verdict(&trace, value)) + if is_served { " in the server" } else { "" })?;
+    out.line(
+        out.ascii_fallback(&verdict(&trace, value)) + if is_served { " in the server" } else { "" },
+    )?;
     if is_served && !out.is_json() {
-        out.finish()?;
+        out.flush_stdout()?;
         let dir = args.store.dir()?.display();
         out.hint(format_args!(
             "how long its clients wait: beach --db {dir} stats --watch; its slow commands: redis-cli -s {dir}/SOCKET slowlog get"
@@ -90,8 +92,9 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
     )
 }
 
-fn print_steps(trace: &Trace, out: &mut Output) -> Outcome<()> {
-    let mut table = TextTable::new(&out.drawn("step\twhere\toutcome\tblock\tfrom\tread\tµs"));
+fn print_steps(trace: &Trace, out: &mut Output) -> CliResult<()> {
+    let mut table =
+        TextTable::new(&out.ascii_fallback("step\twhere\toutcome\tblock\tfrom\tread\tµs"));
     for (number, step) in (1..).zip(&trace.steps) {
         report_step(number, step, out)?;
         let (block, from) = match &step.block {
@@ -168,7 +171,7 @@ fn bytes_read(trace: &Trace) -> u64 {
     trace.steps.iter().map(|step| step.bytes_read).sum()
 }
 
-fn report_step(step: u64, taken: &TraceStep, out: &mut Output) -> Outcome<()> {
+fn report_step(step: u64, taken: &TraceStep, out: &mut Output) -> CliResult<()> {
     let (mut immutable, mut level, mut path, mut tables) = (None, None::<Level>, None, None);
     let place = match &taken.place {
         TracePlace::Memtable => "memtable",

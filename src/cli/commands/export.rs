@@ -3,7 +3,7 @@
 use super::foreign::PairReader;
 use super::session;
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
-use crate::cli::{Args, CommandError, Outcome, Output, ProgressBar, Status, plural};
+use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, Status, plural};
 use crate::inspect::versions::KeyRange;
 use crate::text::deadlines;
 use crate::{Attributes, Keyspace};
@@ -12,7 +12,7 @@ use crate::{Attributes, Keyspace};
 const PROGRESS_STEP: u64 = 1000;
 
 /// Writes the whole store as text.
-pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output) -> Outcome {
+pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output) -> CliResult {
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
@@ -49,7 +49,7 @@ fn dump_foreign(
     mut reader: PairReader,
     mut exporter: Exporter,
     out: &mut Output,
-) -> Outcome {
+) -> CliResult {
     let keyspaces = match args.store.keyspace {
         Some(_) => vec![(String::new(), reader.keyspace)],
         None => reader.store.keyspaces(),
@@ -84,13 +84,13 @@ struct Exporter {
 }
 
 impl Exporter {
-    fn start(format: Format, style: DumpStyle, out: &mut Output) -> Outcome<Exporter> {
+    fn start(format: Format, style: DumpStyle, out: &mut Output) -> CliResult<Exporter> {
         let progress = out.count_bar("dump", None);
         let writer = DumpWriter::start(format, style, out).map_err(CommandError::output)?;
         Ok(Exporter { writer, progress, count: 0 })
     }
 
-    fn write(&mut self, record: &Record, out: &mut Output) -> Outcome<()> {
+    fn write(&mut self, record: &Record, out: &mut Output) -> CliResult<()> {
         self.count += 1;
         if self.count.is_multiple_of(PROGRESS_STEP) {
             self.progress.set(self.count);
@@ -98,9 +98,9 @@ impl Exporter {
         self.writer.record(record, out).map_err(CommandError::output)
     }
 
-    fn finish(self, out: &mut Output) -> Outcome<()> {
+    fn finish(self, out: &mut Output) -> CliResult<()> {
         let total = self.writer.finish(out).map_err(CommandError::output)?;
-        out.finish()?;
+        out.flush_stdout()?;
         drop(self.progress);
         if let count @ 1.. = self.writer.formulas() {
             out.warn(format_args!(

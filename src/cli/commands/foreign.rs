@@ -7,7 +7,7 @@ use std::path::Path;
 use super::range;
 use super::session::Catalog;
 use crate::cli::args::{StatsArgs, Verb};
-use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural, waiting};
+use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::Finding;
 use crate::inspect::diff::{Latest, LeftOut};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
@@ -17,12 +17,12 @@ use crate::{Error, Keyspace};
 
 /// The memory limit for buffering pairs in a reverse scan, in bytes. The next constant is the
 /// overhead of each buffered pair.
-const REVERSED_MAX: usize = 64 << 20;
-const PAIR_SIZE: usize = 100;
+const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
+const PAIR_OVERHEAD: usize = 100;
 
 /// Returns the engine that wrote the command's store, or `None` for BeachDB. Fails if the store is
 /// foreign and the command does not support foreign stores.
-pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> {
+pub(super) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>> {
     let reads = match verb {
         Verb::Diff(_) | Verb::Tour { .. } | Verb::Man { .. } => return Ok(None),
         #[cfg(unix)]
@@ -36,12 +36,14 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> Outcome<Option<&'static str>> 
         _ => false,
     };
     match args.store.dir().ok().and_then(|dir| Some((dir, dialect_of(&OsVfs, dir)?))) {
-        Some((dir, dialect)) if !reads => Err(refusal(dir, dialect.name()).into()),
+        Some((dir, dialect)) if !reads => {
+            Err(unsupported_command_error(dir, dialect.name()).into())
+        }
         found => Ok(found.map(|(_, dialect)| dialect.id())),
     }
 }
 
-fn refusal(dir: &Path, engine: &str) -> Error {
+fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
     let detail = format!(
         "it looks like a {engine} database, which BeachDB only reads, with scan, get, exists, find, dump, diff, du, \
          and plain check, lsm, stats and keyspaces; to move it: beach --db {} dump | beach --db NEW load -",
@@ -55,13 +57,13 @@ fn refusal(dir: &Path, engine: &str) -> Error {
 pub(super) fn open(
     args: &Args,
     out: &mut Output,
-) -> Outcome<Option<(ForeignStore, (Keyspace, u64))>> {
+) -> CliResult<Option<(ForeignStore, (Keyspace, u64))>> {
     if out.engine.is_none() {
         return Ok(None);
     }
     let dir = args.store.dir()?;
-    let store = waiting::while_moved(|| ForeignStore::open(&OsVfs, dir))?;
-    let chosen = Catalog::of_foreign(&store).choose(args, out)?;
+    let store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?;
+    let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
     if let Some(name) = store.other_order(chosen.0) {
         out.hint(format_args!(
             "keys are listed by their bytes; the program orders them by \"{name}\""
@@ -74,17 +76,17 @@ pub(super) fn open(
 }
 
 /// Reads all of a store, with a progress bar.
-pub(super) fn survey(store: &ForeignStore, out: &Output) -> Outcome<ForeignSurvey> {
+pub(super) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSurvey> {
     let mut bar = out.bytes_bar("read", None);
     Ok(store.survey(&mut |done, total| bar.reach(done, Some(total)))?)
 }
 
 /// Reports corruption on standard error, apart from the data, and returns the resulting exit
 /// status.
-pub(super) fn tell(findings: &[Finding], out: &mut Output) -> Outcome {
+pub(super) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {
-        out.finish()?;
+        out.flush_stdout()?;
         out.error(finding::line(out, found));
         status = Status::Damage;
     }
@@ -93,8 +95,8 @@ pub(super) fn tell(findings: &[Finding], out: &mut Output) -> Outcome {
 
 /// Warns about keys that the output omits or shows only in part, and returns the resulting exit
 /// status.
-pub(super) fn tell_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> Outcome {
-    out.finish()?;
+pub(super) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> CliResult {
+    out.flush_stdout()?;
     for (count, what) in [
         (unmerged, "merge operands, which only the store's program can merge"),
         (wide, "wide columns, of which only the one without a name is the value"),
@@ -108,7 +110,7 @@ pub(super) fn tell_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Outpu
 }
 
 /// Receives a key and its value, and returns whether to continue.
-type PairVisitor<'v> = dyn FnMut(&[u8], &[u8], &mut Output) -> Outcome<bool> + 'v;
+type PairVisitor<'v> = dyn FnMut(&[u8], &[u8], &mut Output) -> CliResult<bool> + 'v;
 
 /// Reads the key-value pairs of a foreign store, and continues after corruption.
 #[derive(Debug)]
@@ -116,7 +118,7 @@ pub(super) struct PairReader {
     pub(super) store: ForeignStore,
     pub(super) keyspace: Keyspace,
     now_ms: u64,
-    told: HashSet<Finding>,
+    reported: HashSet<Finding>,
     /// Counts the keys with merge operands, which are skipped, and the keys with wide columns,
     /// which are still visited.
     pub(super) left_out: LeftOut,
@@ -124,36 +126,40 @@ pub(super) struct PairReader {
 
 impl PairReader {
     /// A reader for the command's store, if it is a foreign one.
-    pub(super) fn open(args: &Args, out: &mut Output) -> Outcome<Option<PairReader>> {
+    pub(super) fn open(args: &Args, out: &mut Output) -> CliResult<Option<PairReader>> {
         let Some((store, (keyspace, now_ms))) = open(args, out)? else { return Ok(None) };
-        let (told, left_out) = Default::default();
-        Ok(Some(PairReader { store, keyspace, now_ms, told, left_out }))
+        let (reported, left_out) = Default::default();
+        Ok(Some(PairReader { store, keyspace, now_ms, reported, left_out }))
     }
 
-    fn versions(&self, range: KeyRange) -> Outcome<Versions> {
+    fn versions(&self, range: KeyRange) -> CliResult<Versions> {
         let (range, now_ms) = (range::in_keyspace(self.keyspace, range), self.now_ms);
-        let wanted = VersionQuery { range, values: true, dead_files: false, now_ms };
-        Ok(Versions::of_foreign(&self.store, wanted)?)
+        let query = VersionQuery { range, values: true, dead_files: false, now_ms };
+        Ok(Versions::of_foreign(&self.store, query)?)
     }
 
-    fn tell(&mut self, versions: &mut Versions, out: &mut Output) -> Outcome<()> {
+    fn report_findings(&mut self, versions: &mut Versions, out: &mut Output) -> CliResult<()> {
         for found in versions.take_findings() {
-            if finding::status(&found) != Status::Done && self.told.insert(found.clone()) {
-                out.finish()?;
-                let say = if found.is_damage() { Output::error } else { Output::warn };
+            if finding::status(&found) != Status::Done && self.reported.insert(found.clone()) {
+                out.flush_stdout()?;
+                let print_message = if found.is_damage() { Output::error } else { Output::warn };
                 let line = finding::line(out, &found);
-                say(out, line);
+                print_message(out, line);
             }
         }
         Ok(())
     }
 
     /// Returns a key's value, and whether the key has merge operands instead of a value.
-    pub(super) fn get(&mut self, key: &[u8], out: &mut Output) -> Outcome<(Option<Vec<u8>>, bool)> {
+    pub(super) fn get(
+        &mut self,
+        key: &[u8],
+        out: &mut Output,
+    ) -> CliResult<(Option<Vec<u8>>, bool)> {
         let mut pairs = Latest::new(self.versions(KeyRange::key(key))?);
-        let is_there = pairs.seek()?;
-        self.tell(&mut pairs.versions, out)?;
-        Ok(((is_there && !pairs.is_unmerged).then_some(pairs.value), is_there && pairs.is_unmerged))
+        let is_found = pairs.seek()?;
+        self.report_findings(&mut pairs.versions, out)?;
+        Ok(((is_found && !pairs.is_unmerged).then_some(pairs.value), is_found && pairs.is_unmerged))
     }
 
     /// Prints a key's merge operands and base value, newest first. Prints nothing with `raw`,
@@ -163,13 +169,13 @@ impl PairReader {
         key: &[u8],
         raw: bool,
         out: &mut Output,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         self.left_out.unmerged += 1;
         let (mut versions, mut last) = (self.versions(KeyRange::key(key))?, None);
         while let Some(it) = versions.next()?.filter(|_| !raw) {
             // Without a manifest, a version may be in several files.
-            let counts = it.dead.is_none_or(Dead::counts_if_foreign);
-            if !counts || last.replace(it.seqno) == Some(it.seqno) {
+            let is_live = it.dead.is_none_or(Dead::counts_if_foreign);
+            if !is_live || last.replace(it.seqno) == Some(it.seqno) {
                 continue;
             }
             if it.is_value() {
@@ -183,7 +189,7 @@ impl PairReader {
                 break;
             }
         }
-        self.tell(&mut versions, out)
+        self.report_findings(&mut versions, out)
     }
 
     /// Visits the pairs in a range of user keys.
@@ -192,15 +198,15 @@ impl PairReader {
         range: KeyRange,
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         let mut pairs = Latest::new(self.versions(range)?);
         loop {
-            let is_there = pairs.seek()?;
-            self.tell(&mut pairs.versions, out)?;
-            self.left_out.wide += u64::from(is_there && pairs.is_wide);
-            if is_there && pairs.is_unmerged {
+            let is_found = pairs.seek()?;
+            self.report_findings(&mut pairs.versions, out)?;
+            self.left_out.wide += u64::from(is_found && pairs.is_wide);
+            if is_found && pairs.is_unmerged {
                 self.left_out.unmerged += 1;
-            } else if !is_there || !visit(Keyspace::split(&pairs.key).1, &pairs.value, out)? {
+            } else if !is_found || !visit(Keyspace::split(&pairs.key).1, &pairs.value, out)? {
                 return Ok(());
             }
         }
@@ -213,13 +219,13 @@ impl PairReader {
         mut range: KeyRange,
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
-    ) -> Outcome<()> {
-        let weight = |(key, value): &(Vec<u8>, Vec<u8>)| key.len() + value.len() + PAIR_SIZE;
+    ) -> CliResult<()> {
+        let weight = |(key, value): &(Vec<u8>, Vec<u8>)| key.len() + value.len() + PAIR_OVERHEAD;
         let (mut is_partial, mut left_out) = (true, None);
         while std::mem::take(&mut is_partial) {
             let (mut last, mut size) = (VecDeque::new(), 0);
             self.forwards(range.clone(), out, &mut |key, value, _| {
-                while size > REVERSED_MAX
+                while size > REVERSE_BUFFER_SIZE_MAX
                     && let Some(first) = last.pop_front()
                 {
                     (size, is_partial) = (size - weight(&first), true);
@@ -243,15 +249,15 @@ impl PairReader {
 
     /// Warns if corruption or omitted keys make the output incomplete, and returns the resulting
     /// exit status.
-    pub(super) fn end(self, out: &mut Output) -> Outcome {
-        if self.told.iter().any(|found| found.is_damage() && !found.is_mended()) {
-            out.finish()?;
+    pub(super) fn end(self, out: &mut Output) -> CliResult {
+        if self.reported.iter().any(|found| found.is_damage() && !found.is_mended()) {
+            out.flush_stdout()?;
             out.warn("this is the newest that is left: keys may be missing, have older values, or have been deleted");
         }
         Ok(self
-            .told
+            .reported
             .iter()
             .map(finding::status)
-            .fold(tell_left_out(self.left_out, out)?, Status::combine))
+            .fold(warn_left_out(self.left_out, out)?, Status::combine))
     }
 }

@@ -6,15 +6,15 @@ use std::path::Path;
 
 use super::session;
 use crate::Error;
-use crate::cli::bulk::Problem;
-use crate::cli::{CommandError, Outcome};
+use crate::cli::bulk::InputError;
+use crate::cli::{CliResult, CommandError};
 
 /// The number of bytes that are read at once.
 const BUFFER_SIZE: usize = 256 << 10;
 
 /// Opens an input file, or standard input for `-`; also returns the size if it is known.
 #[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
-pub(super) fn open(path: &Path) -> Outcome<(Box<dyn BufRead>, Option<u64>)> {
+pub(super) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
     if path == Path::new("-") {
         if session::STDIN_IS_SCRIPT.get() {
             let what = "standard input is the script itself; name a file instead of -";
@@ -24,49 +24,49 @@ pub(super) fn open(path: &Path) -> Outcome<(Box<dyn BufRead>, Option<u64>)> {
     }
     let file = File::open(path).map_err(CommandError::file("open", path))?;
     let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-    Ok((Box::new(BufReader::with_capacity(BUFFER_SIZE, Releasing(file))), size))
+    Ok((Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader(file))), size))
 }
 
 /// Standard input.
 pub(super) fn standard_input() -> Box<dyn BufRead> {
     // Reads of this size bypass the buffer of `Stdin`, whose content `poll` would not see.
-    Box::new(BufReader::with_capacity(BUFFER_SIZE, Releasing(io::stdin())))
+    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader(io::stdin())))
 }
 
 /// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
-pub(super) fn read(path: &Path, size_max: usize) -> Outcome<Vec<u8>> {
+pub(super) fn read(path: &Path, size_max: usize) -> CliResult<Vec<u8>> {
     let (input, _) = open(path)?;
     let mut bytes = Vec::new();
     let read = input.take(size_max as u64 + 1).read_to_end(&mut bytes);
-    read.map_err(|error| refuse(path, Problem::Io(error)))?;
+    read.map_err(|error| to_command_error(path, InputError::Io(error)))?;
     Ok(bytes)
 }
 
 /// Converts an input error into a command error that names the file.
-pub(super) fn refuse(file: &Path, problem: Problem) -> CommandError {
+pub(super) fn to_command_error(file: &Path, problem: InputError) -> CommandError {
     let name = match file == Path::new("-") {
         true => "standard input".to_owned(),
         false => file.display().to_string(),
     };
     let text = format!("{name}: {problem}");
     match problem {
-        Problem::Io(error) => {
+        InputError::Io(error) => {
             error.downcast().unwrap_or_else(CommandError::trying(format!("read {name}")))
         }
-        Problem::Line { .. } => CommandError::Usage(text),
-        Problem::Foreign { expected, detail } => {
+        InputError::Line { .. } => CommandError::Usage(text),
+        InputError::WrongFileType { expected, detail } => {
             Error::NotOurs { path: name.into(), expected, detail }.into()
         }
-        Problem::Damaged(_) => CommandError::Damaged(text),
+        InputError::Damaged(_) => CommandError::Damaged(text),
     }
 }
 
 /// A reader that releases the store's lock before it waits, because the program that feeds it may need that lock. Its
 /// errors may wrap a [`CommandError`].
-struct Releasing<R>(R);
+struct LockReleasingReader<R>(R);
 
 #[cfg(unix)]
-impl<R: Read + std::os::fd::AsFd> Read for Releasing<R> {
+impl<R: Read + std::os::fd::AsFd> Read for LockReleasingReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         use std::time::Duration;
 
@@ -90,7 +90,7 @@ impl<R: Read + std::os::fd::AsFd> Read for Releasing<R> {
 }
 
 #[cfg(not(unix))]
-impl<R: Read> Read for Releasing<R> {
+impl<R: Read> Read for LockReleasingReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.0.read(bytes)
     }

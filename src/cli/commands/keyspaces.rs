@@ -2,25 +2,25 @@
 
 use super::{foreign, session};
 use crate::Keyspace;
-use crate::cli::{Args, Outcome, Output, Status, fields};
+use crate::cli::{Args, CliResult, Output, Status, fields};
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
-pub(super) fn list(args: &Args, out: &mut Output) -> Outcome {
+pub(super) fn list(args: &Args, out: &mut Output) -> CliResult {
     let (found, status) = match foreign::open(args, out)? {
-        Some((store, _)) => (store.keyspaces(), foreign::tell(store.findings(), out)?),
+        Some((store, _)) => (store.keyspaces(), foreign::report_damage(store.findings(), out)?),
         None => (session::read(args, out, |db| db.keyspaces())?, Status::Done),
     };
     for (name, keyspace) in &found {
         out.report(fields!("keyspace", name, number: keyspace.0))?;
         out.name_line(name)?;
     }
-    tell_nameless(&found, out);
+    hint_nameless(&found, out);
     out.end(status, fields!(keyspaces: found.len()))
 }
 
 /// Prints a hint for each keyspace without a name. Names are stored like other data, so they can be
 /// lost too.
-pub(super) fn tell_nameless(found: &[(String, Keyspace)], out: &mut Output) {
+pub(super) fn hint_nameless(found: &[(String, Keyspace)], out: &mut Output) {
     for (number, _) in found.iter().filter(|(name, _)| name.starts_with('#')) {
         out.hint(format_args!("a keyspace has lost its name; use --in '{number}' for its keys"));
     }
@@ -28,7 +28,7 @@ pub(super) fn tell_nameless(found: &[(String, Keyspace)], out: &mut Output) {
 
 /// Deletes everything in a keyspace. An empty keyspace is reported as not found, because the name
 /// may be misspelt.
-pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> Outcome {
+pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
     let db = session::open_writer(args, false, out)?;
     let keyspace = db.snapshot().keyspace(name)?;
     if db.prefix(keyspace).next().transpose()?.is_none() {

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use super::foreign::PairReader;
 #[cfg(feature = "server")]
-use super::served::ServedStore;
+use super::served::RemoteStore;
 use super::{input, range, session};
 use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
 #[cfg(feature = "server")]
 use crate::cli::raft_log;
 use crate::cli::{
-    Args, ByteString, CommandError, Encoding, Outcome, Output, Status, bulk, encode, fields,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, bulk, encode, fields,
 };
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
@@ -20,24 +20,24 @@ use crate::text::{deadlines, glob};
 use crate::{Attributes, Db, Keyspace, Options, Result, VALUE_SIZE_MAX, Value, WriteBatch};
 
 /// Stores a value.
-pub(super) fn put(args: &Args, wanted: &PutArgs, out: &mut Output) -> Outcome {
-    let key = args.common.decode("KEY", &wanted.key)?;
-    let value = match (&wanted.value, &wanted.value_file) {
+pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult {
+    let key = args.common.decode("KEY", &options.key)?;
+    let value = match (&options.value, &options.value_file) {
         (_, Some(file)) => input::read(file, VALUE_SIZE_MAX)?,
         (Some(dash), _) if dash == "-" => input::read(Path::new("-"), VALUE_SIZE_MAX)?,
         (Some(value), _) => args.common.decode("VALUE", value)?,
         (None, None) => return Err(CommandError::Usage("no value given".to_owned())),
     };
     bulk::check_sizes(&key, &value).map_err(CommandError::Usage)?;
-    let old = wanted.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
-    let is_conditional = wanted.if_absent || old.is_some();
+    let old = options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
+    let is_conditional = options.if_absent || old.is_some();
     #[cfg(feature = "server")]
-    if let Some(mut server) = ServedStore::of(args)? {
+    if let Some(mut server) = RemoteStore::of(args)? {
         let old_value = old.as_deref();
-        let written = server.put((&key, &value), wanted.ttl, wanted.if_absent, old_value)?;
+        let written = server.put((&key, &value), options.ttl, options.if_absent, old_value)?;
         let seq = server.last_seqno()?;
         if !written {
-            server.tell_if_unknown(args, out);
+            server.hint_if_unknown_keyspace(args, out);
         }
         return match is_conditional {
             true => end_conditional(&key, old.is_some(), written, seq, out),
@@ -45,32 +45,32 @@ pub(super) fn put(args: &Args, wanted: &PutArgs, out: &mut Output) -> Outcome {
         };
     }
     if is_conditional {
-        return put_if(args, wanted, (&key, value), old, out);
+        return put_if(args, options, (&key, value), old, out);
     }
-    write(args, true, wanted.no_sync, out, |db, batch| {
-        batch.put_with(session::keyspace(args, db)?.key(&key), &value, attributes(wanted, db));
+    write(args, true, options.no_sync, out, |db, batch| {
+        batch.put_with(session::keyspace(args, db)?.key(&key), &value, attributes(options, db));
         Ok(())
     })
 }
 
 /// The attributes to store with the value.
-fn attributes(wanted: &PutArgs, db: &Db) -> Attributes {
-    wanted.ttl.map(|length| db.expiring_in(length)).unwrap_or_default()
+fn attributes(options: &PutArgs, db: &Db) -> Attributes {
+    options.ttl.map(|length| db.expiring_in(length)).unwrap_or_default()
 }
 
 /// Stores a value with compare-and-swap: only if the current value equals `old`, where `None` means
 /// that the key is absent.
 fn put_if(
     args: &Args,
-    wanted: &PutArgs,
+    options: &PutArgs,
     (key, new): (&[u8], Vec<u8>),
     old: Option<Vec<u8>>,
     out: &mut Output,
-) -> Outcome {
+) -> CliResult {
     let db = session::open_writer(args, true, out)?;
     let had_value = old.is_some();
-    let keyspace = if had_value { session::keyspace_there } else { session::keyspace };
-    let (place, attributes) = (keyspace(args, &db)?.key(key), attributes(wanted, &db));
+    let keyspace = if had_value { session::existing_keyspace } else { session::keyspace };
+    let (place, attributes) = (keyspace(args, &db)?.key(key), attributes(options, &db));
     let written = db.transact(move |tx| -> Result<bool> {
         let is_old = tx.get(&place)?.as_deref() == old.as_deref();
         if is_old {
@@ -78,7 +78,7 @@ fn put_if(
         }
         Ok(is_old)
     })?;
-    session::tell_if_unknown(args, &db, out);
+    session::hint_if_unknown_keyspace(args, &db, out);
     let seq = db.stats().last_seqno.0;
     session::close(db, false)?;
     end_conditional(key, had_value, written, seq, out)
@@ -90,7 +90,7 @@ fn end_conditional(
     written: bool,
     seq: u64,
     out: &mut Output,
-) -> Outcome {
+) -> CliResult {
     if !written {
         let why = if had_value { "does not have that value" } else { "already exists" };
         out.hint(format_args!("nothing changed: {} {why}", out.user_key(key)));
@@ -99,17 +99,17 @@ fn end_conditional(
 }
 
 /// Adds to a number.
-pub(super) fn incr(args: &Args, key: &OsStr, by: i64, out: &mut Output) -> Outcome {
+pub(super) fn incr(args: &Args, key: &OsStr, by: i64, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     let add_here = |out: &mut Output| {
         let db = session::open_writer(args, true, out)?;
         let value = db.increment(session::keyspace(args, &db)?.key(&key), by)?;
         let seq = db.stats().last_seqno.0;
         session::close(db, false)?;
-        Outcome::Ok((value, seq))
+        CliResult::Ok((value, seq))
     };
     #[cfg(feature = "server")]
-    let (value, seq) = match ServedStore::of(args)? {
+    let (value, seq) = match RemoteStore::of(args)? {
         Some(mut server) => (server.increment(&key, by)?, server.last_seqno()?),
         None => add_here(out)?,
     };
@@ -120,7 +120,7 @@ pub(super) fn incr(args: &Args, key: &OsStr, by: i64, out: &mut Output) -> Outco
 }
 
 /// Prints how long until a key expires, in the form that `put --ttl` takes.
-pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
+pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     let (found, now_ms) = read(args, std::slice::from_ref(&key), out)?;
     let Some((_, attributes)) = found.into_iter().next().flatten() else {
@@ -133,31 +133,31 @@ pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> Outcome {
 }
 
 /// Removes keys, and a range of keys.
-pub(super) fn del(args: &Args, wanted: &DelArgs, out: &mut Output) -> Outcome {
+pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult {
     let mut keys = Vec::new();
-    for key in &wanted.keys {
+    for key in &options.keys {
         let key = args.common.decode("KEY", key)?;
         bulk::check_sizes(&key, b"").map_err(CommandError::Usage)?;
         keys.push(key);
     }
-    if let Some(old) = &wanted.if_equals {
+    if let Some(old) = &options.if_equals {
         return del_if(args, &keys, &args.common.decode("OLD", old)?, out);
     }
-    let ends = [&wanted.prefix, &wanted.range.from, &wanted.range.to];
+    let ends = [&options.prefix, &options.range.from, &options.range.to];
     if ends.into_iter().flatten().any(|end| end.is_empty()) {
         let what = "--prefix, --from or --to is empty, which would select every key or none";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    let range = range::of(args, &wanted.range, wanted.prefix.as_ref())?;
+    let range = range::of(args, &options.range, options.prefix.as_ref())?;
     #[cfg(feature = "server")]
-    if let Some(mut server) = ServedStore::of(args)? {
+    if let Some(mut server) = RemoteStore::of(args)? {
         let ends = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
         server.delete(&keys, (range != KeyRange::default()).then_some((ends[0], ends[1])))?;
-        server.tell_if_unknown(args, out);
+        server.hint_if_unknown_keyspace(args, out);
         return out.end(Status::Done, fields!(seq: server.last_seqno()?));
     }
-    write(args, false, wanted.no_sync, out, |db, batch| {
-        let keyspace = session::keyspace_there(args, db)?;
+    write(args, false, options.no_sync, out, |db, batch| {
+        let keyspace = session::existing_keyspace(args, db)?;
         if keyspace == Keyspace::NOWHERE {
             return Ok(());
         }
@@ -172,20 +172,20 @@ pub(super) fn del(args: &Args, wanted: &DelArgs, out: &mut Output) -> Outcome {
 }
 
 /// Removes a key only if its current value equals `old`.
-fn del_if(args: &Args, keys: &[Vec<u8>], old: &[u8], out: &mut Output) -> Outcome {
+fn del_if(args: &Args, keys: &[Vec<u8>], old: &[u8], out: &mut Output) -> CliResult {
     let [key] = keys else {
         return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
     };
     #[cfg(feature = "server")]
-    if let Some(mut server) = ServedStore::of(args)? {
+    if let Some(mut server) = RemoteStore::of(args)? {
         let written = server.delete_if(key, old)?;
-        server.tell_if_unknown(args, out);
+        server.hint_if_unknown_keyspace(args, out);
         return end_conditional(key, true, written, server.last_seqno()?, out);
     }
     let db = session::open_writer(args, false, out)?;
-    let place = session::keyspace_there(args, &db)?.key(key);
+    let place = session::existing_keyspace(args, &db)?.key(key);
     let written = db.compare_and_set(place, Some(old), None)?;
-    session::tell_if_unknown(args, &db, out);
+    session::hint_if_unknown_keyspace(args, &db, out);
     let seq = db.stats().last_seqno.0;
     session::close(db, false)?;
     end_conditional(key, true, written, seq, out)
@@ -197,34 +197,34 @@ fn write(
     no_sync: bool,
     out: &mut Output,
     fill: impl FnOnce(&Db, &mut WriteBatch) -> Result<()>,
-) -> Outcome {
+) -> CliResult {
     let db = session::open_writer(args, create, out)?;
     let mut batch = WriteBatch::new();
     fill(&db, &mut batch)?;
-    session::tell_if_unknown(args, &db, out);
+    session::hint_if_unknown_keyspace(args, &db, out);
     let seqno = db.write(batch, session::durability(no_sync))?;
     session::close(db, no_sync)?;
     out.end(Status::Done, fields!(seq: seqno))
 }
 
 /// Prints values; an absent key leads to [`Status::Negative`].
-pub(super) fn get(args: &Args, wanted: &GetArgs, out: &mut Output) -> Outcome {
-    if wanted.raw && args.common.json {
+pub(super) fn get(args: &Args, options: &GetArgs, out: &mut Output) -> CliResult {
+    if options.raw && args.common.json {
         return Err(CommandError::Usage("--raw cannot be used with --json".to_owned()));
     }
-    look_up(args, &wanted.keys, Some(wanted), out)
+    look_up(args, &options.keys, Some(options), out)
 }
 
 /// Checks whether keys exist.
-pub(super) fn exists(args: &Args, keys: &[OsString], out: &mut Output) -> Outcome {
+pub(super) fn exists(args: &Args, keys: &[OsString], out: &mut Output) -> CliResult {
     look_up(args, keys, None, out)
 }
 
 /// Looks up keys for `get` and `exists`, and prints the values if `get` is given. An absent key
 /// leads to [`Status::Negative`].
-fn look_up(args: &Args, keys: &[OsString], get: Option<&GetArgs>, out: &mut Output) -> Outcome {
+fn look_up(args: &Args, keys: &[OsString], get: Option<&GetArgs>, out: &mut Output) -> CliResult {
     let decode = |key: &OsString| args.common.decode("KEY", key);
-    let keys = keys.iter().map(decode).collect::<Outcome<Vec<_>>>()?;
+    let keys = keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
     let mut reader = PairReader::open(args, out)?;
     let mut values =
         if reader.is_none() { read(args, &keys, out)?.0 } else { Vec::new() }.into_iter();
@@ -260,18 +260,18 @@ const FEW_KEYS: usize = 20;
 type FoundValue = Option<(Vec<u8>, Attributes)>;
 
 /// The values of keys, and the current time.
-fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> Outcome<(Vec<FoundValue>, u64)> {
+fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<(Vec<FoundValue>, u64)> {
     #[cfg(feature = "server")]
-    if let Some(mut server) = ServedStore::of(args)? {
-        let values = keys.iter().map(|key| server.get(key)).collect::<Outcome<Vec<_>>>()?;
+    if let Some(mut server) = RemoteStore::of(args)? {
+        let values = keys.iter().map(|key| server.get(key)).collect::<CliResult<Vec<_>>>()?;
         if values.iter().all(Option::is_none) {
-            server.tell_if_unknown(args, out);
+            server.hint_if_unknown_keyspace(args, out);
         }
         return Ok((values, server.now_ms()?));
     }
     let options = Options::new().filters(keys.len() > FEW_KEYS);
     session::read_with(args, out, &options, |db| {
-        let keyspace = session::keyspace_there(args, &db)?;
+        let keyspace = session::existing_keyspace(args, &db)?;
         let values = db.multi_get(keys.iter().map(|key| keyspace.key(key)))?;
         let ahead_ms = db.ahead_ms();
         let owned = |it: Value| (it.to_vec(), deadlines::told(it.attributes(), ahead_ms));
@@ -286,7 +286,7 @@ fn print_value(
     key: &[u8],
     (value, attributes): &(Vec<u8>, Attributes),
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     if out.is_json() {
         let decoded = fields!(decoded_key: out.decoded_key(key), decoded: out.decoded(value));
         let (key, value) = (ByteString(key), ByteString(value));
@@ -308,7 +308,7 @@ fn print_value(
     }
 }
 
-fn print_absent(key: &[u8], out: &mut Output) -> Outcome<()> {
+fn print_absent(key: &[u8], out: &mut Output) -> CliResult<()> {
     if !out.is_json() {
         out.hint(format_args!("not found: {}", out.user_key(key)));
     }
@@ -316,19 +316,19 @@ fn print_absent(key: &[u8], out: &mut Output) -> Outcome<()> {
 }
 
 /// Lists pairs in key order.
-pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome {
-    let range = range::of(args, &wanted.range, wanted.prefix.as_ref())?;
+pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResult {
+    let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let pattern =
-        wanted.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
+        options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
     let head = pattern.as_deref().map(glob::literal_head).filter(|head| !head.is_empty());
     let head = head.filter(|_| out.key_decoder().is_none());
-    let range = range::both(range, head.as_deref().map(KeyRange::prefix).unwrap_or_default());
-    let limit = wanted.limit.unwrap_or(u64::MAX);
-    let is_wanted = |key: &[u8], out: &Output| {
+    let range = range::intersect(range, head.as_deref().map(KeyRange::prefix).unwrap_or_default());
+    let limit = options.limit.unwrap_or(u64::MAX);
+    let is_match = |key: &[u8], out: &Output| {
         pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, out.key_decoder()))
     };
     let end = |count: u64, status, left_out: LeftOut, out: &mut Output| {
-        if wanted.count {
+        if options.count {
             out.line(count)?;
         }
         out.end(status, fields!(records: count, ..left_out))
@@ -338,12 +338,12 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         if args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
             out.hint("this is the default column family; `keyspaces` lists the others, for --in");
         }
-        let read = if wanted.reverse { PairReader::backwards } else { PairReader::forwards };
+        let read = if options.reverse { PairReader::backwards } else { PairReader::forwards };
         read(&mut reader, range, out, &mut |key, value, out| {
-            if count < limit && is_wanted(key, out) {
+            if count < limit && is_match(key, out) {
                 count += 1;
-                if !wanted.count {
-                    print_pair(args, wanted, key, (value, Attributes::default()), out)?;
+                if !options.count {
+                    print_pair(args, options, key, (value, Attributes::default()), out)?;
                 }
             }
             Ok(count < limit)
@@ -355,19 +355,19 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         return end(count, reader.end(out)?, left_out, out);
     }
     let db = session::open_reader(args, out)?;
-    let range = range::within(args, session::keyspace_there(args, &db)?, range);
+    let range = range::within(args, session::existing_keyspace(args, &db)?, range);
     let pairs = (!range::is_empty(&range)).then(|| db.range(range::bounds(&range)));
     let mut pairs = pairs.into_iter().flatten();
     let ahead_ms = db.ahead_ms();
     #[cfg(feature = "server")]
     // These options request the raw bytes, so Raft entries are not decoded.
     let shows_entries = crate::cluster::is_raft_log(&db)
-        && !(wanted.count || wanted.keys_only || wanted.null || args.common.enc.is_some());
+        && !(options.count || options.keys_only || options.null || args.common.enc.is_some());
     while count < limit
-        && let Some(pair) = if wanted.reverse { pairs.next_back() } else { pairs.next() }
+        && let Some(pair) = if options.reverse { pairs.next_back() } else { pairs.next() }
     {
         let (key, value) = pair?;
-        if !is_wanted(&key, out) {
+        if !is_match(&key, out) {
             continue;
         }
         count += 1;
@@ -375,9 +375,9 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
         if shows_entries && raft_log::print(&key, &value, out)? {
             continue;
         }
-        if !wanted.count {
+        if !options.count {
             let attributes = deadlines::told(value.attributes(), ahead_ms);
-            print_pair(args, wanted, &key, (&value, attributes), out)?;
+            print_pair(args, options, &key, (&value, attributes), out)?;
         }
     }
     end(count, Status::Done, LeftOut::default(), out)
@@ -385,20 +385,20 @@ pub(super) fn scan(args: &Args, wanted: &ScanArgs, out: &mut Output) -> Outcome 
 
 fn print_pair(
     args: &Args,
-    wanted: &ScanArgs,
+    options: &ScanArgs,
     key: &[u8],
     (value, attributes): (&[u8], Attributes),
     out: &mut Output,
-) -> Outcome<()> {
-    let value = (!wanted.keys_only).then_some(value);
+) -> CliResult<()> {
+    let value = (!options.keys_only).then_some(value);
     if out.is_json() {
         let decoded = value.and_then(|value| out.decoded(value));
         let decoded_key = out.decoded_key(key);
         let (key, value) = (ByteString(key), value.map(ByteString));
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
     }
-    let is_plain = wanted.null && args.common.enc.is_none();
-    let mut line = std::mem::take(&mut out.spare);
+    let is_plain = options.null && args.common.enc.is_none();
+    let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
     if is_plain {
         line.extend(key)
@@ -409,19 +409,19 @@ fn print_pair(
         line.push(b'\t');
         if is_plain { line.extend(value) } else { out.value_into(&mut line, value) }
     }
-    if wanted.null && !is_unambiguous(&line, value.is_some()) {
+    if options.null && !is_unambiguous(&line, value.is_some()) {
         return Err(CommandError::Usage(format!(
             "key {} or its value holds a separator; add --enc to print it",
             Encoding::Escape.encode(key)
         )));
     }
     out.bytes(&line)?;
-    out.spare = line;
-    if wanted.ttl {
+    out.line_buffer = line;
+    if options.ttl {
         let until = attributes.expires_ms.map_or("-".to_owned(), utc);
         out.bytes(format!("\t{until}").as_bytes())?;
     }
-    out.bytes(if wanted.null { b"\0" } else { b"\n" })
+    out.bytes(if options.null { b"\0" } else { b"\n" })
 }
 
 /// Whether splitting at NUL and then at the first tab gives the pair back.

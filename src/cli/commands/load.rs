@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use super::batches::BatchWriter;
-use super::input::{self, refuse};
+use super::input::{self, to_command_error};
 use super::session;
 use crate::cli::args::LoadArgs;
-use crate::cli::bulk::{DumpReader, Operation, Problem, Record, check_sizes};
+use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
 use crate::cli::{
-    Args, CommandError, Orderly, Outcome, Output, ProgressBar, Status, fields, plural,
+    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
 };
 use crate::text::changes::SERVER_KEYSPACE;
 use crate::text::deadlines;
@@ -27,26 +27,26 @@ const SAFE_KEY_SIZE: usize = KEY_SIZE_MAX - 16;
 const REPORTED_MAX: u64 = 10;
 
 /// Reads a dump, or another program's file, into the store.
-pub(super) fn load(args: &Args, wanted: &LoadArgs, out: &mut Output) -> Outcome {
-    let (input, size) = input::open(&wanted.file)?;
-    let reader = DumpReader::open(input, wanted.format, wanted.table.clone())
-        .map_err(|why| refuse(&wanted.file, why))?;
-    let (progress, signals) = (out.bytes_bar("load", size), Orderly::begin());
+pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResult {
+    let (input, size) = input::open(&options.file)?;
+    let reader = DumpReader::open(input, options.format, options.table.clone())
+        .map_err(|why| to_command_error(&options.file, why))?;
+    let (progress, signals) = (out.bytes_bar("load", size), ShutdownGuard::begin());
     let (loaded, skipped) = (0, Skipped::default());
-    let mut loader = Loader { wanted, reader, progress, signals, loaded, skipped };
-    let (ended, closed) = if wanted.sorted {
+    let mut loader = Loader { options, reader, progress, signals, loaded, skipped };
+    let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
         let db = session::open_writer(args, true, out)?;
         let ended = loader.ingest(args, &db);
         match ended.is_err() && db.recovery().created {
-            true => (ended, session::unmake(args, db, had_directory, out)),
+            true => (ended, session::remove_new_store(args, db, had_directory, out)),
             false => (ended, session::close(db, false)),
         }
     } else {
         // Closing the store syncs all batches at once, also those before an error.
         let mut writer = BatchWriter::new(args, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
-        let closed = writer.close(ended.is_err(), wanted.no_sync, out);
+        let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, closed)
     };
     let Loader { loaded: records, skipped, reader, progress, signals, .. } = loader;
@@ -55,8 +55,8 @@ pub(super) fn load(args: &Args, wanted: &LoadArgs, out: &mut Output) -> Outcome 
     let status = ended.map_err(|failure| with_stored_count(failure, records, out))?;
     closed?;
     out.hint(format_args!("loaded {}, skipped {skipped}", plural(records, "record")));
-    if let Some(doubt) = reader.doubt() {
-        out.hint(doubt);
+    if let Some(hint) = reader.interpretation_hint() {
+        out.hint(hint);
     }
     out.end(status, fields!(records, skipped: skipped.lines + skipped.objects))
 }
@@ -102,29 +102,30 @@ impl std::fmt::Display for Skipped {
 }
 
 struct Loader<'a> {
-    wanted: &'a LoadArgs,
+    options: &'a LoadArgs,
     reader: DumpReader,
     progress: ProgressBar,
     /// A signal is deferred, so that the command can report how much it has stored.
-    signals: Orderly,
+    signals: ShutdownGuard,
     loaded: u64,
     skipped: Skipped,
 }
 
 impl Loader<'_> {
     /// Writes the records to SSTables, which are added to the store at the end, all or none.
-    fn ingest(&mut self, args: &Args, db: &Db) -> Outcome {
+    fn ingest(&mut self, args: &Args, db: &Db) -> CliResult {
         let mut keyspaces = HashMap::from([(None, session::keyspace(args, db)?)]);
         let mut writer = db.ingest_writer()?;
         let mut records = 0;
         while let Some(item) = self.reader.next() {
             self.signals.check()?;
             let Record { keyspace, key, value, attributes } =
-                item.map_err(|why| refuse(&self.wanted.file, why))?;
+                item.map_err(|why| to_command_error(&self.options.file, why))?;
             let refused = |error, advice| match error {
-                Error::InvalidArgument(why) => {
-                    refuse(&self.wanted.file, self.reader.problem(format!("{why}{advice}")))
-                }
+                Error::InvalidArgument(why) => to_command_error(
+                    &self.options.file,
+                    self.reader.error(format!("{why}{advice}")),
+                ),
                 other => other.into(),
             };
             let key =
@@ -143,7 +144,7 @@ impl Loader<'_> {
         Ok(Status::Done)
     }
 
-    fn write_batches(&mut self, writer: &mut BatchWriter<'_>, out: &mut Output) -> Outcome {
+    fn write_batches(&mut self, writer: &mut BatchWriter<'_>, out: &mut Output) -> CliResult {
         let (mut batch, mut status) = (writer.new_batch(), Status::Done);
         while let Some(item) = self.reader.next() {
             // Ctrl-C also ends the program that feeds this one, perhaps in the middle of a line.
@@ -155,13 +156,13 @@ impl Loader<'_> {
             if let Some(problem) = problem {
                 // The records read before a dump turns out to be truncated or modified are
                 // complete, so commit them.
-                if matches!(problem, Problem::Damaged(_)) {
-                    self.commit_all(&mut batch, writer, out)?;
+                if matches!(problem, InputError::Damaged(_)) {
+                    self.commit_or_fail(&mut batch, writer, out)?;
                 }
                 status = status.combine(self.tolerate(problem, out)?);
             }
         }
-        self.commit_all(&mut batch, writer, out)?;
+        self.commit_or_fail(&mut batch, writer, out)?;
         // An input without records creates the store too.
         writer.seqno(out)?;
         if self.skipped.problems > REPORTED_MAX && !out.is_json() {
@@ -178,7 +179,7 @@ impl Loader<'_> {
         batch: &mut PendingBatch,
         writer: &mut BatchWriter<'_>,
         out: &mut Output,
-    ) -> Outcome<Option<Problem>> {
+    ) -> CliResult<Option<InputError>> {
         if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
             let key = out.user_key(&record.key);
             out.hint(format_args!(
@@ -190,16 +191,16 @@ impl Loader<'_> {
         // only that record.
         let is_large = record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE;
         if is_large {
-            self.commit_all(batch, writer, out)?;
+            self.commit_or_fail(batch, writer, out)?;
         }
         if let Err(why) = batch.push(self.reader.lines.number(), Operation::Put(record, None)) {
-            return Ok(Some(self.reader.problem(why)));
+            return Ok(Some(self.reader.error(why)));
         }
         if is_large {
-            return Ok(self.commit(batch, writer, out)?.map(|(_, why)| self.reader.problem(why)));
+            return Ok(self.commit(batch, writer, out)?.map(|(_, why)| self.reader.error(why)));
         }
         if batch.count() >= BATCH_COUNT || batch.size_bytes() >= BATCH_SIZE {
-            self.commit_all(batch, writer, out)?;
+            self.commit_or_fail(batch, writer, out)?;
         }
         Ok(None)
     }
@@ -210,7 +211,7 @@ impl Loader<'_> {
         batch: &mut PendingBatch,
         writer: &mut BatchWriter<'_>,
         out: &mut Output,
-    ) -> Outcome<Option<(u64, String)>> {
+    ) -> CliResult<Option<(u64, String)>> {
         let count = batch.count();
         if let BatchEnd::Refused(line, why) = writer.commit(batch.take(), out)? {
             return Ok(Some((line, why)));
@@ -221,35 +222,37 @@ impl Loader<'_> {
     }
 
     /// Commits the batch, and fails if the store rejects it.
-    fn commit_all(
+    fn commit_or_fail(
         &mut self,
         batch: &mut PendingBatch,
         writer: &mut BatchWriter<'_>,
         out: &mut Output,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         match self.commit(batch, writer, out)? {
-            Some((line, why)) => Err(refuse(&self.wanted.file, Problem::in_line(line, why))),
+            Some((line, why)) => {
+                Err(to_command_error(&self.options.file, InputError::in_line(line, why)))
+            }
             None => Ok(()),
         }
     }
 
     /// With `--lenient`, reports and skips a bad line or a bad end line; fails otherwise.
-    fn tolerate(&mut self, problem: Problem, out: &mut Output) -> Outcome {
+    fn tolerate(&mut self, problem: InputError, out: &mut Output) -> CliResult {
         let number = match problem {
-            Problem::Line { number, lines, .. } if self.wanted.lenient => {
+            InputError::Line { number, lines, .. } if self.options.lenient => {
                 self.skipped.problems += 1;
                 self.skipped.lines += lines.unwrap_or(0);
                 self.skipped.objects += u64::from(lines.is_none());
                 Some(number)
             }
-            Problem::Damaged(_) if self.wanted.lenient => None,
-            Problem::Line { ref why, .. }
-                if self.wanted.table.key.is_some() && !why.contains("--lenient") =>
+            InputError::Damaged(_) if self.options.lenient => None,
+            InputError::Line { ref why, .. }
+                if self.options.table.key.is_some() && !why.contains("--lenient") =>
             {
-                let text = refuse(&self.wanted.file, problem);
+                let text = to_command_error(&self.options.file, problem);
                 return Err(CommandError::Usage(format!("{text} (--lenient skips such rows)")));
             }
-            _ => return Err(refuse(&self.wanted.file, problem)),
+            _ => return Err(to_command_error(&self.options.file, problem)),
         };
         if out.is_json() {
             out.report(fields!("skipped", why: problem.to_string(), line: number))?;

@@ -7,11 +7,11 @@ use clap_complete::Shell;
 
 use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
 use crate::cli::{
-    Args, ByteString, CommandError, Outcome, Output, Status, args::definition, fields, plural,
+    Args, ByteString, CliResult, CommandError, Output, Status, args::definition, fields, plural,
 };
 use crate::lab::cli::CrashArgs;
 
-fn suite() -> [Command; 5] {
+fn all_programs() -> [Command; 5] {
     [
         definition::<Args>(),
         definition::<WalArgs>(),
@@ -22,8 +22,8 @@ fn suite() -> [Command; 5] {
 }
 
 /// Prints a shell's completion script.
-pub(super) fn completions(shell: Shell, out: &mut Output) -> Outcome {
-    let scripts = suite().map(|mut program| {
+pub(super) fn completions(shell: Shell, out: &mut Output) -> CliResult {
+    let scripts = all_programs().map(|mut program| {
         let name = program.get_name().to_owned();
         // The generator panics if a write fails, so it writes to memory first.
         let mut script = Vec::new();
@@ -55,7 +55,7 @@ fn for_zsh(scripts: &[(String, String)]) -> String {
 }
 
 /// Prints the manual page of `beach` or of one command.
-pub(super) fn man(command: Option<&str>, out: &mut Output) -> Outcome {
+pub(super) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
     let mut all = definition::<Args>();
     all.build();
     let page = match command {
@@ -70,9 +70,9 @@ pub(super) fn man(command: Option<&str>, out: &mut Output) -> Outcome {
 
 /// Writes the manual pages of all binaries and their commands into a directory.
 #[allow(clippy::disallowed_methods, reason = "manual pages are no part of a store")]
-pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> Outcome {
+pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
     std::fs::create_dir_all(dir).map_err(CommandError::file("make", dir))?;
-    let mut left = Vec::from(suite().map(|mut program| {
+    let mut left = Vec::from(all_programs().map(|mut program| {
         program.build();
         program
     }));
@@ -98,7 +98,7 @@ pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> Outcome {
 }
 
 /// A manual page and its file name. The exit statuses and the examples come last, as is usual in manual pages.
-fn manual(page: Command) -> Outcome<(String, Vec<u8>)> {
+fn manual(page: Command) -> CliResult<(String, Vec<u8>)> {
     let examples = page.get_before_help().map(ToString::to_string).unwrap_or_default();
     let examples = examples.trim_start_matches("Examples:").to_owned();
     let page = clap_mangen::Man::new(page.before_help(None).after_long_help(examples + "\n"));
@@ -112,7 +112,7 @@ fn manual(page: Command) -> Outcome<(String, Vec<u8>)> {
 }
 
 /// Prints the text as it is, or as one JSON object.
-fn print(text: &[u8], out: &mut Output) -> Outcome {
+fn print(text: &[u8], out: &mut Output) -> CliResult {
     if !out.is_json() {
         out.bytes(text)?;
     }

@@ -42,10 +42,10 @@ mod tour;
 pub(crate) mod user;
 
 use crate::cli::args::Verb;
-use crate::cli::{Args, CommandError, Outcome, Output};
+use crate::cli::{Args, CliResult, CommandError, Output};
 
 /// Runs one command.
-pub(crate) fn run(args: &Args, out: &mut Output) -> Outcome {
+pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
     if let Some(warning) = &args.warning {
         out.warn(warning);
     }
@@ -89,48 +89,48 @@ fn goes_through_server(verb: &Verb) -> bool {
     )
 }
 
-fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> Outcome {
+fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> CliResult {
     match verb {
-        Verb::Get(wanted) => kv::get(args, wanted, out),
+        Verb::Get(options) => kv::get(args, options, out),
         Verb::Exists { keys } => kv::exists(args, keys, out),
         Verb::Ttl { key } => kv::ttl(args, key, out),
-        Verb::Scan(wanted) => kv::scan(args, wanted, out),
+        Verb::Scan(options) => kv::scan(args, options, out),
         Verb::Dump { format, bom } => export::dump(args, *format, *bom, out),
         Verb::Keyspaces { drop: None } => keyspaces::list(args, out),
-        Verb::Lsm(wanted) => admin::lsm(args, wanted, out),
-        Verb::Stats(wanted) => admin::stats(args, wanted, out),
+        Verb::Lsm(options) => admin::lsm(args, options, out),
+        Verb::Stats(options) => admin::stats(args, options, out),
         Verb::Check { coverage } => check::check(args, *coverage, out),
-        Verb::Find(wanted) => tables::find(args, wanted, out),
-        Verb::Explain(wanted) => explain::explain(args, wanted, out),
-        Verb::Du(wanted) => tables::du(args, wanted, out),
-        Verb::Diff(wanted) => tables::diff(args, wanted, out),
+        Verb::Find(options) => tables::find(args, options, out),
+        Verb::Explain(options) => explain::explain(args, options, out),
+        Verb::Du(options) => tables::du(args, options, out),
+        Verb::Diff(options) => tables::diff(args, options, out),
         _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
-        Verb::Put(wanted) => kv::put(args, wanted, out),
+        Verb::Put(options) => kv::put(args, options, out),
         Verb::Incr { key, by } => kv::incr(args, key, *by, out),
-        Verb::Del(wanted) => kv::del(args, wanted, out),
-        Verb::Apply(wanted) => apply::apply(args, wanted, out),
-        Verb::Load(wanted) => load::load(args, wanted, out),
+        Verb::Del(options) => kv::del(args, options, out),
+        Verb::Apply(options) => apply::apply(args, options, out),
+        Verb::Load(options) => load::load(args, options, out),
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),
         Verb::Changes { since, follow } => changes::changes(args, since.as_deref(), *follow, out),
         Verb::Flush => admin::flush(args, out),
         Verb::Checkpoint { out: target } => admin::checkpoint(args, target, out),
-        Verb::Backup(wanted) => backup::back_up(args, wanted, out),
+        Verb::Backup(options) => backup::back_up(args, options, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
-        Verb::Compact(wanted) => admin::compact(args, wanted, out),
-        Verb::Rewind(wanted) => rewind::rewind(args, wanted, out),
-        Verb::Repair(wanted) => repair::repair(args, wanted, out),
+        Verb::Compact(options) => admin::compact(args, options, out),
+        Verb::Rewind(options) => rewind::rewind(args, options, out),
+        Verb::Repair(options) => repair::repair(args, options, out),
         #[cfg(unix)]
-        Verb::Bench(wanted) => bench::bench(args, wanted, out),
+        Verb::Bench(options) => bench::bench(args, options, out),
         #[cfg(feature = "server")]
-        Verb::Serve(wanted) => serve::serve(args, wanted, out),
+        Verb::Serve(options) => serve::serve(args, options, out),
         #[cfg(feature = "server")]
-        Verb::Cluster(wanted) => cluster::cluster(args, wanted, out),
+        Verb::Cluster(options) => cluster::cluster(args, options, out),
         #[cfg(feature = "server")]
-        Verb::Play(wanted) => play::play(wanted, out),
+        Verb::Play(options) => play::play(options, out),
         #[cfg(feature = "server")]
-        Verb::User(wanted) => user::user(args, wanted, out),
+        Verb::User(options) => user::user(args, options, out),
         #[cfg(feature = "server")]
-        Verb::Cert(wanted) => cert::cert(wanted, out),
+        Verb::Cert(options) => cert::cert(options, out),
         #[cfg(unix)]
         Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, out),
         #[cfg(unix)]

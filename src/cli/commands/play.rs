@@ -7,9 +7,9 @@ mod store;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::stage::{self, StageArgs};
+use super::stage::{self, DemoServerArgs};
 use crate::cli::scratch::ScratchDir;
-use crate::cli::{Outcome, Output};
+use crate::cli::{CliResult, Output};
 use crate::page::PageMode;
 use door::Practice;
 
@@ -17,20 +17,20 @@ use door::Practice;
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PlayArgs {
     #[command(flatten)]
-    pub stage: StageArgs,
+    pub stage: DemoServerArgs,
     /// Be the process that has the store in this directory
     #[arg(long, hide = true, value_name = "DIR")]
     pub store: Option<PathBuf>,
 }
 
 /// Serves the web UI for a practice store until a signal arrives.
-pub(super) fn play(wanted: &PlayArgs, out: &mut Output) -> Outcome {
-    if let Some(dir) = &wanted.store {
+pub(super) fn play(options: &PlayArgs, out: &mut Output) -> CliResult {
+    if let Some(dir) = &options.store {
         return store::serve(dir, out);
     }
-    stage::show(&wanted.stage, "a practice store", out, |listener| {
+    stage::run_until_signal(&options.stage, "a practice store", out, |listener| {
         let practice = Practice::begin(ScratchDir::create("play")?)?;
         let mode = PageMode::Practice(crate::live::practice::ENTRIES);
-        stage::open(listener, mode, move |request| Arc::clone(&practice).answer(request))
+        stage::open(listener, mode, move |request| Arc::clone(&practice).handle_request(request))
     })
 }

@@ -24,7 +24,7 @@ use signal_hook::consts::SIGINT;
 use super::{input, range, session};
 use crate::Db;
 use crate::cli::args::{self, definition};
-use crate::cli::{Args, CommandError, Orderly, Outcome, Output, Status, encode};
+use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
 use crate::inspect::versions::KeyRange;
 use crate::text::saved;
 
@@ -35,14 +35,15 @@ const KEYS_MAX: usize = 200;
 const COMMAND_SIZE_MAX: usize = 64 << 20;
 
 /// Reads and runs commands until the input ends.
-pub(super) fn prompt(args: &Args, out: &mut Output) -> Outcome {
+pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
     args.store.dir()?;
     match io::stdin().is_terminal() && out.is_terminal() {
-        true => converse(args, out),
+        true => run_interactive(args, out),
         false => {
             session::STDIN_IS_SCRIPT.set(true);
             let input = saved::utf8(input::standard_input(), None);
-            let ran = input.map_err(unread).and_then(|input| run_script(args, input, out));
+            let ran =
+                input.map_err(script_read_error).and_then(|input| run_script(args, input, out));
             let released = session::release();
             ran.and_then(|status| released.map(|()| status))
         }
@@ -50,7 +51,7 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> Outcome {
 }
 
 /// Converts an error from reading the script, which may wrap an error from releasing the store.
-fn unread(error: io::Error) -> CommandError {
+fn script_read_error(error: io::Error) -> CommandError {
     error.downcast().unwrap_or_else(CommandError::trying("read standard input"))
 }
 
@@ -62,7 +63,7 @@ fn split(line: &[u8]) -> Option<Vec<OsString>> {
 }
 
 /// The complete command line for a line of input; `None` if the line is empty.
-fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
+fn full_command_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
     let mut words = words.into_iter().peekable();
     let asks_for_help = words.next_if(|word| word == "help" || word == "?").is_some();
     if !asks_for_help && words.peek().is_none() {
@@ -74,7 +75,7 @@ fn whole_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
 
 /// Returns the quote that is still open at the end of `text`, or an empty string if `text` ends
 /// with a backslash. Returns `None` if the command is complete.
-fn left_open(text: &[u8]) -> Option<&'static str> {
+fn open_quote(text: &[u8]) -> Option<&'static str> {
     let closes = |end: &str| split(&[text, end.as_bytes()].concat()).is_some();
     if split(text).is_some() {
         return None;
@@ -85,12 +86,16 @@ fn left_open(text: &[u8]) -> Option<&'static str> {
     )
 }
 
-fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome {
+fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResult {
     let (mut status, mut has_run) = (Status::Done, false);
     let (mut text, mut began, mut open) = (Vec::new(), 1, "");
     for number in 1.. {
         let (start, room) = (text.len(), (COMMAND_SIZE_MAX + 1).saturating_sub(text.len()));
-        let size = input.by_ref().take(room as u64).read_until(b'\n', &mut text).map_err(unread)?;
+        let size = input
+            .by_ref()
+            .take(room as u64)
+            .read_until(b'\n', &mut text)
+            .map_err(script_read_error)?;
         if text.len() > COMMAND_SIZE_MAX {
             let limit = COMMAND_SIZE_MAX >> 20;
             return Err(CommandError::Usage(format!(
@@ -107,10 +112,10 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome
             }
         }
         // Only the new line is examined, so that an unclosed quote does not make the cost quadratic.
-        let unclosed = left_open(&[open.as_bytes(), &text[start..]].concat());
+        let unclosed = open_quote(&[open.as_bytes(), &text[start..]].concat());
         let words = if unclosed.is_none() { split(&text) } else { None };
         let Some(words) = words else {
-            open = unclosed.or_else(|| left_open(&text)).unwrap_or_default();
+            open = unclosed.or_else(|| open_quote(&text)).unwrap_or_default();
             // Outside quotes, a backslash joins the next line. Remove it here, because `split`
             // would turn it into an empty word.
             match open {
@@ -122,7 +127,7 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome
         open = "";
         let at = std::mem::replace(&mut began, number + 1);
         text.clear();
-        let Some(words) = whole_line(args, words) else { continue };
+        let Some(words) = full_command_line(args, words) else { continue };
         has_run = true;
         let ended = run_line(words).map_err(CommandError::during(format!("line {at}")))?;
         status = status.combine(ended);
@@ -136,10 +141,10 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> Outcome
         let what = "no command given, as an argument or on standard input; see: beach --help";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    out.finish().map(|()| status)
+    out.flush_stdout().map(|()| status)
 }
 
-fn run_line(words: Vec<OsString>) -> Outcome {
+fn run_line(words: Vec<OsString>) -> CliResult {
     let args = match args::parse_beach(words) {
         Ok(args) => args,
         Err(error) if error.exit_code() == 0 => {
@@ -154,10 +159,10 @@ fn run_line(words: Vec<OsString>) -> Outcome {
     };
     let mut out = Output::standard(&args.common);
     let status = super::run(&args, &mut out)?;
-    out.finish().map(|()| status)
+    out.flush_stdout().map(|()| status)
 }
 
-fn converse(args: &Args, out: &mut Output) -> Outcome {
+fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     let failed = |error| CommandError::trying("read from the terminal")(io::Error::other(error));
     let config = Config::builder().completion_type(CompletionType::List).history_ignore_space(true);
@@ -187,8 +192,8 @@ fn converse(args: &Args, out: &mut Output) -> Outcome {
         if matches!(&words[..], [word] if word == "exit" || word == "quit") {
             break;
         }
-        let Some(words) = whole_line(args, words) else { continue };
-        let signals = Orderly::begin();
+        let Some(words) = full_command_line(args, words) else { continue };
+        let signals = ShutdownGuard::begin();
         let mut command = Command::new(&program);
         command.args(&words[1..]).status().map_err(CommandError::trying("start a command"))?;
         match signals.check() {
@@ -231,7 +236,7 @@ impl LineHelper {
     }
 
     /// Keys with this prefix that are safe to show on a terminal.
-    fn keys(&self, start: &str) -> Outcome<Vec<String>> {
+    fn keys(&self, start: &str) -> CliResult<Vec<String>> {
         let db = Db::open_read_only(self.args.store.dir()?)?;
         let keyspace = session::keyspace(&self.args, &db)?;
         let range = range::in_keyspace(keyspace, KeyRange::prefix(start.as_bytes()));

@@ -4,24 +4,28 @@ use std::ffi::OsString;
 use std::ops::Bound;
 
 use crate::cli::args::RangeArgs;
-use crate::cli::{Args, Outcome};
+use crate::cli::{Args, CliResult};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
 use crate::{Keyspace, StoredKey};
 
 /// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
-pub(super) fn of(args: &Args, wanted: &RangeArgs, prefix: Option<&OsString>) -> Outcome<KeyRange> {
+pub(super) fn of(
+    args: &Args,
+    options: &RangeArgs,
+    prefix: Option<&OsString>,
+) -> CliResult<KeyRange> {
     let decode = |name: &str, argument: Option<&OsString>| {
         argument.map(|argument| args.common.decode(name, argument)).transpose()
     };
-    let from = decode("--from", wanted.from.as_ref())?;
-    let to = decode("--to", wanted.to.as_ref())?;
+    let from = decode("--from", options.from.as_ref())?;
+    let to = decode("--to", options.to.as_ref())?;
     let prefix = decode("--prefix", prefix)?.map(|prefix| KeyRange::prefix(&prefix));
-    Ok(both(KeyRange { from, to }, prefix.unwrap_or_default()))
+    Ok(intersect(KeyRange { from, to }, prefix.unwrap_or_default()))
 }
 
 /// The intersection of two ranges.
-pub(super) fn both(a: KeyRange, b: KeyRange) -> KeyRange {
+pub(super) fn intersect(a: KeyRange, b: KeyRange) -> KeyRange {
     KeyRange { from: a.from.max(b.from), to: [a.to, b.to].into_iter().flatten().min() }
 }
 
@@ -58,7 +62,7 @@ pub(super) fn is_empty(range: &KeyRange) -> bool {
 }
 
 /// Whether an SSTable may hold a key in the range.
-pub(super) fn touches(range: &KeyRange, table: &TableMeta) -> bool {
+pub(super) fn overlaps(range: &KeyRange, table: &TableMeta) -> bool {
     range.touches(&table.smallest.user, &table.largest.user) && !is_empty(range)
 }
 
@@ -70,8 +74,8 @@ mod tests {
     fn range(words: &[&str]) -> KeyRange {
         let line = ["beach", "scan"].iter().chain(words).map(OsString::from);
         let args = args::parse_beach(line).unwrap();
-        let Some(args::Verb::Scan(wanted)) = &args.verb else { panic!("not scan") };
-        of(&args, &wanted.range, wanted.prefix.as_ref()).unwrap()
+        let Some(args::Verb::Scan(options)) = &args.verb else { panic!("not scan") };
+        of(&args, &options.range, options.prefix.as_ref()).unwrap()
     }
 
     /// Known ranges, including a prefix that ends in 0xff bytes and one that consists of them.

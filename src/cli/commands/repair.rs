@@ -3,14 +3,14 @@
 use super::keyspaces;
 use crate::Db;
 use crate::cli::args::RepairArgs;
-use crate::cli::{Args, ByteString, Outcome, Output, Status, fields, finding, plural, quoted};
+use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, quoted};
 use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired};
 use crate::inspect::store;
 use crate::inspect::versions::KeyVersion;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
 
-pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outcome {
+pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     store::expect_created(&OsVfs, dir)?;
     let mut progress = out.count_bar("read", None);
@@ -21,19 +21,19 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
     })?;
     drop(progress);
     print(&plan, out)?;
-    let target = wanted.out.as_deref().filter(|_| !wanted.dry_run && plan.is_needed());
+    let target = options.out.as_deref().filter(|_| !options.dry_run && plan.is_needed());
     if let Some(target) = target {
         super::session::warn_of_missing_parent(target, out);
     }
-    out.finish()?;
-    let (runtime, leaves_out) = (ThreadRuntime::default(), wanted.leave_out_older);
+    out.flush_stdout()?;
+    let (runtime, leaves_out) = (ThreadRuntime::default(), options.leave_out_older);
     let mut older = 0;
-    let mut tell = |version: &KeyVersion<'_>| {
+    let mut on_older = |version: &KeyVersion<'_>| {
         older += 1;
         report_older(version, leaves_out, out)
     };
     let made =
-        target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut tell));
+        target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut on_older));
     let made = made.transpose()?.map(|made| (made, older));
     let mut missing = 0;
     target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
@@ -51,11 +51,11 @@ pub(super) fn repair(args: &Args, wanted: &RepairArgs, out: &mut Output) -> Outc
             ))
         }
     })?;
-    conclude(args, wanted, &plan, made.as_ref(), missing, out)?;
+    print_conclusion(args, options, &plan, made.as_ref(), missing, out)?;
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
 }
 
-fn print(plan: &RepairPlan, out: &mut Output) -> Outcome<()> {
+fn print(plan: &RepairPlan, out: &mut Output) -> CliResult<()> {
     for found in &plan.findings {
         finding::print(out, found)?;
     }
@@ -73,16 +73,16 @@ fn print(plan: &RepairPlan, out: &mut Output) -> Outcome<()> {
     Ok(())
 }
 
-fn conclude(
+fn print_conclusion(
     args: &Args,
-    wanted: &RepairArgs,
+    options: &RepairArgs,
     plan: &RepairPlan,
     made: Option<&(Repaired, u64)>,
     missing: u64,
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     if out.is_json() {
-        return summary(wanted, plan, made, out);
+        return summary(options, plan, made, out);
     }
     let dir = plan.dir.display();
     if !plan.is_needed() {
@@ -98,13 +98,13 @@ fn conclude(
     if missing > 0 {
         lost += &format!(", with {} known to be missing", plural(missing, "key"));
     }
-    match (made, &wanted.out) {
+    match (made, &options.out) {
         (Some((made, older)), Some(target)) => {
             let Repaired { store, tables, entries, last_seqno, .. } = made;
             let tables = plural(*tables, "table");
             let outdated = match older {
                 0 => String::new(),
-                count if wanted.leave_out_older => format!("; {} left out", plural(*count, "key")),
+                count if options.leave_out_older => format!("; {} left out", plural(*count, "key")),
                 count => format!("; {} may be outdated", plural(*count, "key")),
             };
             out.line(format_args!(
@@ -112,10 +112,10 @@ fn conclude(
                 target.display()
             ))?;
             let found = Db::open_read_only(target).and_then(|db| db.keyspaces());
-            keyspaces::tell_nameless(&found.unwrap_or_default(), out);
+            keyspaces::hint_nameless(&found.unwrap_or_default(), out);
             if plan.losses.iter().any(|loss| loss.is_certain && loss.keys.is_some()) {
                 let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
-                out.finish()?;
+                out.flush_stdout()?;
                 out.hint(format_args!(
                     "old logs may still have what is lost, or backups (add --with DIR); before the new store is used, run for each keyspace:\n  \
                      beach --db {old} rewind --in default --to 0s | beach --db {new} apply --batch 1000"
@@ -125,7 +125,7 @@ fn conclude(
         }
         _ => {
             out.line(format_args!("this is a plan; nothing was written; {lost}"))?;
-            out.finish()?;
+            out.flush_stdout()?;
             let db = args.store.dir()?.display();
             out.hint(format_args!("run: beach --db {db} repair -o {db}-repaired"));
             Ok(())
@@ -162,7 +162,7 @@ fn loss_line(out: &Output, loss: &Loss) -> String {
 
 /// Reports a key for which only an older version survived: `older     ada#1: it may have been
 /// changed or deleted later`.
-fn report_older(version: &KeyVersion<'_>, is_left_out: bool, out: &mut Output) -> Outcome<()> {
+fn report_older(version: &KeyVersion<'_>, is_left_out: bool, out: &mut Output) -> CliResult<()> {
     let (key, seqno) = (out.key_fields(version.key), version.seqno);
     out.report(fields!("older", ..key, seqno))?;
     let key = out.key(version.key);
@@ -172,7 +172,7 @@ fn report_older(version: &KeyVersion<'_>, is_left_out: bool, out: &mut Output) -
     ))
 }
 
-fn report_loss(loss: &Loss, out: &mut Output) -> Outcome<()> {
+fn report_loss(loss: &Loss, out: &mut Output) -> CliResult<()> {
     let (first, last) = match &loss.keys {
         Some((first, last)) => (first.as_deref(), Some(last.as_slice())),
         None => (None, None),
@@ -193,16 +193,16 @@ fn report_loss(loss: &Loss, out: &mut Output) -> Outcome<()> {
 }
 
 fn summary(
-    wanted: &RepairArgs,
+    options: &RepairArgs,
     plan: &RepairPlan,
     made: Option<&(Repaired, u64)>,
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let count = |action| match plan.is_needed() {
         true => plan.steps.iter().filter(|step| step.action == action).count(),
         false => 0,
     };
-    let target = wanted.out.as_deref().filter(|_| made.is_some());
+    let target = options.out.as_deref().filter(|_| made.is_some());
     out.summary(fields!(
         damaged: plan.findings.iter().filter(|found| found.is_damage()).count(),
         copied: count(RepairAction::Copy),

@@ -8,7 +8,7 @@ use super::session::{self, Catalog};
 use super::tables::Inspection;
 use crate::cli::args::RewindArgs;
 use crate::cli::{
-    Args, ByteString, CommandError, Outcome, Output, Status, fields, plural, waiting,
+    Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,
 };
 use crate::inspect::past::Past;
 use crate::inspect::rewind::{Kinship, RewindItem, RewindQuery, RewindTotals, rewind as search};
@@ -19,18 +19,18 @@ use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
 /// The maximum number of unknown keys listed on standard error. Unknown ranges have the same limit.
-const TOLD_MAX: u64 = 10;
+const LISTED_MAX: u64 = 10;
 
-pub(super) fn rewind(args: &Args, wanted: &RewindArgs, out: &mut Output) -> Outcome {
-    let keys = keys(args, wanted)?;
+pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
+    let keys = keys(args, options)?;
     let dir = args.store.dir()?;
     // Open the files first: an `apply` later in the pipeline is opening the store, and its
     // compactions may drop the versions that are needed here.
-    let (view, past) = waiting::while_moved(|| {
+    let (view, history) = waiting::retry_while_moved(|| {
         let view = View::take(&OsVfs, dir)?;
-        Past::of(&OsVfs, &view).map(|past| (view, past))
+        Past::of(&OsVfs, &view).map(|history| (view, history))
     })?;
-    let catalog = Catalog::by(dir)?;
+    let catalog = Catalog::load(dir)?;
     let name = args.store.keyspace.as_deref().unwrap_or("default");
     let keyspace = catalog.keyspace(name)?;
     out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
@@ -39,29 +39,30 @@ pub(super) fn rewind(args: &Args, wanted: &RewindArgs, out: &mut Output) -> Outc
         let what = format!("no keyspace was ever called {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));
     }
-    let seq = SeqNo(wanted.to_seq.unwrap_or_default());
-    let upto = wanted.to.map_or((seq, seq), |time_ms| past.timeline.last_at(time_ms));
+    let seq = SeqNo(options.to_seq.unwrap_or_default());
+    let upto = options.to.map_or((seq, seq), |time_ms| history.timeline.last_at(time_ms));
     let range = range::in_keyspace(keyspace, keys);
     let query = RewindQuery { range, upto, now_ms: catalog.now_ms };
-    let copies = copies(&wanted.with)?;
+    let copies = open_copies(&options.with)?;
 
     let inspection = Inspection::begin("rewind", true, out);
     let mut printer =
-        RewindPrinter { wanted, ahead_ms: catalog.ahead_ms, inspection, told: [0; 2] };
-    let totals = search(&OsVfs, (&view, &past), &copies, &query, &mut |it| printer.print(it, out))?;
+        RewindPrinter { options, ahead_ms: catalog.ahead_ms, inspection, unknown_counts: [0; 2] };
+    let totals =
+        search(&OsVfs, (&view, &history), &copies, &query, &mut |it| printer.print(it, out))?;
     let status = printer.inspection.end();
     out.summary(totals)?;
-    out.finish()?;
+    out.flush_stdout()?;
     if !out.is_json() {
-        conclude(&totals, wanted, out);
+        print_conclusion(&totals, options, out);
     }
     let is_known = totals.unknown + totals.unknown_ranges == 0;
     Ok(status.combine(if is_known { Status::Done } else { Status::Losses }))
 }
 
 /// Returns the selected range of user keys.
-fn keys(args: &Args, wanted: &RewindArgs) -> Outcome<KeyRange> {
-    match (&wanted.key, &wanted.prefix) {
+fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
+    match (&options.key, &options.prefix) {
         (Some(key), _) => Ok(KeyRange::key(&args.common.decode("KEY", key)?)),
         (_, Some(prefix)) => Ok(KeyRange::prefix(&args.common.decode("--prefix", prefix)?)),
         _ if args.store.keyspace.is_some() => Ok(KeyRange::default()),
@@ -73,26 +74,26 @@ fn keys(args: &Args, wanted: &RewindArgs) -> Outcome<KeyRange> {
 }
 
 /// Opens the given checkpoints and backups. A directory of backups expands to all backups in it.
-fn copies(paths: &[PathBuf]) -> Outcome<Vec<View>> {
+fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<View>> {
     let dirs = paths.iter().map(|path| backup::all(path)).collect::<Result<Vec<_>, Error>>()?;
     dirs.iter().flatten().map(|dir| session::view(dir)).collect()
 }
 
 struct RewindPrinter<'a> {
-    wanted: &'a RewindArgs,
+    options: &'a RewindArgs,
     ahead_ms: u64,
     inspection: Inspection,
     /// The number of unknown keys and of unknown ranges so far.
-    told: [u64; 2],
+    unknown_counts: [u64; 2],
 }
 
 impl RewindPrinter<'_> {
-    fn print(&mut self, item: RewindItem<'_>, out: &mut Output) -> Outcome<()> {
+    fn print(&mut self, item: RewindItem<'_>, out: &mut Output) -> CliResult<()> {
         match item {
             RewindItem::Progress(progress) => self.inspection.progress(progress),
             RewindItem::Finding(finding) => self.inspection.finding(finding, out),
-            RewindItem::Copy(path, kinship) => {
-                let what = match kinship {
+            RewindItem::Copy(path, relation) => {
+                let what = match relation {
                     Kinship::Refuted => "is left out: it has writes that this store never had",
                     _ => "serves only for --guess: nothing shows that it is this store's past",
                 };
@@ -102,10 +103,10 @@ impl RewindPrinter<'_> {
             RewindItem::Change(key, value) => self.operation(key, value, false, out),
             RewindItem::UnknownKey(key, why, guess) => {
                 out.report(fields!("unknown", ..key: out.key_fields(key), why))?;
-                if self.is_told(0, out) {
+                if self.count_and_should_list(0, out) {
                     out.hint(format_args!("unknown: {}: {why}", out.key(key)));
                 }
-                let guess = guess.filter(|_| self.wanted.guess);
+                let guess = guess.filter(|_| self.options.guess);
                 guess.map_or(Ok(()), |value| self.operation(key, Some(value), true, out))
             }
             RewindItem::UnknownRange(from, to, why) => {
@@ -113,7 +114,7 @@ impl RewindPrinter<'_> {
                 let ends =
                     fields!(keyspace: first.keyspace, from: first.key, to: to.map(ByteString));
                 out.report(fields!("unknown_range", ..ends, why))?;
-                if self.is_told(1, out) {
+                if self.count_and_should_list(1, out) {
                     let from = out.user_key(Keyspace::split(from).1);
                     let to = to.map(|to| format!(" and before \"{}\"", out.user_key(to)));
                     let to = to.unwrap_or_default();
@@ -124,9 +125,9 @@ impl RewindPrinter<'_> {
         }
     }
 
-    fn is_told(&mut self, kind: usize, out: &Output) -> bool {
-        self.told[kind] += 1;
-        self.told[kind] <= TOLD_MAX && !out.is_json()
+    fn count_and_should_list(&mut self, kind: usize, out: &Output) -> bool {
+        self.unknown_counts[kind] += 1;
+        self.unknown_counts[kind] <= LISTED_MAX && !out.is_json()
     }
 
     /// Prints an operation as `apply` reads it.
@@ -136,7 +137,7 @@ impl RewindPrinter<'_> {
         value: Option<(&[u8], Attributes)>,
         is_guess: bool,
         out: &mut Output,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         let op = if value.is_some() { "put" } else { "del" };
         let (value, attributes) = value.unzip();
         let attributes = attributes.map(|it| deadlines::told(it, self.ahead_ms));
@@ -147,7 +148,7 @@ impl RewindPrinter<'_> {
 }
 
 /// Prints a summary of the operations, the keys that could not be restored, and advice.
-fn conclude(totals: &RewindTotals, wanted: &RewindArgs, out: &mut Output) {
+fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Output) {
     let RewindTotals { seq, seq_max, puts, deletes, unchanged, expired, guesses, .. } = *totals;
     let (puts, deletes) = (plural(puts, "put"), plural(deletes, "delete"));
     let unchanged = plural(unchanged, "key");
@@ -170,10 +171,10 @@ fn conclude(totals: &RewindTotals, wanted: &RewindArgs, out: &mut Output) {
         out.hint(format_args!(
             "that time is somewhere from seqno {seq} to {seq_max}; --to-seq says where exactly"
         ));
-    } else if wanted.with.is_empty() {
+    } else if options.with.is_empty() {
         out.hint("a checkpoint or backup may know more: --with DIR");
     }
-    match (guesses, wanted.guess) {
+    match (guesses, options.guess) {
         (0, _) => {}
         (_, true) => out.hint(format_args!("printed a guess for {}", plural(guesses, "key"))),
         (_, false) => out.hint(format_args!(

@@ -13,7 +13,7 @@ use signal_hook::iterator::Signals;
 use super::session;
 use crate::cli::args::config;
 use crate::cli::exit::is_vacant;
-use crate::cli::{Args, CommandError, Common, Orderly, Outcome, Output, Status, fields};
+use crate::cli::{Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields};
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
 use crate::text::parse_size;
@@ -65,7 +65,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "BEACH_USERS", value_name = "FILE")]
     pub users: Option<PathBuf>,
     /// Run as a member of a cluster; the other servers reach this one at this address
-    #[arg(long, env = "BEACH_PEER_LISTEN", value_name = "ADDRESS", value_parser = parse_named)]
+    #[arg(long, env = "BEACH_PEER_LISTEN", value_name = "ADDRESS", value_parser = parse_address_and_host)]
     pub peer_listen: Option<(SocketAddr, Option<String>)>,
     /// This server's number in the cluster, never used before; only needed the first time
     #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
@@ -100,7 +100,7 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Like [`parse_address`], but also returns the host name, unless the host is an IP address.
-fn parse_named(text: &str) -> Result<(SocketAddr, Option<String>), String> {
+fn parse_address_and_host(text: &str) -> Result<(SocketAddr, Option<String>), String> {
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
     let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
     Ok((parse_address(text)?, is_name.then(|| host.to_owned())))
@@ -133,8 +133,8 @@ pub(crate) enum ServePage {
 }
 
 /// Serves until a signal arrives, then finishes the accepted requests.
-pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcome {
-    let mut options = server_options(wanted)?;
+pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> CliResult {
+    let mut options = server_options(serve_args)?;
     let dir = args.store.dir()?;
     if options.cluster.is_none() && cluster::is_of_cluster(dir) {
         let what = format!(
@@ -151,27 +151,27 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
         );
         return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
     }
-    if wanted.check_config {
+    if serve_args.check_config {
         return check(args, &options, out);
     }
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     crate::runtime::heap::give_back();
-    let log = wanted.log.map(LogFormat::begin).transpose();
+    let log = serve_args.log.map(LogFormat::begin).transpose();
     let _log = log.map_err(CommandError::trying("start the log"))?;
     let listener = Arc::clone(&options.feed) as Arc<dyn Listener>;
     let clock = if options.cluster.is_some() { Clock::Written } else { Clock::System };
     let set = |it: Options| {
-        let memtable_size = (wanted.memory / 4).min(MEMTABLE_SIZE_MAX);
-        let it = it.memory_size(wanted.memory).memtable_size(memtable_size).clock(clock);
+        let memtable_size = (serve_args.memory / 4).min(MEMTABLE_SIZE_MAX);
+        let it = it.memory_size(serve_args.memory).memtable_size(memtable_size).clock(clock);
         it.listener(Arc::clone(&listener))
     };
     let db = session::open_writer_with(args, true, out, set)?;
     options.store = Some(set(args.store.options()));
-    let server = Server::bind(db, dir, &options).map_err(|error| not_bound(wanted, error))?;
-    let _orderly = Orderly::begin();
-    obey_signals(server.control()).map_err(CommandError::trying("wait for signals"))?;
-    if wanted.attended {
-        end_with_input(server.control()).map_err(CommandError::trying("start a thread"))?;
+    let server = Server::bind(db, dir, &options).map_err(|error| bind_error(serve_args, error))?;
+    let _shutdown = ShutdownGuard::begin();
+    spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
+    if serve_args.attended {
+        stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
     }
     let (address, http) = (server.address(), server.http_address());
     let (redis, web) = match options.tls {
@@ -187,7 +187,7 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
             error.kind()
         );
         // With --log, standard error is reserved for the log.
-        if wanted.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
+        if serve_args.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
     }
     if !out.is_json() {
         out.line(format_args!("listening on {address}"))?;
@@ -195,18 +195,18 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
             out.line(format_args!("listening on {http}"))?;
         }
         // Flush before the hint, to keep the order when both streams go to the same place.
-        out.finish()?;
+        out.flush_stdout()?;
         let host = match address.ip() {
             ip if ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST => String::new(),
             ip => format!("-h {ip} "),
         };
-        if wanted.log.is_none() {
+        if serve_args.log.is_none() {
             let port = address.port();
             out.hint(format_args!("try: redis-cli {host}-p {port}{redis} set tide low"));
         }
     }
     out.report(fields!("listening", address: address.to_string(), http: http))?;
-    out.finish()?;
+    out.flush_stdout()?;
     server.run().inspect_err(|error| tracing::error!(%error, "ended"))?;
     tracing::info!("ended");
     out.end(Status::Done, fields!(address: address.to_string()))
@@ -214,25 +214,25 @@ pub(super) fn serve(args: &Args, wanted: &ServeArgs, out: &mut Output) -> Outcom
 
 /// Converts an error from starting the server. If an address is in use, the message names the
 /// option that sets it.
-fn not_bound(wanted: &ServeArgs, error: Error) -> CommandError {
-    let peers = wanted.peer_listen.as_ref().map(|(address, _)| *address);
+fn bind_error(serve_args: &ServeArgs, error: Error) -> CommandError {
+    let peers = serve_args.peer_listen.as_ref().map(|(address, _)| *address);
     if let Error::Io { path, source, .. } = &error
         && source.kind() == io::ErrorKind::AddrInUse
         && let Some(address) = path.to_str().and_then(|it| it.parse().ok())
     {
         let option = match Some(address) {
             it if it == peers => "--peer-listen",
-            it if it == wanted.http => "--http",
+            it if it == serve_args.http => "--http",
             _ => "--listen",
         };
-        return in_use(option, address);
+        return address_in_use_error(option, address);
     }
     error.into()
 }
 
 /// Returns the error for an address that another program is listening on. `option` is the option
 /// that sets the address.
-pub(super) fn in_use(option: &str, address: SocketAddr) -> CommandError {
+pub(super) fn address_in_use_error(option: &str, address: SocketAddr) -> CommandError {
     let other = SocketAddr::new(address.ip(), address.port().checked_add(100).unwrap_or(7400));
     let why = format!(
         "address already in use, perhaps by another beach; stop that program, or give another port, like {option} {other}"
@@ -244,51 +244,56 @@ pub(super) fn in_use(option: &str, address: SocketAddr) -> CommandError {
 }
 
 /// The server's options, with the password read from its file.
-fn server_options(wanted: &ServeArgs) -> Outcome<ServerOptions> {
-    let password = wanted.password_file.as_deref().map(super::user::first_line).transpose()?;
-    let is_open =
-        [Some(wanted.listen), wanted.http].iter().flatten().any(|it| !it.ip().is_loopback());
-    if password.is_none() && wanted.users.is_none() && is_open {
+fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
+    let password =
+        serve_args.password_file.as_deref().map(super::user::read_password).transpose()?;
+    let is_open = [Some(serve_args.listen), serve_args.http]
+        .iter()
+        .flatten()
+        .any(|it| !it.ip().is_loopback());
+    if password.is_none() && serve_args.users.is_none() && is_open {
         let what = "other machines could change the store; give --password-file or --users, or listen on 127.0.0.1";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    if wanted.page == ServePage::Write && wanted.http.is_none() {
+    if serve_args.page == ServePage::Write && serve_args.http.is_none() {
         return Err(CommandError::Usage("--page write needs --http".to_owned()));
     }
-    let appendfsync = match wanted.durability {
+    let appendfsync = match serve_args.durability {
         ServeDurability::Sync => "always",
         ServeDurability::Second => "everysec",
         ServeDurability::None => "no",
     };
-    let tls = wanted.tls_cert.clone().zip(wanted.tls_key.clone());
+    let tls = serve_args.tls_cert.clone().zip(serve_args.tls_key.clone());
     let tls = tls.map(|(certificate, key)| TlsFiles { certificate, key });
-    let cluster = wanted.peer_listen.as_ref().map(|it| place_in_cluster(wanted, it, tls.as_ref()));
+    let cluster =
+        serve_args.peer_listen.as_ref().map(|it| node_options(serve_args, it, tls.as_ref()));
     Ok(ServerOptions {
-        backup_dir: wanted.backup_dir.clone(),
+        backup_dir: serve_args.backup_dir.clone(),
         appendfsync,
         password,
-        users: wanted.users.clone(),
-        http: wanted.http,
-        page_writes: wanted.page == ServePage::Write,
+        users: serve_args.users.clone(),
+        http: serve_args.http,
+        page_writes: serve_args.page == ServePage::Write,
         tls,
         service_manager: ServiceManager::from_env(),
         cluster: cluster.transpose()?,
-        peer_ca: wanted.peer_ca.clone(),
-        ..ServerOptions::new(wanted.listen)
+        peer_ca: serve_args.peer_ca.clone(),
+        ..ServerOptions::new(serve_args.listen)
     })
 }
 
-fn place_in_cluster(
-    wanted: &ServeArgs,
+fn node_options(
+    serve_args: &ServeArgs,
     (listen, name): &(SocketAddr, Option<String>),
     files: Option<&TlsFiles>,
-) -> Outcome<NodeOptions> {
-    let tls = files.zip(wanted.peer_ca.as_deref()).map(|(files, trusted)| files.for_peers(trusted));
+) -> CliResult<NodeOptions> {
+    let tls =
+        files.zip(serve_args.peer_ca.as_deref()).map(|(files, trusted)| files.for_peers(trusted));
     if tls.is_none() && !listen.ip().is_loopback() {
         let what = "other machines could change the store through --peer-listen; add --tls-cert, --tls-key and --peer-ca";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    if tls.is_none() && (wanted.password_file.is_some() || wanted.users.is_some()) {
+    if tls.is_none() && (serve_args.password_file.is_some() || serve_args.users.is_some()) {
         let what = "--peer-listen would let anyone on this machine bypass the passwords; add --tls-cert, --tls-key and --peer-ca";
         return Err(CommandError::Usage(what.to_owned()));
     }
@@ -296,17 +301,17 @@ fn place_in_cluster(
         let what = "--peer-listen must be an address at which the other servers can reach this one";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    let start = match &wanted.join {
+    let start = match &serve_args.join {
         Some(other) => NodeStart::Join(other.clone()),
-        None if wanted.bootstrap => NodeStart::Bootstrap,
+        None if serve_args.bootstrap => NodeStart::Bootstrap,
         None => NodeStart::Again,
     };
     let (tls, name) = (tls.transpose()?.map(PeerTls::new), name.clone());
-    Ok(NodeOptions { number: wanted.node, name, tls, ..NodeOptions::new(*listen, start) })
+    Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(*listen, start) })
 }
 
 /// Checks whether a server could start with these options, even while another one runs. Changes nothing.
-fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> Outcome {
+fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
     options.check()?;
     let dir = args.store.dir()?;
     let db = match session::open_reader(args, out) {
@@ -318,8 +323,8 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> Outcome {
     }
     for dir in options.backup_dir.iter().map(Path::new).chain([dir]) {
         // A missing directory would be created, so its closest existing parent must be writable.
-        let there = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
-        OsVfs::check_writable(there.ancestors().find(|it| it.exists()).unwrap_or(&there))?;
+        let absolute = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
+        OsVfs::check_writable(absolute.ancestors().find(|it| it.exists()).unwrap_or(&absolute))?;
     }
     if let Some(db) = &db {
         check_files(dir)?;
@@ -342,7 +347,7 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> Outcome {
 
 /// Checks that this user can open the files that a server writes to, since another user may have
 /// created them. Opening them changes nothing.
-fn check_files(dir: &Path) -> Outcome<()> {
+fn check_files(dir: &Path) -> CliResult<()> {
     let view = session::view(dir)?;
     let logs = view.logs.iter().filter(|log| log.is_live).map(|log| &log.file);
     let files = view.manifest.iter().chain(logs).map(|file| file.path().to_owned());
@@ -357,7 +362,7 @@ fn check_files(dir: &Path) -> Outcome<()> {
 }
 
 /// Starts a thread that stops the server on SIGTERM and SIGINT, and reloads users and certificates on SIGHUP.
-pub(crate) fn obey_signals(control: ServerControl) -> io::Result<()> {
+pub(crate) fn spawn_signal_handler(control: ServerControl) -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])?;
     let wait = move || {
         for signal in signals.forever() {
@@ -379,7 +384,7 @@ pub(crate) fn obey_signals(control: ServerControl) -> io::Result<()> {
 
 /// Stops the server when standard input ends, which happens when the process that writes to it
 /// exits.
-pub(crate) fn end_with_input(control: ServerControl) -> io::Result<()> {
+pub(crate) fn stop_on_stdin_eof(control: ServerControl) -> io::Result<()> {
     let wait = move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         control.stop();

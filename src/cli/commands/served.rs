@@ -7,30 +7,30 @@ use std::time::Duration;
 
 use super::session;
 use crate::Attributes;
-use crate::cli::{Args, CommandError, Outcome, Output};
+use crate::cli::{Args, CliResult, CommandError, Output};
 use crate::server::{Answer, Caller, QueuedBatch};
 use crate::text::operation::{BatchEnd, PendingBatch};
 
 /// A connection to the server that has the store open.
-pub(super) struct ServedStore(Caller);
+pub(super) struct RemoteStore(Caller);
 
-impl ServedStore {
+impl RemoteStore {
     /// Connects to the server of the store on the command line; `None` if no server has it open.
-    pub(super) fn of(args: &Args) -> Outcome<Option<ServedStore>> {
+    pub(super) fn of(args: &Args) -> CliResult<Option<RemoteStore>> {
         let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
-        let mut server = ServedStore(caller);
+        let mut server = RemoteStore(caller);
         // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may be a
         // different keyspace.
         let name = args.store.keyspace.as_deref().unwrap_or("default");
-        server.ask(&[b"KEYSPACE", name.as_bytes()])?;
+        server.call(&[b"KEYSPACE", name.as_bytes()])?;
         Ok(Some(server))
     }
 
     /// Runs `COMPACT` with these arguments on the local server, even if it is not its cluster's
     /// leader. Returns `None` if no server has the store open.
-    pub(super) fn compact(args: &Args, words: &[&[u8]]) -> Outcome<Option<Vec<u64>>> {
+    pub(super) fn compact(args: &Args, words: &[&[u8]]) -> CliResult<Option<Vec<u64>>> {
         let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
-        let answers = match ServedStore(caller).ask(&[&[&b"COMPACT"[..]], words].concat())? {
+        let answers = match RemoteStore(caller).call(&[&[&b"COMPACT"[..]], words].concat())? {
             Answer::List(Some(answers)) => answers,
             one => vec![one],
         };
@@ -40,7 +40,7 @@ impl ServedStore {
 
     /// Prints a hint if the keyspace of `--in` does not exist, like
     /// [`session::hint_if_unknown_keyspace`].
-    pub(super) fn tell_if_unknown(&mut self, args: &Args, out: &mut Output) {
+    pub(super) fn hint_if_unknown_keyspace(&mut self, args: &Args, out: &mut Output) {
         // Ignore errors, because an older server does not support this command.
         if args.store.keyspace.is_some()
             && let Ok(Answer::List(Some(names))) = self.0.ask(&["KEYSPACES"])
@@ -49,21 +49,21 @@ impl ServedStore {
                 Answer::Bytes(name) => String::from_utf8(name?).ok(),
                 _ => None,
             });
-            session::tell_if_not_among(args, "the store", names, out);
+            session::hint_if_keyspace_not_in(args, "the store", names, out);
         }
     }
 
     /// Returns the server's trace of a get, as JSON. Returns `None` if the get fails there.
-    pub(super) fn explain(&mut self, key: &[u8]) -> Outcome<Option<Vec<u8>>> {
-        match self.0.ask(&[b"EXPLAIN", key]).map_err(lost())? {
+    pub(super) fn explain(&mut self, key: &[u8]) -> CliResult<Option<Vec<u8>>> {
+        match self.0.ask(&[b"EXPLAIN", key]).map_err(connection_error())? {
             Answer::Bytes(steps) => Ok(steps),
             _ => Ok(None),
         }
     }
 
     /// Deletes a key if it has the `old` value; returns whether it did.
-    pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> Outcome<bool> {
-        Ok(self.ask(&[b"DELIFEQ", key, old])? == Answer::Number(1))
+    pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
+        Ok(self.call(&[b"DELIFEQ", key, old])? == Answer::Number(1))
     }
 
     /// Stores a value, optionally only if the key is absent or has the value `old`. Returns whether
@@ -74,39 +74,42 @@ impl ServedStore {
         ttl: Option<Duration>,
         if_absent: bool,
         old: Option<&[u8]>,
-    ) -> Outcome<bool> {
+    ) -> CliResult<bool> {
         let ms = ttl.map(|ttl| ttl.as_millis().clamp(1, i64::MAX as u128 / 2).to_string());
         let mut words: Vec<&[u8]> = vec![b"SET", key, value];
         words.extend(ms.iter().flat_map(|ms| [b"PX", ms.as_bytes()]));
         words.extend(if_absent.then_some(&b"NX"[..]));
         words.extend(old.into_iter().flat_map(|old| [b"IFEQ", old]));
-        Ok(self.ask(&words)? != Answer::Bytes(None))
+        Ok(self.call(&words)? != Answer::Bytes(None))
     }
 
     /// Adds to a number and returns the sum.
-    pub(super) fn increment(&mut self, key: &[u8], by: i64) -> Outcome<i64> {
+    pub(super) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
         // The same wording as the engine's error, which this command prints without a server.
-        let wrong = |what| {
+        let invalid = |what| {
             CommandError::Usage(format!("invalid argument: {what} \"{}\"", key.escape_ascii()))
         };
-        match self.0.ask(&[b"INCRBY", key, by.to_string().as_bytes()]).map_err(lost())? {
+        match self.0.ask(&[b"INCRBY", key, by.to_string().as_bytes()]).map_err(connection_error())?
+        {
             Answer::Number(sum) => Ok(sum),
             Answer::Refusal(why) if why.contains("not an integer") => {
-                Err(wrong("there is no integer under"))
+                Err(invalid("there is no integer under"))
             }
             Answer::Refusal(why) if why.contains("overflow") => {
-                Err(wrong("the sum is too large for"))
+                Err(invalid("the sum is too large for"))
             }
-            Answer::Refusal(why) => Err(refused(&why)),
-            other => Err(strange(&other)),
+            Answer::Refusal(why) => Err(reply_error(&why)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
     /// The value of a key and its expiry time.
-    pub(super) fn get(&mut self, key: &[u8]) -> Outcome<Option<(Vec<u8>, Attributes)>> {
+    pub(super) fn get(&mut self, key: &[u8]) -> CliResult<Option<(Vec<u8>, Attributes)>> {
         let answers = self.transact(&[&[b"GET", key], &[b"PEXPIRETIME", key]])?;
         let [Answer::Bytes(value), Answer::Number(expires_ms)] = &answers[..] else {
-            return Err(answers.first().map_or_else(|| strange(&Answer::List(None)), strange));
+            return Err(answers
+                .first()
+                .map_or_else(|| unexpected_reply(&Answer::List(None)), unexpected_reply));
         };
         let expires_ms = u64::try_from(*expires_ms).ok();
         Ok(value.clone().map(|value| (value, Attributes { expires_ms, tag: 0 })))
@@ -117,7 +120,7 @@ impl ServedStore {
         &mut self,
         keys: &[Vec<u8>],
         range: Option<(&[u8], &[u8])>,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         let keys: Vec<[&[u8]; 2]> = keys.iter().map(|key| [&b"DEL"[..], key]).collect();
         let range = range.map(|(from, to)| [&b"DELRANGE"[..], from, to]);
         let requests = keys.iter().map(|it| &it[..]).chain(range.iter().map(|it| &it[..]));
@@ -125,83 +128,83 @@ impl ServedStore {
     }
 
     /// Commits a batch of operations as one transaction.
-    pub(super) fn commit(&mut self, batch: &PendingBatch) -> Outcome<BatchEnd> {
+    pub(super) fn commit(&mut self, batch: &PendingBatch) -> CliResult<BatchEnd> {
         let mut queued = match QueuedBatch::new(batch) {
             Ok(queued) => queued,
             Err(refused) => return Ok(refused),
         };
-        let mut pieces = queued.pieces(batch).peekable();
-        while let Some(piece) = pieces.next() {
-            self.0.add_encoded(&piece.requests);
-            if pieces.peek().is_none() {
+        let mut chunks = queued.pieces(batch).peekable();
+        while let Some(chunk) = chunks.next() {
+            self.0.add_encoded(&chunk.requests);
+            if chunks.peek().is_none() {
                 // Sending `EXEC` with the last chunk saves a round trip. If the server rejects any
                 // command, it executes none of them.
                 self.0.add(&["EXEC"]);
             }
-            self.0.send().map_err(lost())?;
-            for _ in 0..piece.count {
-                accepted(self.0.answer().map_err(lost())?)?;
+            self.0.send().map_err(connection_error())?;
+            for _ in 0..chunk.count {
+                check_reply(self.0.answer().map_err(connection_error())?)?;
             }
         }
-        drop(pieces);
-        let end = queued.end(self.0.answer().map_err(lost())?);
-        end.or_else(|answer| Err(strange(&accepted(answer)?)))
+        drop(chunks);
+        let end = queued.end(self.0.answer().map_err(connection_error())?);
+        end.or_else(|answer| Err(unexpected_reply(&check_reply(answer)?)))
     }
 
     /// Runs several requests as one transaction, in one round trip, and returns their replies; any error reply fails.
-    fn transact(&mut self, requests: &[&[&[u8]]]) -> Outcome<Vec<Answer>> {
+    fn transact(&mut self, requests: &[&[&[u8]]]) -> CliResult<Vec<Answer>> {
         self.0.add(&[b"MULTI"]);
         requests.iter().for_each(|request| self.0.add(request));
         self.0.add(&[b"EXEC"]);
-        self.0.send().map_err(lost())?;
+        self.0.send().map_err(connection_error())?;
         for _ in 0..=requests.len() {
-            accepted(self.0.answer().map_err(lost())?)?;
+            check_reply(self.0.answer().map_err(connection_error())?)?;
         }
-        match accepted(self.0.answer().map_err(lost())?)? {
-            Answer::List(Some(answers)) => answers.into_iter().map(accepted).collect(),
-            other => Err(strange(&other)),
+        match check_reply(self.0.answer().map_err(connection_error())?)? {
+            Answer::List(Some(answers)) => answers.into_iter().map(check_reply).collect(),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
     /// The sequence number of the last operation in the store.
-    pub(super) fn last_seqno(&mut self) -> Outcome<u64> {
-        let answer = self.ask(&[&b"INFO"[..], b"stats"])?;
-        let Answer::Bytes(Some(text)) = &answer else { return Err(strange(&answer)) };
+    pub(super) fn last_seqno(&mut self) -> CliResult<u64> {
+        let answer = self.call(&[&b"INFO"[..], b"stats"])?;
+        let Answer::Bytes(Some(text)) = &answer else { return Err(unexpected_reply(&answer)) };
         let text = String::from_utf8_lossy(text);
         let field = text.lines().find_map(|line| line.strip_prefix("last_seqno:"));
-        field.and_then(|digits| digits.parse().ok()).ok_or_else(|| strange(&answer))
+        field.and_then(|digits| digits.parse().ok()).ok_or_else(|| unexpected_reply(&answer))
     }
 
     /// The server's time, in milliseconds since 1970.
-    pub(super) fn now_ms(&mut self) -> Outcome<u64> {
-        let answer = self.ask(&[b"TIME"])?;
-        let Answer::List(Some(parts)) = &answer else { return Err(strange(&answer)) };
+    pub(super) fn now_ms(&mut self) -> CliResult<u64> {
+        let answer = self.call(&[b"TIME"])?;
+        let Answer::List(Some(parts)) = &answer else { return Err(unexpected_reply(&answer)) };
         let number = |part: Option<&Answer>| match part {
             Some(Answer::Bytes(Some(digits))) => str::from_utf8(digits).ok()?.parse::<u64>().ok(),
             _ => None,
         };
         let (seconds, us) = (number(parts.first()), number(parts.get(1)));
-        seconds.zip(us).map(|(s, us)| s * 1000 + us / 1000).ok_or_else(|| strange(&answer))
+        seconds.zip(us).map(|(s, us)| s * 1000 + us / 1000).ok_or_else(|| unexpected_reply(&answer))
     }
 
-    fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Outcome<Answer> {
-        accepted(self.0.ask(words).map_err(lost())?)
+    fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> CliResult<Answer> {
+        check_reply(self.0.ask(words).map_err(connection_error())?)
     }
 }
 
-fn accepted(answer: Answer) -> Outcome<Answer> {
+fn check_reply(answer: Answer) -> CliResult<Answer> {
     match answer {
-        Answer::Refusal(why) => Err(refused(&why)),
+        Answer::Refusal(why) => Err(reply_error(&why)),
         answer => Ok(answer),
     }
 }
 
-fn lost() -> impl Fn(io::Error) -> CommandError {
+fn connection_error() -> impl Fn(io::Error) -> CommandError {
     CommandError::trying("talk to the server that has the store open")
 }
 
 /// Maps an error reply to an error of the command line.
-fn refused(why: &str) -> CommandError {
+fn reply_error(why: &str) -> CommandError {
     match why.strip_prefix("ERR ") {
         Some(why) => CommandError::Usage(format!("invalid argument: {why}")),
         None => {
@@ -210,7 +213,7 @@ fn refused(why: &str) -> CommandError {
     }
 }
 
-fn strange(answer: &Answer) -> CommandError {
+fn unexpected_reply(answer: &Answer) -> CommandError {
     let what = io::Error::other(format!("{answer:?}"));
     CommandError::Stream("unexpected reply from the server".to_owned(), what)
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::cli::{Args, CommandError, Outcome, Output, waiting};
+use crate::cli::{Args, CliResult, CommandError, Output, waiting};
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::view::View;
 use crate::runtime::Runtime;
@@ -17,7 +17,7 @@ use crate::{Db, Durability, Error, Keyspace, Options, Recovery, Result, SeqNo};
 
 /// Opens the store read-only for iteration. Retries if a writer removes files meanwhile. Never
 /// creates anything.
-pub(super) fn open_reader(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
+pub(super) fn open_reader(args: &Args, out: &mut Output) -> CliResult<Rc<Db>> {
     // An iteration reads each block and index only once, so little memory is enough.
     read_with(args, out, &Options::new().filters(false).memory_size(16 << 20), Ok)
 }
@@ -27,7 +27,7 @@ pub(super) fn read<T>(
     args: &Args,
     out: &mut Output,
     read: impl FnMut(Rc<Db>) -> Result<T>,
-) -> Outcome<T> {
+) -> CliResult<T> {
     read_with(args, out, &Options::new(), read)
 }
 
@@ -37,18 +37,18 @@ pub(super) fn read_with<T>(
     out: &mut Output,
     options: &Options,
     mut read: impl FnMut(Rc<Db>) -> Result<T>,
-) -> Outcome<T> {
+) -> CliResult<T> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
-        tell_if_unknown(args, &db, out);
+        hint_if_unknown_keyspace(args, &db, out);
         return Ok(read(db)?);
     }
-    let found = waiting::while_moved(|| {
+    let found = waiting::retry_while_moved(|| {
         let db = Rc::new(options.clone().open_read_only(dir)?);
         Ok((read(Rc::clone(&db))?, db))
     });
     let (found, db) = found?;
-    tell_if_unknown(args, &db, out);
+    hint_if_unknown_keyspace(args, &db, out);
     // A torn tail may be a record that is still being written, so print a hint rather than a
     // warning.
     report_dropped(db.recovery(), |text| out.hint(text));
@@ -61,42 +61,44 @@ pub(super) fn keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
 }
 
 /// The keyspace of `--in` for a command that writes no keys: it is never created, since the name may be misspelt.
-pub(super) fn keyspace_there(args: &Args, db: &Db) -> Result<Keyspace> {
+pub(super) fn existing_keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
     args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
 }
 
 /// Prints a hint if the keyspace of `--in` does not exist. This is not an error, because scripts
 /// may read before their first write.
-pub(super) fn tell_if_unknown(args: &Args, db: &Db, out: &mut Output) {
-    if keyspace_there(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NOWHERE)
+pub(super) fn hint_if_unknown_keyspace(args: &Args, db: &Db, out: &mut Output) {
+    if existing_keyspace(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NOWHERE)
         && let Ok(names) = db.snapshot().keyspace_names()
     {
-        tell_if_not_among(args, "the store", names.into_values(), out);
+        hint_if_keyspace_not_in(args, "the store", names.into_values(), out);
     }
 }
 
 /// Prints a hint with the closest match if the keyspace of `--in` is not among `names`.
-pub(super) fn tell_if_not_among(
+pub(super) fn hint_if_keyspace_not_in(
     args: &Args,
     store: impl Display,
     names: impl IntoIterator<Item = String>,
     out: &mut Output,
 ) {
-    let wanted = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
-    let Some(wanted) = wanted else { return };
-    if let Some(nearest) = nearest(wanted, names).filter(|nearest| nearest != wanted) {
-        out.hint(format_args!("{store} has no keyspace {wanted}; the nearest name is {nearest}"));
+    let requested = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
+    let Some(requested) = requested else { return };
+    if let Some(nearest) = nearest(requested, names).filter(|nearest| nearest != requested) {
+        out.hint(format_args!(
+            "{store} has no keyspace {requested}; the nearest name is {nearest}"
+        ));
     }
 }
 
 /// Returns the name that is most similar to `requested`.
-pub(super) fn nearest(wanted: &str, names: impl IntoIterator<Item = String>) -> Option<String> {
-    let lower = wanted.to_lowercase();
+pub(super) fn nearest(requested: &str, names: impl IntoIterator<Item = String>) -> Option<String> {
+    let lower = requested.to_lowercase();
     names.into_iter().min_by_key(|name| {
         // Divide the edit distance by the length, so that `ord` is closer to `orders` than to
         // `log`.
         let edits = strsim::osa_distance(&lower, &name.to_lowercase());
-        (edits * 1000 / name.len().max(wanted.len()).max(1), name != wanted)
+        (edits * 1000 / name.len().max(requested.len()).max(1), name != requested)
     })
 }
 
@@ -112,9 +114,9 @@ pub(super) struct Catalog {
 
 impl Catalog {
     /// Reads the catalog of a store, which may be corrupt.
-    pub(super) fn by(dir: &Path) -> Outcome<Catalog> {
+    pub(super) fn load(dir: &Path) -> CliResult<Catalog> {
         if dialect_of(&OsVfs, dir).is_some() {
-            return Ok(Catalog::of_foreign(&waiting::while_moved(|| {
+            return Ok(Catalog::of_foreign(&waiting::retry_while_moved(|| {
                 ForeignStore::glance(&OsVfs, dir)
             })?));
         }
@@ -126,7 +128,7 @@ impl Catalog {
             let keyspaces = Some(keyspaces.into_iter().collect());
             Ok(Catalog { keyspaces, now_ms: db.now_ms(), ahead_ms: db.ahead_ms() })
         };
-        match waiting::while_moved(read) {
+        match waiting::retry_while_moved(read) {
             Err(error @ Error::Outdated { .. }) => Err(error.into()),
             read => Ok(read.unwrap_or_else(|_| Catalog {
                 keyspaces: None,
@@ -143,20 +145,34 @@ impl Catalog {
     }
 
     /// Returns the keyspace of `--in` and the store's time, and passes the keyspace names to `out`.
-    pub(super) fn choose(self, args: &Args, out: &mut Output) -> Outcome<(Keyspace, u64)> {
-        self.tell_if_unknown(args, "the store", out);
+    pub(super) fn select_keyspace(
+        self,
+        args: &Args,
+        out: &mut Output,
+    ) -> CliResult<(Keyspace, u64)> {
+        self.hint_if_unknown_keyspace(args, "the store", out);
         let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
         out.keyspaces = self.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
         Ok((keyspace.unwrap_or_default(), self.now_ms))
     }
 
     /// Like [`hint_if_unknown_keyspace`]. Does nothing if the keyspace names could not be read.
-    pub(super) fn tell_if_unknown(&self, args: &Args, store: impl Display, out: &mut Output) {
-        tell_if_not_among(args, store, self.keyspaces.iter().flatten().map(|it| it.0.clone()), out);
+    pub(super) fn hint_if_unknown_keyspace(
+        &self,
+        args: &Args,
+        store: impl Display,
+        out: &mut Output,
+    ) {
+        hint_if_keyspace_not_in(
+            args,
+            store,
+            self.keyspaces.iter().flatten().map(|it| it.0.clone()),
+            out,
+        );
     }
 
     /// The number of a keyspace. If the names cannot be read, only a number like `#2` is accepted.
-    pub(super) fn keyspace(&self, name: &str) -> Outcome<Keyspace> {
+    pub(super) fn keyspace(&self, name: &str) -> CliResult<Keyspace> {
         match (&self.keyspaces, name.parse()) {
             (_, Ok(keyspace)) => Ok(keyspace),
             (Some(keyspaces), _) => Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NOWHERE)),
@@ -170,12 +186,12 @@ impl Catalog {
 
 /// Returns the keyspace of `--in` and the store's time, for a command that reads the files
 /// directly. Also passes the keyspace names to `out`.
-pub(super) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> Outcome<(Keyspace, u64)> {
-    Catalog::by(dir)?.choose(args, out)
+pub(super) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> CliResult<(Keyspace, u64)> {
+    Catalog::load(dir)?.select_keyspace(args, out)
 }
 
 /// Opens the store for writing, and waits for its lock. In a script, the next command uses the same handle.
-pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> Outcome<Rc<Db>> {
+pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> CliResult<Rc<Db>> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
         return Ok(db);
@@ -202,7 +218,7 @@ pub(super) fn open_writer_with(
     create: bool,
     out: &mut Output,
     set: impl Fn(Options) -> Options,
-) -> Outcome<Db> {
+) -> CliResult<Db> {
     let dir = args.store.dir()?;
     let create = create && !args.store.no_create;
     if create && let Some(parent) = missing_parent(dir) {
@@ -214,18 +230,18 @@ pub(super) fn open_writer_with(
     let mut served = None;
     let open = || match set(args.store.options().create(create)).open(dir) {
         // A server keeps the lock, so there is no point in waiting.
-        Err(error @ Error::Locked { .. }) => match by_server(dir, &error) {
-            Some(told) => {
-                served = Some(told);
+        Err(error @ Error::Locked { .. }) => match server_lock_error(dir, &error) {
+            Some(server_error) => {
+                served = Some(server_error);
                 Err(Error::ReadOnly)
             }
             None => Err(error),
         },
         opened => opened,
     };
-    let opened = waiting::while_locked(args.store.wait, open);
-    if let Some(told) = served {
-        return Err(told);
+    let opened = waiting::retry_while_locked(args.store.wait, open);
+    if let Some(server_error) = served {
+        return Err(server_error);
     }
     let db = opened?;
     if db.recovery().created {
@@ -249,7 +265,7 @@ pub(super) fn is_served(dir: &Path) -> bool {
 
 /// Returns a more specific error for a locked store if a server holds the lock.
 #[cfg(feature = "server")]
-fn by_server(dir: &Path, locked: &Error) -> Option<CommandError> {
+fn server_lock_error(dir: &Path, locked: &Error) -> Option<CommandError> {
     if is_served(dir) {
         return Some(CommandError::Served(locked.clone()));
     }
@@ -259,7 +275,7 @@ fn by_server(dir: &Path, locked: &Error) -> Option<CommandError> {
 }
 
 #[cfg(not(feature = "server"))]
-fn by_server(_: &Path, _: &Error) -> Option<CommandError> {
+fn server_lock_error(_: &Path, _: &Error) -> Option<CommandError> {
     None
 }
 
@@ -300,7 +316,7 @@ const UNSYNCED_MAX: u64 = 1 << 20;
 /// Closes the store after writing. Closing would sync buffered writes, so `--no-sync` drops the handle instead.
 ///
 /// In a script the store stays open, and the writes are synced unless `no_sync` is set.
-pub(super) fn close(db: Rc<Db>, no_sync: bool) -> Outcome<()> {
+pub(super) fn close(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
     match Rc::try_unwrap(db) {
         Ok(db) if no_sync && db.recovery().replayed_bytes < UNSYNCED_MAX => drop(db),
         Ok(db) => db.close()?,
@@ -316,7 +332,12 @@ pub(super) fn close(db: Rc<Db>, no_sync: bool) -> Outcome<()> {
 /// The store stays locked until it is gone, so no other process can have started to use it. If
 /// `dir_existed`, the directory is kept with its owner and permissions.
 #[allow(clippy::disallowed_methods, reason = "nothing is in the store")]
-pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output) -> Outcome<()> {
+pub(super) fn remove_new_store(
+    args: &Args,
+    db: Rc<Db>,
+    dir_existed: bool,
+    out: &mut Output,
+) -> CliResult<()> {
     let dir = args.store.dir()?;
     if STDIN_IS_SCRIPT.get() && db.stats().last_seqno > SeqNo::ZERO {
         return close(db, false);
@@ -324,7 +345,7 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
     KEPT.take();
     // Remove only the files of a new store, because another process may have added a file
     // meanwhile.
-    let gone = std::fs::read_dir(dir).map(|files| {
+    let removed = std::fs::read_dir(dir).map(|files| {
         let is_ours = |name: &str| {
             name.trim_end_matches(".old").ends_with(".wal")
                 || name.starts_with("MANIFEST-")
@@ -337,9 +358,10 @@ pub(super) fn unmake(args: &Args, db: Rc<Db>, was_there: bool, out: &mut Output)
         ours.sort();
         ours.iter().for_each(|path| drop(std::fs::remove_file(path)));
     });
-    let gone = gone.and_then(|()| if was_there { Ok(()) } else { std::fs::remove_dir(dir) });
+    let removed =
+        removed.and_then(|()| if dir_existed { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);
-    if gone.is_ok() {
+    if removed.is_ok() {
         out.hint(format_args!("removed the new store again: {}", dir.display()));
     }
     Ok(())
@@ -354,7 +376,7 @@ thread_local! {
 }
 
 /// Opens or creates the store for writing, and keeps it open until [`release`] or [`stop_keeping`].
-pub(super) fn keep_open(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
+pub(super) fn keep_open(args: &Args, out: &mut Output) -> CliResult<Rc<Db>> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
         return Ok(db);
@@ -366,7 +388,7 @@ pub(super) fn keep_open(args: &Args, out: &mut Output) -> Outcome<Rc<Db>> {
 
 /// Returns the store that is kept open, so that the caller can [`close`] it. In a script, the store
 /// remains kept for later commands.
-pub(super) fn stop_keeping(args: &Args) -> Outcome<Option<Rc<Db>>> {
+pub(super) fn stop_keeping(args: &Args) -> CliResult<Option<Rc<Db>>> {
     let db = kept(args.store.dir()?);
     if !STDIN_IS_SCRIPT.get() {
         KEPT.take();
@@ -380,11 +402,11 @@ pub(super) fn kept(dir: &Path) -> Option<Rc<Db>> {
 }
 
 /// Closes the store that is kept open, so that others can write to it.
-pub(super) fn release() -> Outcome<()> {
+pub(super) fn release() -> CliResult<()> {
     KEPT.take().map_or(Ok(()), |(_, db)| close(db, false))
 }
 
 /// Opens a view of a store's files. Retries if a writer removes files meanwhile.
-pub(super) fn view(dir: &Path) -> Outcome<View> {
-    Ok(waiting::while_moved(|| View::take(&OsVfs, dir))?)
+pub(super) fn view(dir: &Path) -> CliResult<View> {
+    Ok(waiting::retry_while_moved(|| View::take(&OsVfs, dir))?)
 }

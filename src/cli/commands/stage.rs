@@ -18,8 +18,8 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::runtime::{Builder, Runtime};
 
-use super::serve::{in_use, parse_address};
-use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, waiting};
+use super::serve::{address_in_use_error, parse_address};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
 use crate::page::{self, PageMode};
 use crate::server::check_origin;
 use crate::text::json;
@@ -28,17 +28,18 @@ pub(super) type Body = BoxBody<Bytes, io::Error>;
 
 /// The default address. It differs from the addresses of `serve`, because the web UI is often left
 /// running.
-const USUAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7390);
+const DEFAULT_ADDRESS: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7390);
 
 /// How often to check for signals.
-const LOOK: Duration = Duration::from_millis(50);
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long to wait after accepting a connection failed, for example for lack of file descriptors.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Options for the page.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct StageArgs {
+pub(crate) struct DemoServerArgs {
     /// Serve the page at this address [default: 127.0.0.1:7390, or a free port if that is taken]
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
@@ -49,19 +50,20 @@ pub(crate) struct StageArgs {
 
 /// Binds the listener, calls `begin` to start serving, and keeps its result alive until a signal
 /// arrives.
-pub(super) fn show<T>(
-    wanted: &StageArgs,
+pub(super) fn run_until_signal<T>(
+    options: &DemoServerArgs,
     what: &str,
     out: &mut Output,
-    begin: impl FnOnce(TcpListener) -> Outcome<T>,
-) -> Outcome {
+    begin: impl FnOnce(TcpListener) -> CliResult<T>,
+) -> CliResult {
     let failed = CommandError::trying("listen for browsers");
-    let listener = match wanted.http {
+    let listener = match options.http {
         Some(address) => TcpListener::bind(address),
-        None => TcpListener::bind(USUAL).or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))),
+        None => TcpListener::bind(DEFAULT_ADDRESS)
+            .or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))),
     };
-    let listener = listener.map_err(|error| match (wanted.http, error.kind()) {
-        (Some(address), io::ErrorKind::AddrInUse) => in_use("--http", address),
+    let listener = listener.map_err(|error| match (options.http, error.kind()) {
+        (Some(address), io::ErrorKind::AddrInUse) => address_in_use_error("--http", address),
         _ => failed(error),
     })?;
     let address = listener.local_addr().map_err(&failed)?;
@@ -69,17 +71,17 @@ pub(super) fn show<T>(
         let what = "anyone who can reach the page can change and kill what it shows; use a loopback address";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    let orderly = Orderly::begin();
+    let shutdown = ShutdownGuard::begin();
     let _shown = begin(listener)?;
     let page = format!("http://{address}/");
     out.line(format_args!("{page} shows {what}; press Ctrl-C to stop"))?;
     out.report(fields!("listening", http: &page))?;
-    out.finish()?;
-    if !wanted.no_browser {
+    out.flush_stdout()?;
+    if !options.no_browser {
         open_browser(&page);
     }
-    while orderly.check().is_ok() {
-        waiting::pause(LOOK);
+    while shutdown.check().is_ok() {
+        waiting::pause(SIGNAL_POLL_INTERVAL);
     }
     out.end(Status::Done, fields!(http: page))
 }
@@ -99,8 +101,8 @@ fn open_browser(page: &str) {
 pub(super) fn open<F>(
     listener: TcpListener,
     mode: PageMode,
-    answer: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
-) -> Outcome<Runtime>
+    handler: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
+) -> CliResult<Runtime>
 where
     F: Future<Output = io::Result<Response<Body>>> + Send + 'static,
 {
@@ -116,8 +118,8 @@ where
                 tokio::time::sleep(RETRY).await;
                 continue;
             };
-            let answer = answer.clone();
-            let service = service_fn(move |request| respond(request, mode, answer.clone()));
+            let handler = handler.clone();
+            let service = service_fn(move |request| respond(request, mode, handler.clone()));
             // An error only ends this connection.
             tokio::spawn(server::Builder::new().serve_connection(TokioIo::new(socket), service));
         }
@@ -129,10 +131,10 @@ where
 async fn respond<F: Future<Output = io::Result<Response<Body>>>>(
     request: Request<Incoming>,
     mode: PageMode,
-    answer: impl FnOnce(Request<Incoming>) -> F,
+    handler: impl FnOnce(Request<Incoming>) -> F,
 ) -> Result<Response<Body>, Infallible> {
     if let Err(why) = check_origin(request.headers(), true) {
-        return Ok(told(StatusCode::FORBIDDEN, why));
+        return Ok(error_response(StatusCode::FORBIDDEN, why));
     }
     let path = request.uri().path();
     let file = match path.strip_prefix("/page/") {
@@ -147,33 +149,36 @@ async fn respond<F: Future<Output = io::Result<Response<Body>>>>(
         page.headers_mut().insert(CONTENT_SECURITY_POLICY, policy);
         return Ok(page);
     }
-    let failed = |error: io::Error| told(StatusCode::BAD_GATEWAY, error.to_string());
-    Ok(answer(request).await.unwrap_or_else(failed))
+    let failed = |error: io::Error| error_response(StatusCode::BAD_GATEWAY, error.to_string());
+    Ok(handler(request).await.unwrap_or_else(failed))
 }
 
 /// Runs work to completion even if the browser disconnects.
-pub(super) async fn to_its_end<T: Send + 'static>(
+pub(super) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = io::Result<T>> + Send + 'static,
 ) -> io::Result<T> {
     tokio::spawn(work).await.map_err(io::Error::other)?
 }
 
 /// The browser has disconnected.
-pub(super) struct Gone;
+pub(super) struct DisconnectedError;
 
 /// Returns a response that streams the events that `produce` sends.
 pub(super) fn stream<F: Future<Output = ()> + Send + 'static>(
-    tell: impl FnOnce(Sender<Bytes, io::Error>) -> F,
+    produce: impl FnOnce(Sender<Bytes, io::Error>) -> F,
 ) -> Response<Body> {
     let (out, body) = Channel::new(4);
-    tokio::spawn(tell(out));
+    tokio::spawn(produce(out));
     let mut page = Response::new(body.boxed());
     page.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     page
 }
 
-pub(super) async fn send(out: &mut Sender<Bytes, io::Error>, data: Bytes) -> Result<(), Gone> {
-    out.send_data(data).await.map_err(|_| Gone)
+pub(super) async fn send(
+    out: &mut Sender<Bytes, io::Error>,
+    data: Bytes,
+) -> Result<(), DisconnectedError> {
+    out.send_data(data).await.map_err(|_| DisconnectedError)
 }
 
 pub(super) fn event(fields: &impl serde::Serialize) -> Bytes {
@@ -184,12 +189,12 @@ pub(super) fn full(body: impl Into<Bytes>) -> Body {
     Full::new(body.into()).map_err(|never: Infallible| match never {}).boxed()
 }
 
-pub(super) fn told(status: StatusCode, error: String) -> Response<Body> {
-    let mut answer = Response::new(full(json::line(&fields!("error", error))));
-    *answer.status_mut() = status;
-    answer
+pub(super) fn error_response(status: StatusCode, error: String) -> Response<Body> {
+    let mut response = Response::new(full(json::line(&fields!("error", error))));
+    *response.status_mut() = status;
+    response
 }
 
-pub(super) fn no_use() -> Response<Body> {
-    told(StatusCode::METHOD_NOT_ALLOWED, "method not allowed".to_owned())
+pub(super) fn method_not_allowed() -> Response<Body> {
+    error_response(StatusCode::METHOD_NOT_ALLOWED, "method not allowed".to_owned())
 }

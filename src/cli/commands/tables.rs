@@ -12,7 +12,7 @@ use crate::Keyspace;
 use crate::cli::args::{DiffArgs, DuArgs, FindArgs};
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::{
-    Args, ByteString, CommandError, KeyFields, Outcome, Output, ProgressBar, Status, TextTable,
+    Args, ByteString, CliResult, CommandError, KeyFields, Output, ProgressBar, Status, TextTable,
     fields, finding, plural, size, waiting,
 };
 use crate::inspect::bytes::ByteUse;
@@ -32,14 +32,14 @@ use crate::vfs::os::OsVfs;
 /// How many of the largest prefixes `du` shows by default.
 const PREFIXES_SHOWN: usize = 20;
 
-pub(super) fn diff(args: &Args, wanted: &DiffArgs, out: &mut Output) -> Outcome {
-    if wanted.as_ops && out.is_json() {
+pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResult {
+    if options.as_ops && out.is_json() {
         return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
     }
-    let range = range::of(args, &wanted.range, wanted.prefix.as_ref())?;
-    let catalogs = [Catalog::by(&wanted.a)?, Catalog::by(&wanted.b)?];
-    catalogs[0].tell_if_unknown(args, wanted.a.display(), out);
-    catalogs[1].tell_if_unknown(args, wanted.b.display(), out);
+    let range = range::of(args, &options.range, options.prefix.as_ref())?;
+    let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
+    catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);
+    catalogs[1].hint_if_unknown_keyspace(args, options.b.display(), out);
     // A key range applies to one keyspace, even if the two stores number their keyspaces
     // differently.
     let default = (range != KeyRange::default()).then(|| "default".to_owned());
@@ -54,21 +54,21 @@ pub(super) fn diff(args: &Args, wanted: &DiffArgs, out: &mut Output) -> Outcome 
                 Some(keyspaces) => range::in_keyspace(keyspaces[at], range.clone()),
                 None => range.clone(),
             };
-            waiting::while_moved(|| side(&OsVfs, path, &range, now_ms))
+            waiting::retry_while_moved(|| side(&OsVfs, path, &range, now_ms))
         };
-        let sides = (side(0, &wanted.a)?, side(1, &wanted.b)?);
+        let sides = (side(0, &options.a)?, side(1, &options.b)?);
         compare(sides, keyspaces.is_some(), &mut totals, &mut |item| {
-            let item = by_system_clock(item, &catalogs);
-            show_difference(item, wanted.as_ops, &mut inspection, out)
+            let item = with_system_clock_expiry(item, &catalogs);
+            show_difference(item, options.as_ops, &mut inspection, out)
         })?;
     }
     out.summary(totals)?;
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
-    Ok(inspection.end().combine(answer).combine(foreign::tell_left_out(totals.left_out, out)?))
+    Ok(inspection.end().combine(answer).combine(foreign::warn_left_out(totals.left_out, out)?))
 }
 
 /// Converts the expiry times in a difference to the system clock, which `apply` expects.
-fn by_system_clock<'a>(item: DiffItem<'a>, [a, b]: &[Catalog; 2]) -> DiffItem<'a> {
+fn with_system_clock_expiry<'a>(item: DiffItem<'a>, [a, b]: &[Catalog; 2]) -> DiffItem<'a> {
     let DiffItem::Key { key, old, new } = item else { return item };
     let old = old.map(|(value, it)| (value, deadlines::told(it, a.ahead_ms)));
     let new = new.map(|(value, it)| (value, deadlines::told(it, b.ahead_ms)));
@@ -82,10 +82,10 @@ struct Pass {
 }
 
 /// Keyspaces are matched by name. Usually their numbers match too, and a single pass covers everything.
-fn passes(wanted: Option<&String>, catalogs: &[Catalog; 2]) -> Outcome<Vec<Pass>> {
+fn passes(keyspace_name: Option<&String>, catalogs: &[Catalog; 2]) -> CliResult<Vec<Pass>> {
     let [a, b] = catalogs;
     let all = || catalogs.iter().flat_map(|it| it.keyspaces.iter().flatten());
-    let one = |name: &String| -> Outcome<Pass> {
+    let one = |name: &String| -> CliResult<Pass> {
         // A single SSTable, or an unreadable store, is assumed to use the keyspace numbers of the
         // other side.
         let sides =
@@ -94,7 +94,7 @@ fn passes(wanted: Option<&String>, catalogs: &[Catalog; 2]) -> Outcome<Vec<Pass>
         let names = keyspaces.into_iter().map(|it| (it, name.clone())).collect();
         Ok(Pass { keyspaces: Some(keyspaces), names })
     };
-    if let Some(name) = wanted {
+    if let Some(name) = keyspace_name {
         return Ok(vec![one(name)?]);
     }
     let (mut names, mut numbers) = (BTreeMap::new(), BTreeMap::new());
@@ -116,7 +116,7 @@ fn show_difference(
     as_ops: bool,
     inspection: &mut Inspection,
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     match item {
         DiffItem::Progress(progress) => inspection.progress(progress),
         DiffItem::Finding(finding) => inspection.finding(finding, out),
@@ -164,7 +164,7 @@ impl Inspection {
         Inspection { bar, status: Status::Done }
     }
 
-    pub(super) fn progress(&mut self, progress: versions::Progress) -> Outcome<()> {
+    pub(super) fn progress(&mut self, progress: versions::Progress) -> CliResult<()> {
         self.bar.reach(progress.done, Some(progress.total));
         Ok(())
     }
@@ -176,14 +176,14 @@ impl Inspection {
 
     /// Reports a finding. In text mode it goes to standard error, because it is not part of the
     /// command's output.
-    pub(super) fn finding(&mut self, found: &Finding, out: &mut Output) -> Outcome<()> {
+    pub(super) fn finding(&mut self, found: &Finding, out: &mut Output) -> CliResult<()> {
         self.status = self.status.combine(finding::status(found));
         if out.is_json() {
             return finding::report(out, found);
         }
         let line = finding::line(out, found);
         if found.is_damage() {
-            out.finish()?;
+            out.flush_stdout()?;
             out.error(line);
         } else if finding::status(found) != Status::Done {
             out.warn(line);
@@ -194,42 +194,43 @@ impl Inspection {
     }
 }
 
-pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome {
-    let given = args.common.decode("KEY", &wanted.key)?;
+pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResult {
+    let given = args.common.decode("KEY", &options.key)?;
     let dir = args.store.dir()?;
     let (foreign, chosen) = foreign::open(args, out)?.unzip();
     let (keyspace, now_ms) = chosen.map_or_else(|| session::catalog(args, dir, out), Ok)?;
     let decoder = out.key_decoder();
-    let head = match (wanted.is_pattern, decoder) {
+    let head = match (options.is_pattern, decoder) {
         (false, _) => given.clone(),
         (true, None) => glob::literal_head(&given),
         (true, Some(_)) => Vec::new(),
     };
     let key = keyspace.key(head).into_stored();
-    let is_one = !wanted.prefix && !wanted.is_pattern;
-    let sought = if is_one { Sought::Key(&key) } else { Sought::Prefix(&key) };
+    let is_one = !options.prefix && !options.is_pattern;
+    let key_query = if is_one { Sought::Key(&key) } else { Sought::Prefix(&key) };
     let fits = |key: &[u8]| {
-        !wanted.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
+        !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
     };
     let mut inspection = Inspection::begin("find", true, out);
     let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
         FindItem::Finding(finding) => inspection.finding(finding, out),
-        FindItem::Version(version, fate, maker) if out.is_json() => {
-            report_version(version, fate, maker, (timeline, wanted.values), out)
+        FindItem::Version(version, state, maker) if out.is_json() => {
+            report_version(version, state, maker, (timeline, options.values), out)
         }
-        FindItem::Version(version, fate, maker) => {
-            out.line(version_line(out, version, fate, maker, (timeline, wanted.values)))
+        FindItem::Version(version, state, maker) => {
+            out.line(version_line(out, version, state, maker, (timeline, options.values)))
         }
     };
     let totals = if let Some(store) = foreign {
-        let versions = Versions::of_foreign(&store, sought.query(now_ms, wanted.values))?;
-        find_among(versions, sought, fits, &mut |item| show(item, &Timeline::default()))?
+        let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
+        find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default()))?
     } else {
         let view = session::view(dir)?;
-        let past = Past::of(&OsVfs, &view)?;
-        let versions = past_versions(&OsVfs, (&view, &past), sought.query(now_ms, wanted.values))?;
-        find_among(versions, sought, fits, &mut |item| show(item, &past.timeline))?
+        let history = Past::of(&OsVfs, &view)?;
+        let versions =
+            past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
+        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
     };
     out.summary(totals)?;
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NOWHERE {
@@ -248,7 +249,7 @@ pub(super) fn find(args: &Args, wanted: &FindArgs, out: &mut Output) -> Outcome 
 fn version_line(
     out: &Output,
     version: &KeyVersion<'_>,
-    fate: VersionFate,
+    state: VersionFate,
     maker: Option<&Maker>,
     (timeline, values): (&Timeline, bool),
 ) -> String {
@@ -268,16 +269,16 @@ fn version_line(
         }
     };
     let is_gone =
-        matches!(fate, VersionFate::Shadowed | VersionFate::Dead(Dead::OldLog | Dead::NoManifest));
+        matches!(state, VersionFate::Shadowed | VersionFate::Dead(Dead::OldLog | Dead::NoManifest));
     let by = version.deleted_by.filter(|_| is_gone);
     let by = by.map_or(String::new(), |seqno| {
-        let hidden = if fate == VersionFate::Shadowed { "" } else { ", shadowed" };
+        let hidden = if state == VersionFate::Shadowed { "" } else { ", shadowed" };
         let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
         format!("{hidden} by range delete #{seqno}{}", time.unwrap_or_default())
     });
     let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
     let kind = if is_operand { "MERGE".to_owned() } else { kind.to_string() };
-    let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{fate}{by}\t{place}");
+    let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{state}{by}\t{place}");
     line.extend(timestamp.map(|time| format!("\ttimestamp {time}")));
     line.extend(blob.map(|(path, offset)| format!("\tvalue in {} at {offset:#x}", path.display())));
     for (name, value) in columns {
@@ -296,17 +297,17 @@ fn version_line(
 /// Returns when a version was written. Returns `None` for a version that was never live, because
 /// its sequence number may have been reused.
 fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
-    let has_counted = matches!(version.dead, None | Some(Dead::OldLog | Dead::Flushed));
-    timeline.period_of(version.seqno).filter(|_| has_counted)
+    let was_live = matches!(version.dead, None | Some(Dead::OldLog | Dead::Flushed));
+    timeline.period_of(version.seqno).filter(|_| was_live)
 }
 
 fn report_version(
     version: &KeyVersion<'_>,
-    fate: VersionFate,
+    state: VersionFate,
     maker: Option<&Maker>,
     (timeline, values): (&Timeline, bool),
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let value = (values && !version.kind.is_tombstone()).then_some(version.value);
     let VersionPlace { offset, size, position, table, .. } = version.place;
     let op = table.is_none().then_some(position);
@@ -325,7 +326,7 @@ fn report_version(
         decoded_key: out.decoded_key(Keyspace::split(version.key).1),
         decoded: value.and_then(|value| out.decoded(value)),
         ..attributes: version.attributes,
-        ..fate,
+        ..state,
         written: written(version, timeline),
         deleted_by: version.deleted_by,
         path: ByteString::of(version.place.path),
@@ -341,10 +342,10 @@ fn report_version(
     ))
 }
 
-pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
-    let cut = prefix_cut(args, wanted)?;
+pub(super) fn du(args: &Args, options: &DuArgs, out: &mut Output) -> CliResult {
+    let cut = prefix_cut(args, options)?;
     let by_separator = matches!(cut, Some(PrefixCut::Separator(..)));
-    let limit = wanted.limit.or(by_separator.then_some(PREFIXES_SHOWN));
+    let limit = options.limit.or(by_separator.then_some(PREFIXES_SHOWN));
     let mut largest = limit.map(LargestPrefixes::new);
     let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
@@ -353,7 +354,7 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
         Some((store, chosen)) => (chosen, Ok(store)),
         None => (session::catalog(args, dir, out)?, Err(session::view(dir)?)),
     };
-    let wanted = VersionQuery { now_ms, ..VersionQuery::default() };
+    let query = VersionQuery { now_ms, ..VersionQuery::default() };
     let mut inspection = Inspection::begin("du", streams, out);
     if streams {
         out.line("live\tbytes\tshadowed\tbytes\ttombstones\tbytes\tprefix")?;
@@ -371,7 +372,7 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
     };
     let total = match store {
         Ok(store) => du_foreign(&store, cut, &mut show)?,
-        Err(view) => count(&OsVfs, &view, cut, wanted, &mut show)?,
+        Err(view) => count(&OsVfs, &view, cut, query, &mut show)?,
     };
     let status = inspection.end();
     if let Some(largest) = largest {
@@ -394,21 +395,25 @@ pub(super) fn du(args: &Args, wanted: &DuArgs, out: &mut Output) -> Outcome {
 }
 
 /// Parses `--by-prefix`. A number is a prefix length in bytes, and anything else is a separator.
-fn prefix_cut(args: &Args, wanted: &DuArgs) -> Outcome<Option<PrefixCut>> {
-    let Some(said) = &wanted.by_prefix else { return Ok(None) };
-    let wrong = |what: &str| Err(CommandError::Usage(what.to_owned()));
-    match (said.to_str().and_then(|said| said.parse().ok()), wanted.depth) {
-        _ if said.is_empty() => wrong("--by-prefix takes a separator, like :, or a number"),
-        (Some(_), Some(_)) => wrong("--depth needs a separator, not a number, in --by-prefix"),
+fn prefix_cut(args: &Args, options: &DuArgs) -> CliResult<Option<PrefixCut>> {
+    let Some(argument) = &options.by_prefix else { return Ok(None) };
+    let usage_error = |what: &str| Err(CommandError::Usage(what.to_owned()));
+    match (argument.to_str().and_then(|argument| argument.parse().ok()), options.depth) {
+        _ if argument.is_empty() => {
+            usage_error("--by-prefix takes a separator, like :, or a number")
+        }
+        (Some(_), Some(_)) => {
+            usage_error("--depth needs a separator, not a number, in --by-prefix")
+        }
         (Some(size), None) => Ok(Some(PrefixCut::Bytes(size))),
         (None, depth) => {
-            let separator = args.common.decode("--by-prefix", said)?;
+            let separator = args.common.decode("--by-prefix", argument)?;
             Ok(Some(PrefixCut::Separator(separator, depth.map_or(1, usize::from))))
         }
     }
 }
 
-fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output) -> Outcome<()> {
+fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output) -> CliResult<()> {
     let (largest, (prefixes, others)) = largest.finish();
     let mut table = TextTable::new("size\tkeys\tlive\tdead\t% dead\tprefix");
     let mut row = |sum: &PrefixSum, name: String| {
@@ -431,7 +436,7 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
     out.table(&table)
 }
 
-fn print_uses(total: &Du, out: &mut Output) -> Outcome<()> {
+fn print_uses(total: &Du, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new("what\tsize\tcount\tpercent");
     let all = total.sums.total();
     let mut row = |what: &str, bytes: u64, count: u64| {
@@ -455,7 +460,7 @@ fn print_uses(total: &Du, out: &mut Output) -> Outcome<()> {
     out.lines(format_args!("\n`beach compact` would free about {}, {percent} %", size(frees)))
 }
 
-fn print_prefix(sum: &PrefixSum, out: &mut Output) -> Outcome<()> {
+fn print_prefix(sum: &PrefixSum, out: &mut Output) -> CliResult<()> {
     let PrefixSum { prefix, live, shadowed, tombstones } = sum;
     if !out.is_json() {
         let counts = [live, shadowed, tombstones].map(|it| format!("{}\t{}", it.count, it.bytes));

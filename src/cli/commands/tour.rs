@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::{admin, session};
 use crate::cli::scratch::{self, ScratchDir};
-use crate::cli::{CommandError, Encoding, Orderly, Outcome, Output, Status, fields, size};
+use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
 use crate::runtime::streams::is_ready;
 use crate::{Db, Durability, Error, WriteBatch};
 
@@ -30,7 +30,7 @@ const DATA: &str = include_str!("../../../fixtures/data/UnicodeData.txt");
 const ACKED: u64 = 100;
 
 /// Builds a store, uses it, breaks it, and explains what happens.
-pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> Outcome {
+pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliResult {
     if pauses && session::STDIN_IS_SCRIPT.get() {
         let what = "standard input is the script itself, so --pause cannot wait for it";
         return Err(CommandError::Usage(what.to_owned()));
@@ -38,7 +38,7 @@ pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> Outcom
     let keyboard = pauses.then(|| io::stdin().as_fd().try_clone_to_owned().map(fs::File::from));
     let keyboard = keyboard.transpose().map_err(CommandError::trying("read standard input"))?;
     let place = TourDir::choose(dir)?;
-    let mut guide = Guide { out, orderly: Orderly::begin(), step: 0, keyboard };
+    let mut guide = Guide { out, shutdown: ShutdownGuard::begin(), step: 0, keyboard };
     let status = guide.all(&place)?;
     out.end(status, fields!(verdict: if status == Status::Done { "kept" } else { "lost" }))
 }
@@ -46,14 +46,14 @@ pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> Outcom
 /// Runs and explains the steps of the tour.
 struct Guide<'a> {
     out: &'a mut Output,
-    orderly: Orderly,
+    shutdown: ShutdownGuard,
     step: u64,
     /// Unbuffered standard input. `None` without `--pause`, or after the input has ended.
     keyboard: Option<fs::File>,
 }
 
 impl Guide<'_> {
-    fn all(&mut self, place: &TourDir) -> Outcome {
+    fn all(&mut self, place: &TourDir) -> CliResult {
         let during = CommandError::during::<CommandError>;
         // The data fits into one memtable, so SSTables are written only when a step flushes, and
         // every tour produces the same SSTables.
@@ -65,22 +65,22 @@ impl Guide<'_> {
         self.compact(&db).map_err(during("step compact"))?;
         db.close().map_err(CommandError::during("closing the tour's store"))?;
         let kept = self.crash(&place.store).map_err(during("step crash"))?;
-        let told = self.damage(place).map_err(during("step damage"))?;
+        let detected = self.damage(place).map_err(during("step damage"))?;
         self.look_inside(place).map_err(during("step look inside"))?;
-        Ok(kept.combine(told))
+        Ok(kept.combine(detected))
     }
 
     /// With `--pause`, waits for Enter. Once the input has ended, the tour continues without
     /// pauses.
-    fn pause(&mut self) -> Outcome<()> {
+    fn pause(&mut self) -> CliResult<()> {
         if self.keyboard.is_some() {
-            self.out.finish()?;
+            self.out.flush_stdout()?;
             self.out.hint("   [Enter goes on]");
         }
         let mut byte = [0];
         while let Some(keyboard) = self.keyboard.as_mut().filter(|_| byte != *b"\n") {
             // A read that blocks would not notice Ctrl-C.
-            self.orderly.check()?;
+            self.shutdown.check()?;
             if !is_ready(keyboard) {
                 self.out.pause(Duration::from_millis(20))?;
             } else if keyboard.read_exact(&mut byte).is_err() {
@@ -90,8 +90,8 @@ impl Guide<'_> {
         Ok(())
     }
 
-    fn title(&mut self, text: &str) -> Outcome<()> {
-        self.orderly.check()?;
+    fn title(&mut self, text: &str) -> CliResult<()> {
+        self.shutdown.check()?;
         if self.step > 0 {
             self.pause()?;
         }
@@ -99,16 +99,16 @@ impl Guide<'_> {
         let gap = if self.step == 1 { "" } else { "\n" };
         self.out.lines(format_args!("{gap}{}. {text}", self.step))?;
         self.out.report(fields!("step", step: self.step, text))?;
-        self.out.finish()
+        self.out.flush_stdout()
     }
 
-    fn say(&mut self, text: &str) -> Outcome<()> {
+    fn print_note(&mut self, text: &str) -> CliResult<()> {
         self.out.report(fields!("note", step: self.step, text))?;
-        let text = self.out.drawn(text);
+        let text = self.out.ascii_fallback(text);
         self.out.line(format_args!("   {text}"))
     }
 
-    fn load(&mut self, db: &Db) -> Outcome<()> {
+    fn load(&mut self, db: &Db) -> CliResult<()> {
         self.title("Load the Unicode character database, keyed by code point")?;
         let pairs: Vec<(&str, &str)> = pairs().collect();
         for chunk in pairs.chunks(1000) {
@@ -117,15 +117,17 @@ impl Guide<'_> {
                 batch.put(key, value);
             }
             db.write(batch, Durability::Buffered)?;
-            self.orderly.check()?;
+            self.shutdown.check()?;
         }
         db.sync()?;
         let (count, bytes) = (pairs.len(), size(DATA.len() as u64));
-        self.say(&format!("{count} pairs, {bytes}, in atomic batches of 1000."))?;
-        self.say("They went into the log and the memtable; one sync at the end made them durable.")
+        self.print_note(&format!("{count} pairs, {bytes}, in atomic batches of 1000."))?;
+        self.print_note(
+            "They went into the log and the memtable; one sync at the end made them durable.",
+        )
     }
 
-    fn read(&mut self, db: &Db) -> Outcome<()> {
+    fn read(&mut self, db: &Db) -> CliResult<()> {
         self.title("Read")?;
         self.show_get(db, "1F3D6")?;
         self.show_get(db, "nothing")?;
@@ -133,49 +135,49 @@ impl Guide<'_> {
         for pair in grins {
             let (key, value) = pair?;
             let shown = |bytes: &[u8]| Encoding::Escape.encode(bytes);
-            self.say(&format!("scan 1F600 to 1F602: {} → {}", shown(&key), shown(&value)))?;
+            self.print_note(&format!("scan 1F600 to 1F602: {} → {}", shown(&key), shown(&value)))?;
         }
         Ok(())
     }
 
-    fn show_get(&mut self, db: &Db, key: &str) -> Outcome<()> {
+    fn show_get(&mut self, db: &Db, key: &str) -> CliResult<()> {
         let value = db.get(key)?;
         let shown = value.map_or("none".to_owned(), |value| Encoding::Escape.encode(&value));
-        self.say(&format!("get {key} → {shown}"))
+        self.print_note(&format!("get {key} → {shown}"))
     }
 
-    fn overwrite(&mut self, db: &Db) -> Outcome<()> {
+    fn overwrite(&mut self, db: &Db) -> CliResult<()> {
         self.title("Overwrite and delete; a snapshot keeps what it saw")?;
         let snapshot = db.snapshot();
         db.put("1F3D6", "my favourite")?;
-        self.say("put 1F3D6 'my favourite', del 1F3D7: both are durable when they return")?;
+        self.print_note("put 1F3D6 'my favourite', del 1F3D7: both are durable when they return")?;
         db.delete("1F3D7")?;
         self.show_get(db, "1F3D6")?;
         self.show_get(db, "1F3D7")?;
         let before = snapshot.get("1F3D7")?;
         let shown = before.map_or("none".to_owned(), |value| Encoding::Escape.encode(&value));
-        self.say(&format!("snapshot get 1F3D7 → {shown}"))
+        self.print_note(&format!("snapshot get 1F3D7 → {shown}"))
     }
 
-    fn flush(&mut self, db: &Db) -> Outcome<()> {
+    fn flush(&mut self, db: &Db) -> CliResult<()> {
         self.title("Flush: the memtable becomes a sorted table, and its log is no longer needed")?;
         db.flush()?;
         admin::print_lsm(db, self.out)
     }
 
     /// Kills a writing process with SIGKILL, and checks that its acknowledged writes survived.
-    fn crash(&mut self, dir: &Path) -> Outcome {
+    fn crash(&mut self, dir: &Path) -> CliResult {
         self.title("Crash: another process is killed with SIGKILL while it writes")?;
-        let acked = writer::write_and_kill(dir, ACKED, &self.orderly)?;
-        self.say(&format!("it had acknowledged {acked} writes as durable"))?;
+        let acked = writer::write_and_kill(dir, ACKED, &self.shutdown)?;
+        self.print_note(&format!("it had acknowledged {acked} writes as durable"))?;
         let db = Db::open(dir)?;
         let unclean = !db.recovery().clean;
         let kept = writer::has_first(&db, acked)?;
         db.close()?;
         if unclean {
-            self.say("the next open finds a log that was not closed, and replays it")?;
+            self.print_note("the next open finds a log that was not closed, and replays it")?;
         }
-        self.say(match kept {
+        self.print_note(match kept {
             true => "every acknowledged write is there, in order and without gaps",
             false => "ACKNOWLEDGED WRITES ARE MISSING",
         })?;
@@ -194,17 +196,19 @@ const SIGN: &str = "2800";
 
 impl Guide<'_> {
     /// Shows the tree and the same reads before and after a compaction, and what it dropped.
-    fn compact(&mut self, db: &Db) -> Outcome<()> {
+    fn compact(&mut self, db: &Db) -> CliResult<()> {
         self.title("Compaction: merging drops what no reader can see any more")?;
         db.compact::<&[u8], _>(..)?;
-        self.say("compact: the table moves to the last level, without overwritten values")?;
+        self.print_note("compact: the table moves to the last level, without overwritten values")?;
         let letters = self.write(db, "LATIN ", |name| Some(name.to_owned()))?;
         db.flush()?;
-        self.say(&format!("put {letters} Latin letters again, with just their names; flush"))?;
+        self.print_note(&format!(
+            "put {letters} Latin letters again, with just their names; flush"
+        ))?;
         self.write(db, "LATIN ", |name| Some(name.to_lowercase()))?;
         let signs = self.write(db, "BRAILLE ", |_| None)?;
         db.flush()?;
-        self.say(&format!("put them in lower case, del {signs} Braille patterns; flush"))?;
+        self.print_note(&format!("put them in lower case, del {signs} Braille patterns; flush"))?;
         self.show_get(db, LETTER)?;
         self.show_get(db, SIGN)?;
         self.show_tree(
@@ -216,7 +220,7 @@ impl Guide<'_> {
         db.compact::<&[u8], _>(..)?;
         let stats = db.stats();
         self.show_tree(db, "compact again: everything is in one sorted run:")?;
-        self.say(&format!(
+        self.print_note(&format!(
             "{} older versions and {} tombstones are gone: {} became {}",
             stats.dropped_shadowed - began.dropped_shadowed,
             stats.dropped_tombstones - began.dropped_tombstones,
@@ -234,7 +238,7 @@ impl Guide<'_> {
         db: &Db,
         prefix: &str,
         value: impl Fn(&str) -> Option<String>,
-    ) -> Outcome<usize> {
+    ) -> CliResult<usize> {
         let mut batch = WriteBatch::new();
         let names = pairs().map(|(key, value)| (key, value.split(';').next().unwrap_or_default()));
         for (key, name) in names.filter(|(_, name)| name.starts_with(prefix)) {
@@ -245,12 +249,12 @@ impl Guide<'_> {
         }
         let count = batch.len();
         db.write(batch, Durability::Sync)?;
-        self.orderly.check()?;
+        self.shutdown.check()?;
         Ok(count)
     }
 
-    fn show_tree(&mut self, db: &Db, what: &str) -> Outcome<()> {
-        self.say(what)?;
+    fn show_tree(&mut self, db: &Db, what: &str) -> CliResult<()> {
+        self.print_note(what)?;
         admin::print_levels(db, self.out)
     }
 }
@@ -263,36 +267,38 @@ fn bytes(db: &Db) -> u64 {
 impl Guide<'_> {
     /// Shows that a flipped bit in the WAL keeps a store from opening, and that a flipped bit in an
     /// SSTable fails the reads of that block.
-    fn damage(&mut self, place: &TourDir) -> Outcome {
+    fn damage(&mut self, place: &TourDir) -> CliResult {
         self.title("Damage: flip one bit in a copy, first in the log, then in a table")?;
         let copy = place.copy("log-damaged")?;
         flip_in_log(&copy, &writer::crash_key(0))?;
-        let log = self.refused(&copy, Db::open(&copy).map(drop))?;
+        let log = self.expect_corruption(&copy, Db::open(&copy).map(drop))?;
         let copy = place.copy("table-damaged")?;
         let tables = files(&copy, "sst")?;
         let table = tables
             .first()
             .ok_or_else(|| CommandError::Damaged(format!("{} has no table", copy.display())))?;
         flip(table, |bytes| Some(bytes.len() / 2))?;
-        let mut right = 0;
-        let scanned = compare(&Db::open(&place.store)?, &Db::open(&copy)?, &mut right);
-        let table = self.refused(&copy, scanned)?;
-        self.say(&format!("a scan first returned {right} pairs, each as it was written"))?;
+        let mut matching = 0;
+        let scanned = compare(&Db::open(&place.store)?, &Db::open(&copy)?, &mut matching);
+        let table = self.expect_corruption(&copy, scanned)?;
+        self.print_note(&format!(
+            "a scan first returned {matching} pairs, each as it was written"
+        ))?;
         Ok(log.combine(table))
     }
 
     /// Prints the expected corruption error. Any other result fails the tour.
-    fn refused(&mut self, copy: &Path, result: Result<(), Error>) -> Outcome {
+    fn expect_corruption(&mut self, copy: &Path, result: Result<(), Error>) -> CliResult {
         match result {
             Err(error @ Error::Corruption(_)) => {
                 // The directory is temporary and differs from tour to tour.
                 let text = error.to_string();
-                self.say(&text.replace(&format!("{}/", copy.display()), ""))?;
+                self.print_note(&text.replace(&format!("{}/", copy.display()), ""))?;
                 Ok(Status::Done)
             }
             Err(other) => Err(other.into()),
             Ok(()) => {
-                self.say("A FLIPPED BIT WENT UNNOTICED")?;
+                self.print_note("A FLIPPED BIT WENT UNNOTICED")?;
                 Ok(Status::Damage)
             }
         }
@@ -301,19 +307,19 @@ impl Guide<'_> {
 
 /// Scans both stores and counts the matching pairs. Stops when a scan ends or fails, or when a pair
 /// differs, which must not happen.
-fn compare(whole: &Db, copy: &Db, right: &mut u64) -> Result<(), Error> {
-    for (expected, found) in whole.iter().zip(copy.iter()) {
+fn compare(original: &Db, copy: &Db, matching: &mut u64) -> Result<(), Error> {
+    for (expected, found) in original.iter().zip(copy.iter()) {
         let (expected, found) = (expected?, found?);
         if (&expected.0, &*expected.1) != (&found.0, &*found.1) {
             return Ok(());
         }
-        *right += 1;
+        *matching += 1;
     }
     Ok(())
 }
 
 /// The files in a directory with this extension, sorted by name.
-fn files(dir: &Path, extension: &str) -> Outcome<Vec<PathBuf>> {
+fn files(dir: &Path, extension: &str) -> CliResult<Vec<PathBuf>> {
     let entries = fs::read_dir(dir).map_err(CommandError::file("read", dir))?;
     let paths = entries.flatten().map(|entry| entry.path());
     let mut found: Vec<_> =
@@ -323,7 +329,7 @@ fn files(dir: &Path, extension: &str) -> Outcome<Vec<PathBuf>> {
 }
 
 /// Flips a bit in the first occurrence of the key in a WAL file.
-fn flip_in_log(dir: &Path, key: &str) -> Outcome<()> {
+fn flip_in_log(dir: &Path, key: &str) -> CliResult<()> {
     for path in files(dir, "wal")? {
         if flip(&path, |bytes| bytes.windows(key.len()).position(|it| it == key.as_bytes()))? {
             return Ok(());
@@ -333,7 +339,7 @@ fn flip_in_log(dir: &Path, key: &str) -> Outcome<()> {
 }
 
 /// Flips a bit in the byte of a file that `place` selects. Returns false if it selects no byte.
-fn flip(path: &Path, place: impl FnOnce(&[u8]) -> Option<usize>) -> Outcome<bool> {
+fn flip(path: &Path, place: impl FnOnce(&[u8]) -> Option<usize>) -> CliResult<bool> {
     let mut bytes = fs::read(path).map_err(CommandError::file("read", path))?;
     let Some(at) = place(&bytes) else { return Ok(false) };
     bytes[at] ^= 1;
@@ -347,42 +353,43 @@ const LINES_MAX: usize = 8;
 const TOOLS: [&str; 3] = ["beach-manifest", "beach-walDump", "beach-sstDump"];
 
 impl Guide<'_> {
-    fn look_inside(&mut self, place: &TourDir) -> Outcome<()> {
+    fn look_inside(&mut self, place: &TourDir) -> CliResult<()> {
         self.title("Look inside: every file can be dumped on its own, without a lock")?;
         let store = &place.store;
         for tool in TOOLS {
             match dump(tool, store) {
                 Some(lines) => self.show_dump(tool, place, &lines)?,
-                None => self.say(&format!("{tool} {}", shown(place)))?,
+                None => self.print_note(&format!("{tool} {}", display_dir(place)))?,
             }
         }
         if !place.keep {
-            self.say("beach tour --dir DIR builds the same store and keeps it; then try:")?;
+            self.print_note("beach tour --dir DIR builds the same store and keeps it; then try:")?;
         }
-        self.say(&format!("beach --db {} scan --prefix 1F3", shown(place)))?;
-        self.say(&format!("beach --db {} lsm", shown(place)))
+        self.print_note(&format!("beach --db {} scan --prefix 1F3", display_dir(place)))?;
+        self.print_note(&format!("beach --db {} lsm", display_dir(place)))
     }
 
-    fn show_dump(&mut self, tool: &str, place: &TourDir, lines: &[String]) -> Outcome<()> {
-        self.orderly.check()?;
-        let command = format!("{tool} {}", shown(place));
-        let text = lines.join("\n").replace(&place.store.display().to_string(), &shown(place));
+    fn show_dump(&mut self, tool: &str, place: &TourDir, lines: &[String]) -> CliResult<()> {
+        self.shutdown.check()?;
+        let command = format!("{tool} {}", display_dir(place));
+        let text =
+            lines.join("\n").replace(&place.store.display().to_string(), &display_dir(place));
         if self.out.is_json() {
             return self.out.report(fields!("output", step: self.step, command, text));
         }
-        self.say(&format!("$ {command}"))?;
+        self.print_note(&format!("$ {command}"))?;
         for line in text.lines().take(LINES_MAX) {
-            self.say(&format!("  {line}"))?;
+            self.print_note(&format!("  {line}"))?;
         }
         match lines.len().saturating_sub(LINES_MAX) {
             0 => Ok(()),
-            more => self.say(&format!("  … and {more} more lines")),
+            more => self.print_note(&format!("  … and {more} more lines")),
         }
     }
 }
 
 /// The store's directory, or a placeholder for a temporary one.
-fn shown(place: &TourDir) -> String {
+fn display_dir(place: &TourDir) -> String {
     if place.keep { place.store.display().to_string() } else { "DIR".to_owned() }
 }
 
@@ -404,8 +411,8 @@ struct TourDir {
 }
 
 impl TourDir {
-    fn choose(named: Option<&Path>) -> Outcome<TourDir> {
-        if let Some(dir) = named.filter(|dir| scratch::is_taken(dir)) {
+    fn choose(named: Option<&Path>) -> CliResult<TourDir> {
+        if let Some(dir) = named.filter(|dir| scratch::is_non_empty(dir)) {
             let text = format!("{} is not empty; the tour needs a new one", dir.display());
             return Err(CommandError::Usage(text));
         }
@@ -415,7 +422,7 @@ impl TourDir {
     }
 
     /// Copies the store, to damage the copy.
-    fn copy(&self, name: &str) -> Outcome<PathBuf> {
+    fn copy(&self, name: &str) -> CliResult<PathBuf> {
         let copy = self.scratch.0.join(name);
         let failed = || CommandError::file("make", &copy);
         std::fs::create_dir(&copy).map_err(failed())?;
@@ -436,7 +443,7 @@ mod tests {
     fn the_data_is_what_the_tour_says() {
         assert_eq!(pairs().count(), DATA.lines().count());
         assert!(pairs().all(|(key, _)| u32::from_str_radix(key, 16).is_ok()));
-        let name = |wanted| pairs().find(|(key, _)| *key == wanted).map(|(_, value)| value);
+        let name = |code_point| pairs().find(|(key, _)| *key == code_point).map(|(_, value)| value);
         assert!(name("1F3D6").unwrap().starts_with("BEACH WITH UMBRELLA;"));
         assert!(name("1F3D7").is_some());
     }
@@ -444,7 +451,7 @@ mod tests {
     /// The compaction step changes the two characters that it reads.
     #[test]
     fn the_letter_and_the_sign_are_among_those_that_change() {
-        let line = |wanted| pairs().find(|(key, _)| *key == wanted).map(|(_, value)| value);
+        let line = |code_point| pairs().find(|(key, _)| *key == code_point).map(|(_, value)| value);
         assert!(line(LETTER).unwrap().starts_with("LATIN "));
         assert!(line(SIGN).unwrap().starts_with("BRAILLE "));
     }

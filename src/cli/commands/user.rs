@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use super::input;
-use crate::cli::{Args, CommandError, Outcome, Output, Status, fields};
+use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Role, User};
@@ -35,42 +35,42 @@ pub(crate) struct UserArgs {
 }
 
 /// Adds a user to the file, replacing one with the same name, or removes it.
-pub(super) fn user(args: &Args, wanted: &UserArgs, out: &mut Output) -> Outcome {
+pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResult {
     let decode = |prefix| args.common.decode("--prefix", prefix);
-    let prefixes = wanted.prefixes.iter().map(|it| decode(it)).collect::<Outcome<Vec<_>>>()?;
-    let own = wanted.password_file.as_deref().map(first_line).transpose()?;
+    let prefixes = options.prefixes.iter().map(|it| decode(it)).collect::<CliResult<Vec<_>>>()?;
+    let own = options.password_file.as_deref().map(read_password).transpose()?;
     let new = || {
         let runtime = ThreadRuntime::default();
         format!("{:016x}{:016x}", runtime.random_u64(), runtime.random_u64())
     };
     let password = own.clone().unwrap_or_else(new);
-    let before = match File::open(&wanted.file).and_then(saved::read) {
+    let before = match File::open(&options.file).and_then(saved::read) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        read => read.map_err(CommandError::file("read", &wanted.file))?,
+        read => read.map_err(CommandError::file("read", &options.file))?,
     };
-    let is_other = |line: &&str| line.split_ascii_whitespace().next() != Some(&wanted.name);
+    let is_other = |line: &&str| line.split_ascii_whitespace().next() != Some(&options.name);
     let old = before.lines().find(|line| !is_other(line)).and_then(|line| User::parse(line).ok());
-    let role = wanted.role.or(old.as_ref().map(|old| old.role)).unwrap_or(Role::Write);
+    let role = options.role.or(old.as_ref().map(|old| old.role)).unwrap_or(Role::Write);
     let prefixes = match old {
         Some(old) if prefixes.is_empty() => old.prefixes,
         _ => prefixes.into_iter().filter(|prefix| !prefix.is_empty()).collect(),
     };
-    let user = User::new(&wanted.name, role, prefixes, password.as_bytes());
+    let user = User::new(&options.name, role, prefixes, password.as_bytes());
     let line = user.map_err(CommandError::Usage)?.line() + "\n";
     let others: String = before.lines().filter(is_other).flat_map(|line| [line, "\n"]).collect();
-    if wanted.remove && before.lines().all(|line| is_other(&line)) {
-        return out.end(Status::Negative, fields!(user: &wanted.name));
+    if options.remove && before.lines().all(|line| is_other(&line)) {
+        return out.end(Status::Negative, fields!(user: &options.name));
     }
-    write_secret(&wanted.file, &(others + if wanted.remove { "" } else { &line }))?;
-    let shown = Some(password).filter(|_| own.is_none() && !wanted.remove);
+    write_secret(&options.file, &(others + if options.remove { "" } else { &line }))?;
+    let shown = Some(password).filter(|_| own.is_none() && !options.remove);
     if let Some(password) = &shown {
         out.line(password)?;
     }
-    out.end(Status::Done, fields!(user: &wanted.name, password: shown))
+    out.end(Status::Done, fields!(user: &options.name, password: shown))
 }
 
 /// The password in the first line of a file.
-pub(super) fn first_line(file: &Path) -> Outcome<String> {
+pub(super) fn read_password(file: &Path) -> CliResult<String> {
     let bytes = input::read(file, 4096)?;
     let text = saved::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
     let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
@@ -86,7 +86,7 @@ pub(super) fn first_line(file: &Path) -> Outcome<String> {
 
 /// Atomically replaces a file with secrets. It keeps the old file's owner and permissions; a new file is readable only by
 /// its owner.
-pub(super) fn write_secret(file: &Path, text: &str) -> Outcome<()> {
+pub(super) fn write_secret(file: &Path, text: &str) -> CliResult<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
     let new = PathBuf::from(new);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::verdict;
 use crate::Error;
-use crate::cli::{ByteString, CommandError, Dump, Outcome, Status, fields, finding};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::foreign::written::{Dialect, ForeignJournal, ForeignJournals};
 use crate::inspect::frames::Hole;
@@ -14,7 +14,7 @@ use crate::vfs::os::OsVfs;
 
 /// Fails if the path is another engine's WAL, manifest or directory. `what` names the feature that
 /// supports only BeachDB's files.
-pub(super) fn refuse(path: &Path, what: &str) -> Outcome<()> {
+pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
     let Some(found) = ForeignJournals::of(&OsVfs, path)? else { return Ok(()) };
     let engines = found.files.first().map_or("another engine".to_owned(), engines);
     let detail = format!("{engines} wrote it, and {what} is only for BeachDB's own");
@@ -31,20 +31,20 @@ fn engines(journal: &ForeignJournal) -> String {
 impl Dump<'_> {
     /// Dumps the foreign files of this kind at `path`, including obsolete files if `with_old` is
     /// set. Returns false if the path is not foreign, so the caller must handle it.
-    pub(super) fn journals(
+    pub(super) fn dump_foreign_files(
         &mut self,
         path: &Path,
         (kind, with_old): (FileKind, bool),
-        mut one: impl FnMut(&mut Dump<'_>, &ForeignJournal, &ForeignJournals) -> Outcome<bool>,
-    ) -> Outcome<bool> {
+        mut dump_file: impl FnMut(&mut Dump<'_>, &ForeignJournal, &ForeignJournals) -> CliResult<bool>,
+    ) -> CliResult<bool> {
         let all = match ForeignJournals::of(&self.vfs, path) {
             Ok(None) => return Ok(false),
             Ok(Some(all)) => all,
-            Err(error) => return self.failed(error).map(|()| true),
+            Err(error) => return self.report_failure(error).map(|()| true),
         };
-        let is_wanted = |it: &&ForeignJournal| it.source.is_log == (kind == FileKind::Wal);
+        let has_kind = |it: &&ForeignJournal| it.source.is_log == (kind == FileKind::Wal);
         if let [other] = &all.files[..]
-            && !is_wanted(&other)
+            && !has_kind(&other)
             && other.file.path() == path
         {
             let (what, tool) = if other.source.is_log {
@@ -55,11 +55,11 @@ impl Dump<'_> {
             let detail =
                 format!("it is a {what} of {}; run: {tool} {}", engines(other), path.display());
             let error = Error::NotOurs { path: path.to_owned(), expected: kind.name(), detail };
-            return self.failed(error).map(|()| true);
+            return self.report_failure(error).map(|()| true);
         }
-        let wanted = || all.files.iter().filter(is_wanted).filter(|it| it.is_live || with_old);
+        let selected = || all.files.iter().filter(has_kind).filter(|it| it.is_live || with_old);
         // Skip findings in the files to be dumped, because their dumps report them.
-        let is_elsewhere = |found: &&Finding| wanted().all(|it| it.file.path() != found.path);
+        let is_elsewhere = |found: &&Finding| selected().all(|it| it.file.path() != found.path);
         let lost = all.lost_logs.iter().filter(|_| kind == FileKind::Wal);
         for found in
             all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost)
@@ -68,11 +68,11 @@ impl Dump<'_> {
             self.out.error(found);
             self.finding(Some(found))?;
         }
-        for journal in wanted() {
+        for journal in selected() {
             self.out.engine = if let [only] = journal.engines[..] { Some(only.id()) } else { None };
-            match one(self, journal, &all) {
-                Ok(is_sound) => self.read(is_sound),
-                Err(CommandError::Engine(error)) => self.failed(error)?,
+            match dump_file(self, journal, &all) {
+                Ok(is_intact) => self.count_file(is_intact),
+                Err(CommandError::Engine(error)) => self.report_failure(error)?,
                 Err(failure) => return Err(failure),
             }
         }
@@ -80,7 +80,7 @@ impl Dump<'_> {
     }
 
     /// Prints the first line about a file, and returns its size.
-    pub(super) fn journal_header(&mut self, journal: &ForeignJournal) -> Outcome<u64> {
+    pub(super) fn journal_header(&mut self, journal: &ForeignJournal) -> CliResult<u64> {
         let (path, size, number) =
             (journal.file.path(), journal.file.size()?, journal.source.number);
         let kind = if journal.source.is_log { FileKind::Wal } else { FileKind::Manifest };
@@ -101,7 +101,7 @@ impl Dump<'_> {
         &mut self,
         part: &ForeignPart<'_>,
         totals: &mut LogTotals,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         match *part {
             ForeignPart::Hole(ref hole) => self.counted_hole(hole, totals),
             ForeignPart::Unused(offset, size) => self.unused(offset, size),
@@ -116,7 +116,7 @@ impl Dump<'_> {
         }
     }
 
-    pub(super) fn counted_hole(&mut self, hole: &Hole, totals: &mut LogTotals) -> Outcome<()> {
+    pub(super) fn counted_hole(&mut self, hole: &Hole, totals: &mut LogTotals) -> CliResult<()> {
         totals.damaged += u64::from(hole.is_damage());
         totals.torn += u64::from(!hole.is_damage());
         totals.ops_missing += hole.ops_missing().unwrap_or(0);
@@ -131,7 +131,7 @@ impl Dump<'_> {
         (record, damage): (&ForeignRecord<'_>, Option<&Finding>),
         content: std::fmt::Arguments<'_>,
         (t, more): (&str, impl serde::Serialize),
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         let ForeignRecord { offset, size, is_skipped, .. } = *record;
         self.out.report(fields!(
             t,

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{Dump, journal};
 use crate::FileNumber;
-use crate::cli::{CommandError, Common, Outcome, Output, fields, finding, plural};
+use crate::cli::{CliResult, CommandError, Common, Output, fields, finding, plural};
 use crate::inspect::frames::Expect;
 use crate::inspect::manifest::history::{HistoryTotals, ManifestHistory, MissingEdits, Moment};
 use crate::inspect::manifest::{ManifestItem, read_manifest};
@@ -111,12 +111,15 @@ pub(crate) struct HistoryArgs {
 }
 
 impl HistoryArgs {
-    fn path(&self) -> Outcome<&Path> {
-        self.path.as_deref().filter(|path| !path.as_os_str().is_empty()).ok_or_else(unnamed)
+    fn path(&self) -> CliResult<&Path> {
+        self.path
+            .as_deref()
+            .filter(|path| !path.as_os_str().is_empty())
+            .ok_or_else(no_manifest_error)
     }
 }
 
-fn unnamed() -> CommandError {
+fn no_manifest_error() -> CommandError {
     CommandError::Usage("no manifest named; give DIR|FILE or set BEACH_DB=DIR".to_owned())
 }
 
@@ -129,7 +132,7 @@ fn file_number(text: &str) -> Result<FileNumber, String> {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> Outcome {
+pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let Some(verb) = &args.verb else { return dump(args, out) };
     if !args.paths.is_empty() || args.at.is_some() || args.history {
         let what = "DIR|FILE and options go after the command, as in: beach-manifest lsm shop";
@@ -137,9 +140,11 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> Outcome {
     }
     if let ManifestVerb::Lsm { at, target } = verb {
         let (mut dump, mut counts) = (Dump::new(out), EditCounts::default());
-        if dump.journals(target.path()?, (FileKind::Manifest, false), |dump, manifest, _| {
-            foreign::dump(dump, manifest, (*at, false), &mut counts)
-        })? {
+        if dump.dump_foreign_files(
+            target.path()?,
+            (FileKind::Manifest, false),
+            |dump, manifest, _| foreign::dump(dump, manifest, (*at, false), &mut counts),
+        )? {
             return dump.end(counts);
         }
     }
@@ -156,9 +161,9 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> Outcome {
 }
 
 /// Opens the history of a store or of one manifest.
-fn open(dump: &Dump<'_>, target: &HistoryArgs) -> Outcome<ManifestHistory> {
+fn open(dump: &Dump<'_>, target: &HistoryArgs) -> CliResult<ManifestHistory> {
     let path = target.path()?;
-    journal::refuse(path, "every command but lsm")?;
+    journal::reject_foreign(path, "every command but lsm")?;
     if store::is_dir(&dump.vfs, path) {
         return Ok(ManifestHistory::of_store(&dump.vfs, path)?);
     }
@@ -169,21 +174,21 @@ fn open(dump: &Dump<'_>, target: &HistoryArgs) -> Outcome<ManifestHistory> {
 struct HistoryEnd {
     state: State,
     /// Whether the last edits could not be read.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 /// Reads the history, reports missing edits and corruption, and passes every event to `on_event`.
-fn tell(
+fn read_history(
     dump: &mut Dump<'_>,
     target: &HistoryArgs,
-    hear: &mut dyn FnMut(&Moment<'_>),
-) -> Outcome<HistoryEnd> {
+    on_event: &mut dyn FnMut(&Moment<'_>),
+) -> CliResult<HistoryEnd> {
     let history = open(dump, target)?;
-    let mut is_cut = false;
+    let mut is_truncated = false;
     let mut edits = 0;
     let mut progress = dump.out.count_bar("edits", None);
-    let totals: HistoryTotals = history.read(&mut |moment| {
-        match &moment {
+    let totals: HistoryTotals = history.read(&mut |event| {
+        match &event {
             Moment::Finding(found) => {
                 dump.status = dump.status.combine(finding::status(found));
                 dump.finding(Some(found))?;
@@ -192,7 +197,7 @@ fn tell(
                 }
             }
             Moment::MissingEdits(gap) => {
-                is_cut |= gap.last.is_none();
+                is_truncated |= gap.last.is_none();
                 self::gap(dump, *gap)?;
             }
             Moment::Manifest(_) => {}
@@ -201,15 +206,15 @@ fn tell(
                 progress.set(edits);
             }
         }
-        hear(&moment);
+        on_event(&event);
         Ok::<(), CommandError>(())
     })?;
     drop(progress);
-    Ok(HistoryEnd { state: totals.state, is_cut })
+    Ok(HistoryEnd { state: totals.state, is_truncated })
 }
 
 /// Reports which edits are missing.
-fn gap(dump: &mut Dump<'_>, gap: MissingEdits) -> Outcome<()> {
+fn gap(dump: &mut Dump<'_>, gap: MissingEdits) -> CliResult<()> {
     if !dump.out.is_json() {
         dump.out.hint(gap_text(gap));
     }
@@ -241,30 +246,30 @@ struct EditCounts {
 }
 
 /// Dumps every edit.
-fn dump(args: &ManifestArgs, out: &mut Output) -> Outcome {
+fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let mut paths = args.paths.clone();
     let named = std::env::var_os("BEACH_DB").filter(|name| !name.is_empty());
     if paths.is_empty() {
-        paths.push(named.map(PathBuf::from).ok_or_else(unnamed)?);
+        paths.push(named.map(PathBuf::from).ok_or_else(no_manifest_error)?);
     }
-    let whole = args.history || args.at.is_some();
+    let with_history = args.history || args.at.is_some();
     let mut dump = Dump::new(out);
     let mut counts = EditCounts::default();
     let mut is_found = false;
     for path in &paths {
         // Each foreign manifest numbers its own edits.
-        let wanted = (FileKind::Manifest, args.history && args.at.is_none());
-        if dump.journals(path, wanted, |dump, manifest, _| {
+        let selection = (FileKind::Manifest, args.history && args.at.is_none());
+        if dump.dump_foreign_files(path, selection, |dump, manifest, _| {
             foreign::dump(dump, manifest, (args.at, true), &mut counts)
         })? {
             is_found = args.at.is_some();
             continue;
         }
-        dump.all(
+        dump.dump_paths(
             std::slice::from_ref(path),
             |live| {
                 let current = live.manifest.map(|path| (path, live.manifest_expect));
-                let Some((path, _)) = current.as_ref().filter(|_| whole) else {
+                let Some((path, _)) = current.as_ref().filter(|_| with_history) else {
                     return current.into_iter().collect();
                 };
                 let dir = path.parent().unwrap_or(Path::new("."));
@@ -280,26 +285,26 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> Outcome {
                 if is_found {
                     return Ok(true);
                 }
-                one(dump, file, &expect, args.at, &mut counts, &mut is_found)
+                dump_manifest(dump, file, &expect, args.at, &mut counts, &mut is_found)
             },
         )?;
     }
-    if let Some(at) = args.at.filter(|_| !is_found && !dump.is_cut) {
-        dump.out.finish()?;
+    if let Some(at) = args.at.filter(|_| !is_found && !dump.is_incomplete) {
+        dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(Some(at)));
     }
     dump.end(counts)
 }
 
 /// Dumps the edits of one manifest, up to `at`.
-fn one(
+fn dump_manifest(
     dump: &mut Dump<'_>,
     file: &dyn File,
     expect: &Expect,
     at: Option<u64>,
     counts: &mut EditCounts,
     is_found: &mut bool,
-) -> Outcome<bool> {
+) -> CliResult<bool> {
     let (mut state, mut end, mut shown) = (State::default(), 0, 0);
     let totals = read_manifest(file, expect, &mut |item| {
         if *is_found {
@@ -336,7 +341,7 @@ fn one(
     Ok(totals.damaged == 0)
 }
 
-fn print(dump: &mut Dump<'_>, item: &ManifestItem<'_>) -> Outcome<()> {
+fn print(dump: &mut Dump<'_>, item: &ManifestItem<'_>) -> CliResult<()> {
     match item {
         ManifestItem::Header(header) => dump.header(header),
         ManifestItem::Hole(hole) => dump.hole(hole),
@@ -358,7 +363,7 @@ mod tests {
     /// Global options work before and after the command; a file can be given by its number or any of
     /// its names.
     #[test]
-    fn commands_are_told_from_paths() {
+    fn commands_are_distinguished_from_paths() {
         for line in [&["--json", "file", "7", "shop"][..], &["file", "7", "shop", "--json"]] {
             let args = parsed(line).expect("it parses");
             assert!(args.common.json && args.paths.is_empty());

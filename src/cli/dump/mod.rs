@@ -18,7 +18,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::cli::{
-    ByteString, CommandError, KeyFields, Outcome, Output, Status, args, fields, finding, plural,
+    ByteString, CliResult, CommandError, KeyFields, Output, Status, args, fields, finding, plural,
     run_parsed, waiting,
 };
 use crate::inspect::frames::{FileHeader, Hole};
@@ -59,48 +59,48 @@ pub(crate) struct Dump<'o> {
     /// Files read to their end.
     files: u64,
     /// Whether a file could not be read to its end.
-    is_cut: bool,
+    is_incomplete: bool,
     /// Findings in files that are not dumped, still to be printed.
     elsewhere: Vec<Finding>,
 }
 
 impl<'o> Dump<'o> {
     fn new(out: &'o mut Output) -> Dump<'o> {
-        let (status, files, is_cut, elsewhere) = (Status::Done, 0, false, Vec::new());
-        Dump { out, vfs: OsVfs, status, files, is_cut, elsewhere }
+        let (status, files, is_incomplete, elsewhere) = (Status::Done, 0, false, Vec::new());
+        Dump { out, vfs: OsVfs, status, files, is_incomplete, elsewhere }
     }
 
     /// Dumps each of the paths; `pick` chooses from the live files of a directory.
-    fn all<X: Default>(
+    fn dump_paths<X: Default>(
         &mut self,
         paths: &[PathBuf],
         pick: impl Fn(Live) -> Vec<(PathBuf, X)>,
-        mut one: impl FnMut(&mut Dump<'_>, &dyn File, X) -> Outcome<bool>,
-    ) -> Outcome<()> {
+        mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, X) -> CliResult<bool>,
+    ) -> CliResult<()> {
         for path in paths {
-            let targets = self.targets(path, &pick);
-            self.each(targets, &mut one)?;
+            let targets = self.open_targets(path, &pick);
+            self.dump_files(targets, &mut dump_file)?;
         }
         Ok(())
     }
 
     /// Dumps the files that one path expands to.
-    fn each<X>(
+    fn dump_files<X>(
         &mut self,
         targets: Result<Vec<OpenedFile<X>>>,
-        mut one: impl FnMut(&mut Dump<'_>, &dyn File, X) -> Outcome<bool>,
-    ) -> Outcome<()> {
+        mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, X) -> CliResult<bool>,
+    ) -> CliResult<()> {
         let targets = match targets {
             Ok(targets) => targets,
-            Err(error) => return self.failed(error),
+            Err(error) => return self.report_failure(error),
         };
         for found in std::mem::take(&mut self.elsewhere) {
             self.finding(Some(&found))?;
         }
         for (file, extra) in targets {
-            match file.map_err(CommandError::from).and_then(|file| one(self, &*file, extra)) {
-                Ok(is_sound) => self.read(is_sound),
-                Err(CommandError::Engine(error)) => self.failed(error)?,
+            match file.map_err(CommandError::from).and_then(|file| dump_file(self, &*file, extra)) {
+                Ok(is_intact) => self.count_file(is_intact),
+                Err(CommandError::Engine(error)) => self.report_failure(error)?,
                 Err(failure) => return Err(failure),
             }
         }
@@ -111,20 +111,20 @@ impl<'o> Dump<'o> {
     fn tables(
         &mut self,
         paths: &[PathBuf],
-        mut one: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> Outcome<bool>,
-    ) -> Outcome<()> {
+        mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool>,
+    ) -> CliResult<()> {
         paths.iter().try_for_each(|path| {
             let targets = match self.is_foreign_store(path) {
                 true => self.foreign_tables(path),
-                false => self.targets(path, &|live| live.tables),
+                false => self.open_targets(path, &|live| live.tables),
             };
-            self.each(targets, &mut one)
+            self.dump_files(targets, &mut dump_file)
         })
     }
 
     /// Opens the files that a path expands to. All files are opened before the first is read, so a
     /// writer can safely remove them meanwhile.
-    fn targets<X: Default>(
+    fn open_targets<X: Default>(
         &mut self,
         path: &Path,
         pick: &impl Fn(Live) -> Vec<(PathBuf, X)>,
@@ -133,7 +133,7 @@ impl<'o> Dump<'o> {
             let file = self.vfs.open(path, Access::Read);
             return Ok(vec![(file, X::default())]);
         }
-        let (findings, shown, targets) = waiting::while_moved(|| {
+        let (findings, shown, targets) = waiting::retry_while_moved(|| {
             let mut live = store::live(&self.vfs, path)?;
             let findings = std::mem::take(&mut live.findings);
             let (mut shown, mut targets) = (Vec::new(), Vec::new());
@@ -158,42 +158,42 @@ impl<'o> Dump<'o> {
     }
 
     /// Counts a file that was read to its end.
-    fn read(&mut self, is_sound: bool) {
+    fn count_file(&mut self, is_intact: bool) {
         self.files += 1;
-        if !is_sound {
+        if !is_intact {
             self.status = self.status.combine(Status::Damage);
         }
     }
 
     /// Reports a file that could not be read to its end.
-    fn failed(&mut self, error: Error) -> Outcome<()> {
-        self.out.finish()?;
+    fn report_failure(&mut self, error: Error) -> CliResult<()> {
+        self.out.flush_stdout()?;
         self.status = self.status.combine(Status::of(&error));
-        self.is_cut = true;
+        self.is_incomplete = true;
         self.out.error(error);
         Ok(())
     }
 
     /// Ends the dump with the totals of all files.
-    fn end(self, sums: impl Serialize) -> Outcome {
-        if !self.is_cut {
+    fn end(self, sums: impl Serialize) -> CliResult {
+        if !self.is_incomplete {
             self.out.summary(fields!(files: self.files, ..sums))?;
         }
         Ok(self.status)
     }
 
     /// Prints the last line about a file.
-    fn end_of_file(&mut self, path: &Path, counts: &str, damaged: u64) -> Outcome<()> {
+    fn end_of_file(&mut self, path: &Path, counts: &str, damaged: u64) -> CliResult<()> {
         let damage =
             if damaged == 0 { "no damage".to_owned() } else { plural(damaged, "damaged place") };
         self.out.line(format!("{}: {counts}, {damage}", path.display()))?;
-        self.complain(path, damaged)
+        self.report_corrupt_file(path, damaged)
     }
 
     /// Reports on standard error that a dumped file is corrupt.
-    fn complain(&mut self, path: &Path, damaged: u64) -> Outcome<()> {
+    fn report_corrupt_file(&mut self, path: &Path, damaged: u64) -> CliResult<()> {
         if damaged > 0 {
-            self.out.finish()?;
+            self.out.flush_stdout()?;
             let places = plural(damaged, "damaged place");
             self.out.error(format!("{} has {places}, shown above", path.display()));
         }
@@ -231,7 +231,7 @@ impl<'o> Dump<'o> {
                 line.extend_from_slice(b" = \"");
                 self.out.value_into(line, value);
                 line.push(b'"');
-                line.extend_from_slice(described(attributes).as_bytes());
+                line.extend_from_slice(attributes_text(attributes).as_bytes());
             }
             Some(ValueKind::DeleteRange) => {
                 let _ = match Keyspace::split_end(entry.key, entry.value) {
@@ -243,7 +243,7 @@ impl<'o> Dump<'o> {
         }
     }
 
-    fn header(&mut self, header: &FileHeader) -> Outcome<()> {
+    fn header(&mut self, header: &FileHeader) -> CliResult<()> {
         self.out.report(fields!(
             "header",
             path: ByteString::of(&header.path),
@@ -271,7 +271,7 @@ impl<'o> Dump<'o> {
         self.out.line(format_args!("0x00000000       64 header  {}", verdict(damage)))
     }
 
-    fn hole(&mut self, hole: &Hole) -> Outcome<()> {
+    fn hole(&mut self, hole: &Hole) -> CliResult<()> {
         let Hole { offset, size, class, finding, flipped, seqno_before, seqno_after } = hole;
         self.out.report(fields!(
             "hole",
@@ -295,11 +295,11 @@ impl<'o> Dump<'o> {
 
     /// In NDJSON mode, prints a finding as its own line, after the part that it concerns. Does
     /// nothing in text mode.
-    fn finding(&mut self, found: Option<&Finding>) -> Outcome<()> {
+    fn finding(&mut self, found: Option<&Finding>) -> CliResult<()> {
         found.map_or(Ok(()), |found| finding::report(self.out, found))
     }
 
-    fn unused(&mut self, offset: u64, size: u64) -> Outcome<()> {
+    fn unused(&mut self, offset: u64, size: u64) -> CliResult<()> {
         self.out.report(fields!("unused", offset, size))?;
         self.out.line(format!("{offset:#010x} {size:>8} unused"))
     }
@@ -325,7 +325,7 @@ fn verdict(found: &Finding) -> String {
 }
 
 /// A value's attributes, printed after it: ` until 2026-12-17T20:00:00Z tag 7`.
-fn described(attributes: Attributes) -> String {
+fn attributes_text(attributes: Attributes) -> String {
     let Attributes { expires_ms, tag } = attributes;
     let expires = expires_ms.map_or(String::new(), |at| format!(" until {}", utc(at)));
     if tag == 0 { expires } else { format!("{expires} tag {tag}") }

@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::dump::wal::window::LogWindow;
 use crate::cli::dump::{journal, parse_offset};
-use crate::cli::{ByteString, CommandError, Common, Dump, Outcome, Output, Status, fields, plural};
+use crate::cli::{
+    ByteString, CliResult, CommandError, Common, Dump, Output, Status, fields, plural,
+};
 use crate::inspect::FileKind;
 use crate::inspect::frames::{self, Expect};
 use crate::inspect::region::{Purpose, Region};
@@ -93,14 +95,14 @@ pub(crate) enum WalVerb {
     },
 }
 
-pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
+pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     match &args.verb {
         Some(WalVerb::Salvage { bad, out: good, dry_run }) => {
-            journal::refuse(bad, "salvage")?;
+            journal::reject_foreign(bad, "salvage")?;
             return salvage(bad, good.as_deref().filter(|_| !dry_run), out);
         }
         Some(WalVerb::At { file, offset }) => {
-            journal::refuse(file, "explaining a byte")?;
+            journal::reject_foreign(file, "explaining a byte")?;
             return at(file, *offset, out);
         }
         None => {}
@@ -108,13 +110,15 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
     let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;
     let mut filter = RecordFilter::new(args.window, key, args.ops);
     if args.window.since.or(args.window.until).is_some() {
-        args.paths.iter().try_for_each(|path| journal::refuse(path, "selecting by time"))?;
+        args.paths
+            .iter()
+            .try_for_each(|path| journal::reject_foreign(path, "selecting by time"))?;
     }
     if args.follow || args.tail {
         if cfg!(not(unix)) {
             return Err(CommandError::needs_the_program());
         }
-        args.paths.iter().try_for_each(|path| journal::refuse(path, "following"))?;
+        args.paths.iter().try_for_each(|path| journal::reject_foreign(path, "following"))?;
         return follow::follow(args, &mut filter, out);
     }
     let mut dump = Dump::new(out);
@@ -122,25 +126,30 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> Outcome {
     let mut missing_upto = None;
     let mut open = foreign::OpenTransactions::new();
     for path in &args.paths {
-        if dump.journals(path, (FileKind::Wal, args.wants_old_logs()), |dump, log, store| {
-            let totals = foreign::dump(dump, (log, store.state.as_ref()), &mut filter, &mut open)?;
-            add(&mut all, &totals);
-            Ok(totals.damaged == 0)
-        })? {
+        if dump.dump_foreign_files(
+            path,
+            (FileKind::Wal, args.wants_old_logs()),
+            |dump, log, store| {
+                let totals =
+                    foreign::dump(dump, (log, store.state.as_ref()), &mut filter, &mut open)?;
+                add(&mut all, &totals);
+                Ok(totals.damaged == 0)
+            },
+        )? {
             continue;
         }
-        let mut one = |dump: &mut Dump<'_>, file: &dyn File, expect: Expect| {
+        let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: Expect| {
             dump_log(dump, (file, &expect), &mut filter, &mut all)
         };
         if !args.wants_old_logs() || !store::is_dir(&dump.vfs, path) {
-            dump.all(std::slice::from_ref(path), |live| live.logs, one)?;
+            dump.dump_paths(std::slice::from_ref(path), |live| live.logs, dump_file)?;
             continue;
         }
         let (logs, missing) = args.window.logs(path, &mut dump)?;
         missing_upto = missing_upto.max(missing);
         for log in logs {
-            let is_sound = one(&mut dump, &*log.file, log.expect)?;
-            dump.read(is_sound);
+            let is_intact = dump_file(&mut dump, &*log.file, log.expect)?;
+            dump.count_file(is_intact);
         }
     }
     let shown = filter.shown();
@@ -159,7 +168,7 @@ fn dump_log(
     (file, expect): (&dyn File, &Expect),
     filter: &mut RecordFilter,
     all: &mut LogTotals,
-) -> Outcome<bool> {
+) -> CliResult<bool> {
     let mut bar = dump.out.reading_bar("dump", Some(file.size()?));
     let totals = read_log(file, expect, &mut |item| {
         bar.set(item.extent().0);
@@ -181,7 +190,7 @@ fn add(all: &mut LogTotals, one: &LogTotals) {
     all.gaps += one.gaps;
 }
 
-fn at(path: &Path, offset: u64, out: &mut Output) -> Outcome {
+fn at(path: &Path, offset: u64, out: &mut Output) -> CliResult {
     let file = OsVfs.open(path, Access::Read)?;
     let found = frames::region_at(&*file, FileKind::Wal, &Expect::default(), offset)?;
     let Some(region) = found else {
@@ -210,32 +219,32 @@ fn region_line(region: &Region) -> String {
     format!("{part}: {name}{value} ({purpose}, {size} byte{s} from {offset:#x})")
 }
 
-fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> Outcome {
+fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> CliResult {
     let mut dump = Dump::new(out);
     let vfs = dump.vfs.clone();
     let bad = vfs.open(bad, Access::Read)?;
     let mut bar = dump.out.reading_bar("salvage", Some(bad.size()?));
     let expect = Expect::default();
-    let mut tell = |item: &LogItem<'_>| {
+    let mut on_item = |item: &LogItem<'_>| {
         bar.set(item.extent().0);
-        told(&mut dump, item)
+        print_salvage_item(&mut dump, item)
     };
     let good = written.map(|good| (&vfs as &dyn Vfs, good));
-    let salvaged = salvage::salvage::<CommandError>(&*bad, &expect, good, &mut tell)?;
+    let salvaged = salvage::salvage::<CommandError>(&*bad, &expect, good, &mut on_item)?;
     drop(bar);
     print_salvaged(dump.out, written, &salvaged)?;
     Ok(if salvaged.has_losses() { Status::Losses } else { Status::Done })
 }
 
 /// Prints an item of the WAL that is being salvaged, but only if it is the header or has a finding.
-fn told(dump: &mut Dump<'_>, item: &LogItem<'_>) -> Outcome<()> {
+fn print_salvage_item(dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> {
     if !matches!(item, LogItem::Header(_)) && item.finding().is_none() {
         return Ok(());
     }
     print::item(dump, item, &mut RecordFilter::new(LogWindow::default(), None, false))
 }
 
-fn print_salvaged(out: &mut Output, written: Option<&Path>, salvaged: &Salvaged) -> Outcome<()> {
+fn print_salvaged(out: &mut Output, written: Option<&Path>, salvaged: &Salvaged) -> CliResult<()> {
     let Salvaged { found, frames, batches, ops, gaps, lost_bytes, torn_bytes, size, .. } = salvaged;
     out.line(format_args!(
         "kept {} with {} of {} frames, {} left out, {} missing",
@@ -270,7 +279,7 @@ mod tests {
 
     /// Tries decimal, hexadecimal and invalid offsets.
     #[test]
-    fn offsets_are_read_in_both_ways() {
+    fn offsets_are_parsed_as_decimal_or_hexadecimal() {
         let parsed = |text: &str| parse_offset(text).ok();
         assert_eq!((parsed("98"), parsed("0x62"), parsed("0X62")), (Some(98), Some(98), Some(98)));
         for wrong in ["", "0x", "62h", "-1", "0x1g", "99999999999999999999"] {

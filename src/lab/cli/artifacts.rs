@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cli::{ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural};
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::lab::artifact::Artifact;
 use crate::lab::oracle::Broken;
 use crate::lab::{self, EarlyEnd, minimize};
@@ -28,7 +28,7 @@ pub(crate) struct ArtifactArgs {
 }
 
 /// Writes an artifact to a new file in a directory, and returns its path.
-pub(super) fn write(dir: &Path, artifact: &Artifact) -> Outcome<PathBuf> {
+pub(super) fn write(dir: &Path, artifact: &Artifact) -> CliResult<PathBuf> {
     let json = artifact.to_json();
     let text = format!("{json:#}\n");
     // The name is derived from the content: the same failure gives the same file.
@@ -41,7 +41,7 @@ pub(super) fn write(dir: &Path, artifact: &Artifact) -> Outcome<PathBuf> {
     Ok(path)
 }
 
-fn read(path: &Path) -> Outcome<Value> {
+fn read(path: &Path) -> CliResult<Value> {
     let text = fs::read_to_string(path).map_err(CommandError::file("read", path))?;
     serde_json::from_str(&text).map_err(|error| no_artifact(path, error))
 }
@@ -50,12 +50,12 @@ fn no_artifact(path: &Path, why: impl Display) -> CommandError {
     CommandError::Usage(format!("{} is not an artifact: {why}", path.display()))
 }
 
-fn parse(path: &Path) -> Outcome<Artifact> {
+fn parse(path: &Path) -> CliResult<Artifact> {
     Artifact::from_json(&read(path)?).map_err(|why| no_artifact(path, why))
 }
 
 /// Reproduces a failure. The exit status is 7 if it still fails.
-pub(super) fn replay(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
+pub(super) fn replay(wanted: &ArtifactArgs, out: &mut Output) -> CliResult {
     let json = read(&wanted.artifact)?;
     if is_of_kills(&json) {
         return replay_kills(&json, home(&wanted.artifact), out);
@@ -81,14 +81,14 @@ fn report(
     steps: usize,
     broken: Option<Broken>,
     out: &mut Output,
-) -> Outcome {
+) -> CliResult {
     let violations = u64::from(broken.is_some());
     out.report(fields!("replay", kind, cause, steps, ..broken))?;
     out.end(if violations > 0 { Status::Violated } else { Status::Done }, fields!(violations))
 }
 
 /// Rechecks the directory that a failed kill test left.
-fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> Outcome {
+fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> CliResult {
     let kept = lab::verify_kept(json, dir, &ThreadRuntime::default());
     let broken = violation(kept, "check the store")?.map(|(_, broken)| broken);
     let kind = json["kind"].as_str().unwrap_or_default();
@@ -101,7 +101,10 @@ fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> Outcome {
 
 /// Returns the violation and its cycle, if there is one. Any other failure becomes an error, with
 /// `what` as the attempted action.
-pub(super) fn violation(ended: Result<(), EarlyEnd>, what: &str) -> Outcome<Option<(u64, Broken)>> {
+pub(super) fn violation(
+    ended: Result<(), EarlyEnd>,
+    what: &str,
+) -> CliResult<Option<(u64, Broken)>> {
     match ended {
         Ok(()) => Ok(None),
         Err(EarlyEnd::Violation(cycle, broken)) => Ok(Some((cycle, broken))),
@@ -121,7 +124,7 @@ fn is_of_kills(json: &Value) -> bool {
 }
 
 /// Shrinks a failure and prints a test for it.
-pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
+pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> CliResult {
     if is_of_kills(&read(&wanted.artifact)?) {
         return Err(CommandError::Usage(
             "a run with real processes cannot be repeated, and so not be shrunk; beach-crash replay \
@@ -151,7 +154,7 @@ pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> Outcome {
 }
 
 /// Prints a summary of each artifact.
-pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> Outcome {
+pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> CliResult {
     let mut table = TextTable::new("artifact\tkind\tsteps\twhat\texpected\tfound");
     let mut artifacts = 0;
     for path in files(paths)? {
@@ -175,7 +178,7 @@ pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> Outcome {
 }
 
 /// Expands each directory in `paths` to the artifacts in it. Other paths are kept as they are.
-fn files(paths: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
+fn files(paths: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
     let is_ours =
         |name: &str| name == OF_KILLS || name.starts_with(PREFIX) && name.ends_with(".json");
     let mut files = Vec::new();

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::artifacts;
 use super::run::Profile;
-use crate::cli::{CommandError, Outcome, Output, Status, fields, plural, waiting};
+use crate::cli::{CliResult, CommandError, Output, Status, fields, plural, waiting};
 use crate::lab::artifact::{Artifact, Trial};
 use crate::lab::history::Setup;
 use crate::lab::oracle::guarded;
@@ -67,8 +67,8 @@ pub(super) fn seed_or_random(seed: Option<u64>) -> u64 {
 
 /// Rejects a non-empty directory, because the test would not know which content to expect.
 #[cfg(feature = "server")]
-pub(super) fn expect_empty(dir: &std::path::Path) -> Outcome<()> {
-    if crate::cli::scratch::is_taken(dir) {
+pub(super) fn expect_empty(dir: &std::path::Path) -> CliResult<()> {
+    if crate::cli::scratch::is_non_empty(dir) {
         let what = format!("{} is not empty; remove it, or name another directory", dir.display());
         return Err(CommandError::Usage(what));
     }
@@ -101,7 +101,7 @@ pub(super) fn play<T: Default + AddAssign + Send>(
     unknown: &Trial,
     setup: impl Fn(u64) -> Setup + Sync,
     task: impl Fn(&Setup, u64) -> Result<T, Box<Artifact>> + Sync,
-) -> Outcome<Ended<T, Box<Artifact>>> {
+) -> CliResult<Ended<T, Box<Artifact>>> {
     run(&wanted.extent, out, tasks, processors(), |number| {
         let setup = setup(number);
         guarded(|| task(&setup, number), |broken| unknown.clone().failed(&setup, broken))
@@ -118,7 +118,7 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     (label, count): (&'static str, u64),
     threads: usize,
     task: impl Fn(u64) -> Result<T, F> + Sync,
-) -> Outcome<Ended<T, F>> {
+) -> CliResult<Ended<T, F>> {
     let began = waiting::now();
     let mut progress = out.count_bar(label, Some(count));
     let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
@@ -167,12 +167,12 @@ pub(super) fn conclude<T>(
     sums: impl Serialize,
     met: &[(&str, u64)],
     out: &mut Output,
-) -> Outcome {
+) -> CliResult {
     let violations = u64::from(ended.failure.is_some());
     out.summary(fields!(seed: wanted.extent.seed, cycles, ..sums, violations))?;
     let missing = never_met(met);
     if ended.is_complete && cycles >= MANY && !missing.is_empty() {
-        out.finish()?;
+        out.flush_stdout()?;
         let what = format!("the campaign proves nothing: it met no {}", missing.join(", no "));
         return Err(CommandError::Vacuous(what));
     }
@@ -189,9 +189,9 @@ pub(super) fn never_met(met: &[(&str, u64)]) -> Vec<String> {
 
 /// Prints the violation, if any, and returns the exit status. Every campaign calls this after its
 /// summary.
-pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> Outcome {
+pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> CliResult {
     let Some(violation) = violation else { return Ok(Status::Done) };
-    out.finish()?;
+    out.flush_stdout()?;
     out.error(violation);
     Ok(Status::Violated)
 }

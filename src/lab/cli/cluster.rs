@@ -20,8 +20,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::campaign;
-use crate::cli::crew::ServerCrew;
-use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
+use crate::cli::crew::LocalCluster;
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
 use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, is_linear};
 use crate::runtime::processes::ProcessOrder;
@@ -79,14 +79,14 @@ struct HarmCounts {
 }
 
 /// Runs clients while injecting faults into the servers.
-pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
+pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> CliResult {
     if let Some(history) = &wanted.history {
         return look_again(history, out);
     }
     let dir = wanted.dir.as_deref().unwrap_or(Path::new("."));
     campaign::expect_empty(dir)?;
     let seed = campaign::seed_or_random(wanted.seed);
-    let orderly = Orderly::begin();
+    let orderly = ShutdownGuard::begin();
     let failed = CommandError::trying("run the servers");
     let networks = wanted.networks.then(|| ServerNetworks::make(wanted.servers)).transpose();
     let mut networks = networks.map_err(CommandError::trying("make networks for the servers"))?;
@@ -141,7 +141,7 @@ pub(super) fn run(wanted: &ClusterKillArgs, out: &mut Output) -> Outcome {
 
 /// Injects one random fault, heals it, and lets the cluster run undisturbed for a while.
 fn do_harm(
-    (crew, networks): (&ServerCrew, Option<&mut ServerNetworks>),
+    (crew, networks): (&LocalCluster, Option<&mut ServerNetworks>),
     dice: &mut SeededDice,
     harm: &mut HarmCounts,
     game: &Game,
@@ -161,13 +161,13 @@ fn do_harm(
             }
         }
         2 => {
-            crew.tell(victim, ProcessOrder::Pause);
+            crew.send_signal(victim, ProcessOrder::Pause);
             pause_below(3000, dice);
-            crew.tell(victim, ProcessOrder::Continue);
+            crew.send_signal(victim, ProcessOrder::Continue);
             harm.pauses += 1;
         }
         3 => {
-            crew.end(victim)?;
+            crew.shut_down(victim)?;
             harm.ends += 1;
             pause_below(500, dice);
             crew.restart(victim)?;
@@ -190,12 +190,12 @@ fn do_harm(
             pause_below(5000, dice);
             trouble_disk(crew.dir(victim), None)?;
             // The server may have shut down by itself. Restart it either way.
-            let _ = crew.end(victim);
+            let _ = crew.shut_down(victim);
             crew.restart(victim)?;
         }
         7 => {
             harm.replaced += 1;
-            crew.settle(HEALED_MAX, false)?;
+            crew.wait_until_ready(HEALED_MAX, false)?;
             let lost = crew.node(victim).to_string();
             crew.kill(victim);
             game.insist_on(&["RAFT", "REMOVE", &lost])?;
@@ -257,7 +257,7 @@ fn check(dir: &Path, round: u64, game: &Game) -> Result<(), Complaint> {
     Ok(())
 }
 
-fn look_again(file: &Path, out: &mut Output) -> Outcome {
+fn look_again(file: &Path, out: &mut Output) -> CliResult {
     let text = std::fs::read(file).map_err(CommandError::file("read", file))?;
     let history: Vec<ClientAction> = serde_json::from_slice(&text)
         .map_err(|error| CommandError::Usage(format!("{}: {error}", file.display())))?;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::campaign::{self, CampaignArgs, Ended, ExtentArgs, violations};
-use crate::cli::{Outcome, Output, TextTable, fields, plural};
+use crate::cli::{CliResult, Output, TextTable, fields, plural};
 use crate::lab::artifact::Trial;
 use crate::lab::crowd::{self, CrowdCounts};
 use crate::lab::damage::{self, DamageAnswers, DamageCounts};
@@ -15,7 +15,7 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
 /// Corrupts the files that many histories leave, and checks how the store responds.
-pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -> Outcome {
+pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -> CliResult {
     let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
     let cycles = wanted.extent.cycles(ci, full);
     let setup = |number| damage::setup(wanted.extent.seed + number);
@@ -44,7 +44,7 @@ pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -
 }
 
 /// Prints the counts for each kind of corruption in each kind of file.
-fn rows(tally: &DamageCounts, out: &mut Output) -> Outcome<()> {
+fn rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new(
         "file\tdamage\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
     );
@@ -61,7 +61,7 @@ fn rows(tally: &DamageCounts, out: &mut Output) -> Outcome<()> {
 }
 
 /// Corrupts and repairs the stores that many histories leave.
-pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
+pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
     let cycles = wanted.extent.cycles(100, 2_000);
     let setup = |number| Setup::churning(wanted.extent.seed + number);
     let (unknown, sweep) = (&Trial::Repair { case: 0 }, |setup: &Setup, _| repair::sweep(setup));
@@ -84,7 +84,7 @@ pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
 }
 
 /// Runs the concurrent-writer test many times.
-pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> Outcome {
+pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> CliResult {
     let (cycles, seed) = (wanted.cycles(100, 5_000), wanted.seed);
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     // Run the tests one at a time, because each starts its own threads.

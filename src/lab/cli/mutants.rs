@@ -16,7 +16,7 @@ use super::campaign;
 use super::run::Profile;
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{
-    CommandError, Orderly, Outcome, Output, Status, TextTable, fields, plural, waiting,
+    CliResult, CommandError, Output, ShutdownGuard, Status, TextTable, fields, plural, waiting,
 };
 use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, infect};
 use crate::runtime::processes::ChildProcess;
@@ -102,7 +102,7 @@ impl Notice {
 }
 
 /// Runs the campaigns without a mutant, then with each mutant.
-pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
+pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> CliResult {
     let chosen = chosen(wanted)?;
     if wanted.list {
         return list(&chosen, out);
@@ -115,8 +115,12 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
     };
     let campaigns: Vec<&'static Campaign> = CAMPAIGNS.iter().filter(is_wanted).collect();
     let (program, tests) = build(sources, &campaigns)?;
-    let lab =
-        Lab { program, tests, scratch: ScratchDir::create("mutants")?, orderly: Orderly::begin() };
+    let lab = Lab {
+        program,
+        tests,
+        scratch: ScratchDir::create("mutants")?,
+        orderly: ShutdownGuard::begin(),
+    };
     let mut progress = out.count_bar("mutants", Some(chosen.len() as u64));
     for campaign in campaigns {
         // No time limit: without a mutant, a campaign must run to its end.
@@ -133,7 +137,7 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
         let result = lab.hunt(mutant, wanted.all)?;
         if out.is_json() {
             report_one(&result, out)?;
-            out.finish()?;
+            out.flush_stdout()?;
         }
         results.push(result);
         progress.set(results.len() as u64);
@@ -143,13 +147,13 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> Outcome {
 }
 
 /// Returns the source directory, or an error that explains how to build with mutants.
-fn require_sources(sources: Option<&str>) -> Outcome<&Path> {
+fn require_sources(sources: Option<&str>) -> CliResult<&Path> {
     let remedy = "this build has no mutants; build one that has: \
                   cargo build --release --features mutants,failpoints";
     sources.map(Path::new).ok_or_else(|| CommandError::Usage(remedy.to_owned()))
 }
 
-fn chosen(wanted: &MutantsArgs) -> Outcome<Vec<&'static Mutant>> {
+fn chosen(wanted: &MutantsArgs) -> CliResult<Vec<&'static Mutant>> {
     if wanted.only.is_empty() {
         let all = MUTANTS.iter();
         return Ok(all.filter(|one| one.quick || wanted.profile == Profile::Full).collect());
@@ -161,7 +165,7 @@ fn chosen(wanted: &MutantsArgs) -> Outcome<Vec<&'static Mutant>> {
     wanted.only.iter().map(named).collect()
 }
 
-fn list(chosen: &[&Mutant], out: &mut Output) -> Outcome {
+fn list(chosen: &[&Mutant], out: &mut Output) -> CliResult {
     let mut table = TextTable::new("mutant\trule\twhat");
     for Mutant { name, rule, what, source, .. } in chosen {
         out.report(fields!("mutant", name, rule, what, source))?;
@@ -171,7 +175,7 @@ fn list(chosen: &[&Mutant], out: &mut Output) -> Outcome {
     out.end(Status::Done, fields!(mutants: chosen.len()))
 }
 
-fn report_one(result: &MutantResult, out: &mut Output) -> Outcome<()> {
+fn report_one(result: &MutantResult, out: &mut Output) -> CliResult<()> {
     let Mutant { name, rule, what, source, .. } = result.mutant;
     let notice = result.caught.first().map(|(_, notice)| notice);
     out.report(fields!(
@@ -188,7 +192,7 @@ fn report_one(result: &MutantResult, out: &mut Output) -> Outcome<()> {
     ))
 }
 
-fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> Outcome {
+fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResult {
     let survivors = results.iter().filter(|result| result.caught.is_empty());
     let survivors: Vec<&str> = survivors.map(|result| result.mutant.name).collect();
     if markdown {
@@ -228,7 +232,7 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> Outcome
 
 /// Builds this program with every mutant in it, and the crate's tests if a campaign needs them;
 /// returns the paths of both.
-fn build(root: &Path, campaigns: &[&Campaign]) -> Outcome<(PathBuf, PathBuf)> {
+fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> {
     let target = std::env::var_os("CARGO_TARGET_DIR");
     let target = target.map_or_else(|| root.join("target"), |dir| root.join(dir));
     let copy = target.join("mutants");
@@ -307,13 +311,13 @@ struct Lab {
     /// The crate's test binary, also built with the mutants.
     tests: PathBuf,
     scratch: ScratchDir,
-    orderly: Orderly,
+    orderly: ShutdownGuard,
 }
 
 impl Lab {
     /// Runs the campaigns in turn until one detects the mutant. With `all`, also runs the remaining
     /// short campaigns. The total time until the first detection is limited to [`LIMIT`].
-    fn hunt(&self, mutant: &'static Mutant, all: bool) -> Outcome<MutantResult> {
+    fn hunt(&self, mutant: &'static Mutant, all: bool) -> CliResult<MutantResult> {
         let began = waiting::now();
         let (mut caught, mut took) = (Vec::new(), None);
         for campaign in CAMPAIGNS.iter().filter(|campaign| campaign.concerns(mutant)) {
@@ -336,7 +340,7 @@ impl Lab {
         campaign: &Campaign,
         mutant: &str,
         limit: Option<Duration>,
-    ) -> Outcome<Option<Notice>> {
+    ) -> CliResult<Option<Notice>> {
         let prepared = self.prepared(campaign);
         let (mut command, said) = prepared.map_err(CommandError::trying("make a directory"))?;
         command.env("BEACH_MUTANT", mutant).env_remove("BEACH_FAILPOINT");

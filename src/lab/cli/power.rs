@@ -4,7 +4,7 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use super::campaign::{self, CampaignArgs, violations};
-use crate::cli::{Outcome, Output, TextTable, fields, plural, waiting};
+use crate::cli::{CliResult, Output, TextTable, fields, plural, waiting};
 use crate::lab::artifact::Trial;
 use crate::lab::faults::{self, FaultCounts};
 use crate::lab::history::Setup;
@@ -33,7 +33,7 @@ fn short_history(number: u64) -> Setup {
 }
 
 /// Simulates a power failure at every disk operation of many histories.
-pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output) -> Outcome {
+pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output) -> CliResult {
     let length = length.unwrap_or(wanted.extent.profile.pick(2, 4));
     let (short, checked) = (short_count(length), Arc::new(CheckedImages::default()));
     let setup = |number: u64| match number.checked_sub(short) {
@@ -109,7 +109,7 @@ impl AddAssign for ByPlace {
 }
 
 /// Injects a fault into every file system call of many histories.
-pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
+pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
     let cycles = wanted.extent.cycles(4, 100);
     // Each fault location is a separate task, so that the threads share the work of one history.
     let places = faults::PLACES.len() as u64;
@@ -146,7 +146,7 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
 }
 
 /// Prints the counts for each fault location.
-fn fault_rows(places: &ByPlace, out: &mut Output) -> Outcome<()> {
+fn fault_rows(places: &ByPlace, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new("call\tpath\truns\tfailed\treported\tpoisoned\tunknown\tsilent");
     for ((op, path), tally) in faults::PLACES.iter().zip(&places.0) {
         let op = format!("{op:?}").to_lowercase();
@@ -160,7 +160,7 @@ fn fault_rows(places: &ByPlace, out: &mut Output) -> Outcome<()> {
 }
 
 /// Runs histories under many sets of options, and compares the results.
-pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
+pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
     let (cycles, seed) = (wanted.extent.cycles(20, 2_000), wanted.extent.seed);
     // Alternate between general histories and histories that test which versions a compaction may
     // drop.
@@ -181,7 +181,7 @@ pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
 }
 
 /// Runs histories that mix all kinds of steps.
-pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> Outcome {
+pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
     // With `--duration`, the default number of histories is unlimited.
     let (ci, full) = wanted.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
     let (tasks, seed) = (("histories", wanted.extent.cycles(ci, full)), wanted.extent.seed);

@@ -16,10 +16,10 @@ use serde::Serialize;
 
 use super::campaign;
 use super::run::KillArgs;
-use crate::cli::bulk::{DumpReader, Problem, SheetArgs};
+use crate::cli::bulk::{DumpReader, InputError, SheetArgs};
 use crate::cli::{
-    CommandError, Orderly, Outcome, Output, deadlines, fields, parse_duration, plural, quoted,
-    waiting,
+    CliResult, CommandError, Output, ShutdownGuard, deadlines, fields, parse_duration, plural,
+    quoted, waiting,
 };
 use crate::lab::SeededDice;
 use crate::runtime::Runtime;
@@ -89,14 +89,14 @@ struct ProgramTrial<'a> {
     wanted: &'a ProgramArgs,
     source: ContentSource,
     supervisor: Supervisor,
-    orderly: Orderly,
+    orderly: ShutdownGuard,
     counts: ProgramCounts,
     /// The content after the previous execution.
     held: Holdings,
 }
 
 /// Runs the cycles and prints the result.
-pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> Outcome {
+pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> CliResult {
     let mut trial = ProgramTrial::begin(wanted, out)?;
     let first_seed = campaign::seed_or_random(extent.seed);
     let usual = if wanted.kill_at.is_some() { 10 } else { extent.profile.pick(100, 2000) };
@@ -111,7 +111,7 @@ pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> 
         progress.set(cycle);
         let site = life.site.as_ref();
         out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged: life.transcript.confirmed, ..site: site.map(site_fields)))?;
-        out.finish()?;
+        out.flush_stdout()?;
         let judged = trial.judge(&life)?;
         planner.learn(&life, trial.counts.unchanged > trial.counts.changed / 4);
         failure = judged.map(|failure| (failure, life, seed));
@@ -148,7 +148,7 @@ fn site_fields(site: &KillSite) -> impl Serialize + use<> {
     fields!(kill_at: site.point.to_string(), call, file: site.file())
 }
 
-fn list(keys: &[WrongKey], out: &mut Output) -> Outcome<()> {
+fn list(keys: &[WrongKey], out: &mut Output) -> CliResult<()> {
     keys.iter().try_for_each(|key| out.report(key.fields()))?;
     keys.iter().take(LISTED_MAX).try_for_each(|key| out.line(key))?;
     match keys.len().saturating_sub(LISTED_MAX) {
@@ -158,7 +158,7 @@ fn list(keys: &[WrongKey], out: &mut Output) -> Outcome<()> {
 }
 
 impl ProgramTrial<'_> {
-    fn begin<'a>(wanted: &'a ProgramArgs, out: &mut Output) -> Outcome<ProgramTrial<'a>> {
+    fn begin<'a>(wanted: &'a ProgramArgs, out: &mut Output) -> CliResult<ProgramTrial<'a>> {
         let named = wanted.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
         let source = match (&wanted.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
             (Some(command), _) => ContentSource::Command(command.clone()),
@@ -183,7 +183,7 @@ impl ProgramTrial<'_> {
             }
         }
         let (orderly, counts, held) =
-            (Orderly::begin(), ProgramCounts::default(), Holdings::default());
+            (ShutdownGuard::begin(), ProgramCounts::default(), Holdings::default());
         let mut trial = ProgramTrial { wanted, source, supervisor, orderly, counts, held };
         match trial.read() {
             Ok(held) => trial.held = held.unwrap_or_default(),
@@ -195,7 +195,7 @@ impl ProgramTrial<'_> {
         Ok(trial)
     }
 
-    fn live(&mut self, seed: u64, planned: KillPoint) -> Outcome<ProgramLife> {
+    fn live(&mut self, seed: u64, planned: KillPoint) -> CliResult<ProgramLife> {
         let ProgramArgs { program, kill_at, wait, .. } = self.wanted;
         let mut command = Command::new(&program[0]);
         command.args(&program[1..]).env("BEACH_SEED", seed.to_string());
@@ -213,7 +213,7 @@ impl ProgramTrial<'_> {
     }
 
     /// Checks the content that an execution left. Returns the failure that ends the run, if any.
-    fn judge(&mut self, life: &ProgramLife) -> Outcome<Option<ProgramFailure>> {
+    fn judge(&mut self, life: &ProgramLife) -> CliResult<Option<ProgramFailure>> {
         let ProgramLife { transcript, site, status, errors, point, .. } = life;
         let undecided = |why| Ok(Some(ProgramFailure::Undecided(why)));
         let found = match self.read() {
@@ -268,10 +268,10 @@ impl ProgramTrial<'_> {
 
     /// Reads the current content, or returns `None` if there is no store. A failing `--dump`
     /// command gives [`CommandError::Vacuous`].
-    fn read(&self) -> Outcome<Option<Holdings>> {
+    fn read(&self) -> CliResult<Option<Holdings>> {
         match &self.source {
             ContentSource::Command(command) => self.ask(command).map(Some),
-            ContentSource::Store(dir) => match waiting::while_moved(|| read_store(dir)) {
+            ContentSource::Store(dir) => match waiting::retry_while_moved(|| read_store(dir)) {
                 Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => {
                     Ok(None)
                 }
@@ -285,7 +285,7 @@ impl ProgramTrial<'_> {
 
     /// Runs the `--dump` command and parses its output. Any server that the command starts is
     /// stopped when the command ends.
-    fn ask(&self, text: &str) -> Outcome<Holdings> {
+    fn ask(&self, text: &str) -> CliResult<Holdings> {
         let (mut command, failed) = (Command::new("sh"), CommandError::trying("run --dump"));
         let pipes = CommandPipes::of(command.args(["-c", text])).map_err(&failed)?;
         let mut printed = Vec::new();
@@ -308,7 +308,7 @@ impl ProgramTrial<'_> {
         if printed.trim_ascii().is_empty() {
             return Ok(found);
         }
-        let refused = |why: Problem| {
+        let refused = |why: InputError| {
             let how = r#"it should print KEY<TAB>VALUE or {"key":"a","value":"1"} on each line"#;
             let why = why.to_string();
             CommandError::Usage(format!(
@@ -342,7 +342,7 @@ impl ProgramTrial<'_> {
             .fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
     }
 
-    fn summarize(&self, seed: u64, violations: u64, out: &mut Output) -> Outcome<()> {
+    fn summarize(&self, seed: u64, violations: u64, out: &mut Output) -> CliResult<()> {
         let ProgramCounts { cycles, kills, kills_at_calls, operations, .. } = self.counts;
         let traced = self.supervisor.is_tracing;
         out.summary(fields!(seed, ..counts: &self.counts, states: cycles, traced, power_loss_tested: false, violations))?;
@@ -357,7 +357,7 @@ impl ProgramTrial<'_> {
     }
 
     /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
-    fn conclude(&self, seed: u64, out: &mut Output) -> Outcome {
+    fn conclude(&self, seed: u64, out: &mut Output) -> CliResult {
         const VARY: &str = "let the program put $BEACH_SEED into its values";
         let ProgramCounts { kills, operations, changed, unchanged, .. } = self.counts;
         let why = match (operations, kills, changed) {

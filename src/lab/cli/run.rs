@@ -9,7 +9,9 @@ use clap::ValueEnum;
 
 use super::program::{self, ProgramArgs};
 use super::{artifacts, campaign};
-use crate::cli::{ByteString, CommandError, Orderly, Outcome, Output, Status, fields, plural};
+use crate::cli::{
+    ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
+};
 use crate::lab::{self, Config, Duty, FAILPOINTS, Report, StreamKind};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -81,7 +83,7 @@ pub(crate) struct KillArgs {
 }
 
 /// Runs the worker process that the test kills.
-pub(super) fn work(dir: &Path, bank: bool) -> Outcome {
+pub(super) fn work(dir: &Path, bank: bool) -> CliResult {
     let readers = if bank { READERS } else { 0 };
     let mut duty = Duty { bank, readers, ..Duty::new(dir) };
     if let Ok(failpoint) = std::env::var("BEACH_FAILPOINT") {
@@ -93,7 +95,7 @@ pub(super) fn work(dir: &Path, bank: bool) -> Outcome {
 }
 
 /// `run`: runs the cycles and prints the result.
-pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> Outcome {
+pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> CliResult {
     let Some(dir) = &wanted.dir else { return program::run(&wanted.own, &wanted.kills, out) };
     if !wanted.own.program.is_empty() {
         let what = "--dir is for the built-in writers; name your program's store with --db DIR";
@@ -109,7 +111,7 @@ pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> Outcome {
 }
 
 /// `bank`: like `run`, but the workers transfer money between accounts.
-pub(super) fn bank(wanted: &BankArgs, out: &mut Output) -> Outcome {
+pub(super) fn bank(wanted: &BankArgs, out: &mut Output) -> CliResult {
     kill_and_verify(&wanted.dir, &wanted.kills, StreamKind::Bank, false, out)
 }
 
@@ -119,7 +121,7 @@ fn kill_and_verify(
     kind: StreamKind,
     failpoints: bool,
     out: &mut Output,
-) -> Outcome {
+) -> CliResult {
     let runtime = ThreadRuntime::default();
     let seed = campaign::seed_or_random(wanted.seed);
     let kills = wanted.profile.pick(100, 2000);
@@ -136,7 +138,7 @@ fn kill_and_verify(
         remove_dir: |dir| std::fs::remove_dir(dir),
         worker: worker_words(dir, kind)?,
     };
-    let orderly = Orderly::begin();
+    let orderly = ShutdownGuard::begin();
     let mut progress = out.count_bar("cycles", cycles);
     let (mut printed, mut killed, mut slowest_us) = (Ok(()), 0, 0);
     let stopping = || orderly.check().is_err();
@@ -150,7 +152,7 @@ fn kill_and_verify(
             cycle.reopen_us
         ));
         if out.is_json() && printed.is_ok() {
-            printed = out.report(fields!("cycle", ..cycle)).and_then(|()| out.finish());
+            printed = out.report(fields!("cycle", ..cycle)).and_then(|()| out.flush_stdout());
         }
     });
     drop(progress);
@@ -170,7 +172,7 @@ fn kill_and_verify(
     }
     print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
     if !missing.is_empty() {
-        out.finish()?;
+        out.flush_stdout()?;
         out.error(format!("no violation, but these never occurred: {}", missing.join(", ")));
         return Ok(Status::Undecided);
     }
@@ -181,7 +183,7 @@ fn kill_and_verify(
 }
 
 /// The command line that runs this program as the worker.
-fn worker_words(dir: &Path, kind: StreamKind) -> Outcome<Vec<OsString>> {
+fn worker_words(dir: &Path, kind: StreamKind) -> CliResult<Vec<OsString>> {
     let program = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
     let mut words = vec![program.into(), "worker".into(), "--dir".into(), dir.into()];
     words.extend((kind == StreamKind::Bank).then(|| "--bank".into()));
@@ -221,7 +223,7 @@ fn print_report(
     report: &Report,
     violations: u64,
     missing: &[String],
-) -> Outcome<()> {
+) -> CliResult<()> {
     let never: Vec<&str> = never_fired(report).collect();
     out.summary(fields!(
         seed,

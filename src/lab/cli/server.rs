@@ -16,7 +16,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::campaign;
-use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields, plural, waiting};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
 use crate::lab::{SeededDice, tiny_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{Answer, Caller, Server, ServerOptions};
@@ -48,7 +48,7 @@ const KEYS: u64 = 40;
 const PIPELINE: u64 = 8;
 
 /// Runs the server that is killed; prints its address.
-pub(super) fn serve(dir: &Path) -> Outcome {
+pub(super) fn serve(dir: &Path) -> CliResult {
     let options = ServerOptions::new(SocketAddr::from(([127, 0, 0, 1], 0)));
     let server = Server::bind(tiny_options().open(dir)?, dir, &options)?;
     println!("{}", server.address());
@@ -228,11 +228,11 @@ fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
 }
 
 /// Repeatedly kills and restarts a server, and checks its data each time.
-pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> Outcome {
+pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> CliResult {
     campaign::expect_empty(&wanted.dir)?;
     let seed = campaign::seed_or_random(wanted.seed);
     let mut books = vec![ClientBooks::default(); CLIENTS as usize];
-    let (orderly, began) = (Orderly::begin(), waiting::now());
+    let (orderly, began) = (ShutdownGuard::begin(), waiting::now());
     let mut progress = out.count_bar("servers", Some(wanted.cycles));
     let mut kills = 0;
     let wrong = loop {

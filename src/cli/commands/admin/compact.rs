@@ -6,7 +6,9 @@ use std::time::Duration;
 use super::lsm;
 use crate::cli::args::RangeArgs;
 use crate::cli::commands::{range, session};
-use crate::cli::{Args, CommandError, Orderly, Outcome, Output, Status, fields, plural, size};
+use crate::cli::{
+    Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, size,
+};
 use crate::inspect::versions::KeyRange;
 use crate::{Db, Error, LevelStats};
 
@@ -16,26 +18,26 @@ const TICK: Duration = Duration::from_millis(20);
 /// Compacts everything in the range into one sorted run.
 pub(in crate::cli::commands) fn compact(
     args: &Args,
-    wanted: &RangeArgs,
+    options: &RangeArgs,
     out: &mut Output,
-) -> Outcome {
-    let range = range::of(args, wanted, None)?;
+) -> CliResult {
+    let range = range::of(args, options, None)?;
     #[cfg(feature = "server")]
     if session::is_served(args.store.dir()?) {
-        return by_server(args, &range, out);
+        return compact_via_server(args, &range, out);
     }
     let db = session::open_writer(args, false, out)?;
-    session::tell_if_unknown(args, &db, out);
-    let range = range::within(args, session::keyspace_there(args, &db)?, range);
+    session::hint_if_unknown_keyspace(args, &db, out);
+    let range = range::within(args, session::existing_keyspace(args, &db)?, range);
     // From here on, a signal cancels the running compaction and closes the store cleanly.
-    let orderly = Orderly::begin();
+    let shutdown = ShutdownGuard::begin();
     let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
     if !range::is_empty(&range) {
-        run(&db, &range, &orderly, out)?;
+        run(&db, &range, &shutdown, out)?;
     }
     let (after, stats) = (lsm::total(&db.tables()), db.stats());
     session::close(db, false)?;
-    orderly.check()?;
+    shutdown.check()?;
     print(&before, &after, flushed, stats.merge_figures().map(|(_, figure)| figure), out)?;
     Ok(Status::Done)
 }
@@ -43,29 +45,30 @@ pub(in crate::cli::commands) fn compact(
 /// Runs the compaction in the server that has the store open. The statistics include work that the
 /// server does for other clients meanwhile.
 #[cfg(feature = "server")]
-fn by_server(args: &Args, range: &KeyRange, out: &mut Output) -> Outcome {
-    use crate::cli::commands::served::ServedStore;
+fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliResult {
+    use crate::cli::commands::served::RemoteStore;
     use crate::cli::waiting;
 
-    let look = |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
-    let (before, flushed) = session::read(args, out, look)?;
+    let read_totals =
+        |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
+    let (before, flushed) = session::read(args, out, read_totals)?;
     let name = args.store.keyspace.as_deref();
     let [from, to] = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
     let words = [name.unwrap_or("default").as_bytes(), from, to];
     let is_whole = name.is_none() && *range == KeyRange::default();
-    let figures = ServedStore::compact(args, if is_whole { &[] } else { &words })?;
-    let Some(Ok(figures)) = figures.map(<[u64; 6]>::try_from) else {
+    let counters = RemoteStore::compact(args, if is_whole { &[] } else { &words })?;
+    let Some(Ok(counters)) = counters.map(<[u64; 6]>::try_from) else {
         let why = std::io::ErrorKind::ConnectionReset.into();
         return Err(CommandError::trying("talk to the server that has the store open")(why));
     };
     let dir = args.store.dir()?;
-    let after = lsm::total(&waiting::while_moved(|| Db::open_read_only(dir))?.tables());
-    print(&before, &after, flushed, figures, out).map(|()| Status::Done)
+    let after = lsm::total(&waiting::retry_while_moved(|| Db::open_read_only(dir))?.tables());
+    print(&before, &after, flushed, counters, out).map(|()| Status::Done)
 }
 
 /// Compacts in a separate thread while this one shows progress and checks for signals.
-fn run(db: &Db, range: &KeyRange, orderly: &Orderly, out: &Output) -> Outcome<()> {
-    let mut progress = out.bytes_bar("compact", Some(work(db, range)));
+fn run(db: &Db, range: &KeyRange, shutdown: &ShutdownGuard, out: &Output) -> CliResult<()> {
+    let mut progress = out.bytes_bar("compact", Some(estimated_input_bytes(db, range)));
     let (sender, ended) = mpsc::channel();
     let done = std::thread::scope(|scope| {
         scope.spawn(move || {
@@ -79,7 +82,7 @@ fn run(db: &Db, range: &KeyRange, orderly: &Orderly, out: &Output) -> Outcome<()
                 // The thread panicked; the scope propagates that.
                 Err(RecvTimeoutError::Disconnected) => break Ok(()),
             }
-            if orderly.check().is_err() {
+            if shutdown.check().is_err() {
                 db.stop_compactions();
             }
             let stats = db.stats();
@@ -88,15 +91,15 @@ fn run(db: &Db, range: &KeyRange, orderly: &Orderly, out: &Output) -> Outcome<()
     });
     match done {
         // The compaction was cancelled by a signal.
-        Err(Error::Poisoned(_)) if orderly.check().is_err() => Ok(()),
+        Err(Error::Poisoned(_)) if shutdown.check().is_err() => Ok(()),
         done => done.map_err(CommandError::Engine),
     }
 }
 
 /// Estimates how many bytes will be read: the memtable, plus the SSTables that overlap the range.
-fn work(db: &Db, range: &KeyRange) -> u64 {
+fn estimated_input_bytes(db: &Db, range: &KeyRange) -> u64 {
     let tables = db.tables().into_iter().map(|(_, table)| table);
-    let touched = tables.filter(|it| range::touches(range, it));
+    let touched = tables.filter(|it| range::overlaps(range, it));
     touched.map(|table| table.size).sum::<u64>() + db.stats().memtable_bytes
 }
 
@@ -108,12 +111,12 @@ fn print(
     flushed: u64,
     [dropped_shadowed, dropped_tombstones, compactions, moves, read_bytes, written_bytes]: [u64; 6],
     out: &mut Output,
-) -> Outcome<()> {
-    out.line(format_args!("before:  {}", described(before)))?;
+) -> CliResult<()> {
+    out.line(format_args!("before:  {}", describe_totals(before)))?;
     if flushed > 0 {
         out.line(format_args!("flushed: {flushed} entries from the log"))?;
     }
-    out.line(format_args!("after:   {}", described(after)))?;
+    out.line(format_args!("after:   {}", describe_totals(after)))?;
     out.line(format_args!(
         "dropped: {}, {}",
         plural(dropped_shadowed, "older version"),
@@ -136,6 +139,6 @@ fn print(
     ))
 }
 
-fn described(tree: &LevelStats) -> String {
+fn describe_totals(tree: &LevelStats) -> String {
     format!("{}, {}, {} entries", plural(tree.tables, "table"), size(tree.bytes), tree.entries)
 }

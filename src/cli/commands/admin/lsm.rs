@@ -5,7 +5,7 @@ use crate::Keyspace;
 use crate::cli::args::RangeArgs;
 use crate::cli::commands::{foreign, range, session};
 use crate::cli::{
-    Args, ByteString, CommandError, Outcome, Output, Status, TextTable, fields, plural, size,
+    Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
 };
 use crate::inspect::TableMeta;
 use crate::inspect::foreign::ForeignStore;
@@ -17,7 +17,7 @@ const BAR_MAX: usize = 24;
 const BAR_MIN: usize = 4;
 
 /// The SSTables that overlap a key range, and the estimated size of the keys in that range.
-struct Within {
+struct RangeTables {
     range: KeyRange,
     tables: Vec<(Level, TableMeta)>,
     bytes: u64,
@@ -25,8 +25,12 @@ struct Within {
 
 /// Shows every non-empty level, and the SSTables: either all, or only those that overlap a key
 /// range.
-pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut Output) -> Outcome {
-    let range = range::of(args, wanted, None)?;
+pub(in crate::cli::commands) fn lsm(
+    args: &Args,
+    options: &RangeArgs,
+    out: &mut Output,
+) -> CliResult {
+    let range = range::of(args, options, None)?;
     if let Some((store, (keyspace, _))) = foreign::open(args, out)? {
         return foreign_lsm(&store, &range::within(args, keyspace, range), out);
     }
@@ -34,7 +38,7 @@ pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut O
         let range = range::within(args, session::keyspace(args, &db)?, range.clone());
         // The keyspace names may be unreadable in a corrupt store, but the tree can still be shown.
         let (within, names) =
-            (within(&db, range)?, db.snapshot().keyspace_names().unwrap_or_default());
+            (tables_in_range(&db, range)?, db.snapshot().keyspace_names().unwrap_or_default());
         Ok((db, within, names))
     })?;
     out.keyspaces = names;
@@ -49,9 +53,9 @@ pub(in crate::cli::commands) fn lsm(args: &Args, wanted: &RangeArgs, out: &mut O
 
 /// Shows the tree of another engine's store. Its manifest has no entry counts, so all SSTables are
 /// read.
-fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outcome {
+fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliResult {
     let survey = foreign::survey(store, out)?;
-    let status = foreign::tell(&survey.findings, out)?;
+    let status = foreign::report_damage(&survey.findings, out)?;
     if !store.has_manifest() {
         let what = "no manifest says which level a table is in; scan, find and stats need none";
         return Err(CommandError::Damaged(what.to_owned()));
@@ -73,7 +77,7 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outc
         row.runs = if row.level == Level(0) { row.runs.max(most.unwrap_or(0) as u64) } else { 1 };
     }
     let (all, runs) = (total(&tables), levels.iter().map(|it| it.runs).sum::<u64>());
-    let shown: Vec<_> = tables.iter().filter(|it| range::touches(range, &it.1)).cloned().collect();
+    let shown: Vec<_> = tables.iter().filter(|it| range::overlaps(range, &it.1)).cloned().collect();
     if tables.is_empty() {
         out.line("no tables; everything is in the log")?;
     } else {
@@ -89,16 +93,16 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> Outc
     )
 }
 
-fn within(db: &Db, range: KeyRange) -> Result<Within> {
+fn tables_in_range(db: &Db, range: KeyRange) -> Result<RangeTables> {
     let tables = db.tables().into_iter();
-    let tables: Vec<_> = tables.filter(|(_, table)| range::touches(&range, table)).collect();
+    let tables: Vec<_> = tables.filter(|(_, table)| range::overlaps(&range, table)).collect();
     let is_empty = range::is_empty(&range);
     let bytes = if is_empty { 0 } else { db.approximate_size(range::bounds(&range))? };
-    Ok(Within { range, tables, bytes })
+    Ok(RangeTables { range, tables, bytes })
 }
 
 /// Prints the tree of an open store, for the tour.
-pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> Outcome<()> {
+pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> CliResult<()> {
     let tree = TreeReport::of(db);
     print_level_rows(&tree.levels, &tree.tables, out)?;
     out.line("")?;
@@ -108,7 +112,7 @@ pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> Outcome<
 }
 
 /// Prints only the levels in text mode, and only the SSTables in JSON mode.
-pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> Outcome<()> {
+pub(in crate::cli::commands) fn print_levels(db: &Db, out: &mut Output) -> CliResult<()> {
     let tree = TreeReport::of(db);
     if out.is_json() {
         print_tables(&tree.tables, out)
@@ -130,7 +134,7 @@ impl TreeReport {
         TreeReport { levels: levels_of(&tables), tables, stats: db.stats() }
     }
 
-    fn print(&self, within: &Within, out: &mut Output) -> Outcome<()> {
+    fn print(&self, within: &RangeTables, out: &mut Output) -> CliResult<()> {
         if self.tables.is_empty() {
             return out.line("no tables; everything is in the log");
         }
@@ -148,7 +152,7 @@ impl TreeReport {
         self.print_work(out)
     }
 
-    fn print_amplification(&self, out: &mut Output) -> Outcome<()> {
+    fn print_amplification(&self, out: &mut Output) -> CliResult<()> {
         let tables = plural(self.stats.read_amplification, "table");
         out.line(format_args!("read amplification: at most {tables} per get"))?;
         let write = ratio(self.stats.write_amplification());
@@ -159,7 +163,7 @@ impl TreeReport {
     }
 
     /// Prints the flushes and compactions over the store's lifetime, and the compaction debt.
-    fn print_work(&self, out: &mut Output) -> Outcome<()> {
+    fn print_work(&self, out: &mut Output) -> CliResult<()> {
         let life = &self.stats.lifetime;
         out.line(format_args!(
             "so far {} wrote {}, {} read {} and wrote {}",
@@ -175,7 +179,7 @@ impl TreeReport {
         }
     }
 
-    fn report(&self, within: &Within, out: &mut Output) -> Outcome<()> {
+    fn report(&self, within: &RangeTables, out: &mut Output) -> CliResult<()> {
         report_levels(&self.levels, out)?;
         print_tables(&within.tables, out)?;
         let all = total(&self.tables);
@@ -199,20 +203,20 @@ fn print_level_rows(
     levels: &[LevelRow],
     tables: &[(Level, TableMeta)],
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
     let mut rows: Vec<String> =
-        levels.iter().map(|it| figures(&it.level.to_string(), it.sums, it.runs)).collect();
+        levels.iter().map(|it| level_row_text(&it.level.to_string(), it.sums, it.runs)).collect();
     if rows.len() > 1 {
         let runs = levels.iter().map(|level| level.runs).sum();
-        rows.push(figures("all", total(tables), runs));
+        rows.push(level_row_text("all", total(tables), runs));
     }
     let width = bar_width(header, &rows, out.width());
     let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
     let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
     for (index, row) in rows.iter().enumerate() {
         let (bar, keys) = levels.get(index).map_or_else(Default::default, |it| {
-            let bar = out.drawn(&bar(it.sums.bytes, largest, width));
+            let bar = out.ascii_fallback(&bar(it.sums.bytes, largest, width));
             (bar, keys(out, &it.smallest, &it.largest))
         });
         table.row(format_args!("{row}\t{bar}\t{keys}"));
@@ -220,7 +224,7 @@ fn print_level_rows(
     out.table(&table)
 }
 
-fn report_levels(levels: &[LevelRow], out: &mut Output) -> Outcome<()> {
+fn report_levels(levels: &[LevelRow], out: &mut Output) -> CliResult<()> {
     for LevelRow { level, sums, runs, smallest, largest } in levels {
         let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = sums;
         let sums = fields!(tables, runs, bytes, raw_bytes, entries, tombstones);
@@ -230,7 +234,7 @@ fn report_levels(levels: &[LevelRow], out: &mut Output) -> Outcome<()> {
     Ok(())
 }
 
-fn figures(name: &str, level: LevelStats, runs: u64) -> String {
+fn level_row_text(name: &str, level: LevelStats, runs: u64) -> String {
     let LevelStats { tables, entries, tombstones, .. } = level;
     let (bytes, density) = (size(level.bytes), density(level.bytes, level.raw_bytes));
     format!("{name}\t{tables}\t{runs}\t{bytes}\t{density}\t{entries}\t{tombstones}")
@@ -254,7 +258,7 @@ fn bar_width(header: &str, rows: &[String], terminal: Option<usize>) -> usize {
     (terminal.saturating_sub(numbers + 4) / 2).clamp(BAR_MIN, BAR_MAX)
 }
 
-fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> Outcome<()> {
+fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()> {
     let mut table =
         TextTable::new("table\tlevel\tbytes\tof raw?\tentries\ttombstones\tseqnos?\tkeys");
     for (level, meta) in tables {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::output::BOLD;
-use crate::cli::{Args, Nullable, Outcome, Output, Status, fields, plural, size, waiting};
+use crate::cli::{Args, CliResult, Nullable, Output, Status, fields, plural, size, waiting};
 use crate::inspect::utc;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -38,7 +38,7 @@ const FILES_ONLY: &str = "no server answers: the files do not show reads and sta
 struct StoreSample {
     /// The start time of the server that provided the counters, or `None` if they were read from
     /// the files. Counters from different sources cannot be compared.
-    server: Option<u64>,
+    server_start_us: Option<u64>,
     last_seq: u64,
     debt_bytes: u64,
     table_bytes: u64,
@@ -49,7 +49,7 @@ struct StoreSample {
     stalled_us: Option<u64>,
     /// The latency histograms of all command kinds. Each pair is an upper bound in microseconds and
     /// the number of replies that took at most that long.
-    answers: Vec<(u64, u64)>,
+    latency_buckets: Vec<(u64, u64)>,
 }
 
 /// The activity between two samples.
@@ -71,7 +71,12 @@ struct WatchStep {
     table_bytes: u64,
 }
 
-pub(super) fn watch(args: &Args, every: Duration, count: Option<u64>, out: &mut Output) -> Outcome {
+pub(super) fn watch(
+    args: &Args,
+    every: Duration,
+    count: Option<u64>,
+    out: &mut Output,
+) -> CliResult {
     let dir = args.store.dir()?;
     let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
     let redraws = out.is_terminal() && !out.is_json() && !is_dumb;
@@ -80,19 +85,19 @@ pub(super) fn watch(args: &Args, every: Duration, count: Option<u64>, out: &mut 
     let mut then = waiting::now();
     let mut debts = VecDeque::from([(then, before.debt_bytes)]);
     let mut rows = VecDeque::new();
-    if before.server.is_none() && !redraws {
+    if before.server_start_us.is_none() && !redraws {
         out.hint(FILES_ONLY);
     }
     out.line(aligned(HEADER))?;
     let mut steps = 0;
     while count.is_none_or(|count| steps < count) {
-        out.finish()?;
+        out.flush_stdout()?;
         out.pause(every)?;
         let (after, now) = (sample(dir, &mut files)?, waiting::now());
-        if after.server != before.server {
+        if after.server_start_us != before.server_start_us {
             debts.clear();
             if !redraws {
-                out.hint(after.server.map_or(FILES_ONLY, |_| "a server answers now"));
+                out.hint(after.server_start_us.map_or(FILES_ONLY, |_| "a server answers now"));
             }
         }
         while debts.get(1).is_some_and(|(at, _)| now - *at >= TREND_SPAN) {
@@ -118,9 +123,9 @@ pub(super) fn watch(args: &Args, every: Duration, count: Option<u64>, out: &mut 
 
 /// Takes a sample from the server, or else from the files. The handle in `files` stays open, so
 /// that the next sample reads only new data.
-fn sample(dir: &Path, files: &mut Option<Db>) -> Outcome<StoreSample> {
+fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
     #[cfg(feature = "server")]
-    if let Some(sample) = ask_server(dir) {
+    if let Some(sample) = sample_server(dir) {
         *files = None;
         return Ok(sample);
     }
@@ -128,7 +133,7 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> Outcome<StoreSample> {
     // reopened.
     let db = match files.take().filter(|db| db.refresh().is_ok()) {
         Some(db) => db,
-        None => waiting::while_moved(|| Options::new().filters(false).open_read_only(dir))?,
+        None => waiting::retry_while_moved(|| Options::new().filters(false).open_read_only(dir))?,
     };
     let stats = files.insert(db).stats();
     Ok(StoreSample {
@@ -144,7 +149,7 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> Outcome<StoreSample> {
 /// Takes a sample from the server. Returns `None` if there is no server or it does not reply in
 /// time.
 #[cfg(feature = "server")]
-fn ask_server(dir: &Path) -> Option<StoreSample> {
+fn sample_server(dir: &Path) -> Option<StoreSample> {
     use crate::server::{Answer, Caller};
 
     let mut server = Caller::beside_with_patience(dir, Duration::from_secs(2))?;
@@ -170,7 +175,7 @@ fn ask_server(dir: &Path) -> Option<StoreSample> {
         (!is_own).then_some((us(bound), count as u64))
     };
     Some(StoreSample {
-        server: Some(us(sum("process_start_time_seconds")?)),
+        server_start_us: Some(us(sum("process_start_time_seconds")?)),
         last_seq: info.lines().find_map(|line| line.strip_prefix("last_seqno:"))?.parse().ok()?,
         debt_bytes: count("beachdb_compaction_debt_bytes")?,
         table_bytes: count("beachdb_table_bytes")?,
@@ -179,29 +184,32 @@ fn ask_server(dir: &Path) -> Option<StoreSample> {
         reads: count("beachdb_key_reads_total"),
         stalls: count("beachdb_write_stalls_total"),
         stalled_us: sum("beachdb_write_stall_seconds_total").map(us),
-        answers: lines("beachdb_command_duration_seconds_bucket").filter_map(bucket).collect(),
+        latency_buckets: lines("beachdb_command_duration_seconds_bucket")
+            .filter_map(bucket)
+            .collect(),
     })
 }
 
 impl StoreSample {
     /// Returns the number of replies that took at most `us` microseconds.
-    fn answered_within(&self, us: u64) -> u64 {
-        self.answers.iter().filter(|(bound, _)| *bound == us).map(|(_, count)| count).sum()
+    fn replies_within(&self, us: u64) -> u64 {
+        self.latency_buckets.iter().filter(|(bound, _)| *bound == us).map(|(_, count)| count).sum()
     }
 
     /// Returns the smallest bucket bound that covers all replies since `before`, capped at
     /// [`SLOWEST_MAX_US`]. Returns `None` if there were no replies.
     fn slowest_since(&self, before: &StoreSample) -> Option<u64> {
-        let since = |us| self.answered_within(us).checked_sub(before.answered_within(us));
+        let since = |us| self.replies_within(us).checked_sub(before.replies_within(us));
         let all = since(u64::MAX).filter(|all| *all > 0)?;
-        let bound = self.answers.iter().map(|(bound, _)| *bound).find(|us| since(*us) == Some(all));
+        let bound =
+            self.latency_buckets.iter().map(|(bound, _)| *bound).find(|us| since(*us) == Some(all));
         bound.map(|us| us.min(SLOWEST_MAX_US))
     }
 }
 
 impl WatchStep {
     fn between(a: &StoreSample, b: &StoreSample, took: Duration, trend: Option<i64>) -> WatchStep {
-        let is_same = a.server == b.server;
+        let is_same = a.server_start_us == b.server_start_us;
         // A counter that decreased has been reset.
         let since =
             |of: fn(&StoreSample) -> Option<u64>| of(b)?.checked_sub(of(a)?).filter(|_| is_same);
@@ -209,7 +217,7 @@ impl WatchStep {
         WatchStep {
             time_ms: ThreadRuntime::default().now_ms(),
             seconds: took.as_micros() as f64 / 1e6,
-            source: if b.server.is_some() { "server" } else { "files" },
+            source: if b.server_start_us.is_some() { "server" } else { "files" },
             last_seq: b.last_seq,
             writes_per_s: Nullable(b.last_seq.checked_sub(a.last_seq).map(rate)),
             reads_per_s: Nullable(since(|it| it.reads).map(rate)),
@@ -259,11 +267,11 @@ fn aligned(cells: &str) -> String {
 }
 
 /// Redraws the terminal, with the newest step first.
-fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> Outcome<()> {
+fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> CliResult<()> {
     let (tables, operations) = (size(now.table_bytes), plural(now.last_seq, "operation"));
     out.bytes(b"\x1b[H\x1b[J")?;
     out.line(format_args!("{}: {tables} of tables, {operations}", dir.display()))?;
-    out.line(now.server.map_or(FILES_ONLY, |_| "as its server tells it"))?;
+    out.line(now.server_start_us.map_or(FILES_ONLY, |_| "as its server tells it"))?;
     out.lines("It keeps up unless the debt keeps rising or writes are stalled. Ctrl-C ends.\n")?;
     out.colored_line(BOLD, &aligned(HEADER), "")?;
     rows.iter().try_for_each(|row| out.line(row))
@@ -276,13 +284,13 @@ mod tests {
     fn served(started: u64, count: u64) -> StoreSample {
         let some = Some(count);
         StoreSample {
-            server: Some(started),
+            server_start_us: Some(started),
             last_seq: count,
             reads: some,
             stalls: some,
             stalled_us: some,
             // Two kinds of commands.
-            answers: [(100, 1), (2500, count), (u64::MAX, count)].repeat(2),
+            latency_buckets: [(100, 1), (2500, count), (u64::MAX, count)].repeat(2),
             ..StoreSample::default()
         }
     }
@@ -302,7 +310,7 @@ mod tests {
         assert_eq!(cells(&first, &served(2, 5000), None), "2000 - - 0 B - - - -");
         assert_eq!(cells(&later, &first, Some(-1)), "- - - 0 B -1 B - 0 0");
         let mut slow = served(1, 1001);
-        slow.answers[2].1 += 1;
+        slow.latency_buckets[2].1 += 1;
         assert_eq!(cells(&first, &slow, Some(0)), "0.50 0.50 >5s 0 B 0 1ms 0 0");
     }
 }

@@ -9,22 +9,22 @@ use serde_json::{Value, json};
 use super::print::{cell, rate};
 use super::{WorkloadRun, measured};
 use crate::cli::commands::input;
-use crate::cli::{CommandError, Outcome, Output, TextTable, fields};
+use crate::cli::{CliResult, CommandError, Output, TextTable, fields};
 
 /// Fields of the setup that may differ without a warning.
-const FREE: [&str; 2] = ["dir", "version"];
+const IGNORED_SETTINGS: [&str; 2] = ["dir", "version"];
 
 /// The output of an earlier run.
-pub(super) struct Earlier {
+pub(super) struct EarlierRun {
     setup: Option<Value>,
     workloads: Vec<Value>,
 }
 
-impl Earlier {
+impl EarlierRun {
     /// Reads the NDJSON that `--json` printed.
-    pub(super) fn read(path: &Path) -> Outcome<Earlier> {
+    pub(super) fn read(path: &Path) -> CliResult<EarlierRun> {
         let (input, _) = input::open(path)?;
-        let mut earlier = Earlier { setup: None, workloads: Vec::new() };
+        let mut earlier = EarlierRun { setup: None, workloads: Vec::new() };
         let shown = path.display();
         for (number, line) in (1..).zip(input.lines()) {
             let line = line.map_err(CommandError::file("read", path))?;
@@ -55,14 +55,14 @@ impl Earlier {
         };
         for (name, value) in now {
             let before = then.get(name).unwrap_or(&Value::Null);
-            if before != value && !FREE.contains(&name.as_str()) {
+            if before != value && !IGNORED_SETTINGS.contains(&name.as_str()) {
                 out.warn(format_args!("the earlier run had {name} {before}, this one has {value}"));
             }
         }
     }
 
     /// Prints how each workload compares with the same one in the earlier run.
-    pub(super) fn print(&self, rows: &[WorkloadRun], out: &mut Output) -> Outcome<()> {
+    pub(super) fn print(&self, rows: &[WorkloadRun], out: &mut Output) -> CliResult<()> {
         let mut table = TextTable::new("workload\tops/s then\tnow\tratio\tp99 us then\tnow\tratio");
         for (index, row) in rows.iter().enumerate() {
             let Some(then) = self.counterpart(rows, index) else { continue };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::print;
 use crate::bench::{LoadSettings, Settings, load};
-use crate::cli::{CommandError, Orderly, Outcome, Output, Status, fields};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields};
 use crate::runtime::threads::ThreadRuntime;
 
 /// The default duration.
@@ -14,32 +14,32 @@ const DURATION: Duration = Duration::from_secs(10);
 /// Load-tests a server and prints its throughput and latencies.
 pub(super) fn run(
     address: SocketAddr,
-    wanted: &Settings,
-    load_wanted: &LoadSettings,
+    settings: &Settings,
+    load_settings: &LoadSettings,
     out: &mut Output,
-) -> Outcome {
-    let orderly = Orderly::begin();
-    let value_size = wanted.value_size.unwrap_or(100);
-    let duration = wanted.duration.or(wanted.ops.is_none().then_some(DURATION));
-    let requests = wanted.ops.unwrap_or(u64::MAX);
-    let mut progress = out.count_bar("answers", wanted.ops);
-    let mut seen = |answers: u64| {
+) -> CliResult {
+    let shutdown = ShutdownGuard::begin();
+    let value_size = settings.value_size.unwrap_or(100);
+    let duration = settings.duration.or(settings.ops.is_none().then_some(DURATION));
+    let requests = settings.ops.unwrap_or(u64::MAX);
+    let mut progress = out.count_bar("answers", settings.ops);
+    let mut on_progress = |answers: u64| {
         progress.set(answers);
-        orderly.check().is_ok()
+        shutdown.check().is_ok()
     };
-    let what = (address, wanted.num, value_size, wanted.seed);
+    let what = (address, settings.num, value_size, settings.seed);
     let runtime = ThreadRuntime::default();
-    let report = load(load_wanted, what, (duration, requests), &runtime, &mut seen)
+    let report = load(load_settings, what, (duration, requests), &runtime, &mut on_progress)
         .map_err(CommandError::trying(format!("load-test {address}")))?;
     drop(progress);
-    orderly.check()?;
+    shutdown.check()?;
     let Some(latency) = report.latency else {
         return Err(CommandError::Vacuous("the server did not answer".to_owned()));
     };
     let rate = report.answers as f64 / report.seconds.max(1e-9);
     let shown = print::rounded(Some(rate));
     out.line(format_args!("{shown} replies per second, {} errors", report.refusals))?;
-    if load_wanted.give_up.is_some() {
+    if load_settings.give_up.is_some() {
         out.line(format_args!("{} requests not sent: all clients were busy", report.unsent))?;
     }
     for (name, us) in [
@@ -51,7 +51,7 @@ pub(super) fn run(
     ] {
         out.line(format_args!("{name:>7} {us:>9.0} us"))?;
     }
-    let LoadSettings { clients, pipeline, rate: asked_rate, mix, draw, .. } = load_wanted;
+    let LoadSettings { clients, pipeline, rate: asked_rate, mix, draw, .. } = load_settings;
     out.end(
         Status::Done,
         fields!(
@@ -62,7 +62,7 @@ pub(super) fn run(
             mix: mix.to_string(),
             draw: format!("{draw:?}").to_lowercase(),
             value_size,
-            keys: wanted.num,
+            keys: settings.num,
             seconds: report.seconds,
             answers: report.answers,
             refusals: report.refusals,

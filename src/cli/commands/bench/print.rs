@@ -8,35 +8,35 @@ use serde::Serialize;
 use super::{WorkloadRun, measured};
 use crate::Durability;
 use crate::bench::{Percentiles, Settings, Verification, WorkloadKind, WorkloadReport, stalls};
-use crate::cli::{Nullable, Outcome, Output, TextTable, fields, size};
+use crate::cli::{CliResult, Nullable, Output, TextTable, fields, size};
 
 /// The settings of the run, which are the first JSON object.
-pub(super) fn setup(wanted: &Settings, dir: &Path) -> impl Serialize + use<> {
-    let names: Vec<&str> = wanted.workloads.iter().map(|workload| workload.name()).collect();
+pub(super) fn setup(settings: &Settings, dir: &Path) -> impl Serialize + use<> {
+    let names: Vec<&str> = settings.workloads.iter().map(|workload| workload.name()).collect();
     let name = |value: &dyn std::fmt::Debug| format!("{value:?}").to_lowercase();
     fields!(
         version: env!("CARGO_PKG_VERSION"),
         dir: dir.display().to_string(),
         workloads: names,
-        num: wanted.num,
-        ops: Nullable(wanted.ops),
-        duration: Nullable(wanted.duration.map(|length| length.as_secs_f64())),
-        key_size: wanted.key_size,
-        value_size: Nullable(wanted.value_size),
-        threads: wanted.threads,
-        batch: wanted.batch,
-        sync: wanted.sync,
-        cache: Nullable(wanted.cache),
-        memtable: Nullable(wanted.memtable),
-        memory: Nullable(wanted.memory),
-        strategy: name(&wanted.strategy),
-        compression: name(&wanted.compression),
-        seed: wanted.seed,
+        num: settings.num,
+        ops: Nullable(settings.ops),
+        duration: Nullable(settings.duration.map(|length| length.as_secs_f64())),
+        key_size: settings.key_size,
+        value_size: Nullable(settings.value_size),
+        threads: settings.threads,
+        batch: settings.batch,
+        sync: settings.sync,
+        cache: Nullable(settings.cache),
+        memtable: Nullable(settings.memtable),
+        memory: Nullable(settings.memory),
+        strategy: name(&settings.strategy),
+        compression: name(&settings.compression),
+        seed: settings.seed,
     )
 }
 
 /// Prints a workload's report as JSON.
-pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> Outcome<()> {
+pub(super) fn report(row: &WorkloadRun, out: &mut Output) -> CliResult<()> {
     let WorkloadRun { name, report } = row;
     let (stats, usage, latency) = (&report.stats, &report.usage, report.latency);
     let synced = |us| Nullable((stats.after.syncs > 0).then_some(us));
@@ -95,11 +95,11 @@ pub(super) fn line(row: &WorkloadRun) -> String {
 }
 
 /// Prints two tables: the performance reached, and the resources used.
-pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> Outcome<()> {
-    let mut reached = TextTable::new(
+pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> CliResult<()> {
+    let mut performance = TextTable::new(
         "workload\tops?\tfound?\tseconds\tops/s\tworst s?\tMB/s\tp50 us\tp99 us\tp99.9 us?\tmax us",
     );
-    let mut took = TextTable::new(
+    let mut resources = TextTable::new(
         "workload\tblocks/get?\tcache hits?\tfiltered?\tlog?\tsyncs?\tsync us?\tflushed\tcompacted\t\
          write amp\tread amp?\tspace amp\tstalled ms?\tCPU s\tmemory",
     );
@@ -108,14 +108,14 @@ pub(super) fn tables(rows: &[WorkloadRun], out: &mut Output) -> Outcome<()> {
         let found = report.found.map_or("-".to_owned(), |found| found.to_string());
         let (rate, worst) = (rounded(rate(report)), rounded(report.worst_second));
         let (mb, latencies) = (cell(mb_per_second(report), 1), latencies(report).join("\t"));
-        reached.row(format_args!(
+        performance.row(format_args!(
             "{name}\t{ops}\t{found}\t{seconds:.3}\t{rate}\t{worst}\t{mb}\t{latencies}"
         ));
-        took.row(format_args!("{name}\t{}", costs(report)));
+        resources.row(format_args!("{name}\t{}", costs(report)));
     }
-    out.table(&reached)?;
+    out.table(&performance)?;
     out.line("")?;
-    out.table(&took)
+    out.table(&resources)
 }
 
 fn costs(report: &WorkloadReport) -> String {
@@ -144,7 +144,7 @@ pub(super) fn summary(
     rows: &[WorkloadRun],
     verdict: Option<&Verification>,
     out: &mut Output,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let (verdict, keys, text) = match verdict {
         Some(Verification::Correct { keys }) => {
             ("sound", Some(*keys), format!("verified: {keys} keys, exactly those written"))
@@ -184,8 +184,13 @@ fn blocks_per_get(report: &WorkloadReport) -> Option<f64> {
 
 /// The latencies in the table: p50, p99, p99.9 and the maximum.
 fn latencies(report: &WorkloadReport) -> [String; 4] {
-    let told = |us: fn(&Percentiles) -> f64| cell(report.latency.as_ref().map(us), 2);
-    [told(|it| it.p50_us), told(|it| it.p99_us), told(|it| it.p999_us), told(|it| it.max_us)]
+    let latency_cell = |us: fn(&Percentiles) -> f64| cell(report.latency.as_ref().map(us), 2);
+    [
+        latency_cell(|it| it.p50_us),
+        latency_cell(|it| it.p99_us),
+        latency_cell(|it| it.p999_us),
+        latency_cell(|it| it.max_us),
+    ]
 }
 
 fn durability(durability: Durability) -> &'static str {

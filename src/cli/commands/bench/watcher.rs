@@ -6,28 +6,28 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use crate::bench::{Second, WorkloadObserver};
-use crate::cli::{CommandError, Orderly, Outcome, ProgressBar};
+use crate::cli::{CliResult, CommandError, ProgressBar, ShutdownGuard};
 
 const HEADER: &str = "workload,second,ops,ops_per_second,memtable_bytes,immutable_memtables,\
                       l0_tables,table_bytes,debt_bytes,stall_us,rss_bytes\n";
 
 /// A file with a line for each second of each workload.
-pub(super) struct SecondsFile {
+pub(super) struct TraceFile {
     file: File,
     path: PathBuf,
 }
 
-impl SecondsFile {
+impl TraceFile {
     #[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
-    pub(super) fn create(path: &Path) -> Outcome<SecondsFile> {
+    pub(super) fn create(path: &Path) -> CliResult<TraceFile> {
         let file = File::create(path).map_err(CommandError::file("make", path))?;
-        let mut trace = SecondsFile { file, path: path.to_owned() };
+        let mut trace = TraceFile { file, path: path.to_owned() };
         trace.write(HEADER)?;
         Ok(trace)
     }
 
     /// Writes without buffering, because a run may be long and may be killed.
-    fn write(&mut self, text: &str) -> Outcome<()> {
+    fn write(&mut self, text: &str) -> CliResult<()> {
         self.file.write_all(text.as_bytes()).map_err(CommandError::file("write", &self.path))
     }
 }
@@ -36,8 +36,8 @@ impl SecondsFile {
 pub(super) struct WorkloadWatcher<'a> {
     pub(super) name: &'static str,
     pub(super) progress: ProgressBar,
-    pub(super) orderly: &'a Orderly,
-    pub(super) trace: Option<&'a mut SecondsFile>,
+    pub(super) shutdown: &'a ShutdownGuard,
+    pub(super) trace: Option<&'a mut TraceFile>,
     /// An error while writing the trace.
     pub(super) failed: Option<CommandError>,
 }
@@ -45,7 +45,7 @@ pub(super) struct WorkloadWatcher<'a> {
 impl WorkloadObserver for WorkloadWatcher<'_> {
     fn tick(&mut self, done: u64, total: Option<u64>) -> bool {
         self.progress.reach(done, total);
-        self.failed.is_none() && self.orderly.check().is_ok()
+        self.failed.is_none() && self.shutdown.check().is_ok()
     }
 
     fn second(&mut self, second: &Second) {

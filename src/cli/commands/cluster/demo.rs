@@ -18,35 +18,36 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio::runtime::Runtime;
 
 use crate::cli::commands::stage::{
-    self, Body, StageArgs, event, full, no_use, send, stream, to_its_end, told,
+    self, Body, DemoServerArgs, error_response, event, full, method_not_allowed, run_to_completion,
+    send, stream,
 };
-use crate::cli::crew::{ServerCondition, ServerCrew, free_addresses};
+use crate::cli::crew::{LocalCluster, ServerCondition, free_addresses};
 use crate::cli::scratch::ScratchDir;
-use crate::cli::{CommandError, Outcome, Output, fields, waiting};
+use crate::cli::{CliResult, CommandError, Output, fields, waiting};
 use crate::page::PageMode;
 use crate::runtime::processes::ProcessOrder;
 use crate::server::{Answer, Caller};
 use load::Load;
-use sight::Sight;
+use sight::ServerMonitor;
 
 const SERVERS: u64 = 3;
 
 /// How often the servers' state is sent to the web UI.
-const BEAT: Duration = Duration::from_millis(100);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait at startup until all servers are voters.
-const START_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to wait for a server's reply, which should come immediately.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The servers and clients that the web UI shows.
 #[derive(Debug)]
 struct ClusterDemo {
-    crew: ServerCrew,
+    cluster: LocalCluster,
     began: Instant,
     /// The last known state of each server.
-    sights: Vec<Sight>,
+    monitors: Vec<ServerMonitor>,
     load: Load,
     is_over: AtomicBool,
     /// The directory of the stores; declared last, so that it is removed after the servers have stopped.
@@ -56,14 +57,14 @@ struct ClusterDemo {
 /// The running demo; dropping it stops everything.
 #[derive(Debug)]
 struct RunningDemo {
-    door: Option<Runtime>,
+    web_server: Option<Runtime>,
     demo: Arc<ClusterDemo>,
     threads: Vec<JoinHandle<()>>,
 }
 
 /// Runs the demo until a signal arrives.
-pub(super) fn demo(wanted: &StageArgs, out: &mut Output) -> Outcome {
-    stage::show(wanted, "a cluster of three servers", out, RunningDemo::begin)
+pub(super) fn demo(options: &DemoServerArgs, out: &mut Output) -> CliResult {
+    stage::run_until_signal(options, "a cluster of three servers", out, RunningDemo::begin)
 }
 
 /// The command `beach serve`, without this process's `BEACH_` variables.
@@ -78,28 +79,33 @@ fn serve(_: u64, program: &Path, dir: &Path) -> Command {
 }
 
 impl RunningDemo {
-    fn begin(listener: TcpListener) -> Outcome<RunningDemo> {
+    fn begin(listener: TcpListener) -> CliResult<RunningDemo> {
         let home = ScratchDir::create("cluster")?;
-        let crew = free_addresses(SERVERS).and_then(|it| ServerCrew::start(&home.0, it, serve));
-        let crew = crew.map_err(CommandError::trying("start the servers"))?;
-        crew.settle(START_MAX, false).map_err(CommandError::trying("begin a cluster"))?;
-        let sights = (0..SERVERS).map(|_| Sight::default()).collect();
+        let cluster =
+            free_addresses(SERVERS).and_then(|it| LocalCluster::start(&home.0, it, serve));
+        let cluster = cluster.map_err(CommandError::trying("start the servers"))?;
+        cluster
+            .wait_until_ready(START_TIMEOUT, false)
+            .map_err(CommandError::trying("begin a cluster"))?;
+        let monitors = (0..SERVERS).map(|_| ServerMonitor::default()).collect();
         let (began, is_over) = (waiting::now(), AtomicBool::new(false));
-        let demo = ClusterDemo { crew, began, sights, load: Load::new(), is_over, _home: home };
+        let demo =
+            ClusterDemo { cluster, began, monitors, load: Load::new(), is_over, _home: home };
         let demo = Arc::new(demo);
-        let mut running = RunningDemo { door: None, demo: Arc::clone(&demo), threads: Vec::new() };
+        let mut running =
+            RunningDemo { web_server: None, demo: Arc::clone(&demo), threads: Vec::new() };
         for number in 0..SERVERS {
-            running.spawn(move |demo| demo.look_at(number))?;
+            running.spawn(move |demo| demo.poll_server(number))?;
         }
         for client in 0..load::CLIENTS {
             running.spawn(move |demo| demo.write(client))?;
         }
-        let answer = move |request| Arc::clone(&demo).answer(request);
-        running.door = Some(stage::open(listener, PageMode::Cluster, answer)?);
+        let answer = move |request| Arc::clone(&demo).handle_request(request);
+        running.web_server = Some(stage::open(listener, PageMode::Cluster, answer)?);
         Ok(running)
     }
 
-    fn spawn(&mut self, work: impl FnOnce(&ClusterDemo) + Send + 'static) -> Outcome<()> {
+    fn spawn(&mut self, work: impl FnOnce(&ClusterDemo) + Send + 'static) -> CliResult<()> {
         let demo = Arc::clone(&self.demo);
         let thread = std::thread::Builder::new().spawn(move || work(&demo));
         self.threads.push(thread.map_err(CommandError::trying("start a thread"))?);
@@ -110,9 +116,9 @@ impl RunningDemo {
 impl Drop for RunningDemo {
     fn drop(&mut self) {
         self.demo.is_over.store(true, Ordering::Release);
-        drop(self.door.take());
+        drop(self.web_server.take());
         // Unblocks the threads that wait for a reply.
-        (0..SERVERS).for_each(|number| self.demo.crew.kill(number));
+        (0..SERVERS).for_each(|number| self.demo.cluster.kill(number));
         for thread in self.threads.drain(..) {
             // If the thread panicked, it has printed why.
             let _ = thread.join();
@@ -127,58 +133,61 @@ impl ClusterDemo {
 
     /// Connects to a server, if it is up.
     fn connect(&self, number: u64) -> Option<Caller> {
-        if self.crew.condition(number) != ServerCondition::Up {
+        if self.cluster.condition(number) != ServerCondition::Up {
             return None;
         }
-        Caller::connect_with_patience(self.crew.addresses()[number as usize], PATIENCE).ok()
+        Caller::connect_with_patience(self.cluster.addresses()[number as usize], REPLY_TIMEOUT).ok()
     }
 
     /// Handles requests from the web UI: `/v1/events`, and actions such as `/servers/2/kill`.
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response<Body>> {
+    async fn handle_request(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> io::Result<Response<Body>> {
         let path = request.uri().path().to_owned();
         if (request.method(), &*path) == (&Method::GET, "/v1/events") {
             return Ok(stream(async move |mut out| {
                 // Ends when the browser disconnects.
                 while send(&mut out, event(&self.state())).await.is_ok() {
-                    tokio::time::sleep(BEAT).await;
+                    tokio::time::sleep(UPDATE_INTERVAL).await;
                 }
             }));
         }
-        let order = path.strip_prefix("/servers/").and_then(|it| it.split_once('/'));
-        let number = order.and_then(|(number, _)| number.parse().ok());
-        let Some((number, (_, order))) =
-            number.zip(order).filter(|(number, _)| (1..=SERVERS).contains(number))
+        let action = path.strip_prefix("/servers/").and_then(|it| it.split_once('/'));
+        let number = action.and_then(|(number, _)| number.parse().ok());
+        let Some((number, (_, action))) =
+            number.zip(action).filter(|(number, _)| (1..=SERVERS).contains(number))
         else {
-            return Ok(told(StatusCode::NOT_FOUND, "not found".to_owned()));
+            return Ok(error_response(StatusCode::NOT_FOUND, "not found".to_owned()));
         };
         if request.method() != Method::POST {
-            return Ok(no_use());
+            return Ok(method_not_allowed());
         }
-        let order = order.to_owned();
-        let obey = tokio::task::spawn_blocking(move || self.obey(number - 1, &order));
-        to_its_end(async { obey.await.map_err(io::Error::other)? }).await?;
+        let action = action.to_owned();
+        let task = tokio::task::spawn_blocking(move || self.run_action(number - 1, &action));
+        run_to_completion(async { task.await.map_err(io::Error::other)? }).await?;
         Ok(Response::new(full("")))
     }
 
     /// Carries out an action on a server.
-    fn obey(&self, number: u64, order: &str) -> io::Result<()> {
-        match order {
-            "kill" => self.crew.kill(number),
+    fn run_action(&self, number: u64, action: &str) -> io::Result<()> {
+        match action {
+            "kill" => self.cluster.kill(number),
             "start" => {
-                self.sights[number as usize].cable(false);
-                self.crew.restart(number)?;
+                self.monitors[number as usize].set_isolated(false);
+                self.cluster.restart(number)?;
             }
-            "pause" => self.crew.tell(number, ProcessOrder::Pause),
-            "continue" => self.crew.tell(number, ProcessOrder::Continue),
+            "pause" => self.cluster.send_signal(number, ProcessOrder::Pause),
+            "continue" => self.cluster.send_signal(number, ProcessOrder::Continue),
             "pull" | "plug" => {
-                let is_pulled = order == "pull";
+                let is_isolated = action == "pull";
                 let mut server = self.connect(number).ok_or(io::ErrorKind::NotConnected)?;
                 let answer =
-                    server.ask(&["RAFT", "ISOLATE", if is_pulled { "ON" } else { "OFF" }])?;
+                    server.ask(&["RAFT", "ISOLATE", if is_isolated { "ON" } else { "OFF" }])?;
                 if answer != Answer::Word("OK".to_owned()) {
                     return Err(io::Error::other(format!("unexpected reply: {answer:?}")));
                 }
-                self.sights[number as usize].cable(is_pulled);
+                self.monitors[number as usize].set_isolated(is_isolated);
             }
             _ => return Err(io::Error::other("unknown action")),
         }
@@ -187,9 +196,10 @@ impl ClusterDemo {
 
     /// The current state of servers and clients.
     fn state(&self) -> impl serde::Serialize + use<> {
-        let sight =
-            |(number, sight): (u64, &Sight)| sight.state(number + 1, self.crew.condition(number));
-        let servers: Vec<_> = (0..).zip(&self.sights).map(sight).collect();
+        let monitor = |(number, monitor): (u64, &ServerMonitor)| {
+            monitor.state(number + 1, self.cluster.condition(number))
+        };
+        let servers: Vec<_> = (0..).zip(&self.monitors).map(monitor).collect();
         let ms = self.began.elapsed().as_millis() as u64;
         fields!("cluster", ms, servers, load: self.load.state())
     }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::cli::commands::served::ServedStore;
-use crate::cli::{Args, Outcome, Output};
+use crate::cli::commands::served::RemoteStore;
+use crate::cli::{Args, CliResult, Output};
 use crate::{
     FileNumber, Level, SeqNo, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, ValueKind,
 };
@@ -16,12 +16,12 @@ pub(super) fn trace(
     args: &Args,
     key: &[u8],
     out: &mut Output,
-) -> Outcome<Option<(Trace, Option<usize>)>> {
-    let Some(mut server) = ServedStore::of(args)? else { return Ok(None) };
+) -> CliResult<Option<(Trace, Option<usize>)>> {
+    let Some(mut server) = RemoteStore::of(args)? else { return Ok(None) };
     let dir = args.store.dir()?;
     let traced = server.explain(key)?.and_then(|json| parse(dir, &json));
     match traced {
-        Some(_) => server.tell_if_unknown(args, out),
+        Some(_) => server.hint_if_unknown_keyspace(args, out),
         None => {
             out.hint("the server could not explain it; this get runs here, with nothing cached")
         }

@@ -19,9 +19,11 @@ use tokio::net::TcpStream;
 use tokio::sync::RwLock;
 
 use super::store::StoreProcess;
-use crate::cli::commands::stage::{Body, Gone, event, full, no_use, send, stream, to_its_end};
+use crate::cli::commands::stage::{
+    Body, DisconnectedError, event, full, method_not_allowed, run_to_completion, send, stream,
+};
 use crate::cli::scratch::ScratchDir;
-use crate::cli::{Outcome, fields};
+use crate::cli::{CliResult, fields};
 use crate::live::practice::{Beginning, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
 
 /// How long to wait before reconnecting to the store's process.
@@ -48,15 +50,15 @@ struct StoreState {
 }
 
 impl Practice {
-    pub(super) fn begin(home: ScratchDir) -> Outcome<Arc<Practice>> {
-        let process = StoreProcess::start(&place(&home, 0), SHOP)?;
+    pub(super) fn begin(home: ScratchDir) -> CliResult<Arc<Practice>> {
+        let process = StoreProcess::start(&store_dir(&home, 0), SHOP)?;
         let running = RwLock::new(StoreState { process, stores: 0, verdict: None });
         let ledger = Mutex::new(Ledger::of(SHOP));
         Ok(Arc::new(Practice { home, running, ledger, killed: Mutex::new(None) }))
     }
 
     /// Handles a request from the web UI.
-    pub(super) async fn answer(
+    pub(super) async fn handle_request(
         self: Arc<Practice>,
         request: Request<Incoming>,
     ) -> io::Result<Response<Body>> {
@@ -64,25 +66,25 @@ impl Practice {
         match (request.method(), path) {
             (&Method::GET, "/v1/events") => Ok(self.events()),
             (&Method::POST, "/practice/kill") => {
-                to_its_end(async move { self.kill().await }).await?;
+                run_to_completion(async move { self.kill().await }).await?;
                 Ok(Response::new(full("")))
             }
             (&Method::POST, "/practice/begin") => {
                 let beginning = Beginning::asked(request.uri().query().unwrap_or_default());
-                to_its_end(async move { self.renew(beginning).await }).await?;
+                run_to_completion(async move { self.reset(beginning).await }).await?;
                 Ok(Response::new(full("")))
             }
             (&Method::PUT | &Method::DELETE, _) if path.starts_with("/v1/keys/") => {
-                to_its_end(async move { self.write(request).await }).await
+                run_to_completion(async move { self.write(request).await }).await
             }
             (&Method::GET, _) => self.read(&request).await,
-            _ => Ok(no_use()),
+            _ => Ok(method_not_allowed()),
         }
     }
 
-    async fn pass_on(&self, request: Request<Full<Bytes>>) -> io::Result<Response<Body>> {
+    async fn forward(&self, request: Request<Full<Bytes>>) -> io::Result<Response<Body>> {
         let port = self.running.read().await.process.port;
-        Ok(ask(port, request).await?.map(|body| body.map_err(io::Error::other).boxed()))
+        Ok(send_request(port, request).await?.map(|body| body.map_err(io::Error::other).boxed()))
     }
 
     /// Forwards a read. If the process is killed meanwhile, retries with its replacement.
@@ -92,7 +94,7 @@ impl Practice {
             let mut copy = Request::new(Full::default());
             *copy.uri_mut() = request.uri().clone();
             *copy.headers_mut() = request.headers().clone();
-            let answer = self.pass_on(copy).await;
+            let answer = self.forward(copy).await;
             if answer.is_ok() || self.running.read().await.process.port == port {
                 return answer;
             }
@@ -106,7 +108,7 @@ impl Practice {
         let body = body.map_err(io::Error::other)?.to_bytes();
         let key = head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned();
         let written = (key, (head.method == Method::PUT).then(|| body.to_vec()));
-        let answer = self.pass_on(Request::from_parts(head, Full::new(body))).await;
+        let answer = self.forward(Request::from_parts(head, Full::new(body))).await;
         match &answer {
             Ok(answer) if answer.status().is_success() => self.ledger.lock().acknowledge(written),
             Ok(_) => {}
@@ -121,28 +123,28 @@ impl Practice {
         let mut running = self.running.write().await;
         *self.killed.lock() = Some(running.process.port);
         running.process.kill();
-        let dir = place(&self.home, running.stores);
-        running.process = started(dir, Beginning::Empty).await?;
+        let dir = store_dir(&self.home, running.stores);
+        running.process = start_process(dir, Beginning::Empty).await?;
         let mut found = BTreeMap::new();
         let keys = self.ledger.lock().keys();
         for key in keys {
             let answer = get(running.process.port, &key).await?;
-            let is_there = answer.status() == StatusCode::OK;
+            let is_found = answer.status() == StatusCode::OK;
             let value = answer.into_body().collect().await.map_err(io::Error::other)?.to_bytes();
-            found.insert(key, is_there.then(|| value.to_vec()));
+            found.insert(key, is_found.then(|| value.to_vec()));
         }
         running.verdict = Some(self.ledger.lock().compare(&found));
         Ok(())
     }
 
     /// Replaces the store with a new one.
-    async fn renew(&self, beginning: Beginning) -> io::Result<()> {
+    async fn reset(&self, beginning: Beginning) -> io::Result<()> {
         let mut running = self.running.write().await;
         *self.killed.lock() = None;
         running.process.kill();
-        let old = place(&self.home, running.stores);
+        let old = store_dir(&self.home, running.stores);
         running.stores += 1;
-        running.process = started(place(&self.home, running.stores), beginning).await?;
+        running.process = start_process(store_dir(&self.home, running.stores), beginning).await?;
         running.verdict = None;
         *self.ledger.lock() = Ledger::of(beginning);
         // If this fails, the directory is removed on exit.
@@ -155,7 +157,7 @@ impl Practice {
         stream(async move |mut out| {
             let mut last = None;
             // Ends when the browser disconnects.
-            while self.follow(&mut last, &mut out).await.is_ok() {
+            while self.forward_events(&mut last, &mut out).await.is_ok() {
                 tokio::time::sleep(RETRY).await;
             }
         })
@@ -164,11 +166,11 @@ impl Practice {
     /// Forwards the events of the current process, and sends a `killed` event as soon as it is
     /// killed. If the previous process was killed, an `opened` event with the result of the check
     /// follows the first forwarded event. Fails when the browser has disconnected.
-    async fn follow(
+    async fn forward_events(
         &self,
         last: &mut Option<u16>,
         out: &mut Sender<Bytes, io::Error>,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), DisconnectedError> {
         let (port, verdict, opened_us) = {
             let running = self.running.read().await;
             (running.process.port, running.verdict, running.process.opened_us)
@@ -200,22 +202,22 @@ impl Practice {
     }
 }
 
-fn place(home: &ScratchDir, store: u64) -> PathBuf {
+fn store_dir(home: &ScratchDir, store: u64) -> PathBuf {
     home.0.join(crate::live::practice::name(store))
 }
 
-async fn started(dir: PathBuf, beginning: Beginning) -> io::Result<StoreProcess> {
+async fn start_process(dir: PathBuf, beginning: Beginning) -> io::Result<StoreProcess> {
     let started = tokio::task::spawn_blocking(move || StoreProcess::start(&dir, beginning)).await;
     started.map_err(io::Error::other)?.map_err(|error| io::Error::other(error.to_string()))
 }
 
 async fn get(port: u16, path: &str) -> io::Result<Response<Incoming>> {
     let request = Request::get(path).header(HOST, "localhost").body(Full::default());
-    ask(port, request.map_err(io::Error::other)?).await
+    send_request(port, request.map_err(io::Error::other)?).await
 }
 
 /// Sends a request to a process on this machine.
-async fn ask(port: u16, request: Request<Full<Bytes>>) -> io::Result<Response<Incoming>> {
+async fn send_request(port: u16, request: Request<Full<Bytes>>) -> io::Result<Response<Incoming>> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let (mut sender, connection) =
         client::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;

@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::Options;
-use crate::cli::commands::serve::end_with_input;
-use crate::cli::scratch::is_taken;
-use crate::cli::{CommandError, Outcome, Output, Status, fields};
+use crate::cli::commands::serve::stop_on_stdin_eof;
+use crate::cli::scratch::is_non_empty;
+use crate::cli::{CliResult, CommandError, Output, Status, fields};
 use crate::live::practice::{Beginning, ENTRIES, shaped};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{Server, ServerOptions};
 
 /// Serves the store until it is killed or the process that started it exits.
 #[allow(clippy::disallowed_methods, reason = "tells how long opening took")]
-pub(super) fn serve(dir: &Path, out: &mut Output) -> Outcome {
+pub(super) fn serve(dir: &Path, out: &mut Output) -> CliResult {
     let free = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut options = ServerOptions::new(free);
     options.http = Some(free);
@@ -28,9 +28,9 @@ pub(super) fn serve(dir: &Path, out: &mut Output) -> Outcome {
     let opened_us = began.elapsed().as_micros();
     let server = Server::bind(db, dir, &options)?;
     let port = server.http_address().map_or(0, |it| it.port());
-    end_with_input(server.control()).map_err(CommandError::trying("start a thread"))?;
+    stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
     out.line(format_args!("{port} {opened_us}"))?;
-    out.finish()?;
+    out.flush_stdout()?;
     server.run()?;
     out.end(Status::Done, fields!(port))
 }
@@ -47,8 +47,8 @@ pub(super) struct StoreProcess {
 
 impl StoreProcess {
     /// Starts a process, and first creates the store if there is none.
-    pub(super) fn start(dir: &Path, beginning: Beginning) -> Outcome<StoreProcess> {
-        if !is_taken(dir) {
+    pub(super) fn start(dir: &Path, beginning: Beginning) -> CliResult<StoreProcess> {
+        if !is_non_empty(dir) {
             beginning.create(Options::new(), dir)?;
         }
         let failed = CommandError::trying("start a second process");
@@ -57,10 +57,10 @@ impl StoreProcess {
         let mut child =
             ChildProcess::start(command.args(["play", "--store"]).arg(dir)).map_err(&failed)?;
         let line = child.line().map_err(&failed)?;
-        let said = line.trim().split_once(' ');
-        let said = said.and_then(|(port, us)| port.parse().ok().zip(us.parse().ok()));
+        let parsed = line.trim().split_once(' ');
+        let parsed = parsed.and_then(|(port, us)| port.parse().ok().zip(us.parse().ok()));
         let (port, opened_us) =
-            said.ok_or_else(|| failed(std::io::ErrorKind::UnexpectedEof.into()))?;
+            parsed.ok_or_else(|| failed(std::io::ErrorKind::UnexpectedEof.into()))?;
         Ok(StoreProcess { child, port, opened_us })
     }
 

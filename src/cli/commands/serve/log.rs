@@ -14,10 +14,10 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::text::{encode, json};
 
 /// The most lines that can wait to be written; further ones are dropped.
-const WAITING_MAX: usize = 1000;
+const QUEUED_LINES_MAX: usize = 1000;
 
 /// How long to wait for the last lines to be written on exit.
-const FAREWELL: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What `--log` takes.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -64,13 +64,13 @@ impl LogFormat {
     }
 
     pub(super) fn begin(self) -> io::Result<RunningLog> {
-        let (lines, waiting) = sync_channel::<Vec<u8>>(WAITING_MAX);
-        let (tell, written) = channel();
+        let (lines, waiting) = sync_channel::<Vec<u8>>(QUEUED_LINES_MAX);
+        let (notify_written, written) = channel();
         let write = move || {
             for line in waiting {
                 // If standard error is closed, there is nowhere to report that.
                 let _ = match line.is_empty() {
-                    true => tell.send(()).map_err(io::Error::other),
+                    true => notify_written.send(()).map_err(io::Error::other),
                     false => io::stderr().write_all(&self.printable(line)),
                 };
             }
@@ -81,11 +81,12 @@ impl LogFormat {
         let log = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_target(false);
         let log = log.with_ansi(false).log_internal_errors(false);
         // The cluster logs its own events, so only errors are needed from openraft.
-        let wanted = Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
+        let targets =
+            Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
         // If this process already has a subscriber, keep it.
         let _ = match self {
-            LogFormat::Text => log.finish().with(wanted).try_init(),
-            LogFormat::Json => log.json().flatten_event(true).finish().with(wanted).try_init(),
+            LogFormat::Text => log.finish().with(targets).try_init(),
+            LogFormat::Json => log.json().flatten_event(true).finish().with(targets).try_init(),
         };
         Ok(RunningLog { lines, written })
     }
@@ -94,7 +95,7 @@ impl LogFormat {
 impl Drop for RunningLog {
     fn drop(&mut self) {
         if self.lines.0.try_send(Vec::new()).is_ok() {
-            let _ = self.written.recv_timeout(FAREWELL);
+            let _ = self.written.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }

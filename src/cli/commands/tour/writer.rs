@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::Db;
-use crate::cli::{CommandError, Orderly, Outcome};
+use crate::cli::{CliResult, CommandError, ShutdownGuard};
 use crate::runtime::processes::ChildProcess;
 
 /// Sends a second process one write after another, and kills it when it has acknowledged `count`.
-pub(super) fn write_and_kill(dir: &Path, count: u64, orderly: &Orderly) -> Outcome<u64> {
+pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -> CliResult<u64> {
     let failed = CommandError::trying("write through a second process");
     let mut command = Command::new(std::env::current_exe().map_err(&failed)?);
     command.arg("--db").arg(dir).args(["--quiet", "apply", "--ack", "-"]);
@@ -17,7 +17,7 @@ pub(super) fn write_and_kill(dir: &Path, count: u64, orderly: &Orderly) -> Outco
         format!("{{\"op\":\"put\",\"key\":\"{key}\",\"value\":\"{value}\"}}\n")
     };
     for number in 0..count {
-        orderly.check()?;
+        shutdown.check()?;
         child.send(&put(&crash_key(number), &number.to_string())).map_err(&failed)?;
         child.line().map_err(&failed)?;
     }
@@ -30,7 +30,7 @@ pub(super) fn write_and_kill(dir: &Path, count: u64, orderly: &Orderly) -> Outco
 /// Whether the other process's first `count` writes are there, in order and without gaps.
 ///
 /// The write in flight may be there too; that differs from run to run.
-pub(super) fn has_first(db: &Db, count: u64) -> Outcome<bool> {
+pub(super) fn has_first(db: &Db, count: u64) -> CliResult<bool> {
     for (number, pair) in (0..count).zip(db.prefix("crash:")) {
         let (key, value) = pair?;
         if key != crash_key(number).as_bytes() || *value != *number.to_string().as_bytes() {

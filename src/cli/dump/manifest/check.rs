@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{HistoryArgs, open};
-use crate::cli::{Dump, Outcome, fields, finding, plural};
+use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::directory::check_directory;
 use crate::inspect::manifest::history::Moment;
 use crate::inspect::view::View;
 use crate::inspect::{Finding, store};
 
 /// Runs `beach-manifest check`.
-pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
+pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
     let path = target.path()?;
     let mut found = Vec::new();
     let mut files = 0;
@@ -21,8 +21,8 @@ pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
         found.extend(view.findings);
     }
     let history = open(dump, target)?;
-    let totals = history.read(&mut |moment| {
-        if let Moment::Finding(finding) = moment {
+    let totals = history.read(&mut |event| {
+        if let Moment::Finding(finding) = event {
             found.push(finding.clone());
         }
         Ok::<(), crate::Error>(())
@@ -45,7 +45,7 @@ pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
 
 /// Prints each finding once, sorted by file and offset. Returns the number of corruption findings
 /// and the number of notices.
-fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> Outcome<(u64, u64)> {
+fn print(dump: &mut Dump<'_>, mut found: Vec<Finding>) -> CliResult<(u64, u64)> {
     found.sort_by(|a, b| (&a.path, a.offset, a.code).cmp(&(&b.path, b.offset, b.code)));
     let mut seen = BTreeSet::new();
     found.retain(|one| seen.insert((one.path.clone(), one.offset, one.code)));

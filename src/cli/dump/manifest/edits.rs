@@ -5,13 +5,13 @@ use serde::Serialize;
 use crate::FileNumber;
 use crate::SeqNo;
 use crate::cli::dump::verdict;
-use crate::cli::{Dump, Outcome, fields, finding, plural};
+use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::Period;
 use crate::inspect::manifest::ManifestEdit;
 use crate::inspect::{Edit, TableMeta, utc};
 
 /// Prints an edit as text.
-pub(super) fn lines(dump: &mut Dump<'_>, report: &ManifestEdit) -> Outcome<()> {
+pub(super) fn lines(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
     let ManifestEdit { offset, size, synced_upto, .. } = report;
     let mut line = format!("{offset:#010x} {size:>8} edit");
     if let Some(number) = report.number {
@@ -110,7 +110,7 @@ fn table_text(dump: &Dump<'_>, table: &TableMeta) -> String {
 }
 
 /// Prints an edit as NDJSON.
-pub(super) fn report(dump: &mut Dump<'_>, report: &ManifestEdit) -> Outcome<()> {
+pub(super) fn report(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()> {
     dump.out.report(fields!(
         "edit",
         offset: report.offset,
@@ -141,15 +141,15 @@ fn content(edit: &Edit) -> impl Serialize {
         log_synced: edit.log_synced.map(|(number, upto)| fields!(number, upto)),
         counters: edit.counters,
         written: written(edit).map(|(_, _, period)| period),
-        logs_added: some(edit.logs_added.iter()),
-        logs_grown: some(edit.logs_grown.iter().map(sized)),
-        logs_ended: some(edit.logs_ended.iter().map(ended)),
-        logs_dropped: some(edit.logs_dropped.iter()),
-        tables_removed: some(tables_removed),
-        tables_added: some(tables_added),
+        logs_added: non_empty(edit.logs_added.iter()),
+        logs_grown: non_empty(edit.logs_grown.iter().map(sized)),
+        logs_ended: non_empty(edit.logs_ended.iter().map(ended)),
+        logs_dropped: non_empty(edit.logs_dropped.iter()),
+        tables_removed: non_empty(tables_removed),
+        tables_added: non_empty(tables_added),
     )
 }
 
-pub(super) fn some<T>(items: impl Iterator<Item = T>) -> Option<Vec<T>> {
+pub(super) fn non_empty<T>(items: impl Iterator<Item = T>) -> Option<Vec<T>> {
     Some(items.collect::<Vec<_>>()).filter(|items| !items.is_empty())
 }

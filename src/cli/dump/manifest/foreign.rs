@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use super::edits::some;
+use super::edits::non_empty;
 use super::{EditCounts, tree};
 use crate::cli::dump::verdict;
-use crate::cli::{ByteString, CommandError, Dump, Outcome, TextTable, fields, plural, size};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, TextTable, fields, plural, size};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::foreign::written::{
     BlobAmount, ForeignEdit, ForeignJournal, ForeignState, NamedTable,
@@ -21,7 +21,7 @@ pub(super) fn dump(
     journal: &ForeignJournal,
     (at, with_edits): (Option<u64>, bool),
     counts: &mut EditCounts,
-) -> Outcome<bool> {
+) -> CliResult<bool> {
     let (file, mut state, mut totals) =
         (&*journal.file, ForeignState::default(), LogTotals::default());
     // The number and end offset of the last applied edit. No edit is applied after a lost edit.
@@ -38,22 +38,22 @@ pub(super) fn dump(
             }
         };
         let edit = journal.decode(|engine| ForeignEdit::decode(engine, record.bytes))?;
-        let is_sound = edit.clone().is_some_and(|edit| is_partial || state.apply(edit).is_ok());
-        let damage = (!is_sound).then(|| journal.source.unreadable(file, &record));
+        let is_intact = edit.clone().is_some_and(|edit| is_partial || state.apply(edit).is_ok());
+        let damage = (!is_intact).then(|| journal.source.unreadable(file, &record));
         (totals.frames, totals.damaged) =
-            (totals.frames + 1, totals.damaged + u64::from(!is_sound));
-        is_partial |= !is_sound;
+            (totals.frames + 1, totals.damaged + u64::from(!is_intact));
+        is_partial |= !is_intact;
         if !is_partial {
             (last, end) = (last + 1, record.offset + record.size);
         }
-        if with_edits || !is_sound {
+        if with_edits || !is_intact {
             let edit = edit.unwrap_or_default();
             self::edit(dump, (&record, damage.as_ref()), (!is_partial).then_some(last), &edit)?;
         }
         Ok(())
     })?;
     if at.is_some_and(|at| at != last || at == 0) {
-        dump.out.finish()?;
+        dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(at));
     }
     if at.is_none() && !is_partial && !journal.engines.iter().any(|it| state.is_complete(*it)) {
@@ -79,8 +79,8 @@ fn edit(
     record: (&ForeignRecord<'_>, Option<&Finding>),
     number: Option<u64>,
     edit: &ForeignEdit,
-) -> Outcome<()> {
-    let blobs = |it: &[(u64, BlobAmount)]| some(it.iter().map(|it| blob_fields(it.0, it.1)));
+) -> CliResult<()> {
+    let blobs = |it: &[(u64, BlobAmount)]| non_empty(it.iter().map(|it| blob_fields(it.0, it.1)));
     let content = fields!(
         edit: number,
         family: edit.family,
@@ -94,13 +94,13 @@ fn edit(
         log_to_keep: edit.log_to_keep,
         next_file: edit.next_file,
         last_seqno: edit.last_seqno,
-        tables_removed: some(edit.tables_removed.iter().map(|(level, number)| fields!(number, level))),
-        tables_added: some(edit.tables_added.iter().map(|(place, table)| table_fields(*place, table))),
+        tables_removed: non_empty(edit.tables_removed.iter().map(|(level, number)| fields!(number, level))),
+        tables_added: non_empty(edit.tables_added.iter().map(|(place, table)| table_fields(*place, table))),
         blobs_added: blobs(&edit.blobs_added),
         garbage: blobs(&edit.garbage),
-        logs_tracked: some(edit.logs_tracked.iter().map(|(number, upto)| fields!(number, upto))),
+        logs_tracked: non_empty(edit.logs_tracked.iter().map(|(number, upto)| fields!(number, upto))),
         logs_tracked_from: edit.logs_tracked_from,
-        other_tags: some(edit.other_tags.iter()),
+        other_tags: non_empty(edit.other_tags.iter()),
     );
     let number = number.map_or(String::new(), |number| format!(" {number}"));
     let family = if edit.family > 0 { format!("  family {}", edit.family) } else { String::new() };
@@ -146,7 +146,7 @@ fn changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
         edit.garbage.iter().map(|it| format!("garbage in blob file {}: {}", it.0, amount(it.1))),
     );
     lines.extend(
-        some(edit.other_tags.iter()).map(|tags| format!("tags that change no read: {tags:?}")),
+        non_empty(edit.other_tags.iter()).map(|tags| format!("tags that change no read: {tags:?}")),
     );
     lines
 }
@@ -155,7 +155,7 @@ fn version(
     dump: &mut Dump<'_>,
     state: &ForeignState,
     (edits, end, partial): (u64, u64, bool),
-) -> Outcome<()> {
+) -> CliResult<()> {
     let ForeignState { next_file, last_seqno, log_to_keep, families, tracked_logs, .. } = state;
     let (tables, waiting) =
         (families.values().map(|it| it.tables.len()).sum::<usize>(), state.waiting());

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{HistoryArgs, gap_text, tell};
-use crate::cli::{CommandError, Dump, Outcome, fields, plural};
+use super::{HistoryArgs, gap_text, read_history};
+use crate::cli::{CliResult, CommandError, Dump, fields, plural};
 use crate::inspect::manifest::history::{AppliedEdit, MissingEdits, Moment};
 use crate::inspect::{Edit, State, TableMeta};
 use crate::live::KeyAxis;
@@ -18,18 +18,18 @@ use crate::vfs::os::OsVfs;
 use crate::{Level, page};
 
 /// The first bytes of every generated page.
-const BEGINNING: &str = "<!doctype html>";
+const DOCTYPE: &str = "<!doctype html>";
 
 /// How many bytes of a key are kept, so that memory does not grow with the keys.
 const KEY_KEPT_MAX: usize = 256;
 
 /// Runs `beach-manifest html`.
-pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>) -> Outcome {
+pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>) -> CliResult {
     if out.is_none() && (dump.out.is_json() || std::io::stdout().is_terminal()) {
         return Err(CommandError::Usage("name the file of the page with -o FILE".to_owned()));
     }
-    let mut film = Film::default();
-    let end = tell(dump, target, &mut |moment| film.hear(moment))?;
+    let mut film = Animation::default();
+    let end = read_history(dump, target, &mut |event| film.add_event(event))?;
     let name = target.path()?.display().to_string();
     let page = page::film(&film.events(&name, &end.state));
     match out {
@@ -49,13 +49,13 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>
 /// Writes the page. It may replace an earlier page, but no other file. Because the page shows keys,
 /// a new page gets the permissions of the store or manifest at `source`.
 #[allow(clippy::disallowed_methods, reason = "a page of the person's own, in no store")]
-fn write(path: &Path, page: &str, source: &Path) -> Outcome<()> {
+fn write(path: &Path, page: &str, source: &Path) -> CliResult<()> {
     let could_not = CommandError::file("write", path);
     match std::fs::File::open(path) {
         Ok(file) => {
             let mut start = Vec::new();
-            file.take(BEGINNING.len() as u64).read_to_end(&mut start).map_err(&could_not)?;
-            if !start.is_empty() && start != BEGINNING.as_bytes() {
+            file.take(DOCTYPE.len() as u64).read_to_end(&mut start).map_err(&could_not)?;
+            if !start.is_empty() && start != DOCTYPE.as_bytes() {
                 let path = path.display();
                 return Err(CommandError::Usage(format!(
                     "{path} exists and is not a page: not replaced"
@@ -74,13 +74,13 @@ fn write(path: &Path, page: &str, source: &Path) -> Outcome<()> {
 
 /// The history that the page animates.
 #[derive(Default)]
-struct Film {
-    edits: Vec<FilmEdit>,
+struct Animation {
+    edits: Vec<AnimatedEdit>,
     /// The edits that are missing before the next recorded edit.
     gap: Option<MissingEdits>,
 }
 
-struct FilmEdit {
+struct AnimatedEdit {
     number: u64,
     time_ms: u64,
     reason: String,
@@ -90,17 +90,17 @@ struct FilmEdit {
     added: Vec<(Level, TableMeta)>,
 }
 
-impl Film {
-    fn hear(&mut self, moment: &Moment<'_>) {
-        match moment {
-            Moment::Edit(told) => self.edit(told),
+impl Animation {
+    fn add_event(&mut self, event: &Moment<'_>) {
+        match event {
+            Moment::Edit(applied) => self.edit(applied),
             Moment::MissingEdits(gap) => self.gap = Some(*gap),
             Moment::Manifest(_) | Moment::Finding(_) => {}
         }
     }
 
-    fn edit(&mut self, told: &AppliedEdit<'_>) {
-        let Edit { time_ms, reason, job, .. } = *told.edit;
+    fn edit(&mut self, applied: &AppliedEdit<'_>) {
+        let Edit { time_ms, reason, job, .. } = *applied.edit;
         let kept = |(level, table): &(Level, TableMeta)| {
             let mut table = table.clone();
             table.smallest.user.truncate(KEY_KEPT_MAX);
@@ -108,18 +108,18 @@ impl Film {
             (*level, table)
         };
         let gap = self.gap.take().map(gap_text);
-        self.edits.push(FilmEdit {
-            number: told.number,
+        self.edits.push(AnimatedEdit {
+            number: applied.number,
             time_ms,
             reason: reason.to_string(),
             job,
             note: gap
                 .into_iter()
-                .chain(Some(note(told)).filter(|it| !it.is_empty()))
+                .chain(Some(note(applied)).filter(|it| !it.is_empty()))
                 .collect::<Vec<_>>()
                 .join("; "),
-            removed: told.change.removed.iter().map(|(_, table)| table.number.0).collect(),
-            added: told.change.added.iter().map(kept).collect(),
+            removed: applied.change.removed.iter().map(|(_, table)| table.number.0).collect(),
+            added: applied.change.added.iter().map(kept).collect(),
         });
     }
 
@@ -133,7 +133,7 @@ impl Film {
         let axis = KeyAxis::of(if left.is_empty() { largest.as_slice() } else { &left });
         let mut events = vec![line(&fields!("named", name))];
         for edit in &self.edits {
-            let FilmEdit { number, time_ms, reason, job, note, removed, added } = edit;
+            let AnimatedEdit { number, time_ms, reason, job, note, removed, added } = edit;
             let on = |level| added.iter().filter(move |(it, _)| *it == level);
             let levels: Vec<Vec<_>> = (0..=Level::MAX.0)
                 .map(|level| on(Level(level)).map(|(_, it)| axis.table(it)).collect())
@@ -159,11 +159,11 @@ fn line(fields: &impl Serialize) -> String {
 }
 
 /// Describes the WAL changes in an edit.
-fn note(told: &AppliedEdit<'_>) -> String {
-    if told.is_restatement() {
+fn note(applied: &AppliedEdit<'_>) -> String {
+    if applied.is_restatement() {
         return String::new();
     }
-    let edit = told.edit;
+    let edit = applied.edit;
     let begun = edit.logs_added.iter().map(|log| format!("log {} begins", log.number));
     let grown =
         edit.logs_grown.iter().map(|(log, size)| format!("log {log} grows to {size} bytes"));

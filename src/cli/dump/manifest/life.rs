@@ -1,42 +1,42 @@
 //! `beach-manifest file`: shows the history of one file.
 
-use super::{HistoryArgs, tell};
-use crate::cli::{Dump, Outcome, Status, TextTable, fields, plural, size};
+use super::{HistoryArgs, read_history};
+use crate::cli::{CliResult, Dump, Status, TextTable, fields, plural, size};
 use crate::inspect::manifest::story::{Descendant, FileEvent, Happening, Story};
 use crate::inspect::{TableMeta, utc};
 use crate::{FileNumber, Level};
 
 /// Runs `beach-manifest file`.
-pub(super) fn file(dump: &mut Dump<'_>, target: &HistoryArgs, number: FileNumber) -> Outcome {
-    let mut story = Story::of(number);
-    tell(dump, target, &mut |moment| story.hear(moment))?;
-    for event in &story.events {
+pub(super) fn file(dump: &mut Dump<'_>, target: &HistoryArgs, number: FileNumber) -> CliResult {
+    let mut history = Story::of(number);
+    read_history(dump, target, &mut |history_event| history.hear(history_event))?;
+    for event in &history.events {
         self::event(dump, event)?;
     }
-    let level = story.events.iter().rev().find_map(|event| match event.what {
+    let level = history.events.iter().rev().find_map(|event| match event.what {
         Happening::Made { level, .. }
         | Happening::Moved { level, .. }
         | Happening::Dropped { level, .. } => Some(level),
         _ => None,
     });
-    if let Some(table) = &story.table {
+    if let Some(table) = &history.table {
         self::table(dump, level, table)?;
     }
-    descendants(dump, &story)?;
-    end(dump, &story)?;
-    let known = if story.is_known() { Status::Done } else { Status::Negative };
+    descendants(dump, &history)?;
+    end(dump, &history)?;
+    let known = if history.is_known() { Status::Done } else { Status::Negative };
     Ok(dump.status.combine(known))
 }
 
-fn event(dump: &mut Dump<'_>, event: &FileEvent) -> Outcome<()> {
+fn event(dump: &mut Dump<'_>, event: &FileEvent) -> CliResult<()> {
     dump.out.report(fields!("event", ..event))?;
     let FileEvent { edit, time_ms, reason, job, .. } = event;
-    let (time, text) = (utc(*time_ms), what(&event.what));
+    let (time, text) = (utc(*time_ms), describe_event(&event.what));
     let job = if *job > 0 { format!(", job {job}") } else { String::new() };
     dump.out.line(format!("edit {edit}  {time}  {text} ({reason}{job})"))
 }
 
-fn what(what: &Happening) -> String {
+fn describe_event(what: &Happening) -> String {
     let with = |word: &str, files: &[FileNumber]| match files {
         [] => String::new(),
         files => format!("{word}{}", list(files)),
@@ -63,7 +63,7 @@ fn list(files: &[FileNumber]) -> String {
     files.iter().map(FileNumber::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn table(dump: &mut Dump<'_>, level: Option<Level>, table: &TableMeta) -> Outcome<()> {
+fn table(dump: &mut Dump<'_>, level: Option<Level>, table: &TableMeta) -> CliResult<()> {
     let level = level.unwrap_or_default();
     dump.out.report(fields!("table", level, ..table))?;
     let TableMeta { number, id, entries, tombstones, min_seqno, max_seqno, .. } = table;
@@ -77,22 +77,22 @@ fn table(dump: &mut Dump<'_>, level: Option<Level>, table: &TableMeta) -> Outcom
     dump.out.line(format!("  {smallest} .. {largest}"))
 }
 
-fn descendants(dump: &mut Dump<'_>, story: &Story) -> Outcome<()> {
+fn descendants(dump: &mut Dump<'_>, history: &Story) -> CliResult<()> {
     let mut rows = TextTable::new("descendant\tgeneration\tlevel\tsize\tedit\tdropped");
-    for (number, descendant) in &story.descendants {
+    for (number, descendant) in &history.descendants {
         dump.out.report(fields!("descendant", number, ..descendant))?;
         let Descendant { generation, made, dropped, level, size: bytes } = descendant;
         let dropped = dropped.map_or("-".to_owned(), |edit| edit.to_string());
         let bytes = size(*bytes);
         rows.row(format_args!("{number}\t{generation}\t{level}\t{bytes}\t{made}\t{dropped}"));
     }
-    if story.descendants.is_empty() { Ok(()) } else { dump.out.table(&rows) }
+    if history.descendants.is_empty() { Ok(()) } else { dump.out.table(&rows) }
 }
 
-fn end(dump: &mut Dump<'_>, story: &Story) -> Outcome<()> {
-    let number = story.number;
-    let is_manifest = story.events.iter().any(|event| event.what == Happening::Manifest);
-    dump.out.line(match (story.is_known(), story.is_live, is_manifest) {
+fn end(dump: &mut Dump<'_>, history: &Story) -> CliResult<()> {
+    let number = history.number;
+    let is_manifest = history.events.iter().any(|event| event.what == Happening::Manifest);
+    dump.out.line(match (history.is_known(), history.is_live, is_manifest) {
         (false, ..) => format!("file {number}: no edit names it"),
         (_, true, _) => format!("file {number}: part of the store"),
         (_, _, true) => format!("file {number}: a manifest"),
@@ -100,9 +100,9 @@ fn end(dump: &mut Dump<'_>, story: &Story) -> Outcome<()> {
     })?;
     dump.out.summary(fields!(
         number,
-        known: story.is_known(),
-        live: story.is_live,
-        descendants: story.descendants.len(),
-        descendants_live: story.descendants.values().filter(|one| one.dropped.is_none()).count(),
+        known: history.is_known(),
+        live: history.is_live,
+        descendants: history.descendants.len(),
+        descendants_live: history.descendants.values().filter(|one| one.dropped.is_none()).count(),
     ))
 }

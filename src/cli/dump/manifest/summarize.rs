@@ -2,15 +2,15 @@
 
 use serde::Serialize;
 
-use super::{HistoryArgs, tell};
-use crate::cli::{Dump, Nullable, Outcome, TextTable, fields, plural, size};
+use super::{HistoryArgs, read_history};
+use crate::cli::{CliResult, Dump, Nullable, TextTable, fields, plural, size};
 use crate::inspect::manifest::summary::{Bucket, Summary, Traffic};
 use crate::inspect::utc;
 
 /// Runs `beach-manifest summarize`.
-pub(super) fn summarize(dump: &mut Dump<'_>, target: &HistoryArgs) -> Outcome {
+pub(super) fn summarize(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
     let mut summary = Summary::default();
-    tell(dump, target, &mut |moment| summary.hear(moment))?;
+    read_history(dump, target, &mut |event| summary.hear(event))?;
     for (reason, sums) in &summary.by_reason {
         dump.out.report(fields!("reason", reason, ..sums: traffic(sums)))?;
     }
@@ -30,7 +30,7 @@ fn traffic(sums: &Traffic) -> impl Serialize {
     fields!(..sums, write_amplification: Nullable(write_amplification))
 }
 
-fn tables(dump: &mut Dump<'_>, summary: &Summary) -> Outcome<()> {
+fn tables(dump: &mut Dump<'_>, summary: &Summary) -> CliResult<()> {
     let mut rows = TextTable::new("reason\tedits\ttables +\ttables -\tmoved\tread\twritten");
     for (reason, sums) in &summary.by_reason {
         rows.row(format_args!("{reason}\t{}", counts(sums)));

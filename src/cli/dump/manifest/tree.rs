@@ -1,7 +1,7 @@
 //! The tree after an edit, and what changed in it between two edits.
 
-use super::{HistoryArgs, tell};
-use crate::cli::{CommandError, Dump, Outcome, Status, TextTable, fields, plural, size};
+use super::{HistoryArgs, read_history};
+use crate::cli::{CliResult, CommandError, Dump, Status, TextTable, fields, plural, size};
 use crate::inspect::manifest::history::{Moment, between};
 use crate::inspect::{State, TableMeta, utc};
 use crate::{Level, LevelStats};
@@ -23,7 +23,7 @@ struct DatedVersion {
 }
 
 /// Runs `beach-manifest lsm`.
-pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) -> Outcome {
+pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) -> CliResult {
     let [Some(DatedVersion { version, time_ms, made })] = read(dump, target, [at])? else {
         return Err(no_such_edit(at));
     };
@@ -45,7 +45,7 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) ->
 }
 
 /// Runs `beach-manifest diff`.
-pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64) -> Outcome {
+pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64) -> CliResult {
     let [before, after] = read(dump, target, [Some(from), Some(to)])?;
     let before = before.ok_or_else(|| no_such_edit(Some(from)))?.version.state;
     let after = after.ok_or_else(|| no_such_edit(Some(to)))?.version.state;
@@ -87,29 +87,32 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64
 fn read<const N: usize>(
     dump: &mut Dump<'_>,
     target: &HistoryArgs,
-    wanted: [Option<u64>; N],
-) -> Outcome<[Option<DatedVersion>; N]> {
+    requested: [Option<u64>; N],
+) -> CliResult<[Option<DatedVersion>; N]> {
     let mut found = [const { None }; N];
     let mut last = None;
-    let totals = tell(dump, target, &mut |moment| {
-        let Moment::Edit(told) = moment else { return };
+    let totals = read_history(dump, target, &mut |event| {
+        let Moment::Edit(applied) = event else { return };
         let dated = |state| {
-            let made = match told.edit.job {
-                0 => told.edit.reason.to_string(),
-                job => format!("{}, job {job}", told.edit.reason),
+            let made = match applied.edit.job {
+                0 => applied.edit.reason.to_string(),
+                job => format!("{}, job {job}", applied.edit.reason),
             };
-            let version = StoreVersion { state, end: told.offset + told.size, is_partial: false };
-            DatedVersion { version, time_ms: told.edit.time_ms, made }
+            let version =
+                StoreVersion { state, end: applied.offset + applied.size, is_partial: false };
+            DatedVersion { version, time_ms: applied.edit.time_ms, made }
         };
-        for (slot, _) in found.iter_mut().zip(wanted).filter(|(_, at)| *at == Some(told.number)) {
-            *slot = Some(dated(told.state.clone()));
+        for (slot, _) in
+            found.iter_mut().zip(requested).filter(|(_, at)| *at == Some(applied.number))
+        {
+            *slot = Some(dated(applied.state.clone()));
         }
         last = Some(dated(State::default()));
     })?;
     if let Some(mut last) = last
-        && let Some(index) = wanted.iter().position(Option::is_none)
+        && let Some(index) = requested.iter().position(Option::is_none)
     {
-        (last.version.state, last.version.is_partial) = (totals.state, totals.is_cut);
+        (last.version.state, last.version.is_partial) = (totals.state, totals.is_truncated);
         found[index] = Some(last);
     }
     Ok(found)
@@ -129,7 +132,7 @@ fn table_change(
     level: Level,
     to: Option<Level>,
     table: &TableMeta,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let change = fields!(what: kind, to_level: to, level, ..table);
     dump.out.report(fields!("change", ..change))?;
     let sign = match kind {
@@ -144,7 +147,7 @@ fn table_change(
 }
 
 /// Prints the WAL files that were removed and added, and returns their number.
-fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> Outcome<u64> {
+fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> CliResult<u64> {
     let mut count = 0;
     let gone = before.logs.keys().filter(|log| !after.logs.contains_key(log));
     let new = after.logs.keys().filter(|log| !before.logs.contains_key(log));
@@ -162,7 +165,7 @@ fn sums(state: &State) -> LevelStats {
 }
 
 /// Prints the SSTables and WAL files of a version.
-pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> Outcome<()> {
+pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> {
     let mut tree = TextTable::new("level\ttable\tsize\tentries\ttombstones\tkeys");
     for (level, table) in state.tables() {
         let TableMeta { number, entries, tombstones, smallest, largest, .. } = table;
@@ -185,7 +188,7 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> Outcome<()> {
 }
 
 /// Prints the version after the edits of a dump.
-pub(super) fn version(dump: &mut Dump<'_>, version: &StoreVersion) -> Outcome<()> {
+pub(super) fn version(dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
     if dump.out.is_json() {
         return report_version(dump, version);
     }
@@ -200,7 +203,7 @@ pub(super) fn version(dump: &mut Dump<'_>, version: &StoreVersion) -> Outcome<()
 }
 
 /// Prints a version as NDJSON.
-fn report_version(dump: &mut Dump<'_>, version: &StoreVersion) -> Outcome<()> {
+fn report_version(dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
     let state = &version.state;
     dump.out.report(fields!(
         "version",

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::print;
 use crate::cli::dump::verdict;
-use crate::cli::{ByteString, CommandError, Dump, Outcome, Status, fields, finding};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::table::{self, BytePlace, PartBytes, PartName};
 use crate::vfs::{Access, Vfs};
@@ -13,19 +13,19 @@ use crate::vfs::{Access, Vfs};
 const LINE_SIZE: usize = 16;
 
 /// Lists every field of every SSTable.
-pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> Outcome {
+pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     let (mut regions, mut unexplained) = (0, 0);
     dump.tables(paths, |dump, file, _level| {
-        super::foreign::refuse(dump, file, "--layout")?;
+        super::foreign::reject_foreign(dump, file, "--layout")?;
         let mut part = String::new();
-        let mut is_sound = true;
+        let mut is_intact = true;
         header(dump, file.path(), file.size()?)?;
         table::layout(file, true, &mut |region| {
             if !region.is_packed {
                 regions += 1;
                 if region.purpose == Purpose::Unexplained {
                     unexplained += region.size;
-                    is_sound = false;
+                    is_intact = false;
                 }
             }
             if dump.out.is_json() {
@@ -38,13 +38,13 @@ pub(super) fn layout(mut dump: Dump<'_>, paths: &[PathBuf]) -> Outcome {
             dump.out.line(region_line(&region))
         })?;
         let totals = table::read_table(file, false, &mut |item| dump.finding(item.finding()))?;
-        dump.complain(file.path(), totals.damaged)?;
-        Ok(is_sound && totals.damaged == 0)
+        dump.report_corrupt_file(file.path(), totals.damaged)?;
+        Ok(is_intact && totals.damaged == 0)
     })?;
     dump.end(fields!(regions, unexplained_bytes: unexplained))
 }
 
-fn header(dump: &mut Dump<'_>, path: &Path, size: u64) -> Outcome<()> {
+fn header(dump: &mut Dump<'_>, path: &Path, size: u64) -> CliResult<()> {
     dump.out.report(fields!("header", path: ByteString::of(path), kind: "table", size))?;
     dump.out.line(format!("{}: table, {size} bytes", path.display()))
 }
@@ -61,10 +61,10 @@ fn region_line(region: &Region) -> String {
 }
 
 /// Shows one part of each SSTable.
-pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> Outcome {
+pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> CliResult {
     let mut missing = 0;
     dump.tables(paths, |dump, file, _level| {
-        super::foreign::refuse(dump, file, "--block")?;
+        super::foreign::reject_foreign(dump, file, "--block")?;
         let Some(part) = table::part(file, name)? else {
             missing += 1;
             dump.out.error(format!("no {name} found in {}", file.path().display()));
@@ -89,7 +89,7 @@ fn heading(part: &PartBytes) -> String {
     format!("{} at {:#x}, {} bytes, {verdict}", part.name, part.handle.offset, part.bytes.len())
 }
 
-fn report_part(dump: &mut Dump<'_>, part: &PartBytes) -> Outcome<()> {
+fn report_part(dump: &mut Dump<'_>, part: &PartBytes) -> CliResult<()> {
     dump.out.report(fields!(
         "part",
         name: part.name.to_string(),
@@ -106,7 +106,7 @@ fn report_part(dump: &mut Dump<'_>, part: &PartBytes) -> Outcome<()> {
     Ok(())
 }
 
-fn text_part(dump: &mut Dump<'_>, part: &PartBytes, hex: bool) -> Outcome<()> {
+fn text_part(dump: &mut Dump<'_>, part: &PartBytes, hex: bool) -> CliResult<()> {
     if let Some((offset, bit)) = part.flipped {
         let note = "the fields are shown with the bit corrected, the bytes as stored";
         dump.out.line(format!("  bit {bit} of the byte at {offset:#x} is flipped: {note}"))?;
@@ -122,7 +122,7 @@ fn text_part(dump: &mut Dump<'_>, part: &PartBytes, hex: bool) -> Outcome<()> {
     Ok(())
 }
 
-fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool) -> Outcome<()> {
+fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool) -> CliResult<()> {
     if !hex {
         return dump.out.line(region_line(region));
     }
@@ -145,9 +145,9 @@ fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool
 }
 
 /// Explains one byte.
-pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> Outcome {
+pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> CliResult {
     let file = dump.vfs.open(path, Access::Read)?;
-    super::foreign::refuse(dump, &*file, "`at`")?;
+    super::foreign::reject_foreign(dump, &*file, "`at`")?;
     let Some(place) = table::at(&*file, offset)? else {
         let size = file.size()?;
         let text = format!("{} has only {size} bytes, none at {offset:#x}", path.display());
@@ -163,7 +163,7 @@ pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> Outcome {
     Ok(place.finding.as_ref().map_or(Status::Done, finding::status))
 }
 
-fn report_byte<'p>(dump: &mut Dump<'_>, place: &'p BytePlace) -> Outcome<()> {
+fn report_byte<'p>(dump: &mut Dump<'_>, place: &'p BytePlace) -> CliResult<()> {
     let Region { offset, size, purpose, part, name, value, .. } = &place.region;
     let packed = place.packed.as_ref().map(|(lz4, content)| {
         let field = |Region { offset, size, name, value, .. }: &'p Region| {
@@ -193,7 +193,7 @@ fn report_byte<'p>(dump: &mut Dump<'_>, place: &'p BytePlace) -> Outcome<()> {
     ))
 }
 
-fn place_text(dump: &mut Dump<'_>, path: &Path, place: &BytePlace) -> Outcome<()> {
+fn place_text(dump: &mut Dump<'_>, path: &Path, place: &BytePlace) -> CliResult<()> {
     let BytePlace { offset, byte, region, .. } = place;
     dump.out.line(format!("{}@{offset:#x}: {byte:#04x}", path.display()))?;
     dump.out.line(format!("  part   {}", region.part))?;

@@ -5,40 +5,40 @@ use std::sync::Arc;
 
 use super::print;
 use crate::cli::dump::verdict;
-use crate::cli::{CommandError, Dump, Outcome, Status, fields, plural};
+use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
 use crate::inspect::table::doctor::{self, Diagnosis};
 use crate::inspect::{foreign, store};
 use crate::vfs::{Access, File, Vfs};
 
 /// Diagnoses corrupt SSTables. With `copy`, writes a fixed copy of a single SSTable.
-pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>) -> Outcome {
+pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>) -> CliResult {
     if copy.is_some() && paths.len() > 1 {
         return Err(CommandError::Usage("--write-fixed takes one table".to_owned()));
     }
-    let others = all_of(&dump, paths);
-    let (mut damaged, mut mended) = (0, 0);
+    let others = open_all(&dump, paths);
+    let (mut damaged, mut fixable) = (0, 0);
     let mut written = None;
     dump.tables(paths, |dump, file, level| {
-        let strangers = others.iter().filter(|other| other.path() != file.path());
-        let strangers: Vec<&dyn File> = strangers.map(|other| &**other).collect();
+        let other_tables = others.iter().filter(|other| other.path() != file.path());
+        let other_tables: Vec<&dyn File> = other_tables.map(|other| &**other).collect();
         let mut diagnoses = match super::foreign::open(dump, file) {
             Some(file) => foreign::doctor(file)?,
-            None => doctor::doctor(file, &strangers)?,
+            None => doctor::doctor(file, &other_tables)?,
         };
         for notice in diagnoses.extract_if(.., |it| !it.finding.is_damage()) {
             dump.out.warn(&notice.finding);
         }
         for diagnosis in &mut diagnoses {
             diagnosis.finding = diagnosis.finding.clone().in_level(level);
-            tell(dump, diagnosis)?;
+            print_diagnosis(dump, diagnosis)?;
         }
-        let cured = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();
+        let patched = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();
         damaged += diagnoses.len() as u64;
-        mended += cured as u64;
+        fixable += patched as u64;
         let (path, problems) = (file.path().display(), plural(diagnoses.len() as u64, "problem"));
         dump.out.line(match diagnoses.len() {
             0 => format!("{path}: sound, nothing to do"),
-            _ => format!("{path}: {problems}, of which {cured} can be fixed"),
+            _ => format!("{path}: {problems}, of which {patched} can be fixed"),
         })?;
         if let Some(copy) = copy {
             written = write(dump, file, &diagnoses, copy)?;
@@ -49,12 +49,12 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     if written.is_some_and(|left| left > 0) {
         dump.status = dump.status.combine(Status::Losses);
     }
-    dump.end(fields!(damaged, mendable: mended, left: written))
+    dump.end(fields!(damaged, mendable: fixable, left: written))
 }
 
 /// Opens all SSTables at the paths. Skips those that cannot be opened, which the dump reports
 /// later.
-fn all_of(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
+fn open_all(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
     let mut files = Vec::new();
     for path in paths {
         let tables = match store::is_dir(&dump.vfs, path) {
@@ -66,7 +66,7 @@ fn all_of(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
     files
 }
 
-fn tell(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> Outcome<()> {
+fn print_diagnosis(dump: &mut Dump<'_>, diagnosis: &Diagnosis) -> CliResult<()> {
     let Diagnosis { finding, causes, cure } = diagnosis;
     if dump.out.is_json() {
         dump.finding(Some(finding))?;
@@ -113,7 +113,7 @@ fn write(
     file: &dyn File,
     diagnoses: &[Diagnosis],
     copy: &Path,
-) -> Outcome<Option<u64>> {
+) -> CliResult<Option<u64>> {
     let changes = doctor::changes(diagnoses);
     if changes.is_empty() {
         if !diagnoses.is_empty() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::print;
 use crate::cli::dump::{OpenedFile, verdict};
-use crate::cli::{ByteString, Dump, Outcome, Status, fields, finding, plural, waiting};
+use crate::cli::{ByteString, CliResult, Dump, Status, fields, finding, plural, waiting};
 use crate::inspect::foreign::parts::{
     ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind,
     is_foreign_table, read_foreign_table,
@@ -27,7 +27,7 @@ impl Dump<'_> {
         &mut self,
         dir: &Path,
     ) -> crate::Result<Vec<OpenedFile<Option<Level>>>> {
-        let store = waiting::while_moved(|| ForeignStore::glance(&self.vfs, dir))?;
+        let store = waiting::retry_while_moved(|| ForeignStore::glance(&self.vfs, dir))?;
         for found in store.findings().iter().filter(|it| it.is_damage()) {
             self.status = self.status.combine(Status::Damage);
             self.out.error(found);
@@ -44,7 +44,7 @@ pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {
 
 /// Fails if the file is another engine's SSTable. `what` names the byte-level feature that supports
 /// only BeachDB's format.
-pub(super) fn refuse(dump: &Dump<'_>, file: &dyn File, what: &str) -> Outcome<()> {
+pub(super) fn reject_foreign(dump: &Dump<'_>, file: &dyn File, what: &str) -> CliResult<()> {
     let Some(file) = open(dump, file) else { return Ok(()) };
     let detail = format!(
         "LevelDB, RocksDB or Pebble wrote it, and {what} is only for BeachDB's own; run: beach-sstDump --entries {}",
@@ -58,7 +58,7 @@ pub(super) fn parts(
     dump: &mut Dump<'_>,
     file: &Arc<dyn File>,
     (level, with_entries): (Option<Level>, bool),
-) -> Outcome<TableTotals> {
+) -> CliResult<TableTotals> {
     let (mut progress, mut line) = (dump.out.reading_bar("read", Some(file.size()?)), Vec::new());
     read_foreign_table(file, (None, with_entries), &mut |item| match item {
         ForeignItem::Head(it, findings) => head(dump, &**file, it, (findings, level)),
@@ -71,8 +71,8 @@ pub(super) fn parts(
 }
 
 /// Looks up a user key without consulting the Bloom filter.
-pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outcome<GetTotals> {
-    let tell = |dump: &mut Dump<'_>, findings: &[Finding]| {
+pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliResult<GetTotals> {
+    let print_findings = |dump: &mut Dump<'_>, findings: &[Finding]| {
         findings.iter().try_for_each(|found| {
             dump.finding(Some(found))?;
             dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))
@@ -81,7 +81,7 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outc
     let totals = read_foreign_table(file, (Some(key), true), &mut |item| match item {
         ForeignItem::Head(head, findings) => {
             dump.out.engine = head.engine().map(|it| it.id());
-            tell(dump, findings)
+            print_findings(dump, findings)
         }
         ForeignItem::Block(ForeignBlock { position, handle, entries, findings, .. }) => {
             if *entries > 0 {
@@ -93,7 +93,7 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> Outc
                     handle.offset, handle.size
                 ))?;
             }
-            tell(dump, findings)
+            print_findings(dump, findings)
         }
         ForeignItem::Entry(it) => entry(dump, &mut Vec::new(), &it, Some(it.position)),
     })?;
@@ -107,7 +107,7 @@ pub(super) fn count(
     (file, level): (&Arc<dyn File>, Option<Level>),
     counts: &mut Histogram,
     prefix_size: usize,
-) -> Outcome<TableTotals> {
+) -> CliResult<TableTotals> {
     read_foreign_table(file, (None, true), &mut |item| match item {
         ForeignItem::Head(_, findings) => report(dump, findings, level),
         ForeignItem::Block(block) => {
@@ -128,7 +128,7 @@ pub(super) fn count(
     })
 }
 
-fn report(dump: &mut Dump<'_>, findings: &[Finding], level: Option<Level>) -> Outcome<()> {
+fn report(dump: &mut Dump<'_>, findings: &[Finding], level: Option<Level>) -> CliResult<()> {
     findings.iter().try_for_each(|found| dump.finding(Some(&found.clone().in_level(level))))
 }
 
@@ -137,7 +137,7 @@ fn head(
     file: &dyn File,
     head: &ForeignHead,
     (findings, level): (&[Finding], Option<Level>),
-) -> Outcome<()> {
+) -> CliResult<()> {
     let (path, size, checksum) = (file.path(), file.size()?, head.format.checksum.kind);
     let (engine, version) = (head.engine(), head.footer.map(|it| it.format.version));
     dump.out.engine = engine.map(|it| it.id());
@@ -183,7 +183,7 @@ fn head(
     report(dump, findings, level)
 }
 
-fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> Outcome<()> {
+fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> CliResult<()> {
     for (name, value) in &head.properties.0 {
         let number = head.properties.number(name);
         dump.out.report(
@@ -196,7 +196,7 @@ fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> Outcome<()> {
     Ok(())
 }
 
-fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> Outcome<()> {
+fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> CliResult<()> {
     let ForeignBlock { position, handle, packing, entries, bounds, findings } = block;
     dump.out.report(fields!(
         t: if position.is_some() { "block" } else { "range_deletions" },
@@ -236,7 +236,7 @@ fn entry(
     line: &mut Vec<u8>,
     entry: &ForeignEntry<'_>,
     position: Option<u64>,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let ForeignEntry { key, seqno, kind, .. } = *entry;
     let value = (!entry.is_tombstone()).then_some(entry.value);
     let to = (kind == ForeignKind::RangeDeletion).then_some(entry.value);

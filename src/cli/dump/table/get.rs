@@ -4,14 +4,14 @@ use std::path::Path;
 
 use super::{foreign, print};
 use crate::cli::dump::verdict;
-use crate::cli::{ByteString, Dump, Outcome, Status, fields, plural};
+use crate::cli::{ByteString, CliResult, Dump, Status, fields, plural};
 use crate::inspect::store::{self, Live};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
 
 /// Looks up a key in one SSTable, or in the SSTables of a store.
-pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
+pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
     if dump.is_foreign_store(path) {
         let detail = format!(
             "another engine wrote it, and `get` takes only one of its tables; run: beach --db {} find KEY",
@@ -28,13 +28,13 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> Outcome {
     };
     let found = if totals.versions > 0 { Status::Done } else { Status::Negative };
     let damage = if totals.damaged > 0 { Status::Damage } else { Status::Done };
-    if !dump.is_cut {
+    if !dump.is_incomplete {
         dump.out.summary(totals)?;
     }
     Ok(dump.status.combine(found).combine(damage))
 }
 
-fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> Outcome<GetTotals> {
+fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals> {
     let may_hold = |Live { tables, state, .. }| {
         let Some(state) = state else { return tables };
         let around = state
@@ -43,7 +43,7 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> Outcome<GetTotals> 
         around.map(|(level, it)| (dir.join(format!("{}.sst", it.number)), Some(level))).collect()
     };
     let mut all = GetTotals::default();
-    dump.all(&[dir.to_owned()], may_hold, |dump, file, level| {
+    dump.dump_paths(&[dir.to_owned()], may_hold, |dump, file, level| {
         dump.out.report(fields!("table", path: ByteString::of(file.path()), level))?;
         let level = level.map_or(String::new(), |level| format!(" {level}"));
         dump.out.line(format_args!("{}{level}", file.path().display()))?;
@@ -54,14 +54,14 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> Outcome<GetTotals> 
         all.false_positive |= totals.false_positive;
         Ok(true)
     })?;
-    if all.versions == 0 && !dump.is_cut {
-        dump.out.finish()?;
+    if all.versions == 0 && !dump.is_incomplete {
+        dump.out.flush_stdout()?;
         dump.out.hint("no table has the key; `beach find` looks into the logs too");
     }
     Ok(all)
 }
 
-fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> Outcome<GetTotals> {
+fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetTotals> {
     let totals = match foreign::open(dump, file) {
         Some(file) => foreign::get(dump, &file, Keyspace::split(user).1)?,
         None => table::get(file, user, &mut |item| print(dump, &item))?,
@@ -77,7 +77,7 @@ fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> Outcome<GetTot
     Ok(totals)
 }
 
-fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> Outcome<()> {
+fn print(dump: &mut Dump<'_>, item: &GetItem<'_>) -> CliResult<()> {
     match item {
         GetItem::Filter(answer) => {
             dump.out.report(fields!("filter", answer))?;
@@ -107,7 +107,7 @@ fn version(
     entry: u64,
     offset: Option<u64>,
     found: &EntryReport<'_>,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let offset = offset.filter(|_| !found.trailer.is_tombstone());
     if dump.out.is_json() {
         let version = print::entry_fields(dump, found);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::foreign;
-use crate::cli::{Dump, KeyFields, Outcome, TextTable, fields, plural};
+use crate::cli::{CliResult, Dump, KeyFields, TextTable, fields, plural};
 use crate::inspect::table::{Histogram, Sizes};
 
 /// The width of the longest bar, in terminal columns.
@@ -13,7 +13,7 @@ const BAR_WIDTH: u64 = 40;
 const PREFIXES_SHOWN: usize = 64;
 
 /// Counts sizes and prefixes over all given SSTables.
-pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usize) -> Outcome {
+pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usize) -> CliResult {
     let mut counts = Histogram::default();
     let (mut entries, mut damaged) = (0, 0);
     dump.tables(paths, |dump, file, level| {
@@ -36,7 +36,7 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
         ("value_size", "value sizes in bytes", &counts.values),
         ("block_entries", "entries per data block", &counts.blocks),
     ] {
-        spread(&mut dump, name, title, sizes)?;
+        print_distribution(&mut dump, name, title, sizes)?;
     }
     prefixes(&mut dump, prefix_size, &counts)?;
     dump.end(fields!(
@@ -47,7 +47,12 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
     ))
 }
 
-fn spread(dump: &mut Dump<'_>, name: &str, title: &str, sizes: &Sizes) -> Outcome<()> {
+fn print_distribution(
+    dump: &mut Dump<'_>,
+    name: &str,
+    title: &str,
+    sizes: &Sizes,
+) -> CliResult<()> {
     let buckets = sizes.buckets();
     for (from, upto, count) in &buckets {
         dump.out.report(fields!("bucket", of: name, from, upto, count))?;
@@ -65,7 +70,7 @@ fn spread(dump: &mut Dump<'_>, name: &str, title: &str, sizes: &Sizes) -> Outcom
     dump.out.line("")
 }
 
-fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> Outcome<()> {
+fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<()> {
     for (prefix, count) in &counts.prefixes {
         let KeyFields { keyspace, key: prefix } = dump.out.key_fields(prefix);
         dump.out.report(fields!("prefix", keyspace, prefix, count))?;

@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::Dump;
-use crate::cli::{CommandError, Common, Outcome, Output, fields, plural};
+use crate::cli::{CliResult, CommandError, Common, Output, fields, plural};
 use crate::inspect::table::{PartName, TableItem, read_table};
 
 use crate::Keyspace;
@@ -93,7 +93,7 @@ pub(crate) enum TableVerb {
     },
 }
 
-pub(super) fn dump(args: &TableArgs, out: &mut Output) -> Outcome {
+pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     let mut dump = Dump::new(out);
     let Some(verb) = &args.verb else {
         return match args.block {
@@ -121,7 +121,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> Outcome {
 }
 
 /// Dumps the parts of each SSTable.
-fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> Outcome {
+fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult {
     let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
     dump.tables(paths, |dump, file, level| {
         let totals = if let Some(file) = foreign::open(dump, file) {
@@ -156,7 +156,7 @@ mod tests {
 
     /// Global options work before and after the command.
     #[test]
-    fn global_options_stand_anywhere() {
+    fn global_options_work_in_any_position() {
         for line in ["x --json at f 0x10", "x at --json f 16", "x at f 16 --json"] {
             let args = TableArgs::try_parse_from(line.split(' ')).unwrap();
             assert!(args.common.json);

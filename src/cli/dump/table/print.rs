@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::Keyspace;
 use crate::cli::dump::verdict;
-use crate::cli::{ByteString, Dump, Outcome, fields, finding, plural};
+use crate::cli::{ByteString, CliResult, Dump, fields, finding, plural};
 use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};
 use crate::{Attributes, FileNumber, Level, ValueKind};
@@ -15,7 +15,7 @@ pub(super) struct Printer {
     level: Option<Level>,
     /// The offset of the last corruption. If a part follows at the same offset, it was corrected in
     /// memory.
-    mended: Option<u64>,
+    last_damage_offset: Option<u64>,
     /// A buffer for lines.
     line: Vec<u8>,
 }
@@ -26,7 +26,7 @@ impl Printer {
     }
 
     /// Prints a part. In NDJSON mode, also prints its finding.
-    pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> Outcome<()> {
+    pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
         if let TableItem::Entry(report) = item {
             return entry(dump, &mut self.line, report);
         }
@@ -39,11 +39,11 @@ impl Printer {
 
     /// Formats the start of the line for an intact or corrected part.
     fn place(&self, handle: Handle, name: &str) -> String {
-        let is_mended = self.mended == Some(handle.offset);
-        place(handle, name, if is_mended { "corrected in memory" } else { "ok" })
+        let is_corrected = self.last_damage_offset == Some(handle.offset);
+        place(handle, name, if is_corrected { "corrected in memory" } else { "ok" })
     }
 
-    fn print(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> Outcome<()> {
+    fn print(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
         match item {
             TableItem::Footer(report) => footer(dump, report),
             TableItem::Properties(handle, properties) => self.properties(dump, *handle, properties),
@@ -61,7 +61,7 @@ impl Printer {
             TableItem::Block(report) => block(dump, report),
             TableItem::Entry(_) => Ok(()),
             TableItem::Damage(damage) => {
-                self.mended = damage.offset;
+                self.last_damage_offset = damage.offset;
                 let offset = damage.offset.unwrap_or_default();
                 dump.out.report(fields!("damage", offset, detail: damage.detail()))?;
                 dump.out.line(format!("{offset:#010x} {}{}", verdict(damage), keys(dump, damage)))
@@ -74,7 +74,7 @@ impl Printer {
         dump: &mut Dump<'_>,
         handle: Handle,
         properties: &Properties,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         dump.out.report(fields!("properties", ..handle, ..properties))?;
         let Properties { store, number, writer, origin, job, level, created_ms, .. } = properties;
         let Properties { entries, tombstones, distinct_keys, min_seqno, max_seqno, .. } =
@@ -114,7 +114,7 @@ impl Printer {
         Ok(())
     }
 
-    fn filter(&self, dump: &mut Dump<'_>, handle: Handle, filter: &Filter) -> Outcome<()> {
+    fn filter(&self, dump: &mut Dump<'_>, handle: Handle, filter: &Filter) -> CliResult<()> {
         let (probes, lines, fill) = (filter.probes(), filter.line_count() as u64, filter.fill());
         let rounded = (fill * 10_000.0).round() / 10_000.0;
         dump.out.report(fields!("filter", ..handle, probes, lines, fill: rounded))?;
@@ -141,7 +141,7 @@ pub(super) fn keys(dump: &Dump<'_>, found: &Finding) -> String {
     }
 }
 
-fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> Outcome<()> {
+fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
     dump.out.report(fields!(
         "header",
         path: ByteString::of(&report.path),
@@ -162,7 +162,7 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> Outcome<()> {
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
 }
 
-fn block(dump: &mut Dump<'_>, report: &BlockReport) -> Outcome<()> {
+fn block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
     if dump.out.is_json() {
         return report_block(dump, report);
     }
@@ -184,7 +184,7 @@ fn block(dump: &mut Dump<'_>, report: &BlockReport) -> Outcome<()> {
     dump.out.line(line)
 }
 
-fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> Outcome<()> {
+fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
     let bounds = report.bounds.as_ref();
     dump.out.report(fields!(
         "block",
@@ -201,7 +201,7 @@ fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> Outcome<()> {
 
 /// Prints an entry. There may be millions of entries, so `line` is reused as a buffer to avoid
 /// allocations.
-fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> Outcome<()> {
+fn entry(dump: &mut Dump<'_>, line: &mut Vec<u8>, report: &EntryReport<'_>) -> CliResult<()> {
     if dump.out.is_json() {
         return dump.out.report(fields!("entry", ..entry: entry_fields(dump, report)));
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{WalArgs, add, dump_log, print};
 use crate::Error;
 use crate::cli::dump::wal::print::RecordFilter;
-use crate::cli::{CommandError, Dump, Outcome, Output, fields};
+use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
 use crate::inspect::frames::Expect;
 use crate::inspect::store;
@@ -17,16 +17,20 @@ use crate::inspect::wal::{LogItem, LogTotals};
 use crate::vfs::open_if_there;
 
 /// The interval between polls of the WAL.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output) -> Outcome {
+pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output) -> CliResult {
     let [path] = args.paths.as_slice() else {
         return Err(CommandError::Usage(
             "--follow takes one log or one store directory".to_owned(),
         ));
     };
-    let mut following =
-        Following { dump: Dump::new(out), filter, all: LogTotals::default(), skips: args.tail };
+    let mut following = Following {
+        dump: Dump::new(out),
+        filter,
+        all: LogTotals::default(),
+        skips_existing: args.tail,
+    };
     if store::is_dir(&following.dump.vfs, path) {
         following.store(args, path)?;
     } else {
@@ -42,13 +46,13 @@ struct Following<'a, 'o> {
     all: LogTotals,
     /// Whether the next poll skips intact frames. This is set for the first poll of `--tail`, which
     /// reads the existing content.
-    skips: bool,
+    skips_existing: bool,
 }
 
 impl Following<'_, '_> {
     /// Follows the WAL files of a store, starting with the first live file. Ends only with an error
     /// or a signal.
-    fn store(&mut self, args: &WalArgs, dir: &Path) -> Outcome<()> {
+    fn store(&mut self, args: &WalArgs, dir: &Path) -> CliResult<()> {
         let live = store::live(&self.dump.vfs, dir)?;
         for found in live.findings.iter().filter(|found| found.is_damage()) {
             self.dump.out.error(format!("{found}; selecting files by name instead"));
@@ -80,41 +84,41 @@ impl Following<'_, '_> {
     }
 
     /// Follows one WAL file until it is complete.
-    fn log(&mut self, path: &Path, expect: Expect, dir: Option<&Path>) -> Outcome<LogTotals> {
+    fn log(&mut self, path: &Path, expect: Expect, dir: Option<&Path>) -> CliResult<LogTotals> {
         let file = open_log(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
         loop {
             let (dump, filter) = (&mut self.dump, &mut *self.filter);
-            let skips = std::mem::take(&mut self.skips);
-            let news = follower.look::<CommandError>(&mut |item| match item {
+            let skips = std::mem::take(&mut self.skips_existing);
+            let has_new_data = follower.look::<CommandError>(&mut |item| match item {
                 LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
                 item => print::item(dump, &item, filter),
             })?;
-            self.dump.out.finish()?;
-            if news {
+            self.dump.out.flush_stdout()?;
+            if has_new_data {
                 continue;
             }
             if follower.is_replaced(&self.dump.vfs) {
                 return Err(Error::Moved { path: path.to_owned() }.into());
             }
-            if self.is_over(&follower, path, dir)? {
+            if self.is_complete(&follower, path, dir)? {
                 break;
             }
-            self.dump.out.pause(PAUSE)?;
+            self.dump.out.pause(POLL_INTERVAL)?;
         }
         let (dump, filter) = (&mut self.dump, &mut *self.filter);
         follower.finish::<CommandError>(&mut |item| print::item(dump, &item, filter))?;
         let totals = follower.totals();
         print::end_of_file(&mut self.dump, path, &totals)?;
-        self.dump.out.finish()?;
-        self.dump.read(totals.damaged == 0);
+        self.dump.out.flush_stdout()?;
+        self.dump.count_file(totals.damaged == 0);
         add(&mut self.all, &totals);
         Ok(totals)
     }
 
     /// Whether this WAL file has stopped growing: its last frame marks its end, or its successor
     /// has frames.
-    fn is_over(&self, log: &Follower<'_>, path: &Path, dir: Option<&Path>) -> Outcome<bool> {
+    fn is_complete(&self, log: &Follower<'_>, path: &Path, dir: Option<&Path>) -> CliResult<bool> {
         let Some(dir) = dir else { return Ok(log.is_ended()) };
         let Some(next) = next_log(&self.dump.vfs, dir, path)? else { return Ok(false) };
         if log.is_ended() {

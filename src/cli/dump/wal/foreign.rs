@@ -5,7 +5,7 @@ use std::io::Write;
 
 use super::print::{self, RecordFilter};
 use crate::SeqNo;
-use crate::cli::{ByteString, CommandError, Dump, Outcome, fields, plural};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, plural};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::foreign::written::{
     self, BatchItem, ForeignBatch, ForeignFamily, ForeignJournal, ForeignKind, ForeignOp,
@@ -26,7 +26,7 @@ pub(super) struct ForeignLogDump<'a> {
     open: &'a mut OpenTransactions,
     totals: LogTotals,
     /// The size of the timestamp suffix of keys, in bytes, by column family.
-    time_sizes: BTreeMap<u32, usize>,
+    timestamp_sizes: BTreeMap<u32, usize>,
     /// A corrupt region that is printed once the sequence number after it is known.
     hole: Option<Box<Hole>>,
     has_warned: bool,
@@ -38,18 +38,18 @@ pub(super) fn dump(
     (journal, state): (&ForeignJournal, Option<&ForeignState>),
     filter: &mut RecordFilter,
     open: &mut OpenTransactions,
-) -> Outcome<LogTotals> {
+) -> CliResult<LogTotals> {
     let families = state.iter().flat_map(|state| &state.families);
     let timed =
         families.filter(|it| it.1.comparator.as_ref().is_some_and(|it| it.ends_with(".u64ts")));
-    let (totals, time_sizes) = (LogTotals::default(), timed.map(|it| (*it.0, 8)).collect());
+    let (totals, timestamp_sizes) = (LogTotals::default(), timed.map(|it| (*it.0, 8)).collect());
     let mut log = ForeignLogDump {
         journal,
         state,
         filter,
         open,
         totals,
-        time_sizes,
+        timestamp_sizes,
         hole: None,
         has_warned: false,
     };
@@ -62,7 +62,9 @@ pub(super) fn dump(
         }
         log.end_hole(dump, None)?;
         match part {
-            ForeignPart::Remark(role, record) => return log.remark(dump, role, &record),
+            ForeignPart::Remark(role, record) => {
+                return log.print_control_record(dump, role, &record);
+            }
             ForeignPart::Hole(hole) if hole.class != HoleClass::FlippedBit => log.hole = Some(hole),
             part => dump.between_records(&part, &mut log.totals)?,
         }
@@ -75,18 +77,18 @@ pub(super) fn dump(
 }
 
 impl ForeignLogDump<'_> {
-    fn end_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> Outcome<()> {
+    fn end_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> CliResult<()> {
         let Some(mut hole) = self.hole.take() else { return Ok(()) };
         (hole.seqno_before, hole.seqno_after) = (self.totals.last_seqno, after);
         dump.counted_hole(&hole, &mut self.totals)
     }
 
-    fn remark(
+    fn print_control_record(
         &mut self,
         dump: &mut Dump<'_>,
         role: PieceRole,
         record: &ForeignRecord<'_>,
-    ) -> Outcome<()> {
+    ) -> CliResult<()> {
         let (kind, detail) = match role {
             PieceRole::Compression if written::is_packed(record.bytes) == Ok(false) => {
                 ("setup", "records are not packed".to_owned())
@@ -94,7 +96,7 @@ impl ForeignLogDump<'_> {
             PieceRole::Compression => ("setup", "records are packed with Zstandard".to_owned()),
             PieceRole::TimeSizes => {
                 let sizes = written::time_sizes(record.bytes);
-                self.time_sizes.extend(sizes.iter().copied());
+                self.timestamp_sizes.extend(sizes.iter().copied());
                 let sizes =
                     sizes.iter().map(|(family, size)| format!("{size} bytes in family {family}"));
                 ("setup", format!("keys end with a time: {}", sizes.collect::<Vec<_>>().join(", ")))
@@ -120,7 +122,7 @@ impl ForeignLogDump<'_> {
         )
     }
 
-    fn record(&mut self, dump: &mut Dump<'_>, record: &ForeignRecord<'_>) -> Outcome<()> {
+    fn record(&mut self, dump: &mut Dump<'_>, record: &ForeignRecord<'_>) -> CliResult<()> {
         let journal = self.journal;
         let batch = journal.decode(|engine| ForeignBatch::decode(engine, record.bytes))?;
         self.end_hole(dump, batch.as_ref().map(|batch| SeqNo(batch.first)))?;
@@ -191,7 +193,8 @@ impl ForeignLogDump<'_> {
                 self.totals.first_seqno.get_or_insert(seqno);
                 self.totals.last_seqno = Some(last);
             }
-            if self.filter.window.has_numbers(seqno, last) && (has_key || self.filter.key.is_none())
+            if self.filter.window.overlaps_seqnos(seqno, last)
+                && (has_key || self.filter.key.is_none())
             {
                 announce(dump, self.filter)?;
                 match item {
@@ -212,7 +215,7 @@ impl ForeignLogDump<'_> {
     /// any range delete may change it.
     fn has_key(&self, op: &ForeignOp<'_>) -> bool {
         let Some(key) = self.filter.key.as_deref() else { return false };
-        let time = self.time_sizes.get(&op.family).copied().unwrap_or(0);
+        let time = self.timestamp_sizes.get(&op.family).copied().unwrap_or(0);
         let [from, to] = [op.key, op.value].map(|key| &key[..key.len().saturating_sub(time)]);
         let order = self.family(op).and_then(|it| it.comparator.as_deref());
         let is_bytewise =
@@ -222,7 +225,7 @@ impl ForeignLogDump<'_> {
             || op.kind == ForeignKind::RangeDeletion && (!is_bytewise || (from..to).contains(&key))
     }
 
-    fn op(&self, dump: &mut Dump<'_>, op: &ForeignOp<'_>, seqno: Option<SeqNo>) -> Outcome<()> {
+    fn op(&self, dump: &mut Dump<'_>, op: &ForeignOp<'_>, seqno: Option<SeqNo>) -> CliResult<()> {
         let (family, number) = (self.family(op), self.journal.source.number);
         let keyspace = family.filter(|_| op.family > 0).map(|it| &it.name);
         let is_old = self.state.is_some_and(|state| {
@@ -282,7 +285,7 @@ fn marker(
     dump: &mut Dump<'_>,
     item: BatchItem<'_>,
     numbers: Option<(SeqNo, SeqNo)>,
-) -> Outcome<()> {
+) -> CliResult<()> {
     let (kind, transaction, value) = match item {
         BatchItem::Note(note) => ("note", None, Some(note)),
         BatchItem::Prepared(name) => ("prepare", Some(name), None),

@@ -8,7 +8,7 @@ use crate::SeqNo;
 use crate::cli::dump::verdict;
 #[cfg(feature = "server")]
 use crate::cli::raft_log;
-use crate::cli::{Dump, Outcome, fields, finding, plural};
+use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::table::EntryReport;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
 use crate::inspect::{Op, Period, Trailer, utc};
@@ -18,7 +18,7 @@ pub(super) fn item(
     dump: &mut Dump<'_>,
     item: &LogItem<'_>,
     filter: &mut RecordFilter,
-) -> Outcome<()> {
+) -> CliResult<()> {
     match item {
         LogItem::Header(header) => dump.header(header)?,
         LogItem::Hole(hole) => dump.hole(hole)?,
@@ -41,7 +41,7 @@ pub(super) fn item(
 }
 
 /// Prints the summary line for a WAL file.
-pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) -> Outcome<()> {
+pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) -> CliResult<()> {
     let range = match (totals.first_seqno, totals.last_seqno) {
         (Some(first), Some(last)) => format!(" (seqno {first}..{last})"),
         _ => String::new(),
@@ -58,7 +58,7 @@ pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) 
     dump.end_of_file(path, &counts, totals.damaged)
 }
 
-fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> Outcome<()> {
+fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
     if dump.out.is_json() {
         let op = dump.out.op_fields(op);
         return dump.out.report(fields!("op", seqno, ..op));
@@ -70,7 +70,7 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> Outcome<()> {
 
 /// If this operation stores a Raft log entry, prints the writes in that entry.
 #[cfg(feature = "server")]
-fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> Outcome<()> {
+fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
     let Op::Put { key, value } = op else { return Ok(()) };
     match crate::cluster::ShownEntry::read(key, value) {
         None => Ok(()),
@@ -114,7 +114,7 @@ fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
     line
 }
 
-fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> Outcome<()> {
+fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
     let (mut seqno, mut ops, mut log_end, mut gap, mut time_ms) = (None, None, None, None, None);
     match &frame.content {
         LogRecord::Batch(payload, count) => (seqno, ops) = (Some(payload.first), Some(count)),
@@ -149,7 +149,7 @@ fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> Outcome<()> {
 }
 
 /// Whether an operation changes the key, in any keyspace.
-fn concerns(op: &Op<'_>, key: &[u8]) -> bool {
+fn affects_key(op: &Op<'_>, key: &[u8]) -> bool {
     let first = Keyspace::split(op.key()).1;
     match *op {
         Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. } => first == key,
@@ -167,15 +167,15 @@ pub(super) struct RecordFilter {
     /// Whether the operations of a shown record are listed.
     pub(super) with_ops: bool,
     /// Whether the last record was in the window.
-    reached: bool,
+    is_in_window: bool,
     /// The number of batches shown.
     pub(super) shown: u64,
 }
 
 impl RecordFilter {
     pub(super) fn new(window: LogWindow, key: Option<Vec<u8>>, with_ops: bool) -> RecordFilter {
-        let reached = window.from_seq.is_none() && window.since.is_none();
-        RecordFilter { window, key, with_ops, reached, shown: 0 }
+        let is_in_window = window.from_seq.is_none() && window.since.is_none();
+        RecordFilter { window, key, with_ops, is_in_window, shown: 0 }
     }
 
     /// Returns the number of batches shown, or `None` if no filter is active.
@@ -188,15 +188,15 @@ impl RecordFilter {
         let is_record = match &frame.content {
             LogRecord::Batch(payload, count) => {
                 let last = SeqNo((payload.first.0 + count).saturating_sub(1));
-                self.reached = self.window.has(payload.first, last, frame.written);
-                self.reached && self.has_key(frame)
+                self.is_in_window = self.window.overlaps(payload.first, last, frame.written);
+                self.is_in_window && self.has_key(frame)
             }
             LogRecord::Time(mark) => {
                 let period = Some(Period::of_mark(mark.time_ms));
-                self.key.is_none() && self.window.has(mark.first, mark.first, period)
+                self.key.is_none() && self.window.overlaps(mark.first, mark.first, period)
             }
             LogRecord::Gap(_) => return true,
-            _ => self.reached && self.key.is_none(),
+            _ => self.is_in_window && self.key.is_none(),
         };
         let shown = is_record || frame.finding.is_some();
         self.shown += u64::from(shown && matches!(frame.content, LogRecord::Batch(..)));
@@ -205,8 +205,8 @@ impl RecordFilter {
 
     /// Whether an operation of a shown record is shown too.
     pub(super) fn shows_op(&self, seqno: SeqNo, op: &Op<'_>) -> bool {
-        self.window.has_numbers(seqno, seqno)
-            && self.key.as_deref().is_none_or(|key| concerns(op, key))
+        self.window.overlaps_seqnos(seqno, seqno)
+            && self.key.as_deref().is_none_or(|key| affects_key(op, key))
     }
 
     fn has_key(&self, frame: &LogFrame<'_>) -> bool {

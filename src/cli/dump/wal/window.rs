@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::SeqNo;
-use crate::cli::{Dump, Outcome, Output, finding, waiting};
+use crate::cli::{CliResult, Dump, Output, finding, waiting};
 use crate::inspect::past::{Past, PastLog};
 use crate::inspect::view::{StoreLog, View};
 use crate::inspect::{Period, utc};
@@ -32,13 +32,13 @@ pub(crate) struct LogWindow {
 impl LogWindow {
     /// Whether the window may contain any of the operations from `first` to `last`. Operations
     /// without a write time are treated as older than all operations with one.
-    pub(super) fn has(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
-        self.has_numbers(first, last)
+    pub(super) fn overlaps(&self, first: SeqNo, last: SeqNo, written: Option<Period>) -> bool {
+        self.overlaps_seqnos(first, last)
             && self.since.is_none_or(|since| written.is_some_and(|it| it.to_ms >= since))
             && self.until.is_none_or(|until| written.is_none_or(|it| it.from_ms <= until))
     }
 
-    pub(super) fn has_numbers(&self, first: SeqNo, last: SeqNo) -> bool {
+    pub(super) fn overlaps_seqnos(&self, first: SeqNo, last: SeqNo) -> bool {
         self.from_seq.is_none_or(|from| last.0 >= from)
             && self.to_seq.is_none_or(|to| first.0 <= to)
     }
@@ -50,10 +50,10 @@ impl LogWindow {
         &self,
         dir: &Path,
         dump: &mut Dump<'_>,
-    ) -> Outcome<(Vec<StoreLog>, Option<SeqNo>)> {
-        let (view, past) = waiting::while_moved(|| {
+    ) -> CliResult<(Vec<StoreLog>, Option<SeqNo>)> {
+        let (view, history) = waiting::retry_while_moved(|| {
             let view = View::take(&OsVfs, dir)?;
-            Past::of(&OsVfs, &view).map(|past| (view, past))
+            Past::of(&OsVfs, &view).map(|history| (view, history))
         })?;
         for found in view.findings.iter().filter(|found| found.is_damage()) {
             dump.status = dump.status.combine(finding::status(found));
@@ -61,25 +61,29 @@ impl LogWindow {
             dump.finding(Some(found))?;
         }
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
-        let missing = self.last_missing(&past, in_tables);
-        self.tell(
-            &past,
-            missing.and(LogWindow::default().last_missing(&past, in_tables)),
+        let missing = self.last_missing(&history, in_tables);
+        self.report_coverage(
+            &history,
+            missing.and(LogWindow::default().last_missing(&history, in_tables)),
             dump.out,
         );
         let is_wanted = |PastLog { seqnos, is_whole, .. }: &PastLog| {
             let Some(seqnos) = seqnos.as_ref().filter(|_| *is_whole) else { return true };
             let (first, last) = (*seqnos.start(), *seqnos.end());
-            past.timeline.period_over(first, last).is_none_or(|it| self.has(first, last, Some(it)))
+            history
+                .timeline
+                .period_over(first, last)
+                .is_none_or(|it| self.overlaps(first, last, Some(it)))
         };
-        let logs = past.logs.iter().filter(|log| is_wanted(log)).map(|it| it.log.clone()).collect();
+        let logs =
+            history.logs.iter().filter(|log| is_wanted(log)).map(|it| it.log.clone()).collect();
         Ok((logs, missing))
     }
 
     /// Warns if the WAL files do not go back far enough, and prints hints that help to choose a
     /// time.
-    fn tell(&self, past: &Past, missing: Option<SeqNo>, out: &mut Output) {
-        let Past { timeline, logs } = past;
+    fn report_coverage(&self, history: &Past, missing: Option<SeqNo>, out: &mut Output) {
+        let Past { timeline, logs } = history;
         if let Some(last) = missing {
             let time = timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
             out.warn(format_args!(
@@ -112,14 +116,14 @@ impl LogWindow {
     }
 
     /// Returns the last flushed operation that may be in the window but is in no WAL file.
-    fn last_missing(&self, past: &Past, in_tables: SeqNo) -> Option<SeqNo> {
+    fn last_missing(&self, history: &Past, in_tables: SeqNo) -> Option<SeqNo> {
         let since =
-            self.since.map(|since| past.timeline.last_at(since.saturating_sub(1)).0.plus(1));
-        let until = self.until.map(|until| past.timeline.last_at(until).1);
+            self.since.map(|since| history.timeline.last_at(since.saturating_sub(1)).0.plus(1));
+        let until = self.until.map(|until| history.timeline.last_at(until).1);
         let first = SeqNo(self.from_seq.unwrap_or(0).max(1)).max(since.unwrap_or_default());
         let mut last =
             in_tables.min(until.unwrap_or(SeqNo::MAX)).min(SeqNo(self.to_seq.unwrap_or(u64::MAX)));
-        for seqnos in past.logs.iter().rev().filter_map(|log| log.seqnos.as_ref()) {
+        for seqnos in history.logs.iter().rev().filter_map(|log| log.seqnos.as_ref()) {
             if seqnos.contains(&last) {
                 last = SeqNo(seqnos.start().0 - 1);
             }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::{Complaint, HEALED_MAX, Histories};
-use crate::cli::crew::RequestOutcome::{self, Refused, Told, Unknown};
+use crate::cli::crew::RequestOutcome::{self, Refused, Replied, Unknown};
 use crate::cli::waiting;
 use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, KeyAction};
@@ -149,17 +149,17 @@ impl Game {
             (Refused, _) => return true,
             // A read without a reply does not constrain the history.
             (Unknown, KeyAction::Read(_)) => return false,
-            (Told(answer), KeyAction::Read(_)) => KeyAction::Read(number(answer)),
-            (Told(answer), KeyAction::Increment(_)) => KeyAction::Increment(number(answer)),
-            (Told(answer), KeyAction::WriteNew(value, _)) => {
+            (Replied(answer), KeyAction::Read(_)) => KeyAction::Read(number(answer)),
+            (Replied(answer), KeyAction::Increment(_)) => KeyAction::Increment(number(answer)),
+            (Replied(answer), KeyAction::WriteNew(value, _)) => {
                 KeyAction::WriteNew(value, Some(*answer == Answer::Word("OK".to_owned())))
             }
             (_, action) => action,
         };
-        if let Told(Answer::Refusal(why)) = &outcome {
+        if let Replied(Answer::Refusal(why)) = &outcome {
             *self.complaint.lock() = Some(format!("{words:?} was refused: {why}"));
         }
-        let ended = matches!(outcome, Told(_)).then_some(ended);
+        let ended = matches!(outcome, Replied(_)).then_some(ended);
         self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
         let action = ClientAction { client, began, ended, action };
         self.histories.lock().entry(key).or_default().push(action);
@@ -203,7 +203,7 @@ impl Game {
             let asked =
                 self.connect(&mut dice).map(|mut caller| RequestOutcome::of(caller.ask(words)));
             match asked {
-                Some(Told(answer)) => return Ok(answer),
+                Some(Replied(answer)) => return Ok(answer),
                 _ if began.elapsed() > HEALED_MAX => {
                     return Err(format!("no server leads after {} s", HEALED_MAX.as_secs()).into());
                 }

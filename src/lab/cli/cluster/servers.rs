@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use super::Complaint;
 use super::network::ServerNetworks;
-use crate::cli::commands::serve::{end_with_input, obey_signals};
-use crate::cli::crew::{ServerCrew, free_addresses};
-use crate::cli::{CommandError, Orderly, Outcome, Status, waiting};
+use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
+use crate::cli::crew::{LocalCluster, free_addresses};
+use crate::cli::{CliResult, CommandError, ShutdownGuard, Status, waiting};
 use crate::cluster::{NodeOptions, NodeStart};
 use crate::lab::oracle::owned;
 use crate::lab::tiny_options;
@@ -86,7 +86,7 @@ fn troubled_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
 }
 
 /// Runs one server of the cluster until it receives a signal.
-pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
+pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> CliResult {
     let start = match &wanted.join {
         Some(other) => NodeStart::Join(other.clone()),
         None if wanted.bootstrap => NodeStart::Bootstrap,
@@ -104,14 +104,14 @@ pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> Outcome {
     let options = ServerOptions { cluster: Some(cluster), ..ServerOptions::new(wanted.listen) };
     let db = store_options.clock(Clock::Written).open(&wanted.dir)?;
     let server = Server::bind(db, &wanted.dir, &options)?;
-    obey_signals(server.control()).map_err(CommandError::trying("wait for signals"))?;
-    end_with_input(server.control()).map_err(CommandError::trying("start a thread"))?;
-    let _orderly = Orderly::begin();
+    spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
+    stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
+    let _orderly = ShutdownGuard::begin();
     println!("{}", server.address());
     match server.run() {
         // The campaign filled the disk on purpose, and restarts this server. An error message would
         // look like a test failure.
-        Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Trouble),
+        Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Failure),
         stopped => Ok(stopped.map(|()| Status::Done)?),
     }
 }
@@ -121,24 +121,24 @@ pub(super) fn begin_cluster(
     dir: &Path,
     count: u64,
     networks: Option<&ServerNetworks>,
-) -> io::Result<ServerCrew> {
+) -> io::Result<LocalCluster> {
     fn member(mut command: Command, dir: &Path) -> Command {
         command.arg("member").arg("--dir").arg(dir);
         command
     }
     let Some(networks) = networks else {
         let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
-        return ServerCrew::start(dir, free_addresses(count)?, command);
+        return LocalCluster::start(dir, free_addresses(count)?, command);
     };
     let addresses = |number| [7379, 7381].map(|it| SocketAddr::new(networks.address(number), it));
-    ServerCrew::start(dir, (0..count).map(addresses).collect(), |number, program, dir| {
+    LocalCluster::start(dir, (0..count).map(addresses).collect(), |number, program, dir| {
         member(ServerNetworks::command(number, program), dir)
     })
 }
 
 /// Waits until all servers have caught up, kills them, and checks that they hold the same data.
-pub(super) fn compare(crew: &ServerCrew) -> Result<(), Complaint> {
-    crew.settle(ALIKE_MAX, true)?;
+pub(super) fn compare(crew: &LocalCluster) -> Result<(), Complaint> {
+    crew.wait_until_ready(ALIKE_MAX, true)?;
     (0..crew.count()).for_each(|number| crew.kill(number));
     let read = |number| -> crate::Result<Vec<_>> {
         let db = Db::open_read_only(crew.dir(number))?;

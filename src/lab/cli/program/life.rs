@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::transcript::Transcript;
-use crate::cli::{CommandError, Orderly, Outcome, waiting};
+use crate::cli::{CliResult, CommandError, ShutdownGuard, waiting};
 use crate::lab::SeededDice;
 use crate::runtime::processes::{Supervisor, SystemCall};
 use crate::runtime::streams::{await_any, impatient_pipe};
@@ -274,11 +274,11 @@ impl ProgramLife {
     /// `wait`. A kill point that the user did not give (`is_given` is false) may never be reached,
     /// so it gets a short timeout.
     pub(super) fn run(
-        (supervisor, orderly): (Supervisor, &Orderly),
+        (supervisor, orderly): (Supervisor, &ShutdownGuard),
         mut command: Command,
         (point, is_given): (KillPoint, bool),
         wait: Duration,
-    ) -> Outcome<ProgramLife> {
+    ) -> CliResult<ProgramLife> {
         let failed = CommandError::trying(format!("start {}", command.get_program().display()));
         let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
         let life = Mutex::new(ProgramLife {

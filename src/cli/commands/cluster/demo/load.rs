@@ -8,7 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
 use super::ClusterDemo;
-use crate::cli::crew::{RequestOutcome, ask_status};
+use crate::cli::crew::{RequestOutcome, query_status};
 use crate::cli::{fields, waiting};
 use crate::server::{Answer, Caller};
 
@@ -18,16 +18,16 @@ const KEY: &str = "waves";
 pub(super) const CLIENTS: u64 = 8;
 
 /// The shortest time between two writes of a client.
-const PACE: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long to wait before trying the next server when one cannot be reached.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// The interval between traced writes. The next two constants are how early tracing starts before
 /// the write is sent, and how long it lasts in total.
-const LOOK_EVERY: Duration = Duration::from_secs(4);
-const LOOK_BEFORE: Duration = Duration::from_millis(2);
-const LOOK_LENGTH: Duration = Duration::from_millis(60);
+const TRACE_INTERVAL: Duration = Duration::from_secs(4);
+const TRACE_LEAD_TIME: Duration = Duration::from_millis(2);
+const TRACE_DURATION: Duration = Duration::from_millis(60);
 
 /// How long to wait for the other clients to pause. If one of them waits for a dead server, tracing is skipped.
 const QUIET_MAX: Duration = Duration::from_millis(100);
@@ -38,13 +38,13 @@ const SHOWN: usize = 16;
 /// The clients' writes and their outcomes.
 #[derive(Debug)]
 pub(super) struct Load {
-    seen: Mutex<LoadSeen>,
+    stats: Mutex<LoadStats>,
     /// Shared by normal writes; held exclusively while a write is traced.
-    turn: RwLock<()>,
+    trace_lock: RwLock<()>,
 }
 
 #[derive(Clone, Debug)]
-struct LoadSeen {
+struct LoadStats {
     answered: u64,
     /// Writes that were sent but not answered; some may have been applied.
     unanswered: u64,
@@ -52,12 +52,12 @@ struct LoadSeen {
     lost: u64,
     /// When the most recent write was acknowledged.
     since: Instant,
-    writes: VecDeque<SeenWrite>,
+    writes: VecDeque<TracedWrite>,
 }
 
 /// A traced write. Times are in microseconds since it was sent.
 #[derive(Clone, Debug, Serialize)]
-struct SeenWrite {
+struct TracedWrite {
     index: u64,
     term: u64,
     leader: u64,
@@ -69,46 +69,46 @@ struct SeenWrite {
 
 /// A traced write in progress.
 #[derive(Debug)]
-struct CloseLook {
+struct PendingTrace {
     sent: Instant,
-    write: SeenWrite,
+    write: TracedWrite,
 }
 
 impl Load {
     pub(super) fn new() -> Load {
-        let seen = LoadSeen {
+        let stats = LoadStats {
             answered: 0,
             unanswered: 0,
             lost: 0,
             since: waiting::now(),
             writes: VecDeque::new(),
         };
-        Load { seen: Mutex::new(seen), turn: RwLock::default() }
+        Load { stats: Mutex::new(stats), trace_lock: RwLock::default() }
     }
 
     pub(super) fn state(&self) -> impl Serialize + use<> {
-        let LoadSeen { answered, unanswered, lost, since, writes } = self.seen.lock().clone();
+        let LoadStats { answered, unanswered, lost, since, writes } = self.stats.lock().clone();
         let waiting_ms = since.elapsed().as_millis() as u64;
         fields!(answered, unanswered, lost, waiting_ms, writes)
     }
 
     /// Increments the counter and returns the new total, if the server replies. The total must cover all acknowledged
     /// writes and this one.
-    fn count(&self, caller: &mut Caller) -> Option<u64> {
-        let answered = self.seen.lock().answered;
+    fn increment(&self, caller: &mut Caller) -> Option<u64> {
+        let answered = self.stats.lock().answered;
         let outcome = RequestOutcome::of(caller.ask(&["INCR", KEY]));
-        let mut seen = self.seen.lock();
+        let mut stats = self.stats.lock();
         let count = match outcome {
-            RequestOutcome::Told(Answer::Number(count)) => u64::try_from(count).unwrap_or(0),
+            RequestOutcome::Replied(Answer::Number(count)) => u64::try_from(count).unwrap_or(0),
             RequestOutcome::Refused => return None,
             _ => {
-                seen.unanswered += 1;
+                stats.unanswered += 1;
                 return None;
             }
         };
-        seen.answered += 1;
-        seen.lost = seen.lost.max((answered + 1).saturating_sub(count));
-        seen.since = waiting::now();
+        stats.answered += 1;
+        stats.lost = stats.lost.max((answered + 1).saturating_sub(count));
+        stats.since = waiting::now();
         Some(count)
     }
 }
@@ -116,44 +116,44 @@ impl Load {
 impl ClusterDemo {
     /// Writes until the demo ends, and switches to the next server when one does not answer.
     pub(super) fn write(&self, client: u64) {
-        let (mut caller, mut number, mut looked) = (None, client, waiting::now());
+        let (mut caller, mut number, mut last_trace) = (None, client, waiting::now());
         while !self.is_over() {
-            let Some(asked) = &mut caller else {
-                number = (number + 1) % self.crew.count();
+            let Some(connection) = &mut caller else {
+                number = (number + 1) % self.cluster.count();
                 caller = self.connect(number);
                 if caller.is_none() {
                     waiting::pause(RETRY);
                 }
                 continue;
             };
-            if client == 0 && looked.elapsed() > LOOK_EVERY {
-                looked = waiting::now();
-                if let Some(look) = self.look(asked) {
-                    waiting::pause(LOOK_LENGTH.saturating_sub(look.sent.elapsed()));
-                    self.end_look(look);
+            if client == 0 && last_trace.elapsed() > TRACE_INTERVAL {
+                last_trace = waiting::now();
+                if let Some(trace) = self.trace_write(connection) {
+                    waiting::pause(TRACE_DURATION.saturating_sub(trace.sent.elapsed()));
+                    self.finish_trace(trace);
                 }
             }
             let sent = waiting::now();
-            let turn = self.load.turn.read();
-            if self.load.count(asked).is_none() {
+            let guard = self.load.trace_lock.read();
+            if self.load.increment(connection).is_none() {
                 caller = None;
             }
-            drop(turn);
-            waiting::pause(PACE.saturating_sub(sent.elapsed()));
+            drop(guard);
+            waiting::pause(WRITE_INTERVAL.saturating_sub(sent.elapsed()));
         }
     }
 
     /// Traces a write while no other client writes, if the client is connected to the leader.
-    fn look(&self, caller: &mut Caller) -> Option<CloseLook> {
-        let _alone = self.load.turn.try_write_for(QUIET_MAX)?;
-        let before = ask_status(caller).filter(|it| it.leader == Some(it.node))?;
-        self.sights.iter().for_each(|sight| sight.look_closely(LOOK_LENGTH));
-        waiting::pause(LOOK_BEFORE);
+    fn trace_write(&self, caller: &mut Caller) -> Option<PendingTrace> {
+        let _alone = self.load.trace_lock.try_write_for(QUIET_MAX)?;
+        let before = query_status(caller).filter(|it| it.leader == Some(it.node))?;
+        self.monitors.iter().for_each(|monitor| monitor.start_fast_polling(TRACE_DURATION));
+        waiting::pause(TRACE_LEAD_TIME);
         let sent = waiting::now();
-        let count = self.load.count(caller)?;
+        let count = self.load.increment(caller)?;
         let answered_us = sent.elapsed().as_micros() as u64;
-        let after = ask_status(caller)?;
-        let write = SeenWrite {
+        let after = query_status(caller)?;
+        let write = TracedWrite {
             index: after.last,
             term: after.term,
             leader: after.node,
@@ -162,16 +162,16 @@ impl ClusterDemo {
             servers: Vec::new(),
         };
         let is_alone = (after.term, after.last) == (before.term, before.last + 1);
-        is_alone.then_some(CloseLook { sent, write })
+        is_alone.then_some(PendingTrace { sent, write })
     }
 
     /// Collects the trace, after the followers have learned from the next message that the write is committed.
-    fn end_look(&self, CloseLook { sent, mut write }: CloseLook) {
+    fn finish_trace(&self, PendingTrace { sent, mut write }: PendingTrace) {
         let us = |at: Instant| at.saturating_duration_since(sent).as_micros() as u64;
-        let arrivals = self.sights.iter().map(|it| it.arrivals(write.index).map(|at| at.map(us)));
+        let arrivals = self.monitors.iter().map(|it| it.arrivals(write.index).map(|at| at.map(us)));
         write.servers = arrivals.collect();
-        tighten(&mut write.servers, write.leader as usize - 1, write.answered_us);
-        let writes = &mut self.load.seen.lock().writes;
+        correct_leader_times(&mut write.servers, write.leader as usize - 1, write.answered_us);
+        let writes = &mut self.load.stats.lock().writes;
         writes.truncate(SHOWN - 1);
         writes.push_front(write);
     }
@@ -179,7 +179,7 @@ impl ClusterDemo {
 
 /// Corrects the leader's times, which are late because the servers are polled. The leader has an entry before the others,
 /// and it has committed and applied it before it answers.
-fn tighten(servers: &mut [[Option<u64>; 3]], leader: usize, answered: u64) {
+fn correct_leader_times(servers: &mut [[Option<u64>; 3]], leader: usize, answered: u64) {
     let first = |what: usize, servers: &[[Option<u64>; 3]]| {
         servers.iter().filter_map(|it| it[what]).min().unwrap_or(answered).min(answered)
     };
@@ -198,7 +198,7 @@ mod tests {
     fn causes_come_before_their_effects() {
         let mut servers =
             [[Some(900), Some(950), Some(2000)], [Some(400), Some(2500), Some(2600)], [None; 3]];
-        tighten(&mut servers, 0, 1000);
+        correct_leader_times(&mut servers, 0, 1000);
         assert_eq!(servers[0], [Some(400), Some(950), Some(1000)]);
         assert_eq!(servers[1..], [[Some(400), Some(2500), Some(2600)], [None; 3]]);
     }

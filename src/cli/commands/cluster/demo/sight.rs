@@ -6,44 +6,44 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::ClusterDemo;
-use crate::cli::crew::{ServerCondition, ask_status};
+use crate::cli::crew::{ServerCondition, query_status};
 use crate::cli::{fields, waiting};
 use crate::cluster::ClusterStatus;
 
-const USUALLY: Duration = Duration::from_millis(100);
-const CLOSELY: Duration = Duration::from_micros(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FAST_POLL_INTERVAL: Duration = Duration::from_micros(300);
 
 /// The progress of a server's Raft log: the indexes of its last entry, last committed entry and
 /// last applied entry.
-type LogReach = [u64; 3];
+type LogProgress = [u64; 3];
 
 /// The polled state of one server.
 #[derive(Debug, Default)]
-pub(super) struct Sight {
-    seen: Mutex<Seen>,
+pub(super) struct ServerMonitor {
+    polled: Mutex<PolledState>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct PolledState {
     status: Option<ClusterStatus>,
     at: Option<Instant>,
-    has_no_cable: bool,
+    is_isolated: bool,
     /// The polling thread, and the time at which fast polling ends.
-    looker: Option<(Thread, Instant)>,
+    poller: Option<(Thread, Instant)>,
     /// The progress observed during fast polling, with the time of each change.
-    trail: Vec<(Instant, LogReach)>,
+    history: Vec<(Instant, LogProgress)>,
 }
 
-impl Sight {
-    pub(super) fn cable(&self, is_pulled: bool) {
-        self.seen.lock().has_no_cable = is_pulled;
+impl ServerMonitor {
+    pub(super) fn set_isolated(&self, is_isolated: bool) {
+        self.polled.lock().is_isolated = is_isolated;
     }
 
     /// Switches to fast polling for the given duration.
-    pub(super) fn look_closely(&self, length: Duration) {
-        let mut seen = self.seen.lock();
-        seen.trail.clear();
-        if let Some((thread, until)) = &mut seen.looker {
+    pub(super) fn start_fast_polling(&self, length: Duration) {
+        let mut polled = self.polled.lock();
+        polled.history.clear();
+        if let Some((thread, until)) = &mut polled.poller {
             *until = waiting::now() + length;
             thread.unpark();
         }
@@ -51,9 +51,9 @@ impl Sight {
 
     /// When the server was first seen to have an entry, to have committed it, and to have applied it.
     pub(super) fn arrivals(&self, index: u64) -> [Option<Instant>; 3] {
-        let seen = self.seen.lock();
+        let polled = self.polled.lock();
         [0, 1, 2].map(|what| {
-            let first = seen.trail.iter().find(|(_, reach)| reach[what] >= index);
+            let first = polled.history.iter().find(|(_, progress)| progress[what] >= index);
             first.map(|(at, _)| *at)
         })
     }
@@ -63,38 +63,38 @@ impl Sight {
         node: u64,
         process: ServerCondition,
     ) -> impl serde::Serialize + use<> {
-        let seen = self.seen.lock();
-        let silent_ms = seen.at.map(|at| at.elapsed().as_millis() as u64);
-        fields!(node, process, is_cut: seen.has_no_cable, silent_ms, status: seen.status.clone())
+        let polled = self.polled.lock();
+        let silent_ms = polled.at.map(|at| at.elapsed().as_millis() as u64);
+        fields!(node, process, is_cut: polled.is_isolated, silent_ms, status: polled.status.clone())
     }
 
     /// Records a status and returns how long to wait before the next poll.
-    fn note(&self, status: Option<ClusterStatus>) -> Duration {
-        let (now, mut seen) = (waiting::now(), self.seen.lock());
-        let (_, until) = seen.looker.get_or_insert_with(|| (current(), now));
-        let is_close = *until > now;
+    fn record(&self, status: Option<ClusterStatus>) -> Duration {
+        let (now, mut polled) = (waiting::now(), self.polled.lock());
+        let (_, until) = polled.poller.get_or_insert_with(|| (current(), now));
+        let is_fast = *until > now;
         if let Some(status) = status {
-            let reach = [status.last, status.committed, status.applied];
-            if is_close && seen.trail.last().is_none_or(|(_, last)| *last != reach) {
-                seen.trail.push((now, reach));
+            let progress = [status.last, status.committed, status.applied];
+            if is_fast && polled.history.last().is_none_or(|(_, last)| *last != progress) {
+                polled.history.push((now, progress));
             }
-            (seen.status, seen.at) = (Some(status), Some(now));
+            (polled.status, polled.at) = (Some(status), Some(now));
         }
-        if is_close { CLOSELY } else { USUALLY }
+        if is_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL }
     }
 }
 
 impl ClusterDemo {
     /// Polls a server until the demo ends.
-    pub(super) fn look_at(&self, number: u64) {
+    pub(super) fn poll_server(&self, number: u64) {
         let mut caller = None;
         while !self.is_over() {
             // A paused server would not answer.
-            caller = caller.filter(|_| self.crew.condition(number) == ServerCondition::Up);
+            caller = caller.filter(|_| self.cluster.condition(number) == ServerCondition::Up);
             caller = caller.or_else(|| self.connect(number));
-            let status = caller.as_mut().and_then(ask_status);
+            let status = caller.as_mut().and_then(query_status);
             caller = caller.filter(|_| status.is_some());
-            park_timeout(self.sights[number as usize].note(status));
+            park_timeout(self.monitors[number as usize].record(status));
         }
     }
 }
