@@ -10,11 +10,11 @@ use openraft::storage::RaftLogStorage;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
-use super::entry::{ClusterNode, LogPlace, Members, NodeIdentity};
+use super::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
+use super::invalid_argument;
 use super::log::{RaftLog, birth_in, owner_in};
-use super::machine::{StateMachine, StoreMoment};
-use super::wire::{Cable, Dismissal, PeerErrand, PeerTls, Wire};
-use super::wrong;
+use super::machine::{StateMachine, StoreSnapshot};
+use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
 use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
@@ -85,11 +85,11 @@ pub fn is_of_cluster(store: &Path) -> bool {
 /// The reason why the server could not start.
 pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let log = options.log_options.clone().open_read_only(log_dir(dir));
-    let log = if_there(log, dir, options)?;
+    let log = existing_log(log, dir, options)?;
     let known = log.as_ref().map(owner_in).transpose()?.flatten();
-    admit(known.as_ref(), db, dir, options)?;
+    check_start_options(known.as_ref(), db, dir, options)?;
     match (known, db, log) {
-        (Some(me), Some(db), Some(log)) => check_birth(&me, db, dir, birth_in(&log)?),
+        (Some(me), Some(db), Some(log)) => check_not_copied(&me, db, dir, birth_in(&log)?),
         _ => Ok(()),
     }
 }
@@ -97,14 +97,15 @@ pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
 /// Rejects a copied or restored server directory. The copy may lack writes that the server
 /// acknowledged later. Together with another server that was offline, it could then form a majority
 /// without those writes.
-fn check_birth(me: &NodeIdentity, db: &Db, dir: &Path, noted: Option<u64>) -> Result<()> {
+fn check_not_copied(me: &NodeIdentity, db: &Db, dir: &Path, recorded: Option<u64>) -> Result<()> {
     let found = creation_time_ns(&log_dir(dir));
-    let is_same = noted != Some(0) && noted.zip(found).is_none_or(|(noted, found)| noted == found);
-    let members = StoreMoment(db.snapshot()).members().map_err(wrong)?;
-    if is_same || members.is_alone(me.node) {
+    let is_same = recorded != Some(0)
+        && recorded.zip(found).is_none_or(|(recorded, found)| recorded == found);
+    let members = StoreSnapshot(db.snapshot()).members().map_err(invalid_argument)?;
+    if is_same || members.is_sole_voter(me.node) {
         return Ok(());
     }
-    Err(wrong(format!(
+    Err(invalid_argument(format!(
         "{} was put back or copied, and may lack writes that server {} has acknowledged: remove that server (beach cluster remove {}) and let a new one join; if all servers were copied, see: beach cluster recover --help",
         dir.display(),
         me.node,
@@ -113,12 +114,14 @@ fn check_birth(me: &NodeIdentity, db: &Db, dir: &Path, noted: Option<u64>) -> Re
 }
 
 /// Returns the opened Raft log, or `None` if it does not exist and may be created.
-fn if_there<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<Option<T>> {
+fn existing_log<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<Option<T>> {
     match log {
-        Err(Error::NoStore { .. }) if options.start == NodeStart::Again => Err(wrong(format!(
-            "{} belongs to no cluster yet; start a cluster with --bootstrap, or join one with --join",
-            dir.display()
-        ))),
+        Err(Error::NoStore { .. }) if options.start == NodeStart::Again => {
+            Err(invalid_argument(format!(
+                "{} belongs to no cluster yet; start a cluster with --bootstrap, or join one with --join",
+                dir.display()
+            )))
+        }
         Err(Error::NoStore { .. }) => Ok(None),
         log => log.map(Some),
     }
@@ -126,7 +129,7 @@ fn if_there<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<Opti
 
 /// Checks that a server could start with these options. `known` is the identity in its Raft log, if
 /// any.
-fn admit(
+fn check_start_options(
     known: Option<&NodeIdentity>,
     db: Option<&Db>,
     dir: &Path,
@@ -134,26 +137,28 @@ fn admit(
 ) -> Result<()> {
     let has_joined = known.is_some_and(|it| !it.cluster.is_empty());
     match known {
-        Some(known) if options.number.is_some_and(|it| it != known.node) => {
-            Err(wrong(format!("{} is number {} of its cluster", dir.display(), known.node)))
+        Some(known) if options.number.is_some_and(|it| it != known.node) => Err(invalid_argument(
+            format!("{} is number {} of its cluster", dir.display(), known.node),
+        )),
+        Some(known) if options.start == NodeStart::Bootstrap && has_joined => {
+            Err(invalid_argument(format!(
+                "{} is number {} of a cluster already; start it without --bootstrap",
+                dir.display(),
+                known.node
+            )))
         }
-        Some(known) if options.start == NodeStart::Bootstrap && has_joined => Err(wrong(format!(
-            "{} is number {} of a cluster already; start it without --bootstrap",
-            dir.display(),
-            known.node
-        ))),
         None if options.number.is_none_or(|it| it == 0) => {
-            Err(wrong("a server needs a number in its cluster: give --node, 1 or more"))
+            Err(invalid_argument("a server needs a number in its cluster: give --node, 1 or more"))
         }
         _ if has_joined => Ok(()),
         _ if options.start == NodeStart::Again => {
-            Err(wrong("it has not joined yet; start it with --join again"))
+            Err(invalid_argument("it has not joined yet; start it with --join again"))
         }
         _ if options.start != NodeStart::Bootstrap
             && let Some(pair) = db.and_then(|db| db.everything().next()) =>
         {
             pair?;
-            Err(wrong(format!(
+            Err(invalid_argument(format!(
                 "{} has keys of its own, which would be lost; join with a new store",
                 dir.display()
             )))
@@ -169,21 +174,21 @@ pub(super) fn incoming_dir(store: &Path) -> PathBuf {
 
 /// Opens or creates a server's Raft log, and returns it with the server's identity. A new server
 /// first bootstraps or joins the cluster.
-pub(super) fn own_log(
+pub(super) fn open_raft_log(
     db: &Db,
     dir: &Path,
     options: &NodeOptions,
-    (address, cable): (&str, &Arc<Cable>),
+    (address, transport): (&str, &Arc<PeerTransport>),
     runtime: &Runtime,
 ) -> Result<(RaftLog, NodeIdentity)> {
-    let place = log_dir(dir);
+    let log_path = log_dir(dir);
     let open = |create| {
-        RaftLog::open(&place, options.log_options.clone().create(create).permissions_of(dir))
+        RaftLog::open(&log_path, options.log_options.clone().create(create).permissions_of(dir))
     };
-    let log = if_there(open(false), dir, options)?;
+    let log = existing_log(open(false), dir, options)?;
     let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
     // Check first: creating the Raft log would mark this store as part of a cluster.
-    admit(known.as_ref(), Some(db), dir, options)?;
+    check_start_options(known.as_ref(), Some(db), dir, options)?;
     remove(&incoming_dir(dir))?;
     let mut log = log.map_or_else(|| open(true), Ok)?;
     let random = ThreadRuntime::default();
@@ -192,30 +197,30 @@ pub(super) fn own_log(
         node: options.number.unwrap_or_default(),
         life: random.random_u64(),
     });
-    let failed = |error| Error::io("write", &place, error);
+    let failed = |error| Error::io("write", &log_path, error);
     if !me.cluster.is_empty() {
-        check_birth(&me, db, dir, log.birth()?)?;
+        check_not_copied(&me, db, dir, log.birth()?)?;
     }
-    if let Some(birth) = creation_time_ns(&place)
+    if let Some(birth) = creation_time_ns(&log_path)
         && log.birth()? != Some(birth)
     {
         log.set_birth(birth).map_err(failed)?;
     }
     if !me.cluster.is_empty() {
         if let NodeStart::Join(other) = &options.start {
-            runtime.block_on(check_same(&me, other, cable, dir))?;
+            runtime.block_on(check_same_cluster(&me, other, transport, dir))?;
         }
         return Ok((log, me));
     }
     let own = ClusterNode { address: address.to_owned(), life: me.life };
     if let NodeStart::Join(other) = &options.start {
         log.set_owner(&me).map_err(failed)?;
-        me.cluster = runtime.block_on(join(me.node, other, cable, own))?;
+        me.cluster = runtime.block_on(join(me.node, other, transport, own))?;
     } else {
         me.cluster = format!("{:016x}", random.random_u64());
         // Treat the store's existing contents as the first log entry.
-        let first = LogPlace { term: 0, leader: 0, index: 0 };
-        StateMachine::begin(db, &Members::alone(me.node, own, first), first)?;
+        let first = StoredLogId { term: 0, leader: 0, index: 0 };
+        StateMachine::bootstrap(db, &Members::alone(me.node, own, first), first)?;
         runtime.block_on(log.purge(first.id())).map_err(failed)?;
     }
     log.set_owner(&me).map_err(failed)?;
@@ -224,10 +229,15 @@ pub(super) fn own_log(
 
 /// Checks that `other` is in this server's cluster: a restart with `--join` may name a different
 /// cluster.
-async fn check_same(me: &NodeIdentity, other: &str, cable: &Arc<Cable>, dir: &Path) -> Result<()> {
-    let greeting = cable.greeting(&me.cluster, me.node, None, PeerErrand::Raft);
-    match Wire::connect(other, cable, &greeting).await {
-        Ok(Err(Dismissal::Refused(why))) => Err(wrong(format!(
+async fn check_same_cluster(
+    me: &NodeIdentity,
+    other: &str,
+    transport: &Arc<PeerTransport>,
+    dir: &Path,
+) -> Result<()> {
+    let handshake = transport.handshake(&me.cluster, me.node, None, ConnectionPurpose::Raft);
+    match PeerConnection::connect(other, transport, &handshake).await {
+        Ok(Err(PeerRejection::Refused(why))) => Err(invalid_argument(format!(
             "{} belongs to a cluster, and {other} says: {why}; to join another one, use a new store",
             dir.display()
         ))),
@@ -237,20 +247,25 @@ async fn check_same(me: &NodeIdentity, other: &str, cable: &Arc<Cable>, dir: &Pa
 
 /// Sends join requests until one is accepted or `JOIN_MAX` has passed, and returns the cluster's
 /// id.
-async fn join(number: u64, other: &str, cable: &Arc<Cable>, own: ClusterNode) -> Result<String> {
-    let (mut address, mut told, began) = (other.to_owned(), String::new(), Instant::now());
-    let greeting = cable.greeting("", number, None, PeerErrand::Join(own));
+async fn join(
+    number: u64,
+    other: &str,
+    transport: &Arc<PeerTransport>,
+    own: ClusterNode,
+) -> Result<String> {
+    let (mut address, mut last_logged, began) = (other.to_owned(), String::new(), Instant::now());
+    let handshake = transport.handshake("", number, None, ConnectionPurpose::Join(own));
     loop {
-        let why = match Wire::connect(&address, cable, &greeting).await {
+        let why = match PeerConnection::connect(&address, transport, &handshake).await {
             Ok(Ok((_, cluster))) => return Ok(cluster),
-            Ok(Err(Dismissal::Refused(why))) => return Err(wrong(why)),
-            Ok(Err(Dismissal::Elsewhere(leader))) => {
+            Ok(Err(PeerRejection::Refused(why))) => return Err(invalid_argument(why)),
+            Ok(Err(PeerRejection::Elsewhere(leader))) => {
                 address = leader.unwrap_or_else(|| other.to_owned());
                 "it has no leader".to_owned()
             }
             // The servers do not trust each other's certificates, or use different protocols.
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                return Err(wrong(format!(
+                return Err(invalid_argument(format!(
                     "cannot join the cluster at {address}: {error}; each server's --peer-ca has to vouch for the other's --tls-cert"
                 )));
             }
@@ -259,12 +274,12 @@ async fn join(number: u64, other: &str, cable: &Arc<Cable>, own: ClusterNode) ->
                 error.to_string()
             }
         };
-        if told != why {
+        if last_logged != why {
             tracing::warn!(%why, %address, "cannot join yet");
-            told.clone_from(&why);
+            last_logged.clone_from(&why);
         }
         if began.elapsed() > JOIN_MAX {
-            return Err(wrong(format!("cannot join the cluster at {other}: {why}")));
+            return Err(invalid_argument(format!("cannot join the cluster at {other}: {why}")));
         }
         sleep(Duration::from_millis(100)).await;
     }
@@ -277,19 +292,19 @@ async fn join(number: u64, other: &str, cable: &Arc<Cable>, own: ClusterNode) ->
 /// [`Error::InvalidArgument`] when the store belongs to no cluster, or when the Raft log or the
 /// store cannot be read.
 pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
-    let place = log_dir(dir);
-    let log = match RaftLog::open(&place, Options::new().create(false)) {
+    let log_path = log_dir(dir);
+    let log = match RaftLog::open(&log_path, Options::new().create(false)) {
         Err(Error::NoStore { .. }) => {
-            return Err(wrong(format!("{} belongs to no cluster", dir.display())));
+            return Err(invalid_argument(format!("{} belongs to no cluster", dir.display())));
         }
         opened => opened?,
     };
-    let mut machine = StateMachine::again(Arc::clone(&db), &log).map_err(wrong)?;
-    let applied = machine.apply_all(&log).map_err(wrong)?;
+    let mut machine = StateMachine::recover(Arc::clone(&db), &log).map_err(invalid_argument)?;
+    let applied = machine.apply_all(&log).map_err(invalid_argument)?;
     db.sync()?;
     drop(log);
     // From here on, the store is a standalone store.
-    retire(&place)?;
+    retire(&log_path)?;
     retire(&incoming_dir(dir))?;
     Ok(applied)
 }

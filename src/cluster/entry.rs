@@ -10,7 +10,7 @@ use openraft::vote::RaftLeaderIdExt;
 use openraft::{EntryPayload, Membership, RaftTypeConfig};
 use serde::{Deserialize, Serialize};
 
-use super::failed;
+use super::io_error;
 use crate::WriteBatch;
 use crate::format::coding::{ByteReader, put_varint};
 
@@ -103,15 +103,15 @@ mod batch_bytes {
 
 /// The stored form of a Raft log id.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct LogPlace {
+pub(super) struct StoredLogId {
     pub(super) term: u64,
     pub(super) leader: u64,
     pub(super) index: u64,
 }
 
-impl LogPlace {
-    pub(super) fn of(id: &LogIdOf<RaftTypes>) -> LogPlace {
-        LogPlace { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
+impl StoredLogId {
+    pub(super) fn of(id: &LogIdOf<RaftTypes>) -> StoredLogId {
+        StoredLogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
     }
 
     pub(super) fn id(self) -> LogIdOf<RaftTypes> {
@@ -124,7 +124,7 @@ impl LogPlace {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Members {
     /// The log entry that set this membership.
-    since: Option<LogPlace>,
+    since: Option<StoredLogId>,
     /// The voters. During a change there are two sets, and a majority of each is needed.
     voters: Vec<BTreeSet<u64>>,
     /// All servers and their addresses.
@@ -136,8 +136,8 @@ pub(super) struct Members {
 
 impl Members {
     /// Returns the membership of a cluster with one server.
-    pub(super) fn alone(node: u64, place: ClusterNode, since: LogPlace) -> Self {
-        let (voters, nodes) = (vec![BTreeSet::from([node])], BTreeMap::from([(node, place)]));
+    pub(super) fn alone(node: u64, peer: ClusterNode, since: StoredLogId) -> Self {
+        let (voters, nodes) = (vec![BTreeSet::from([node])], BTreeMap::from([(node, peer)]));
         Members { since: Some(since), voters, nodes, ..Members::default() }
     }
 
@@ -145,25 +145,25 @@ impl Members {
         since: Option<&LogIdOf<RaftTypes>>,
         all: &Membership<u64, ClusterNode>,
     ) -> Self {
-        let nodes = all.nodes().map(|(node, place)| (*node, place.clone())).collect();
+        let nodes = all.nodes().map(|(node, peer)| (*node, peer.clone())).collect();
         let voters = all.get_joint_config().clone();
-        Members { since: since.map(LogPlace::of), voters, nodes, ..Members::default() }
+        Members { since: since.map(StoredLogId::of), voters, nodes, ..Members::default() }
     }
 
     /// Records in `former` the servers that had left in `before` or have left since.
-    pub(super) fn after(mut self, before: Members) -> Self {
+    pub(super) fn with_former(mut self, before: Members) -> Self {
         self.former = before.former;
         self.former.extend(before.nodes.into_keys().filter(|it| !self.nodes.contains_key(it)));
         self
     }
 
     /// Whether a server is a voter. During a membership change it must be in both sets.
-    pub(super) fn votes(&self, node: u64) -> bool {
+    pub(super) fn is_voter(&self, node: u64) -> bool {
         !self.voters.is_empty() && self.voters.iter().all(|set| set.contains(&node))
     }
 
     /// Whether no server other than `node` is a voter.
-    pub(super) fn is_alone(&self, node: u64) -> bool {
+    pub(super) fn is_sole_voter(&self, node: u64) -> bool {
         self.voters.iter().all(|set| set.iter().all(|it| *it == node))
     }
 
@@ -171,26 +171,26 @@ impl Members {
         if self.voters.is_empty() && self.nodes.is_empty() {
             return Ok(Membership::default());
         }
-        Membership::new(self.voters, self.nodes).map_err(failed)
+        Membership::new(self.voters, self.nodes).map_err(io_error)
     }
 
     pub(super) fn stored_membership(self) -> io::Result<StoredMembershipOf<RaftTypes>> {
-        let since = self.since.map(LogPlace::id);
+        let since = self.since.map(StoredLogId::id);
         Ok(StoredMembershipOf::<RaftTypes>::new(since, self.membership()?))
     }
 }
 
 pub(super) fn to_json(it: &impl Serialize) -> io::Result<Vec<u8>> {
-    serde_json::to_vec(it).map_err(failed)
+    serde_json::to_vec(it).map_err(io_error)
 }
 
 pub(super) fn from_json<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> io::Result<T> {
-    serde_json::from_slice(bytes).map_err(failed)
+    serde_json::from_slice(bytes).map_err(io_error)
 }
 
 /// Encodes an entry without its index, which is its key.
-pub(super) fn encoded(entry: &EntryOf<RaftTypes>) -> io::Result<Vec<u8>> {
-    let LogPlace { term, leader, .. } = LogPlace::of(&entry.log_id);
+pub(super) fn encode_entry(entry: &EntryOf<RaftTypes>) -> io::Result<Vec<u8>> {
+    let StoredLogId { term, leader, .. } = StoredLogId::of(&entry.log_id);
     let mut bytes = vec![ENTRY_VERSION];
     put_varint(&mut bytes, term);
     put_varint(&mut bytes, leader);
@@ -210,8 +210,8 @@ pub(super) fn encoded(entry: &EntryOf<RaftTypes>) -> io::Result<Vec<u8>> {
 }
 
 /// Decodes the entry with this index.
-pub(super) fn decoded(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftTypes>> {
-    let wrong = |what: &str| failed(format!("entry {index} of the Raft log {what}"));
+pub(super) fn decode_entry(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftTypes>> {
+    let wrong = |what: &str| io_error(format!("entry {index} of the Raft log {what}"));
     let mut reader = ByteReader::new(bytes);
     match reader.u8() {
         Some(ENTRY_VERSION) => {}
@@ -220,7 +220,7 @@ pub(super) fn decoded(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftTypes>
     }
     let head = (reader.varint(), reader.varint(), reader.u8());
     let (Some(term), Some(leader), Some(kind)) = head else { return Err(wrong("is cut short")) };
-    let log_id = LogPlace { term, leader, index }.id();
+    let log_id = StoredLogId { term, leader, index }.id();
     let payload = match kind {
         0 => EntryPayload::Blank,
         1 => {
@@ -257,8 +257,8 @@ impl ShownEntry {
     #[must_use]
     pub fn read(key: &[u8], value: &[u8]) -> Option<ShownEntry> {
         let digits = str::from_utf8(key).ok().filter(|it| it.len() == 20)?;
-        let entry = decoded(digits.parse().ok()?, value).ok()?;
-        let LogPlace { term, leader, index } = LogPlace::of(&entry.log_id);
+        let entry = decode_entry(digits.parse().ok()?, value).ok()?;
+        let StoredLogId { term, leader, index } = StoredLogId::of(&entry.log_id);
         let batch = match entry.payload {
             EntryPayload::Normal(proposal) => Some(proposal.batch),
             _ => None,

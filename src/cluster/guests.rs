@@ -12,21 +12,21 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
 use super::shared::NodeShared;
-use super::wire::{Dismissal, PeerErrand, Wire};
+use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection};
 
 /// How long a client waits for a leader.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 
 /// How long a former leader may still send pending replies.
-const LAST_WORDS: Duration = Duration::from_millis(200);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The error that a client gets if there is still no leader after [`LEADERLESS_MAX`].
-pub const NOBODY_LEADS: &str =
+pub const NO_LEADER_ERROR: &str =
     "CLUSTERDOWN there is no leader: a majority of the servers has to be reachable";
 
 /// A client to be forwarded to the leader.
 #[derive(Debug)]
-pub struct Referred {
+pub struct ForwardedClient {
     /// The client's connection.
     pub socket: OwnedFd,
     /// The client's session state, which is sent to the leader.
@@ -39,46 +39,46 @@ pub struct Referred {
 
 /// Proxies a client to the leader until one side disconnects. If the leader disconnects, the client
 /// has to reconnect.
-pub(super) async fn refer(node: Arc<NodeShared>, client: Referred) {
-    let _ = pass_on(&node, client).await;
+pub(super) async fn forward_to_leader(node: Arc<NodeShared>, client: ForwardedClient) {
+    let _ = proxy(&node, client).await;
 }
 
-async fn pass_on(node: &NodeShared, client: Referred) -> io::Result<()> {
+async fn proxy(node: &NodeShared, client: ForwardedClient) -> io::Result<()> {
     // The socket may be TCP, but reads and writes work the same on every kind of stream socket.
     let mut socket = UnixStream::from_std(StdStream::from(client.socket))?;
     socket.write_all(&client.output).await?;
-    let (leads, wire) = match find_leader(node, &client.introduction).await {
+    let (leader_id, connection) = match find_leader(node, &client.introduction).await {
         Ok(found) => found,
         Err(why) => return socket.write_all(format!("-{why}\r\n").as_bytes()).await,
     };
-    let mut leader = wire.into_stream();
+    let mut leader = connection.into_stream();
     leader.write_all(&client.input).await?;
     let mut leaders = node.leader.subscribe();
     // Disconnect when the leader changes. Otherwise the client would wait for a former leader that
     // hangs.
     let replaced = async {
-        let _ = leaders.wait_for(|now| now.as_ref().is_none_or(|(now, _)| *now != leads)).await;
-        sleep(LAST_WORDS).await;
+        let _ = leaders.wait_for(|now| now.as_ref().is_none_or(|(now, _)| *now != leader_id)).await;
+        sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        talked = copy_bidirectional(&mut socket, &mut leader) => talked.map(drop),
+        copied = copy_bidirectional(&mut socket, &mut leader) => copied.map(drop),
         () = replaced => Ok(()),
-        () = node.cable.pulled() => Ok(()),
+        () = node.transport.partitioned() => Ok(()),
     }
 }
 
-async fn find_leader(node: &NodeShared, introduction: &str) -> Result<(u64, Wire), String> {
+async fn find_leader(node: &NodeShared, session: &str) -> Result<(u64, PeerConnection), String> {
     let began = Instant::now();
     while began.elapsed() < LEADERLESS_MAX {
-        if let Some((number, place)) = node.leader() {
-            let errand = PeerErrand::Client(introduction.to_owned());
-            match node.call(number, &place, errand).await {
-                Ok(Ok(wire)) => return Ok((number, wire)),
-                Ok(Err(Dismissal::Refused(why))) => return Err(format!("CLUSTERDOWN {why}")),
+        if let Some((number, peer)) = node.leader() {
+            let purpose = ConnectionPurpose::Client(session.to_owned());
+            match node.connect_to(number, &peer, purpose).await {
+                Ok(Ok(connection)) => return Ok((number, connection)),
+                Ok(Err(PeerRejection::Refused(why))) => return Err(format!("CLUSTERDOWN {why}")),
                 _ => {}
             }
         }
         sleep(Duration::from_millis(20)).await;
     }
-    Err(NOBODY_LEADS.to_owned())
+    Err(NO_LEADER_ERROR.to_owned())
 }

@@ -23,8 +23,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::block_in_place;
 
-use super::entry::{LogPlace, NodeIdentity, RaftTypes, decoded, encoded, from_json, to_json};
-use super::{failed, wrong};
+use super::entry::{
+    NodeIdentity, RaftTypes, StoredLogId, decode_entry, encode_entry, from_json, to_json,
+};
+use super::{invalid_argument, io_error};
 use crate::{Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction};
 
 const VOTE: &str = "vote";
@@ -33,7 +35,7 @@ const NODE: &str = "node";
 const BIRTH: &str = "birth";
 
 /// Bytes of recent entries that are kept in memory, for servers that are slightly behind.
-const KEPT_SIZE: usize = 16 << 20;
+const CACHE_SIZE: usize = 16 << 20;
 
 /// Bytes of entries that are read for one message.
 pub(super) const READ_SIZE: usize = 4 << 20;
@@ -52,13 +54,13 @@ pub fn is_raft_log(db: &Db) -> bool {
 
 /// Returns the identity of the server that owns the Raft log in `db`.
 pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
-    db.get(NODE)?.map(|it| from_json(&it).map_err(wrong)).transpose()
+    db.get(NODE)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
 }
 
 /// Returns the creation time of the Raft log's directory, as recorded in the log. 0 means that the
 /// server must not use this log again.
 pub(super) fn birth_in(db: &Db) -> Result<Option<u64>> {
-    db.get(BIRTH)?.map(|it| from_json(&it).map_err(wrong)).transpose()
+    db.get(BIRTH)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
 }
 
 /// A node's Raft log. Clones refer to the same log.
@@ -73,10 +75,10 @@ pub struct RaftLog {
 struct SharedLog {
     ends: Mutex<LogEnds>,
     /// Signalled after each write, failed or not.
-    told: Notify,
+    write_done: Notify,
     /// How many writes were submitted.
     submitted: AtomicU64,
-    last_turn: Mutex<LastTurn>,
+    last_write: Mutex<LastWrite>,
     /// The index of the last entry that the state machine has applied.
     applied: Arc<AtomicU64>,
 }
@@ -84,7 +86,7 @@ struct SharedLog {
 /// The number of the last write that ran, and the store's last sequence number after it. If either
 /// is not as expected when the next write runs, an earlier write failed.
 #[derive(Default)]
-struct LastTurn {
+struct LastWrite {
     number: u64,
     seqno: SeqNo,
 }
@@ -103,7 +105,7 @@ struct LogEnds {
     written: u64,
     /// The number of truncations so far. An append that was submitted before a truncation must not
     /// advance `written` when it completes.
-    cuts: u64,
+    truncations: u64,
     /// A write failed, so nothing else is written.
     has_failed: bool,
 }
@@ -117,7 +119,7 @@ struct StoredVote {
 
 impl LogEnds {
     fn shrink(&mut self) {
-        while self.tail_size > KEPT_SIZE
+        while self.tail_size > CACHE_SIZE
             && let Some((entry, size)) = self.tail.front()
             && entry.log_id.index < self.written
         {
@@ -143,18 +145,18 @@ impl RaftLog {
             ends.vote = Some(vote);
         }
         if let Some(purged) = db.get(PURGED)? {
-            ends.purged = Some(from_json::<LogPlace>(&purged).map_err(no_log)?.id());
+            ends.purged = Some(from_json::<StoredLogId>(&purged).map_err(no_log)?.id());
         }
         ends.last = ends.purged;
         if let Some(pair) = db.range(key(0)..=key(u64::MAX)).next_back() {
             let (name, entry) = pair?;
             let index = str::from_utf8(&name).ok().and_then(|name| name.parse().ok());
-            let index = index.ok_or_else(|| no_log(failed("its keys are no indexes")))?;
-            ends.last = ends.last.max(Some(decoded(index, &entry).map_err(no_log)?.log_id));
+            let index = index.ok_or_else(|| no_log(io_error("its keys are no indexes")))?;
+            ends.last = ends.last.max(Some(decode_entry(index, &entry).map_err(no_log)?.log_id));
         }
         ends.written = ends.last.map_or(0, |last| last.index + 1);
-        let last_turn = Mutex::new(LastTurn { number: 0, seqno: db.stats().last_seqno });
-        let shared = SharedLog { ends: Mutex::new(ends), last_turn, ..SharedLog::default() };
+        let last_write = Mutex::new(LastWrite { number: 0, seqno: db.stats().last_seqno });
+        let shared = SharedLog { ends: Mutex::new(ends), last_write, ..SharedLog::default() };
         Ok(RaftLog { db: Arc::new(db), shared: Arc::new(shared) })
     }
 
@@ -171,7 +173,7 @@ impl RaftLog {
     /// # Errors
     /// As [`Db::put`].
     pub fn set_owner(&self, owner: &NodeIdentity) -> io::Result<()> {
-        self.note(NODE, owner)
+        self.put_synced(NODE, owner)
     }
 
     /// Returns the recorded creation time of the log's directory.
@@ -181,22 +183,22 @@ impl RaftLog {
 
     /// Durably records the creation time of the log's directory.
     pub(super) fn set_birth(&self, birth: u64) -> io::Result<()> {
-        self.note(BIRTH, &birth)
+        self.put_synced(BIRTH, &birth)
     }
 
-    fn note(&self, name: &'static str, value: &impl Serialize) -> io::Result<()> {
-        let (tell, told) = std::sync::mpsc::channel();
+    fn put_synced(&self, name: &'static str, value: &impl Serialize) -> io::Result<()> {
+        let (sender, receiver) = std::sync::mpsc::channel();
         let stored = to_json(value)?;
         let write = move |tx: &mut Transaction| {
             tx.put(name, &stored);
         };
-        self.submit(Durability::Sync, write, move |written| drop(tell.send(written)))?;
-        told.recv().map_err(failed)?
+        self.submit(Durability::Sync, write, move |written| drop(sender.send(written)))?;
+        receiver.recv().map_err(io_error)?
     }
 
     /// The approximate size in bytes of the entries from an index on.
     pub(super) fn size_from(&self, index: u64) -> io::Result<u64> {
-        self.db.approximate_size(key(index)..=key(u64::MAX)).map_err(failed)
+        self.db.approximate_size(key(index)..=key(u64::MAX)).map_err(io_error)
     }
 
     /// Queues a write behind all earlier ones, and passes its result to `done`.
@@ -209,45 +211,45 @@ impl RaftLog {
         let shared = Arc::clone(&self.shared);
         let before = shared.submitted.fetch_add(1, Ordering::Relaxed);
         let work = move |tx: &mut Transaction| -> Result<()> {
-            let mut last = shared.last_turn.lock();
+            let mut last = shared.last_write.lock();
             if (last.number, last.seqno) != (before, tx.last_seqno()) {
                 let why = "an earlier write failed: the log has to be opened again";
                 return Err(Error::Poisoned(why.to_owned()));
             }
             write(tx);
-            *last = LastTurn { number: before + 1, seqno: tx.last_seqno() };
+            *last = LastWrite { number: before + 1, seqno: tx.last_seqno() };
             Ok(())
         };
         let shared = Arc::clone(&self.shared);
-        let told = move |written: Result<()>| {
+        let on_complete = move |written: Result<()>| {
             shared.ends.lock().has_failed |= written.is_err();
-            done(written.map_err(failed));
-            shared.told.notify_waiters();
+            done(written.map_err(io_error));
+            shared.write_done.notify_waiters();
         };
-        self.db.submit(durability, work, told).map_err(failed)
+        self.db.submit(durability, work, on_complete).map_err(io_error)
     }
 
     /// Returns the first durable entries of a range, and waits until there is at least one. Returns
     /// no entries if the log ends before the range. Only durable entries may be applied, because a
     /// store must not be ahead of its Raft log.
-    async fn read_written(&self, from: u64, to: u64) -> io::Result<Vec<EntryOf<RaftTypes>>> {
+    async fn read_durable(&self, from: u64, to: u64) -> io::Result<Vec<EntryOf<RaftTypes>>> {
         loop {
-            let mut told = pin!(self.shared.told.notified());
-            told.as_mut().enable();
+            let mut notified = pin!(self.shared.write_done.notified());
+            notified.as_mut().enable();
             let written = {
                 let ends = self.shared.ends.lock();
                 if ends.last.is_none_or(|last| last.index < from) {
                     return Ok(Vec::new());
                 }
                 if ends.has_failed {
-                    return Err(failed("the Raft log could not be written"));
+                    return Err(io_error("the Raft log could not be written"));
                 }
                 ends.written
             };
             if written > from {
                 return self.read(from, to.min(written), READ_SIZE);
             }
-            told.await;
+            notified.await;
         }
     }
 
@@ -269,19 +271,19 @@ impl RaftLog {
 
     /// Discards the log if the store is ahead of it. If the power failed after a snapshot was
     /// installed, the log may still hold the entries that the snapshot replaced.
-    pub(super) fn give_way_to(&self, applied: LogIdOf<RaftTypes>) -> io::Result<()> {
+    pub(super) fn reconcile_with_applied(&self, applied: LogIdOf<RaftTypes>) -> io::Result<()> {
         let has_purged = self.shared.ends.lock().purged >= Some(applied);
         let is_same = |it: &EntryOf<RaftTypes>| it.log_id == applied;
         if has_purged || self.read(applied.index, applied.index + 1, READ_SIZE)?.iter().any(is_same)
         {
             return Ok(());
         }
-        self.cut_after(Some(applied))?;
-        self.forget(applied)
+        self.delete_after(Some(applied))?;
+        self.delete_through(applied)
     }
 
     /// Truncates the log after an entry.
-    fn cut_after(&self, last: Option<LogIdOf<RaftTypes>>) -> io::Result<()> {
+    fn delete_after(&self, last: Option<LogIdOf<RaftTypes>>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
         {
             let mut ends = self.shared.ends.lock();
@@ -293,7 +295,7 @@ impl RaftLog {
             }
             ends.last = last.max(ends.purged);
             ends.written = ends.written.min(from);
-            ends.cuts += 1;
+            ends.truncations += 1;
         }
         // No fsync is needed, since later writes are ordered after this one. If the truncation is
         // lost, the store is ahead of the log at the next start: see `reconcile_with_applied`.
@@ -305,7 +307,7 @@ impl RaftLog {
 
     /// Purges the entries up to and including `upto`. They must already be durable in the data
     /// store.
-    fn forget(&self, upto: LogIdOf<RaftTypes>) -> io::Result<()> {
+    fn delete_through(&self, upto: LogIdOf<RaftTypes>) -> io::Result<()> {
         let from = {
             let mut ends = self.shared.ends.lock();
             while let Some((_, size)) =
@@ -317,7 +319,7 @@ impl RaftLog {
             ends.last = ends.last.max(Some(upto));
             before.map_or(0, |before| before.index + 1)
         };
-        let purged = to_json(&LogPlace::of(&upto))?;
+        let purged = to_json(&StoredLogId::of(&upto))?;
         let write = move |tx: &mut Transaction| {
             tx.delete_range(key(from)..=key(upto.index)).put(PURGED, &purged);
         };
@@ -332,23 +334,25 @@ impl RaftLog {
         to: u64,
         size_max: usize,
     ) -> io::Result<Vec<EntryOf<RaftTypes>>> {
-        let (from, to, tail, view): (u64, u64, Vec<_>, Option<Snapshot>) = {
+        let (from, to, tail, snapshot): (u64, u64, Vec<_>, Option<Snapshot>) = {
             let ends = self.shared.ends.lock();
             let from = from.max(ends.purged.map_or(0, |purged| purged.index + 1));
             let to = to.min(ends.last.map_or(0, |last| last.index + 1));
             let first = ends.tail.front().map_or(u64::MAX, |(entry, _)| entry.log_id.index);
-            let place =
+            let position =
                 |index: u64| (index.max(first) - first).min(ends.tail.len() as u64) as usize;
             let mut left = size_max;
-            let tail = ends.tail.range(place(from)..place(to.max(from))).take_while(|(_, size)| {
-                let has_room = left > 0;
-                left = left.saturating_sub(*size);
-                has_room
-            });
-            let view = (from < to.min(first)).then(|| self.db.snapshot());
-            (from, to.min(first), tail.cloned().collect(), view)
+            let tail =
+                ends.tail.range(position(from)..position(to.max(from))).take_while(|(_, size)| {
+                    let has_room = left > 0;
+                    left = left.saturating_sub(*size);
+                    has_room
+                });
+            let snapshot = (from < to.min(first)).then(|| self.db.snapshot());
+            (from, to.min(first), tail.cloned().collect(), snapshot)
         };
-        let older = view.map(|view| block_in_place(|| read_older(&view, from, to, size_max)));
+        let older =
+            snapshot.map(|snapshot| block_in_place(|| read_older(&snapshot, from, to, size_max)));
         let (mut entries, mut size) = older.transpose()?.unwrap_or_default();
         for (entry, its_size) in tail {
             if size > size_max {
@@ -364,19 +368,19 @@ impl RaftLog {
 /// Reads the entries of a range from a snapshot, and returns them with their total size. Stops
 /// after the entry that exceeds `size_max`.
 fn read_older(
-    view: &Snapshot,
+    snapshot: &Snapshot,
     from: u64,
     to: u64,
     size_max: usize,
 ) -> io::Result<(Vec<EntryOf<RaftTypes>>, usize)> {
     let (mut entries, mut size) = (Vec::new(), 0);
-    for (index, pair) in (from..).zip(view.range(key(from)..key(to))) {
-        let (name, bytes) = pair.map_err(failed)?;
+    for (index, pair) in (from..).zip(snapshot.range(key(from)..key(to))) {
+        let (name, bytes) = pair.map_err(io_error)?;
         if name != key(index).as_bytes() {
-            return Err(failed(format!("the Raft log lacks entry {index}")));
+            return Err(io_error(format!("the Raft log lacks entry {index}")));
         }
         size += bytes.len();
-        entries.push(decoded(index, &bytes)?);
+        entries.push(decode_entry(index, &bytes)?);
         if size > size_max {
             break;
         }
@@ -413,15 +417,15 @@ impl RaftLogReader<RaftTypes> for RaftLog {
         range: RB,
     ) -> impl Stream<Item = io::Result<EntryOf<RaftTypes>>> + Send {
         let (from, to) = first_and_end(&range);
-        let pieces = stream::try_unfold((self.clone(), from), move |(log, from)| async move {
+        let chunks = stream::try_unfold((self.clone(), from), move |(log, from)| async move {
             if from >= to {
                 return Ok::<_, io::Error>(None);
             }
-            let entries = log.read_written(from, to).await?;
+            let entries = log.read_durable(from, to).await?;
             let next = entries.last().map(|last| last.log_id.index + 1);
             Ok(next.map(|next| (stream::iter(entries.into_iter().map(Ok)), (log, next))))
         });
-        Box::pin(pieces.try_flatten())
+        Box::pin(chunks.try_flatten())
     }
 
     async fn limited_get_log_entries(
@@ -452,13 +456,13 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
     async fn save_vote(&mut self, vote: &VoteOf<RaftTypes>) -> io::Result<()> {
         let (term, node) = (vote.leader_id.term, vote.leader_id.node_id);
         let stored = to_json(&StoredVote { term, node, committed: vote.committed })?;
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let write = move |tx: &mut Transaction| {
             tx.put(VOTE, &stored);
         };
         // If the caller has stopped waiting, the result is dropped.
-        self.submit(Durability::Sync, write, |written| drop(tell.send(written)))?;
-        told.await.map_err(failed)??;
+        self.submit(Durability::Sync, write, |written| drop(sender.send(written)))?;
+        receiver.await.map_err(io_error)??;
         self.shared.ends.lock().vote = Some(*vote);
         Ok(())
     }
@@ -469,17 +473,17 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
         I::IntoIter: Send,
     {
         let mut pairs = Vec::new();
-        let (cuts, written) = {
+        let (truncations, written) = {
             let mut ends = self.shared.ends.lock();
             for entry in entries {
-                let bytes = encoded(&entry)?;
+                let bytes = encode_entry(&entry)?;
                 let (index, size) = (entry.log_id.index, bytes.len());
                 pairs.push((key(index), bytes));
                 ends.last = Some(entry.log_id);
                 ends.tail_size += size;
                 ends.tail.push_back((entry, size));
             }
-            (ends.cuts, ends.last.map_or(0, |last| last.index + 1))
+            (ends.truncations, ends.last.map_or(0, |last| last.index + 1))
         };
         let write = move |tx: &mut Transaction| {
             for (key, entry) in &pairs {
@@ -489,7 +493,7 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
         let shared = Arc::clone(&self.shared);
         let done = move |result: io::Result<()>| {
             let mut ends = shared.ends.lock();
-            if result.is_ok() && ends.cuts == cuts {
+            if result.is_ok() && ends.truncations == truncations {
                 ends.written = written;
                 ends.shrink();
             }
@@ -501,14 +505,14 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<RaftTypes>>) -> io::Result<()> {
         if last.map_or(0, |last| last.index) < self.shared.applied.load(Ordering::Acquire) {
-            return Err(failed(
+            return Err(io_error(
                 "the others have replaced writes that this server's store has: let a new server take its place (beach cluster remove)",
             ));
         }
-        self.cut_after(last)
+        self.delete_after(last)
     }
 
     async fn purge(&mut self, upto: LogIdOf<RaftTypes>) -> io::Result<()> {
-        self.forget(upto)
+        self.delete_through(upto)
     }
 }

@@ -20,9 +20,9 @@ use openraft::{EntryPayload, OptionalSend};
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
-use super::entry::{LogPlace, Members, ProposalEnd, RaftTypes, from_json, to_json};
+use super::entry::{Members, ProposalEnd, RaftTypes, StoredLogId, from_json, to_json};
 use super::log::{READ_SIZE, RaftLog};
-use super::{failed, wrong};
+use super::{invalid_argument, io_error};
 use crate::format::batch::{TIME_KEY, read_time};
 use crate::{
     Db, Durability, Keyspace, Result, Snapshot, StoredKey, Transaction, Value, WriteBatch,
@@ -36,28 +36,28 @@ const MEMBERS: &str = "raft members";
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct AppliedUpto {
     #[serde(flatten)]
-    last: LogPlace,
+    last: StoredLogId,
     /// The index of the last applied proposal, 0 if there is none.
     proposal: u64,
 }
 
 /// A snapshot of a store.
 #[derive(Debug)]
-pub struct StoreMoment(pub Snapshot);
+pub struct StoreSnapshot(pub Snapshot);
 
-impl StoreMoment {
+impl StoreSnapshot {
     fn applied(&self) -> io::Result<Option<AppliedUpto>> {
-        let found = self.0.get(Keyspace::SYSTEM.key(APPLIED)).map_err(failed)?;
+        let found = self.0.get(Keyspace::SYSTEM.key(APPLIED)).map_err(io_error)?;
         found.map(|it| from_json(&it)).transpose()
     }
 
     /// Returns the id of the last entry that was applied before the snapshot.
-    pub(super) fn last_applied(&self) -> io::Result<Option<LogPlace>> {
+    pub(super) fn last_applied(&self) -> io::Result<Option<StoredLogId>> {
         Ok(self.applied()?.map(|applied| applied.last))
     }
 
     pub(super) fn members(&self) -> io::Result<Members> {
-        let found = self.0.get(Keyspace::SYSTEM.key(MEMBERS)).map_err(failed)?;
+        let found = self.0.get(Keyspace::SYSTEM.key(MEMBERS)).map_err(io_error)?;
         Ok(found.map(|it| from_json(&it)).transpose()?.unwrap_or_default())
     }
 }
@@ -70,7 +70,7 @@ impl StoreMoment {
 pub fn last_proposal(tx: &mut Transaction) -> Result<u64> {
     let applied = tx.get(Keyspace::SYSTEM.key(APPLIED))?;
     let applied = applied.map(|it| from_json::<AppliedUpto>(&it)).transpose();
-    Ok(applied.map_err(wrong)?.map_or(0, |applied| applied.proposal))
+    Ok(applied.map_err(invalid_argument)?.map_or(0, |applied| applied.proposal))
 }
 
 /// Applies committed entries. Clones share the store.
@@ -79,7 +79,7 @@ pub struct StateMachine {
     db: Arc<Db>,
     applied: Option<AppliedUpto>,
     /// The index of the last applied entry, shared with the Raft log.
-    upto: Arc<AtomicU64>,
+    applied_index: Arc<AtomicU64>,
 }
 
 impl StateMachine {
@@ -88,17 +88,17 @@ impl StateMachine {
     /// # Errors
     /// When the store's progress cannot be read.
     pub fn new(db: Arc<Db>) -> io::Result<StateMachine> {
-        let applied = StoreMoment(db.snapshot()).applied()?;
-        Ok(StateMachine { db, applied, upto: Arc::default() })
+        let applied = StoreSnapshot(db.snapshot()).applied()?;
+        Ok(StateMachine { db, applied, applied_index: Arc::default() })
     }
 
     /// Creates the state machine of a restarting server, and reconciles the Raft log with the
     /// store.
-    pub(super) fn again(db: Arc<Db>, log: &RaftLog) -> io::Result<StateMachine> {
-        let machine = StateMachine { upto: log.applied(), ..StateMachine::new(db)? };
+    pub(super) fn recover(db: Arc<Db>, log: &RaftLog) -> io::Result<StateMachine> {
+        let machine = StateMachine { applied_index: log.applied(), ..StateMachine::new(db)? };
         if let Some(applied) = machine.applied {
-            log.give_way_to(applied.last.id())?;
-            machine.upto.store(applied.last.index, Ordering::Release);
+            log.reconcile_with_applied(applied.last.id())?;
+            machine.applied_index.store(applied.last.index, Ordering::Release);
         }
         Ok(machine)
     }
@@ -108,11 +108,11 @@ impl StateMachine {
     ///
     /// # Errors
     /// As [`Db::write`].
-    pub(super) fn begin(db: &Db, members: &Members, first: LogPlace) -> Result<()> {
+    pub(super) fn bootstrap(db: &Db, members: &Members, first: StoredLogId) -> Result<()> {
         let mut batch = WriteBatch::new();
         let applied = AppliedUpto { last: first, proposal: 0 };
-        batch.put(Keyspace::SYSTEM.key(APPLIED), to_json(&applied).map_err(wrong)?);
-        batch.put(Keyspace::SYSTEM.key(MEMBERS), to_json(members).map_err(wrong)?);
+        batch.put(Keyspace::SYSTEM.key(APPLIED), to_json(&applied).map_err(invalid_argument)?);
+        batch.put(Keyspace::SYSTEM.key(MEMBERS), to_json(members).map_err(invalid_argument)?);
         db.write(batch, Durability::Sync).map(drop)
     }
 
@@ -123,19 +123,19 @@ impl StateMachine {
     }
 
     fn apply_entry(&mut self, entry: EntryOf<RaftTypes>) -> io::Result<ProposalEnd> {
-        let last = LogPlace::of(&entry.log_id);
+        let last = StoredLogId::of(&entry.log_id);
         let mut proposal = self.applied.map_or(0, |applied| applied.proposal);
-        let (mut batch, mut end) = (WriteBatch::new(), ProposalEnd::Applied);
+        let (mut batch, mut outcome) = (WriteBatch::new(), ProposalEnd::Applied);
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(it) if it.after.is_none_or(|after| after == proposal) => {
                 batch = Arc::unwrap_or_clone(it.batch);
                 proposal = last.index;
             }
-            EntryPayload::Normal(_) => end = ProposalEnd::Overtaken,
+            EntryPayload::Normal(_) => outcome = ProposalEnd::Overtaken,
             EntryPayload::Membership(members) => {
-                let before = StoreMoment(self.db.snapshot()).members()?;
-                let members = Members::of(Some(&entry.log_id), &members).after(before);
+                let before = StoreSnapshot(self.db.snapshot()).members()?;
+                let members = Members::of(Some(&entry.log_id), &members).with_former(before);
                 batch.put(Keyspace::SYSTEM.key(MEMBERS), to_json(&members)?);
             }
         }
@@ -145,10 +145,10 @@ impl StateMachine {
         // No fsync: if the write is lost, the entry is applied again from the Raft log.
         let write = || self.db.write_replicated(batch);
         let written = if may_wait { block_in_place(write) } else { write() };
-        written.map_err(failed)?;
+        written.map_err(io_error)?;
         self.applied = Some(applied);
-        self.upto.store(last.index, Ordering::Release);
-        Ok(end)
+        self.applied_index.store(last.index, Ordering::Release);
+        Ok(outcome)
     }
 
     /// Applies all entries in a log, committed or not, and returns how many there were.
@@ -162,7 +162,9 @@ impl StateMachine {
             }
             for (index, entry) in (next..).zip(entries) {
                 if entry.log_id.index != index {
-                    return Err(failed(format!("neither the store nor its log has entry {index}")));
+                    return Err(io_error(format!(
+                        "neither the store nor its log has entry {index}"
+                    )));
                 }
                 self.apply_entry(entry)?;
                 applied += 1;
@@ -171,7 +173,7 @@ impl StateMachine {
     }
 
     /// Replaces the store's contents with those of a snapshot, writing only the differences.
-    fn become_like(&self, other: &Snapshot) -> Result<()> {
+    fn replace_contents(&self, other: &Snapshot) -> Result<()> {
         let mut changes = self.db.ingest_writer()?.with_own();
         let mut ours = self.db.everything().peekable();
         // An error sorts first, so that the loop below consumes it and returns it.
@@ -200,32 +202,32 @@ fn is_same(a: &Value, b: &Value) -> bool {
 }
 
 impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
-    type SnapshotData = StoreMoment;
+    type SnapshotData = StoreSnapshot;
 
-    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<RaftTypes, StoreMoment>> {
-        let moment = StoreMoment(self.db.snapshot());
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<RaftTypes, StoreSnapshot>> {
+        let store_snapshot = StoreSnapshot(self.db.snapshot());
         // The Raft log is purged up to a snapshot, so the snapshot has to be durable.
-        block_in_place(|| self.db.sync()).map_err(failed)?;
-        let last_log_id = moment.applied()?.map(|applied| applied.last.id());
+        block_in_place(|| self.db.sync()).map_err(io_error)?;
+        let last_log_id = store_snapshot.applied()?.map(|applied| applied.last.id());
         let meta = SnapshotMetaOf::<RaftTypes> {
             last_log_id,
-            last_membership: moment.members()?.stored_membership()?,
+            last_membership: store_snapshot.members()?.stored_membership()?,
         };
-        Ok(SnapshotOf::<RaftTypes, StoreMoment> { meta, snapshot: moment })
+        Ok(SnapshotOf::<RaftTypes, StoreSnapshot> { meta, snapshot: store_snapshot })
     }
 }
 
 impl RaftStateMachine<RaftTypes> for StateMachine {
-    type SnapshotData = StoreMoment;
+    type SnapshotData = StoreSnapshot;
     type SnapshotBuilder = StateMachine;
 
     async fn applied_state(
         &mut self,
     ) -> io::Result<(Option<LogIdOf<RaftTypes>>, StoredMembershipOf<RaftTypes>)> {
-        let moment = StoreMoment(self.db.snapshot());
+        let store_snapshot = StoreSnapshot(self.db.snapshot());
         Ok((
-            moment.applied()?.map(|applied| applied.last.id()),
-            moment.members()?.stored_membership()?,
+            store_snapshot.applied()?.map(|applied| applied.last.id()),
+            store_snapshot.members()?.stored_membership()?,
         ))
     }
 
@@ -234,10 +236,10 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<RaftTypes>>> + Unpin + OptionalSend,
     {
         while let Some(next) = entries.next().await {
-            let (entry, asker) = next?;
+            let (entry, responder) = next?;
             let end = self.apply_entry(entry)?;
-            if let Some(asker) = asker {
-                asker.send(end);
+            if let Some(responder) = responder {
+                responder.send(end);
             }
         }
         Ok(())
@@ -250,25 +252,25 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     async fn install_snapshot(
         &mut self,
         _meta: &SnapshotMetaOf<RaftTypes>,
-        moment: StoreMoment,
+        store_snapshot: StoreSnapshot,
     ) -> io::Result<()> {
-        block_in_place(|| self.become_like(&moment.0)).map_err(failed)?;
+        block_in_place(|| self.replace_contents(&store_snapshot.0)).map_err(io_error)?;
         // The store loads its persisted time only when it opens. While it is open, only a batch can
         // set the time.
-        let time = moment.0.get(StoredKey::from_stored(TIME_KEY)).map_err(failed)?;
+        let time = store_snapshot.0.get(StoredKey::from_stored(TIME_KEY)).map_err(io_error)?;
         if let Some(time_ms) = time.and_then(|it| read_time(&it)) {
             let mut batch = WriteBatch::new();
             batch.set_time(time_ms);
-            self.db.write_replicated(batch).map_err(failed)?;
+            self.db.write_replicated(batch).map_err(io_error)?;
         }
-        self.applied = moment.applied()?;
-        self.upto.store(self.applied.map_or(0, |it| it.last.index), Ordering::Release);
+        self.applied = store_snapshot.applied()?;
+        self.applied_index.store(self.applied.map_or(0, |it| it.last.index), Ordering::Release);
         Ok(())
     }
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<SnapshotOf<RaftTypes, StoreMoment>>> {
+    ) -> io::Result<Option<SnapshotOf<RaftTypes, StoreSnapshot>>> {
         let built = self.build_snapshot().await?;
         Ok(built.meta.last_log_id.is_some().then_some(built))
     }

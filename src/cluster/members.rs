@@ -14,18 +14,18 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::entry::{ClusterNode, Members, RaftTypes};
-use super::machine::StoreMoment;
-use super::shared::{ClusterNews, NodeShared, RaftHandle};
-use super::wire::{Dismissal, PeerErrand, Wire};
+use super::machine::StoreSnapshot;
+use super::shared::{ClusterEvent, NodeShared, RaftHandle};
+use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection};
 
 /// How often to check which servers have caught up, and how long the log is.
-const UPKEEP: Duration = Duration::from_millis(200);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A server that is at most this many entries behind has caught up.
 const CAUGHT_UP: u64 = 100;
 
 /// A server that has responded within this time is considered reachable.
-const THERE: Duration = Duration::from_secs(1);
+const REACHABLE_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long to wait for a membership change.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
@@ -91,19 +91,21 @@ fn index(at: Option<&LogIdOf<RaftTypes>>) -> u64 {
 }
 
 /// Returns the time since a server last responded.
-fn silence(metrics: &Metrics, node: u64) -> Option<Duration> {
-    metrics.heartbeat.as_ref()?.get(&node)?.as_ref().map(|heard| heard.elapsed())
+fn since_last_contact(metrics: &Metrics, node: u64) -> Option<Duration> {
+    metrics.heartbeat.as_ref()?.get(&node)?.as_ref().map(|contact| contact.elapsed())
 }
 
 /// The best voter to hand leadership to, if one is reachable.
-fn heir(metrics: &Metrics) -> Option<u64> {
+fn transfer_target(metrics: &Metrics) -> Option<u64> {
     let others = metrics.membership_config.voter_ids().filter(|it| *it != metrics.id);
-    let there = others.filter(|it| silence(metrics, *it).is_some_and(|silence| silence < THERE));
-    let has = |node: &u64| metrics.replication.as_ref().and_then(|all| all.get(node).copied());
-    there.max_by_key(|node| has(node).flatten())
+    let reachable = others.filter(|it| {
+        since_last_contact(metrics, *it).is_some_and(|silence| silence < REACHABLE_WITHIN)
+    });
+    let matched = |node: &u64| metrics.replication.as_ref().and_then(|all| all.get(node).copied());
+    reachable.max_by_key(|node| matched(node).flatten())
 }
 
-fn said(error: impl fmt::Display) -> String {
+fn error_text(error: impl fmt::Display) -> String {
     error.to_string()
 }
 
@@ -112,85 +114,90 @@ impl NodeShared {
     pub(super) fn members(&self) -> BTreeMap<u64, ClusterNode> {
         let metrics = self.metrics();
         let members = metrics.iter().flat_map(|it| it.membership_config.nodes());
-        members.map(|(number, place)| (*number, place.clone())).collect()
+        members.map(|(number, peer)| (*number, peer.clone())).collect()
     }
 
     /// Returns the committed membership that this server has applied.
-    fn settled_members(&self) -> io::Result<Members> {
-        StoreMoment(self.db.snapshot()).members()
+    fn applied_members(&self) -> io::Result<Members> {
+        StoreSnapshot(self.db.snapshot()).members()
     }
 
     pub(super) fn status(&self) -> Option<ClusterStatus> {
         let metrics = self.metrics()?;
         // Use the applied membership, not the latest in the log: until a change is committed, the
         // previous voters may still be needed.
-        let settled = self.settled_members().ok()?;
-        let has = |node: &u64| metrics.replication.as_ref()?.get(node)?.as_ref();
-        let silence = |node: u64| silence(&metrics, node).filter(|_| node != self.me.node);
-        let is_gone = |it: &u64| silence(*it).is_some_and(|silence| silence >= THERE);
+        let applied = self.applied_members().ok()?;
+        let matched = |node: &u64| metrics.replication.as_ref()?.get(node)?.as_ref();
+        let silence =
+            |node: u64| since_last_contact(&metrics, node).filter(|_| node != self.me.node);
+        let is_gone = |it: &u64| silence(*it).is_some_and(|silence| silence >= REACHABLE_WITHIN);
         let voters = || metrics.membership_config.voter_ids();
         // A leader that cannot reach a majority is not reported as leader, even if it has not
         // stepped down yet.
-        let leads_alone = |leader: &u64| {
+        let has_lost_quorum = |leader: &u64| {
             *leader == self.me.node && 2 * voters().filter(is_gone).count() >= voters().count()
         };
         let numbers = metrics.membership_config.nodes().map(|(node, _)| node);
-        let member = |(node, place): (&u64, &ClusterNode)| MemberStatus {
+        let member = |(node, peer): (&u64, &ClusterNode)| MemberStatus {
             node: *node,
-            address: place.address.clone(),
-            votes: settled.votes(*node),
-            last: has(node).map(|has| has.index),
+            address: peer.address.clone(),
+            votes: applied.is_voter(*node),
+            last: matched(node).map(|matched| matched.index),
             silent_ms: silence(*node).map(|silence| silence.as_millis() as u64),
         };
         Some(ClusterStatus {
             cluster: self.me.cluster.clone(),
             node: self.me.node,
             term: metrics.current_term,
-            leader: metrics.current_leader.filter(|leader| !leads_alone(leader)),
+            leader: metrics.current_leader.filter(|leader| !has_lost_quorum(leader)),
             last: metrics.last_log_index.unwrap_or(0),
             committed: index(metrics.local_committed.as_ref()),
             applied: index(metrics.last_applied.as_ref()),
-            free_number: numbers.chain(&settled.former).max()? + 1,
+            free_number: numbers.chain(&applied.former).max()? + 1,
             members: metrics.membership_config.nodes().map(member).collect(),
         })
     }
 
     /// Adds a server to the cluster. The server may repeat the request if it missed the reply or
     /// its address has changed.
-    pub(super) async fn admit(&self, number: u64, place: &ClusterNode) -> Result<(), Dismissal> {
+    pub(super) async fn add_member(
+        &self,
+        number: u64,
+        peer: &ClusterNode,
+    ) -> Result<(), PeerRejection> {
         if self.term() == 0 {
-            return Err(self.elsewhere());
+            return Err(self.redirect_to_leader());
         }
-        let raft = self.raft().map_err(|_| Dismissal::Elsewhere(None))?;
+        let raft = self.raft().map_err(|_| PeerRejection::Elsewhere(None))?;
         let members = self.members();
-        let former = self.settled_members().map_err(|_| Dismissal::Elsewhere(None))?.former;
-        let is_other = members.get(&number).is_some_and(|known| known.life != place.life);
+        let former = self.applied_members().map_err(|_| PeerRejection::Elsewhere(None))?.former;
+        let is_other = members.get(&number).is_some_and(|known| known.life != peer.life);
         if is_other || former.contains(&number) {
-            return Err(Dismissal::Refused(format!(
+            return Err(PeerRejection::Refused(format!(
                 "number {number} belongs or belonged to another server: choose one that was never used. If that server has lost its disk, remove it: beach cluster remove {number}"
             )));
         }
-        if let Some(known) = members.get(&number).filter(|known| known.address != place.address)
-            && let Ok(Ok(_)) = self.call(number, known, PeerErrand::Raft).await
+        if let Some(known) = members.get(&number).filter(|known| known.address != peer.address)
+            && let Ok(Ok(_)) = self.connect_to(number, known, ConnectionPurpose::Raft).await
         {
-            return Err(Dismissal::Refused(format!(
+            return Err(PeerRejection::Refused(format!(
                 "number {number} is running at {}: this store is a copy of that server's",
                 known.address
             )));
         }
-        let there = BTreeMap::from([(number, place.clone())]);
+        let nodes = BTreeMap::from([(number, peer.clone())]);
         let change = match members.get(&number) {
-            Some(known) if known == place => return Ok(()),
-            Some(_) => ChangeMembers::SetNodes(there),
-            None => ChangeMembers::AddNodes(there),
+            Some(known) if known == peer => return Ok(()),
+            Some(_) => ChangeMembers::SetNodes(nodes),
+            None => ChangeMembers::AddNodes(nodes),
         };
         let changed = raft.change_membership(change, true).await;
-        changed.map(drop).map_err(|_| self.elsewhere())
+        changed.map(drop).map_err(|_| self.redirect_to_leader())
     }
 
     /// Changes the membership, if this server is the leader.
     pub(super) async fn change(&self, change: MemberChange) -> Result<(), String> {
-        let (raft, members) = (self.raft().map_err(said)?, self.members());
+        let (raft, members) = (self.raft().map_err(error_text)?, self.members());
         if self.leader().is_none() {
             return Err("there is no leader: a majority cannot be reached".to_owned());
         }
@@ -203,10 +210,12 @@ impl NodeShared {
         }
         let mut voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
         let one = BTreeSet::from([node]);
-        let is_there =
-            |it: &&u64| **it == metrics.id || silence(&metrics, **it).is_some_and(|it| it < THERE);
+        let is_reachable = |it: &&u64| {
+            **it == metrics.id
+                || since_last_contact(&metrics, **it).is_some_and(|it| it < REACHABLE_WITHIN)
+        };
         let changes = match change {
-            MemberChange::Promote(_) if !is_there(&&node) => {
+            MemberChange::Promote(_) if !is_reachable(&&node) => {
                 return Err(format!("number {node} cannot be reached"));
             }
             MemberChange::Promote(_) => (ChangeMembers::AddVoterIds(one), true),
@@ -217,10 +226,10 @@ impl NodeShared {
                 if voters.is_empty() {
                     return Err("it is the last server with a vote".to_owned());
                 }
-                let there = voters.iter().filter(is_there).count();
-                if there <= voters.len() / 2 {
+                let reachable = voters.iter().filter(is_reachable).count();
+                if reachable <= voters.len() / 2 {
                     return Err(format!(
-                        "without it {there} of {} servers could be reached, which is not a majority",
+                        "without it {reachable} of {} servers could be reached, which is not a majority",
                         voters.len()
                     ));
                 }
@@ -229,47 +238,47 @@ impl NodeShared {
             MemberChange::Transfer(_) if !voters.contains(&node) => {
                 return Err(format!("number {node} has no vote yet"));
             }
-            MemberChange::Transfer(_) => return hand_over(raft, node).await,
+            MemberChange::Transfer(_) => return transfer_leadership_to(raft, node).await,
         };
         let changed = timeout(CHANGE_MAX, raft.change_membership(changes.0, changes.1)).await;
         let late = "it is unknown whether it will be done: a majority does not answer";
-        changed.map_err(|_| late)?.map(drop).map_err(said)
+        changed.map_err(|_| late)?.map(drop).map_err(error_text)
     }
 
     /// Transfers leadership, if this server is the leader and another voter is reachable.
-    pub(super) async fn hand_over(&self) {
+    pub(super) async fn transfer_leadership(&self) {
         let (Ok(raft), Some(metrics)) = (self.raft(), self.metrics()) else { return };
-        if let Some(heir) = heir(&metrics).filter(|_| self.term() > 0) {
+        if let Some(heir) = transfer_target(&metrics).filter(|_| self.term() > 0) {
             // If the transfer fails, the other servers notice that this leader is gone.
-            let _ = hand_over(raft, heir).await;
+            let _ = transfer_leadership_to(raft, heir).await;
         }
     }
 
     /// Periodic maintenance: promotes learners that have caught up, trims the Raft log, and
     /// announces this server's address if it has changed.
-    pub(super) async fn look_after(self: Arc<Self>, log_size: u64) {
+    pub(super) async fn maintain_membership(self: Arc<Self>, log_size: u64) {
         let Ok(raft) = self.raft() else { return };
         loop {
-            sleep(UPKEEP).await;
+            sleep(MAINTENANCE_INTERVAL).await;
             let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) else {
                 return;
             };
             let last = metrics.last_log_index.unwrap_or(0);
-            if self.settled_members().is_ok_and(|it| it.former.contains(&self.me.node)) {
+            if self.applied_members().is_ok_and(|it| it.former.contains(&self.me.node)) {
                 let why = "this server was removed from it; see: beach cluster recover --help";
-                return (self.tell)(ClusterNews::Ended(why.to_owned()));
+                return (self.on_event)(ClusterEvent::Ended(why.to_owned()));
             }
-            let place = self.place_to_tell();
+            let own_node = self.changed_address();
             if self.term() > 0 {
-                if let Some(place) = place {
-                    let there = BTreeMap::from([(self.me.node, place)]);
-                    let change = raft.change_membership(ChangeMembers::SetNodes(there), true);
+                if let Some(own_node) = own_node {
+                    let nodes = BTreeMap::from([(self.me.node, own_node)]);
+                    let change = raft.change_membership(ChangeMembers::SetNodes(nodes), true);
                     let _ = timeout(CHANGE_MAX, change).await;
                 }
                 let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
                 let mut others = metrics.replication.iter().flatten();
-                let ready = others.find(|(node, has)| {
-                    let is_near = has.is_some_and(|has| has.index + CAUGHT_UP >= last);
+                let ready = others.find(|(node, matched)| {
+                    let is_near = matched.is_some_and(|matched| matched.index + CAUGHT_UP >= last);
                     is_near && !voters.contains(node)
                 });
                 // If it fails, the next round tries again.
@@ -280,15 +289,16 @@ impl NodeShared {
                 } else if let Some((node, _)) = ready {
                     let _ = self.change(MemberChange::Promote(*node)).await;
                 }
-            } else if let Some(place) = place {
-                self.tell_place(place).await;
+            } else if let Some(own_node) = own_node {
+                self.announce_address(own_node).await;
             }
             let first = index(metrics.purged.as_ref()) + 1;
             let size = self.log.size_from(first).unwrap_or(0);
             if size > log_size {
                 // A server that is receiving a snapshot needs the entries after it. Keep them, up
                 // to a limit.
-                let kept = self.kept_log().filter(|_| size < 4 * log_size).unwrap_or(u64::MAX);
+                let kept =
+                    self.first_pinned_index().filter(|_| size < 4 * log_size).unwrap_or(u64::MAX);
                 // Taking a snapshot syncs the store. Only entries that are durable in the store are
                 // purged.
                 let _ = raft.trigger().snapshot().await;
@@ -298,36 +308,40 @@ impl NodeShared {
     }
 
     /// Prevents the entries from `index` on from being purged until the guard is dropped.
-    pub(super) fn keep_log_from(&self, index: u64) -> KeptLog<'_> {
-        self.kept.lock().push(index);
-        KeptLog { node: self, index }
+    pub(super) fn pin_log_from(&self, index: u64) -> LogPin<'_> {
+        self.log_pins.lock().push(index);
+        LogPin { node: self, index }
     }
 
     /// Returns the index of the first entry that another server still needs.
-    fn kept_log(&self) -> Option<u64> {
-        self.kept.lock().iter().min().copied()
+    fn first_pinned_index(&self) -> Option<u64> {
+        self.log_pins.lock().iter().min().copied()
     }
 
     /// Returns this server's current address, if the membership has an outdated address for it.
-    fn place_to_tell(&self) -> Option<ClusterNode> {
+    fn changed_address(&self) -> Option<ClusterNode> {
         let known = self.members().remove(&self.me.node)?;
-        let place = ClusterNode { address: self.address.clone(), life: self.me.life };
-        (known.address != place.address).then_some(place)
+        let own_node = ClusterNode { address: self.address.clone(), life: self.me.life };
+        (known.address != own_node.address).then_some(own_node)
     }
 
     /// Sends this server's new address to the leader. The leader cannot reach this server, so this
     /// server asks each peer where the leader is.
-    async fn tell_place(&self, place: ClusterNode) {
-        let greeting = self.cable.greeting("", self.me.node, None, PeerErrand::Join(place));
+    async fn announce_address(&self, own_node: ClusterNode) {
+        let handshake =
+            self.transport.handshake("", self.me.node, None, ConnectionPurpose::Join(own_node));
         let others = self.members().into_iter().filter(|(number, _)| *number != self.me.node);
         for (_, other) in others {
-            let mut told = Wire::connect(&other.address, &self.cable, &greeting).await;
-            if let Ok(Err(Dismissal::Elsewhere(Some(leader)))) = &told {
-                told = Wire::connect(leader, &self.cable, &greeting).await;
+            let mut reply =
+                PeerConnection::connect(&other.address, &self.transport, &handshake).await;
+            if let Ok(Err(PeerRejection::Elsewhere(Some(leader)))) = &reply {
+                reply = PeerConnection::connect(leader, &self.transport, &handshake).await;
             }
-            match told {
+            match reply {
                 Ok(Ok(_)) => return,
-                Ok(Err(Dismissal::Refused(why))) => return (self.tell)(ClusterNews::Ended(why)),
+                Ok(Err(PeerRejection::Refused(why))) => {
+                    return (self.on_event)(ClusterEvent::Ended(why));
+                }
                 _ => {}
             }
         }
@@ -336,29 +350,29 @@ impl NodeShared {
 
 /// A guard that keeps Raft log entries for a server that is receiving a snapshot.
 #[derive(Debug)]
-pub(super) struct KeptLog<'n> {
+pub(super) struct LogPin<'n> {
     node: &'n NodeShared,
     index: u64,
 }
 
-impl Drop for KeptLog<'_> {
+impl Drop for LogPin<'_> {
     fn drop(&mut self) {
-        let mut kept = self.node.kept.lock();
-        if let Some(place) = kept.iter().position(|it| *it == self.index) {
-            kept.swap_remove(place);
+        let mut kept = self.node.log_pins.lock();
+        if let Some(position) = kept.iter().position(|it| *it == self.index) {
+            kept.swap_remove(position);
         }
     }
 }
 
-async fn hand_over(raft: &RaftHandle, heir: u64) -> Result<(), String> {
-    raft.trigger().transfer_leader(heir).await.map_err(said)?;
+async fn transfer_leadership_to(raft: &RaftHandle, target: u64) -> Result<(), String> {
+    raft.trigger().transfer_leader(target).await.map_err(error_text)?;
     let mut changes = raft.server_metrics();
     let done = async {
-        while changes.borrow_and_update().current_leader != Some(heir) {
+        while changes.borrow_and_update().current_leader != Some(target) {
             if changes.changed().await.is_err() {
                 break;
             }
         }
     };
-    timeout(HANDOVER_MAX, done).await.map_err(|_| format!("number {heir} has not taken over"))
+    timeout(HANDOVER_MAX, done).await.map_err(|_| format!("number {target} has not taken over"))
 }

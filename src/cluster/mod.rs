@@ -28,21 +28,28 @@ mod wire;
 
 pub use enrolment::{NodeOptions, NodeStart, check, is_of_cluster, leave};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
-pub use guests::{LEADERLESS_MAX, NOBODY_LEADS, Referred};
+pub use guests::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
 pub use log::{RaftLog, is_raft_log};
-pub use machine::{StateMachine, StoreMoment, last_proposal};
+pub use machine::{StateMachine, StoreSnapshot, last_proposal};
 pub use members::{ClusterStatus, MemberChange, MemberStatus};
 pub use node::{CommitFailure, Replica};
-pub use shared::{ClusterNews, TellNews};
+pub use shared::{ClusterEvent, ClusterEventSink};
 pub use wire::{PeerKeys, PeerTls};
 
 /// Wraps an error for openraft. An error from the Raft log or the store stops Raft, and with it the
 /// server.
-fn failed(error: impl std::fmt::Display) -> std::io::Error {
+fn io_error(error: impl std::fmt::Display) -> std::io::Error {
     std::io::Error::other(error.to_string())
 }
 
 /// Wraps an error as `InvalidArgument`, for the caller that starts a server.
-fn wrong(why: impl std::fmt::Display) -> crate::Error {
+fn invalid_argument(why: impl std::fmt::Display) -> crate::Error {
     crate::Error::InvalidArgument(why.to_string())
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{
+    ClusterEvent as ClusterNews, ClusterEventSink as TellNews, ForwardedClient as Referred,
+    NO_LEADER_ERROR as NOBODY_LEADS, StoreSnapshot as StoreMoment,
+};

@@ -19,15 +19,15 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::enrolment::{NodeOptions, incoming_dir, own_log};
+use super::enrolment::{NodeOptions, incoming_dir, open_raft_log};
 use super::entry::{Proposal, ProposalEnd, RaftTypes};
 use super::machine::StateMachine;
 use super::members::{ClusterStatus, MemberChange};
 use super::peers::Peers;
-use super::reception::receive;
-use super::shared::{ClusterNews, NodeShared, RaftHandle, TellNews};
-use super::wire::Cable;
-use super::{failed, guests};
+use super::reception::accept_peers;
+use super::shared::{ClusterEvent, ClusterEventSink, NodeShared, RaftHandle};
+use super::wire::PeerTransport;
+use super::{guests, io_error};
 use crate::runtime::Runtime as _;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
@@ -60,17 +60,17 @@ pub struct Replica {
 
 impl NodeShared {
     /// Tracks the leader while Raft runs.
-    async fn follow(self: Arc<Self>) {
+    async fn track_leader(self: Arc<Self>) {
         let Ok(raft) = self.raft() else { return };
         let mut changes = raft.server_metrics();
         loop {
-            let (leads, leader) = {
+            let (is_leader, leader) = {
                 let now = changes.borrow_and_update();
                 let place = |number| now.membership_config.membership().get_node(&number).cloned();
                 let leader = now.current_leader.and_then(|it| Some((it, place(it)?)));
                 (now.state.is_leader(), leader)
             };
-            let term = match leads {
+            let term = match is_leader {
                 // Once this succeeds, everything that earlier leaders committed is applied.
                 true => match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
                     Ok(upto) => upto.committed_leader_id().term,
@@ -78,8 +78,8 @@ impl NodeShared {
                 },
                 false => 0,
             };
-            let had = self.term.swap(term, Ordering::AcqRel);
-            if had != term || *self.leader.borrow() != leader {
+            let previous_term = self.term.swap(term, Ordering::AcqRel);
+            if previous_term != term || *self.leader.borrow() != leader {
                 match &leader {
                     Some((number, _)) if term > 0 => tracing::info!(term, number, "leads"),
                     // This server starts to act as leader once it has applied the entries that
@@ -89,9 +89,9 @@ impl NodeShared {
                     None => tracing::info!("nobody leads"),
                 }
                 self.leader.send_replace(leader);
-                (self.tell)(ClusterNews::Leader);
+                (self.on_event)(ClusterEvent::Leader);
             }
-            let changed = match leads && term == 0 {
+            let changed = match is_leader && term == 0 {
                 true => {
                     timeout(Duration::from_millis(20), changes.changed()).await.unwrap_or(Ok(()))
                 }
@@ -106,7 +106,9 @@ impl NodeShared {
         self.term.store(0, Ordering::Release);
         self.leader.send_replace(None);
         let why = raft.metrics().borrow_watched().running_state.clone();
-        (self.tell)(ClusterNews::Ended(why.err().map_or_else(String::new, |why| why.to_string())));
+        (self.on_event)(ClusterEvent::Ended(
+            why.err().map_or_else(String::new, |why| why.to_string()),
+        ));
     }
 }
 
@@ -122,8 +124,8 @@ impl Replica {
         db: Arc<Db>,
         dir: &Path,
         options: &NodeOptions,
-        asks_who: bool,
-        tell: TellNews,
+        requires_auth: bool,
+        on_event: ClusterEventSink,
     ) -> Result<Replica> {
         let io = |error| Error::io("join", "the cluster", error);
         let mut threads = Builder::new_multi_thread();
@@ -137,27 +139,27 @@ impl Replica {
             .name
             .as_ref()
             .map_or_else(|| address.to_string(), |name| format!("{name}:{}", address.port()));
-        let cable = Arc::new(Cable::new(options.tls.clone(), asks_who));
-        let (log, me) = own_log(&db, dir, options, (&address, &cable), &runtime)?;
+        let transport = Arc::new(PeerTransport::new(options.tls.clone(), requires_auth));
+        let (log, me) = open_raft_log(&db, dir, options, (&address, &transport), &runtime)?;
         let shared = Arc::new(NodeShared {
             me,
             db,
             incoming_dir: incoming_dir(dir),
             address,
-            cable,
+            transport,
             log,
-            refusal: Mutex::default(),
+            last_rejection: Mutex::default(),
             raft: OnceLock::new(),
             term: AtomicU64::new(0),
             leader: watch::Sender::default(),
-            kept: Mutex::default(),
-            tell,
+            log_pins: Mutex::default(),
+            on_event,
         });
         let raft = runtime.block_on(start_raft(&shared)).map_err(io)?;
         let _ = shared.raft.set(raft);
-        runtime.spawn(receive(Arc::clone(&shared), listener));
-        runtime.spawn(Arc::clone(&shared).follow());
-        runtime.spawn(Arc::clone(&shared).look_after(options.log_size));
+        runtime.spawn(accept_peers(Arc::clone(&shared), listener));
+        runtime.spawn(Arc::clone(&shared).track_leader());
+        runtime.spawn(Arc::clone(&shared).maintain_membership(options.log_size));
         let clock = ThreadRuntime::default();
         Ok(Replica { shared, runtime: Some(runtime), clock, behind_ms: AtomicU64::new(0) })
     }
@@ -206,15 +208,15 @@ impl Replica {
             let Ok(raft) = shared.raft() else { return Err(not_written("it is not ready")) };
             match proposal {
                 Some(proposal) => commit(&shared, raft, term, proposal).await.map(Some),
-                None => confirm(raft, term).await.map(|()| None),
+                None => confirm_read(raft, term).await.map(|()| None),
             }
         };
         self.runtime().spawn(async move { done(commit.await) });
     }
 
     /// Forwards a client to the leader. If there is no leader, the client waits for a limited time.
-    pub fn refer(&self, client: guests::Referred) {
-        self.runtime().spawn(guests::refer(Arc::clone(&self.shared), client));
+    pub fn forward_to_leader(&self, client: guests::ForwardedClient) {
+        self.runtime().spawn(guests::forward_to_leader(Arc::clone(&self.shared), client));
     }
 
     fn runtime(&self) -> &Runtime {
@@ -223,19 +225,19 @@ impl Replica {
 
     /// Transfers leadership, if this server is the leader and another voter is reachable.
     pub fn hand_over(&self) {
-        self.runtime().block_on(self.shared.hand_over());
+        self.runtime().block_on(self.shared.transfer_leadership());
     }
 
     /// Starts a leadership transfer without waiting for it. Used when this server cannot write,
     /// since another server may be able to.
     pub fn step_aside(&self) {
         let shared = Arc::clone(&self.shared);
-        self.runtime().spawn(async move { shared.hand_over().await });
+        self.runtime().spawn(async move { shared.transfer_leadership().await });
     }
 
     /// Starts or ends a simulated network partition between this server and its peers.
     pub fn isolate(&self, is_isolated: bool) {
-        self.shared.cable.is_pulled.send_replace(is_isolated);
+        self.shared.transport.is_partitioned.send_replace(is_isolated);
     }
 
     /// Returns the state of the cluster, as seen by this server.
@@ -277,7 +279,7 @@ async fn commit(
         Ok(end) => end,
         Err(_) => {
             // If this server's own disk is the bottleneck, another server is a better leader.
-            shared.hand_over().await;
+            shared.transfer_leadership().await;
             Err(CommitFailure::Unknown("it was not committed for too long".to_owned()))
         }
     }
@@ -292,10 +294,10 @@ pub(super) async fn propose(
 ) -> std::result::Result<u64, CommitFailure> {
     let unknown = CommitFailure::Unknown;
     let leader = <RaftTypes as RaftTypeConfig>::LeaderId::new_committed(term, node);
-    let (responder, told) = ProgressResponder::complete_only();
+    let (responder, receiver) = ProgressResponder::complete_only();
     let proposed = raft.write(proposal).with_leader(leader).responder(responder).await;
     proposed.map_err(|error| unknown(error.to_string()))?;
-    match told.await {
+    match receiver.await {
         Ok(Ok(end)) if end.data == ProposalEnd::Applied => Ok(end.log_id.index),
         Ok(Ok(_)) => Err(not_written("another server has led in the meantime")),
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => {
@@ -307,7 +309,7 @@ pub(super) async fn propose(
 }
 
 /// Confirms that the reads made in `term` were not stale, using Raft's read index.
-pub(super) async fn confirm(
+pub(super) async fn confirm_read(
     raft: &RaftHandle,
     term: u64,
 ) -> std::result::Result<(), CommitFailure> {
@@ -322,11 +324,11 @@ async fn start_raft(shared: &Arc<NodeShared>) -> io::Result<RaftHandle> {
     let config = raft_config(&shared.me.cluster)?;
     let peers = Peers { node: Arc::clone(shared) };
     let log = shared.log.clone();
-    let machine = StateMachine::again(Arc::clone(&shared.db), &log)?;
-    let raft = Raft::new(shared.me.node, config, peers, log, machine).await.map_err(failed)?;
+    let machine = StateMachine::recover(Arc::clone(&shared.db), &log)?;
+    let raft = Raft::new(shared.me.node, config, peers, log, machine).await.map_err(io_error)?;
     if raft.voter_ids().eq([shared.me.node]) {
         // The only voter needs no other votes.
-        raft.trigger().elect(false).await.map_err(failed)?;
+        raft.trigger().elect(false).await.map_err(io_error)?;
     }
     Ok(raft)
 }
@@ -341,7 +343,7 @@ pub(super) fn raft_config(cluster: &str) -> io::Result<Arc<Config>> {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
-        backoff: "50ms".parse().map_err(failed)?,
+        backoff: "50ms".parse().map_err(io_error)?,
         enable_pre_vote: Some(true),
         // A power loss may undo applied entries. A leader that resumed without an election would
         // not notice.
@@ -350,5 +352,14 @@ pub(super) fn raft_config(cluster: &str) -> io::Result<Arc<Config>> {
         broadcast_submitted_on_append: Some(true),
         ..Config::default()
     };
-    config.validate().map(Arc::new).map_err(failed)
+    config.validate().map(Arc::new).map_err(io_error)
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl Replica {
+    #[deprecated(note = "renamed to `forward_to_leader`")]
+    pub fn refer(&self, client: guests::ForwardedClient) {
+        self.forward_to_leader(client)
+    }
 }

@@ -20,30 +20,30 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::entry::{ClusterNode, RaftTypes};
-use super::failed;
-use super::machine::StoreMoment;
+use super::io_error;
+use super::machine::StoreSnapshot;
 use super::shared::NodeShared;
-use super::wire::{Dismissal, PeerErrand, PeerRequest, Wire, write_entries};
+use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection, PeerRequest, write_entries};
 use crate::{StoredKey, WriteBatch};
 
 /// How long an append may take: a slow disk is no reason to send the entries again.
 const APPEND_MAX: Duration = Duration::from_secs(10);
 
 /// How long sending one chunk of a snapshot may take.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the receiver may take to install a complete snapshot.
 const INSTALL_MAX: Duration = Duration::from_secs(3600);
 
 /// Bytes of a snapshot per message. After each message, the sender pauses `PAUSE` times as long as
 /// the message took, to leave resources for clients.
-const PIECE_SIZE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
 const PAUSE: u32 = 2;
 
 /// How long a new commit index is held back so that it can be sent with the next entries.
-const NEWS_MAX: Duration = Duration::from_millis(10);
+const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
 
-type AppendAnswer = Result<StreamAppendResult<RaftTypes>, RPCError<RaftTypes>>;
+type AppendResult = Result<StreamAppendResult<RaftTypes>, RPCError<RaftTypes>>;
 
 /// Connects to the other servers.
 #[derive(Clone, Debug)]
@@ -56,30 +56,30 @@ pub(super) struct Peers {
 pub(super) struct PeerClient {
     node: Arc<NodeShared>,
     number: u64,
-    place: ClusterNode,
-    wire: Option<Wire>,
+    peer: ClusterNode,
+    connection: Option<PeerConnection>,
 }
 
 impl RaftNetworkFactory<RaftTypes> for Peers {
     type Network = PeerClient;
 
-    async fn new_client(&mut self, number: u64, place: &ClusterNode) -> PeerClient {
-        PeerClient { node: Arc::clone(&self.node), number, place: place.clone(), wire: None }
+    async fn new_client(&mut self, number: u64, peer: &ClusterNode) -> PeerClient {
+        PeerClient { node: Arc::clone(&self.node), number, peer: peer.clone(), connection: None }
     }
 }
 
 impl PeerClient {
-    async fn connect(&self) -> io::Result<Wire> {
+    async fn connect(&self) -> io::Result<PeerConnection> {
         // The peer's address may have changed since this client was created.
-        let place = self.node.members().remove(&self.number).unwrap_or_else(|| self.place.clone());
-        match self.node.call(self.number, &place, PeerErrand::Raft).await? {
-            Ok(wire) => Ok(wire),
-            Err(Dismissal::Refused(why)) => Err(failed(why)),
-            Err(Dismissal::Elsewhere(_)) => Err(failed("it is not ready")),
+        let peer = self.node.members().remove(&self.number).unwrap_or_else(|| self.peer.clone());
+        match self.node.connect_to(self.number, &peer, ConnectionPurpose::Raft).await? {
+            Ok(connection) => Ok(connection),
+            Err(PeerRejection::Refused(why)) => Err(io_error(why)),
+            Err(PeerRejection::Elsewhere(_)) => Err(io_error("it is not ready")),
         }
     }
 
-    async fn ask<T: DeserializeOwned>(
+    async fn call<T: DeserializeOwned>(
         &mut self,
         request: &PeerRequest,
         bytes: &[u8],
@@ -87,21 +87,21 @@ impl PeerClient {
     ) -> Result<T, RPCError<RaftTypes>> {
         // Take the connection, so that a request that is cancelled half-way leaves no partial reply
         // for the next request.
-        let known = self.wire.take();
-        let was_connected = known.is_some();
-        let asked = async {
-            let mut wire = match known {
-                Some(wire) => wire,
+        let cached = self.connection.take();
+        let was_connected = cached.is_some();
+        let exchange = async {
+            let mut connection = match cached {
+                Some(connection) => connection,
                 None => self.connect().await?,
             };
-            wire.say(request, bytes).await?;
-            let (answer, _) = wire.hear::<Result<T, String>>().await?;
-            Ok::<_, io::Error>((wire, answer.map_err(failed)?))
+            connection.send(request, bytes).await?;
+            let (reply, _) = connection.receive::<Result<T, String>>().await?;
+            Ok::<_, io::Error>((connection, reply.map_err(io_error)?))
         };
-        match timeout(within, asked).await.unwrap_or_else(|late| Err(failed(late))) {
-            Ok((wire, answer)) => {
-                self.wire = Some(wire);
-                Ok(answer)
+        match timeout(within, exchange).await.unwrap_or_else(|late| Err(io_error(late))) {
+            Ok((connection, reply)) => {
+                self.connection = Some(connection);
+                Ok(reply)
             }
             // The peer may have restarted and be listening again, so do not report it as
             // unreachable.
@@ -111,36 +111,37 @@ impl PeerClient {
     }
 
     /// Sends a snapshot as the store's key-value pairs, in key order.
-    async fn send_store(
+    async fn send_snapshot(
         &self,
         vote: VoteOf<RaftTypes>,
-        snapshot: SnapshotOf<RaftTypes, StoreMoment>,
+        snapshot: SnapshotOf<RaftTypes, StoreSnapshot>,
     ) -> io::Result<SnapshotResponse<RaftTypes>> {
-        let mut wire = self.connect().await?;
+        let mut connection = self.connect().await?;
         // The other server will need the log after the snapshot.
-        let _kept = self.node.keep_log_from(snapshot.meta.last_log_id.map_or(0, |last| last.index));
-        wire.say(&PeerRequest::Snapshot(vote, snapshot.meta), &[]).await?;
+        let _kept = self.node.pin_log_from(snapshot.meta.last_log_id.map_or(0, |last| last.index));
+        connection.send(&PeerRequest::Snapshot(vote, snapshot.meta), &[]).await?;
         let mut pairs = snapshot.snapshot.0.everything();
         loop {
-            let (began, mut piece) = (Instant::now(), WriteBatch::new());
+            let (began, mut chunk) = (Instant::now(), WriteBatch::new());
             block_in_place(|| {
-                while piece.size_bytes() < PIECE_SIZE
+                while chunk.size_bytes() < CHUNK_SIZE
                     && let Some(pair) = pairs.next()
                 {
-                    let (key, value) = pair.map_err(failed)?;
-                    piece.put_with(StoredKey::from_stored(key), &value, value.attributes());
+                    let (key, value) = pair.map_err(io_error)?;
+                    chunk.put_with(StoredKey::from_stored(key), &value, value.attributes());
                 }
-                piece.check().map_err(failed)
+                chunk.check().map_err(io_error)
             })?;
-            timeout(SILENCE_MAX, wire.say(&PeerRequest::Pairs, piece.as_bytes())).await??;
-            if piece.is_empty() {
+            timeout(CHUNK_TIMEOUT, connection.send(&PeerRequest::Pairs, chunk.as_bytes()))
+                .await??;
+            if chunk.is_empty() {
                 break;
             }
             // Clients need CPU and disk too, and the other server may share them.
             sleep(began.elapsed() * PAUSE).await;
         }
-        let (answer, _) = timeout(INSTALL_MAX, wire.hear::<Result<_, String>>()).await??;
-        answer.map_err(failed)
+        let (reply, _) = timeout(INSTALL_MAX, connection.receive::<Result<_, String>>()).await??;
+        reply.map_err(io_error)
     }
 }
 
@@ -152,7 +153,7 @@ fn without_bare_commits(
     let next = async |mut requests: Fuse<_>| {
         let mut next: AppendEntriesRequest<RaftTypes> = requests.next().await?;
         while next.entries.is_empty()
-            && let Ok(Some(later)) = timeout(NEWS_MAX, requests.next()).await
+            && let Ok(Some(later)) = timeout(COMMIT_DELAY_MAX, requests.next()).await
         {
             next = later;
         }
@@ -162,13 +163,13 @@ fn without_bare_commits(
 }
 
 impl RaftNetworkV2<RaftTypes> for PeerClient {
-    type SnapshotData = StoreMoment;
+    type SnapshotData = StoreSnapshot;
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendAnswer>, RPCError<RaftTypes>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RPCError<RaftTypes>>>
     where
         S: Stream<Item = AppendEntriesRequest<RaftTypes>> + Send + Unpin + 'static,
     {
@@ -182,7 +183,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
     ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
         let entries = write_entries(&std::mem::take(&mut rpc.entries));
         let entries = entries.map_err(|error| Unreachable::new(&error))?;
-        self.ask(&PeerRequest::Append(rpc), &entries, APPEND_MAX).await
+        self.call(&PeerRequest::Append(rpc), &entries, APPEND_MAX).await
     }
 
     async fn vote(
@@ -190,7 +191,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(&PeerRequest::Vote(rpc), &[], option.hard_ttl()).await
+        self.call(&PeerRequest::Vote(rpc), &[], option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -198,20 +199,20 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(&PeerRequest::PreVote(rpc), &[], option.hard_ttl()).await
+        self.call(&PeerRequest::PreVote(rpc), &[], option.hard_ttl()).await
     }
 
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<RaftTypes>,
-        snapshot: SnapshotOf<RaftTypes, StoreMoment>,
+        snapshot: SnapshotOf<RaftTypes, StoreSnapshot>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
         let cancel = pin!(cancel);
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = self.send_store(vote, snapshot) => {
+            sent = self.send_snapshot(vote, snapshot) => {
                 sent.map_err(|error| Unreachable::new(&error).into())
             }
         }
@@ -222,6 +223,6 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         request: TransferLeaderRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.ask(&PeerRequest::Transfer(request), &[], option.hard_ttl()).await
+        self.call(&PeerRequest::Transfer(request), &[], option.hard_ttl()).await
     }
 }

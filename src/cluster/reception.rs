@@ -15,175 +15,189 @@ use tokio::time::{sleep, timeout};
 use tokio_util::either::Either;
 
 use super::entry::RaftTypes;
-use super::failed;
-use super::machine::StoreMoment;
-use super::shared::{ClusterNews, NodeShared};
-use super::wire::{Dismissal, Greeting, PeerErrand, PeerRequest, PeerStream, Wire, read_entries};
+use super::io_error;
+use super::machine::StoreSnapshot;
+use super::shared::{ClusterEvent, NodeShared};
+use super::wire::{
+    ConnectionPurpose, Handshake, PeerConnection, PeerRejection, PeerRequest, PeerStream,
+    read_entries,
+};
 use crate::backup::remove;
 use crate::{Attributes, Clock, Options, StoredKey, WriteBatch};
 
 /// How long a new connection may take to send its handshake.
-const GREETING_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait when there are no file descriptors for another connection.
 const RETRY: Duration = Duration::from_millis(100);
 
-pub(super) async fn receive(node: Arc<NodeShared>, listener: TcpListener) {
+pub(super) async fn accept_peers(node: Arc<NodeShared>, listener: TcpListener) {
     loop {
         match listener.accept().await {
-            Ok((stream, from)) => drop(tokio::spawn(welcome(Arc::clone(&node), stream, from))),
+            Ok((stream, from)) => {
+                drop(tokio::spawn(serve_connection(Arc::clone(&node), stream, from)))
+            }
             Err(_) => sleep(RETRY).await,
         }
     }
 }
 
 /// Serves one incoming connection. An error closes only this connection, and the peer reconnects.
-async fn welcome(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
-    let greeted = async {
-        let accepted = Wire::accept(stream, &node.cable).await;
-        let tell = |why: &io::Error| tracing::warn!(%why, %from, "another server was not let in");
-        let mut wire = accepted.inspect_err(tell)?;
-        let (greeting, _) = wire.hear_short::<Greeting>().await?;
-        Ok::<_, io::Error>((wire, greeting))
+async fn serve_connection(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
+    let accepting = async {
+        let accepted = PeerConnection::accept(stream, &node.transport).await;
+        let log_rejection =
+            |why: &io::Error| tracing::warn!(%why, %from, "another server was not let in");
+        let mut connection = accepted.inspect_err(log_rejection)?;
+        let (handshake, _) = connection.receive_handshake::<Handshake>().await?;
+        Ok::<_, io::Error>((connection, handshake))
     };
-    let Ok(Ok((mut wire, greeting))) = timeout(GREETING_MAX, greeted).await else { return };
-    let dismissal = match node.check(&greeting) {
-        Err(why) => Some(Dismissal::Refused(why)),
-        Ok(()) => match &greeting.errand {
-            PeerErrand::Join(place) => node.admit(greeting.from, place).await.err(),
-            PeerErrand::Client(_) if node.term() == 0 => Some(node.elsewhere()),
-            PeerErrand::Client(_) if !node.members().contains_key(&greeting.from) => {
-                Some(Dismissal::Refused("this server was removed from the cluster".to_owned()))
+    let Ok(Ok((mut connection, handshake))) = timeout(HANDSHAKE_TIMEOUT, accepting).await else {
+        return;
+    };
+    let rejection = match node.check_handshake(&handshake) {
+        Err(why) => Some(PeerRejection::Refused(why)),
+        Ok(()) => match &handshake.errand {
+            ConnectionPurpose::Join(peer) => node.add_member(handshake.from, peer).await.err(),
+            ConnectionPurpose::Client(_) if node.term() == 0 => Some(node.redirect_to_leader()),
+            ConnectionPurpose::Client(_) if !node.members().contains_key(&handshake.from) => {
+                Some(PeerRejection::Refused("this server was removed from the cluster".to_owned()))
             }
             _ => None,
         },
     };
-    let answer = dismissal.map_or(Ok(&node.me.cluster), Err);
-    if wire.say(&answer, &[]).await.is_err() || answer.is_err() {
+    let answer = rejection.map_or(Ok(&node.me.cluster), Err);
+    if connection.send(&answer, &[]).await.is_err() || answer.is_err() {
         return;
     }
-    match greeting.errand {
-        PeerErrand::Join(_) => {}
-        PeerErrand::Raft => drop(converse(&node, wire).await),
-        PeerErrand::Client(introduction) => {
+    match handshake.errand {
+        ConnectionPurpose::Join(_) => {}
+        ConnectionPurpose::Raft => drop(serve_rpcs(&node, connection).await),
+        ConnectionPurpose::Client(session) => {
             // If this fails, the client sees its connection close.
-            let _ = introduce(&node, wire.into_stream(), introduction).await;
+            let _ = accept_forwarded_client(&node, connection.into_stream(), session).await;
         }
     }
 }
 
 /// Passes a client that a peer has forwarded to the local server.
-async fn introduce(node: &NodeShared, stream: PeerStream, introduction: String) -> io::Result<()> {
+async fn accept_forwarded_client(
+    node: &NodeShared,
+    stream: PeerStream,
+    session: String,
+) -> io::Result<()> {
     let mut secured = match stream {
         Either::Left(stream) => {
-            (node.tell)(ClusterNews::Guest(stream.into_std()?.into(), introduction));
+            (node.on_event)(ClusterEvent::Guest(stream.into_std()?.into(), session));
             return Ok(());
         }
         Either::Right(secured) => secured,
     };
     let (mut ours, theirs) = UnixStream::pair()?;
-    (node.tell)(ClusterNews::Guest(theirs.into_std()?.into(), introduction));
+    (node.on_event)(ClusterEvent::Guest(theirs.into_std()?.into(), session));
     tokio::select! {
-        talked = copy_bidirectional(&mut secured, &mut ours) => talked.map(drop),
-        () = node.cable.pulled() => Ok(()),
+        copied = copy_bidirectional(&mut secured, &mut ours) => copied.map(drop),
+        () = node.transport.partitioned() => Ok(()),
     }
 }
 
 /// Serves another server's requests until it disconnects.
-async fn converse(node: &NodeShared, mut wire: Wire) -> io::Result<()> {
+async fn serve_rpcs(node: &NodeShared, mut connection: PeerConnection) -> io::Result<()> {
     loop {
-        let (request, bytes) = wire.hear().await?;
+        let (request, bytes) = connection.receive().await?;
         match request {
             PeerRequest::Append(mut request) => {
                 let index = request.prev_log_id.map_or(0, |before| before.index + 1);
                 request.entries = read_entries(index, &bytes)?;
                 node.check_history(&request)?;
                 let answer = node.raft()?.append_entries(request).await;
-                reply(&mut wire, answer).await?;
+                reply(&mut connection, answer).await?;
             }
             PeerRequest::Vote(request) => {
-                reply(&mut wire, node.raft()?.vote(request).await).await?
+                reply(&mut connection, node.raft()?.vote(request).await).await?
             }
             PeerRequest::PreVote(request) => {
-                reply(&mut wire, node.raft()?.pre_vote(request).await).await?
+                reply(&mut connection, node.raft()?.pre_vote(request).await).await?
             }
             PeerRequest::Transfer(request) => {
-                reply(&mut wire, node.raft()?.handle_transfer_leader(request).await).await?
+                reply(&mut connection, node.raft()?.handle_transfer_leader(request).await).await?
             }
-            PeerRequest::Snapshot(vote, meta) => wire = take_store(node, wire, vote, meta).await?,
-            PeerRequest::Pairs => return Err(failed("pairs of no snapshot")),
+            PeerRequest::Snapshot(vote, meta) => {
+                connection = receive_snapshot(node, connection, vote, meta).await?
+            }
+            PeerRequest::Pairs => return Err(io_error("pairs of no snapshot")),
         }
     }
 }
 
 async fn reply<T: Serialize>(
-    wire: &mut Wire,
+    connection: &mut PeerConnection,
     answer: Result<T, impl std::fmt::Display>,
 ) -> io::Result<()> {
-    wire.say(&answer.map_err(|error| error.to_string()), &[]).await
+    connection.send(&answer.map_err(|error| error.to_string()), &[]).await
 }
 
 /// Receives and installs a snapshot. It is staged in a separate store, so that a partial transfer
 /// changes nothing.
-async fn take_store(
+async fn receive_snapshot(
     node: &NodeShared,
-    mut wire: Wire,
+    mut connection: PeerConnection,
     vote: VoteOf<RaftTypes>,
     meta: SnapshotMetaOf<RaftTypes>,
-) -> io::Result<Wire> {
+) -> io::Result<PeerConnection> {
     let dir = node.incoming_dir.clone();
-    let place = dir.clone();
+    let staging_dir = dir.clone();
     let handle = Handle::current();
     let receive = move || {
-        remove(&place).map_err(failed)?;
+        remove(&staging_dir).map_err(io_error)?;
         let options = Options::new().create(true).clock(Clock::Written);
-        let options = options.permissions_of(place.parent().unwrap_or(&place));
-        let db = options.open(&place).map_err(failed)?;
-        let mut incoming = db.ingest_writer().map_err(failed)?.with_own();
+        let options = options.permissions_of(staging_dir.parent().unwrap_or(&staging_dir));
+        let db = options.open(&staging_dir).map_err(io_error)?;
+        let mut incoming = db.ingest_writer().map_err(io_error)?.with_own();
         loop {
-            let (request, bytes) = handle.block_on(wire.hear::<PeerRequest>())?;
+            let (request, bytes) = handle.block_on(connection.receive::<PeerRequest>())?;
             if !matches!(request, PeerRequest::Pairs) {
-                return Err(failed("a snapshot without an end"));
+                return Err(io_error("a snapshot without an end"));
             }
-            let pairs = WriteBatch::from_bytes(&bytes).map_err(failed)?;
+            let pairs = WriteBatch::from_bytes(&bytes).map_err(io_error)?;
             if pairs.is_empty() {
                 break;
             }
             for pair in pairs.ops() {
                 let (attributes, value) = Attributes::of(pair.kind(), pair.value());
                 let key = StoredKey::from_stored(pair.key());
-                incoming.put_with(key, value, attributes).map_err(failed)?;
+                incoming.put_with(key, value, attributes).map_err(io_error)?;
             }
         }
-        incoming.commit().map_err(failed)?;
-        Ok::<_, io::Error>((db, wire))
+        incoming.commit().map_err(io_error)?;
+        Ok::<_, io::Error>((db, connection))
     };
-    let (db, mut wire) = spawn_blocking(receive).await.map_err(failed)??;
-    let snapshot = SnapshotOf::<RaftTypes, _> { meta, snapshot: StoreMoment(db.snapshot()) };
+    let (db, mut connection) = spawn_blocking(receive).await.map_err(io_error)??;
+    let snapshot = SnapshotOf::<RaftTypes, _> { meta, snapshot: StoreSnapshot(db.snapshot()) };
     let answer = node.raft()?.install_full_snapshot(vote, snapshot).await;
-    reply(&mut wire, answer).await?;
+    reply(&mut connection, answer).await?;
     let clear = move || {
         drop(db);
         remove(&dir)
     };
-    spawn_blocking(clear).await.map_err(failed)?.map_err(failed)?;
-    Ok(wire)
+    spawn_blocking(clear).await.map_err(io_error)?.map_err(io_error)?;
+    Ok(connection)
 }
 
 impl NodeShared {
     /// Validates the sender and the intended receiver of a handshake. The error is the reason for
     /// the rejection.
-    fn check(&self, greeting: &Greeting) -> Result<(), String> {
-        self.cable.check(greeting)?;
-        let is_new = matches!(greeting.errand, PeerErrand::Join(_));
-        if !is_new && greeting.cluster != self.me.cluster {
+    fn check_handshake(&self, handshake: &Handshake) -> Result<(), String> {
+        self.transport.check(handshake)?;
+        let is_new = matches!(handshake.errand, ConnectionPurpose::Join(_));
+        if !is_new && handshake.cluster != self.me.cluster {
             return Err("this is a server of another cluster".to_owned());
         }
-        match greeting.to {
-            Some(wanted) if wanted != (self.me.node, self.me.life) => {
-                Err(format!("this server is not number {}", wanted.0))
+        match handshake.to {
+            Some(target) if target != (self.me.node, self.me.life) => {
+                Err(format!("this server is not number {}", target.0))
             }
-            _ => self.check_memory(greeting.acknowledged),
+            _ => self.check_acknowledged(handshake.acknowledged),
         }
     }
 }

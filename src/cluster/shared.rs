@@ -15,10 +15,10 @@ use tokio::sync::watch;
 use tokio::task::block_in_place;
 
 use super::entry::{ClusterNode, NodeIdentity, RaftTypes};
-use super::failed;
+use super::io_error;
 use super::log::RaftLog;
-use super::machine::{StateMachine, StoreMoment};
-use super::wire::{Cable, Dismissal, PeerErrand, Wire};
+use super::machine::{StateMachine, StoreSnapshot};
+use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTransport};
 use crate::Db;
 
 /// The running Raft instance.
@@ -26,7 +26,7 @@ pub(super) type RaftHandle = Raft<RaftTypes, StateMachine>;
 
 /// An event that the cluster module reports to the server.
 #[derive(Debug)]
-pub enum ClusterNews {
+pub enum ClusterEvent {
     /// The leader has changed: to another server, to this one, or to none.
     Leader,
     /// Raft has stopped for the given reason, and this server cannot continue.
@@ -36,7 +36,7 @@ pub enum ClusterNews {
 }
 
 /// The callback that receives cluster events. It may be called from any thread.
-pub type TellNews = Box<dyn Fn(ClusterNews) + Send + Sync>;
+pub type ClusterEventSink = Box<dyn Fn(ClusterEvent) + Send + Sync>;
 
 /// The state that the tasks of a running node share.
 pub(super) struct NodeShared {
@@ -46,11 +46,11 @@ pub(super) struct NodeShared {
     pub(super) incoming_dir: PathBuf,
     /// The address on which this server listens for its peers.
     pub(super) address: String,
-    pub(super) cable: Arc<Cable>,
+    pub(super) transport: Arc<PeerTransport>,
     pub(super) log: RaftLog,
     /// The reason for the last rejection by a peer, kept so that a repeated reason is logged only
     /// once.
-    pub(super) refusal: Mutex<String>,
+    pub(super) last_rejection: Mutex<String>,
     pub(super) raft: OnceLock<RaftHandle>,
     /// The term in which this server is the leader and has applied all earlier committed entries; 0
     /// otherwise.
@@ -58,8 +58,8 @@ pub(super) struct NodeShared {
     pub(super) leader: watch::Sender<Option<(u64, ClusterNode)>>,
     /// The indexes from which the Raft log must be kept for other servers: see
     /// [`NodeShared::pin_log_from`].
-    pub(super) kept: Mutex<Vec<u64>>,
-    pub(super) tell: TellNews,
+    pub(super) log_pins: Mutex<Vec<u64>>,
+    pub(super) on_event: ClusterEventSink,
 }
 
 impl fmt::Debug for NodeShared {
@@ -74,7 +74,7 @@ impl NodeShared {
     }
 
     pub(super) fn raft(&self) -> io::Result<&RaftHandle> {
-        self.raft.get().ok_or_else(|| failed("it is not ready"))
+        self.raft.get().ok_or_else(|| io_error("it is not ready"))
     }
 
     pub(super) fn term(&self) -> u64 {
@@ -85,51 +85,51 @@ impl NodeShared {
         self.leader.borrow().clone()
     }
 
-    pub(super) fn elsewhere(&self) -> Dismissal {
+    pub(super) fn redirect_to_leader(&self) -> PeerRejection {
         let leader = self.leader().filter(|(number, _)| *number != self.me.node);
-        Dismissal::Elsewhere(leader.map(|(_, place)| place.address))
+        PeerRejection::Elsewhere(leader.map(|(_, peer)| peer.address))
     }
 
     /// Connects to another server of the cluster.
-    pub(super) async fn call(
+    pub(super) async fn connect_to(
         &self,
         number: u64,
-        place: &ClusterNode,
-        errand: PeerErrand,
-    ) -> io::Result<Result<Wire, Dismissal>> {
-        let to = Some((number, place.life));
-        let mut greeting = self.cable.greeting(&self.me.cluster, self.me.node, to, errand);
-        greeting.acknowledged = self.acknowledged_by(number);
-        let connected = Wire::connect(&place.address, &self.cable, &greeting).await;
-        let refusal = match &connected {
-            Ok(Err(Dismissal::Refused(why))) => Some(why.clone()),
+        peer: &ClusterNode,
+        purpose: ConnectionPurpose,
+    ) -> io::Result<Result<PeerConnection, PeerRejection>> {
+        let to = Some((number, peer.life));
+        let mut handshake = self.transport.handshake(&self.me.cluster, self.me.node, to, purpose);
+        handshake.acknowledged = self.acknowledged_by(number);
+        let connected = PeerConnection::connect(&peer.address, &self.transport, &handshake).await;
+        let rejection = match &connected {
+            Ok(Err(PeerRejection::Refused(why))) => Some(why.clone()),
             // The servers do not trust each other's certificates.
             Err(error) if error.kind() == ErrorKind::InvalidData => Some(error.to_string()),
             _ => None,
         };
-        if let Some(why) = refusal
-            && *self.refusal.lock() != why
+        if let Some(why) = rejection
+            && *self.last_rejection.lock() != why
         {
-            tracing::warn!(%why, address = place.address, "refused by another server");
-            *self.refusal.lock() = why;
+            tracing::warn!(%why, address = peer.address, "refused by another server");
+            *self.last_rejection.lock() = why;
         }
-        Ok(connected?.map(|(wire, _)| wire))
+        Ok(connected?.map(|(connection, _)| connection))
     }
 
     /// Returns the index of the last committed entry that a peer has acknowledged. Uncommitted
     /// entries are excluded, because they may be replaced.
     fn acknowledged_by(&self, number: u64) -> u64 {
-        let has = || {
+        let matched = || {
             let metrics = self.metrics()?;
-            let has = metrics.replication.as_ref()?.get(&number).copied()??;
-            Some(has.index.min(metrics.local_committed?.index))
+            let matched = metrics.replication.as_ref()?.get(&number).copied()??;
+            Some(matched.index.min(metrics.local_committed?.index))
         };
-        has().unwrap_or_default()
+        matched().unwrap_or_default()
     }
 
     /// Stops this server if it has lost entries that it had acknowledged, and prevents it from
     /// starting again.
-    pub(super) fn check_memory(&self, acknowledged: u64) -> Result<(), String> {
+    pub(super) fn check_acknowledged(&self, acknowledged: u64) -> Result<(), String> {
         // A snapshot that was just installed may be reflected in the store but not yet in the Raft
         // log.
         let applied = self.log.applied().load(Ordering::Acquire);
@@ -142,7 +142,7 @@ impl NodeShared {
         );
         // If this write fails, the peers' handshakes trigger the same check after a restart.
         let _ = block_in_place(|| self.log.set_birth(0));
-        (self.tell)(ClusterNews::Ended(why.clone()));
+        (self.on_event)(ClusterEvent::Ended(why.clone()));
         Err(why)
     }
 
@@ -153,7 +153,7 @@ impl NodeShared {
         &self,
         request: &AppendEntriesRequest<RaftTypes>,
     ) -> io::Result<()> {
-        let Some(own) = StoreMoment(self.db.snapshot()).last_applied()? else { return Ok(()) };
+        let Some(own) = StoreSnapshot(self.db.snapshot()).last_applied()? else { return Ok(()) };
         let own = own.id();
         let theirs = request.entries.iter().map(|entry| entry.log_id);
         let mut theirs = request.prev_log_id.into_iter().chain(theirs);
@@ -167,7 +167,7 @@ impl NodeShared {
             "its store has writes that the others have lost, as if the directory of one of them was put back: save what is needed from it, remove server {} (beach cluster remove {}) and let a new one join",
             self.me.node, self.me.node
         );
-        (self.tell)(ClusterNews::Ended(why.clone()));
+        (self.on_event)(ClusterEvent::Ended(why.clone()));
         Err(io::Error::other(why))
     }
 }

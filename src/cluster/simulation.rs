@@ -24,12 +24,12 @@ use openraft::{AsyncRuntime, Membership, Raft};
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
 
-use super::entry::{ClusterNode, LogPlace, Members, Proposal, RaftTypes};
-use super::machine::{StateMachine, StoreMoment, last_proposal};
-use super::node::{CommitFailure, confirm, propose, raft_config};
+use super::entry::{ClusterNode, Members, Proposal, RaftTypes, StoredLogId};
+use super::machine::{StateMachine, StoreSnapshot, last_proposal};
+use super::node::{CommitFailure, confirm_read, propose, raft_config};
 use super::shared::RaftHandle;
-use super::tests::Lab;
-use super::{RaftLog, failed};
+use super::tests::TestEnv;
+use super::{RaftLog, io_error};
 use crate::lab::SeededDice;
 use crate::lab::linear::{ClientAction, KeyAction, is_linear};
 use crate::support::by_tier;
@@ -41,15 +41,15 @@ const CLIENTS: u64 = 4;
 const KEYS: u64 = 3;
 
 /// How long clients send requests, and how long the servers may then take to converge.
-const PLAY: Duration = Duration::from_secs(12);
-const PEACE: Duration = Duration::from_secs(5);
+const WORKLOAD_TIME: Duration = Duration::from_secs(12);
+const CONVERGE_TIME: Duration = Duration::from_secs(5);
 
 /// A running server, until its power fails.
 #[derive(Clone)]
 struct SimNode {
     /// Distinguishes restarts of a server. An earlier incarnation can no longer send or receive
     /// messages.
-    life: u64,
+    incarnation: u64,
     disk: SimVfs,
     db: Arc<Db>,
     raft: RaftHandle,
@@ -57,14 +57,14 @@ struct SimNode {
 
 /// The state shared by all tasks of a simulation.
 struct World {
-    dice: Mutex<SeededDice>,
+    rng: Mutex<SeededDice>,
     nodes: Mutex<BTreeMap<u64, SimNode>>,
-    lives: Mutex<u64>,
+    incarnations: Mutex<u64>,
     /// Broken links: no message gets from the first server to the second.
-    cut: Mutex<BTreeSet<(u64, u64)>>,
+    broken_links: Mutex<BTreeSet<(u64, u64)>>,
     /// The pairs of incarnation and term in which a server is the leader and has applied all
     /// earlier committed entries.
-    leads: Mutex<BTreeSet<(u64, u64)>>,
+    ready_leaders: Mutex<BTreeSet<(u64, u64)>>,
     histories: Mutex<BTreeMap<String, Vec<ClientAction>>>,
 }
 
@@ -79,7 +79,7 @@ fn now() -> u64 {
 
 impl World {
     fn below(&self, most: u64) -> u64 {
-        self.dice.lock().below(most)
+        self.rng.lock().below(most)
     }
 
     fn node(&self, number: u64) -> Option<SimNode> {
@@ -87,7 +87,7 @@ impl World {
     }
 
     /// Returns the Raft metrics of all servers as text.
-    fn picture(&self) -> String {
+    fn describe(&self) -> String {
         let nodes = self.nodes.lock();
         let shown = nodes.values().map(|node| node.raft.metrics().borrow_watched().to_string());
         shown.collect::<Vec<_>>().join("\n")
@@ -95,11 +95,12 @@ impl World {
 
     /// Simulates the delivery of a message. It is lost by chance, if the link is broken, or if the
     /// sender is gone.
-    async fn travel(&self, from: (u64, u64), to: u64) -> Result<SimNode, Unreachable<RaftTypes>> {
+    async fn deliver(&self, from: (u64, u64), to: u64) -> Result<SimNode, Unreachable<RaftTypes>> {
         let (delay, is_lost) = (self.below(4), self.below(100) == 0);
         SimRuntime::sleep(ms(delay)).await;
-        let is_there = self.node(from.0).is_some_and(|node| node.life == from.1);
-        let target = self.node(to).filter(|_| is_there && !self.cut.lock().contains(&(from.0, to)));
+        let is_alive = self.node(from.0).is_some_and(|node| node.incarnation == from.1);
+        let target =
+            self.node(to).filter(|_| is_alive && !self.broken_links.lock().contains(&(from.0, to)));
         match target.filter(|_| !is_lost) {
             Some(target) => Ok(target),
             None => {
@@ -110,15 +111,15 @@ impl World {
     }
 
     /// Sends a server a request, and returns the reply if it gets through.
-    async fn ask<T, F: Future<Output = Result<T, E>>, E: std::fmt::Display>(
+    async fn call<T, F: Future<Output = Result<T, E>>, E: std::fmt::Display>(
         &self,
         from: (u64, u64),
         to: u64,
-        ask: impl FnOnce(RaftHandle) -> F,
+        request: impl FnOnce(RaftHandle) -> F,
     ) -> Result<T, RPCError<RaftTypes>> {
-        let target = self.travel(from, to).await?;
-        let answer = ask(target.raft.clone()).await;
-        self.travel((to, target.life), from.0).await?;
+        let target = self.deliver(from, to).await?;
+        let answer = request(target.raft.clone()).await;
+        self.deliver((to, target.incarnation), from.0).await?;
         answer.map_err(|error| Unreachable::from_string(error).into())
     }
 }
@@ -143,7 +144,7 @@ impl RaftNetworkFactory<RaftTypes> for SimNetwork {
 }
 
 impl RaftNetworkV2<RaftTypes> for SimPeer {
-    type SnapshotData = StoreMoment;
+    type SnapshotData = StoreSnapshot;
 
     async fn append_entries(
         &mut self,
@@ -151,7 +152,7 @@ impl RaftNetworkV2<RaftTypes> for SimPeer {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
         let SimNetwork { world, me } = &self.network;
-        world.ask(*me, self.to, |raft| async move { raft.append_entries(rpc).await }).await
+        world.call(*me, self.to, |raft| async move { raft.append_entries(rpc).await }).await
     }
 
     async fn vote(
@@ -160,7 +161,7 @@ impl RaftNetworkV2<RaftTypes> for SimPeer {
         _: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
         let SimNetwork { world, me } = &self.network;
-        world.ask(*me, self.to, |raft| async move { raft.vote(rpc).await }).await
+        world.call(*me, self.to, |raft| async move { raft.vote(rpc).await }).await
     }
 
     async fn pre_vote(
@@ -169,26 +170,30 @@ impl RaftNetworkV2<RaftTypes> for SimPeer {
         _: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
         let SimNetwork { world, me } = &self.network;
-        world.ask(*me, self.to, |raft| async move { raft.pre_vote(rpc).await }).await
+        world.call(*me, self.to, |raft| async move { raft.pre_vote(rpc).await }).await
     }
 
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<RaftTypes>,
-        snapshot: SnapshotOf<RaftTypes, StoreMoment>,
+        snapshot: SnapshotOf<RaftTypes, StoreSnapshot>,
         _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
         let SimNetwork { world, me } = &self.network;
         let install =
             |raft: RaftHandle| async move { raft.install_full_snapshot(vote, snapshot).await };
-        let answer = world.ask(*me, self.to, install).await;
+        let answer = world.call(*me, self.to, install).await;
         answer.map_err(|error| Unreachable::from_string(error).into())
     }
 }
 
 /// Steps the engine's background jobs with random delays for as long as the store is open.
-pub(super) fn run_threads(lab: &Lab, db: &Arc<Db>, below: impl Fn(u64) -> u64 + Send + 'static) {
+pub(super) fn run_threads(
+    lab: &TestEnv,
+    db: &Arc<Db>,
+    below: impl Fn(u64) -> u64 + Send + 'static,
+) {
     let (runtime, alive) = (lab.runtime.clone(), Arc::downgrade(db));
     drop(SimRuntime::spawn(async move {
         while alive.strong_count() > 0 {
@@ -202,36 +207,36 @@ pub(super) fn run_threads(lab: &Lab, db: &Arc<Db>, below: impl Fn(u64) -> u64 + 
 
 /// Starts a server on a disk.
 async fn boot(world: &Arc<World>, number: u64, disk: SimVfs, is_new: bool) -> io::Result<()> {
-    let life = {
-        let mut lives = world.lives.lock();
+    let incarnation = {
+        let mut lives = world.incarnations.lock();
         *lives += 1;
         *lives
     };
-    let lab = Lab::on(disk.clone());
-    let db = lab.options().clock(Clock::Written).open(Path::new("node")).map_err(failed)?;
+    let lab = TestEnv::on(disk.clone());
+    let db = lab.options().clock(Clock::Written).open(Path::new("node")).map_err(io_error)?;
     let db = Arc::new(db);
-    let mut log = RaftLog::open(Path::new("node/raft"), lab.options()).map_err(failed)?;
+    let mut log = RaftLog::open(Path::new("node/raft"), lab.options()).map_err(io_error)?;
     let timing = Arc::clone(world);
     run_threads(&lab, &db, move |most| timing.below(most));
     if is_new {
         let all = (1..=NODES).map(|number| (number, ClusterNode::default()));
         let voters = vec![(1..=NODES).collect::<BTreeSet<u64>>()];
-        let members = Membership::new(voters, all.collect::<BTreeMap<_, _>>()).map_err(failed)?;
-        let first = LogPlace { term: 0, leader: 0, index: 0 };
+        let members = Membership::new(voters, all.collect::<BTreeMap<_, _>>()).map_err(io_error)?;
+        let first = StoredLogId { term: 0, leader: 0, index: 0 };
         let members = Members::of(Some(&first.id()), &members);
-        StateMachine::begin(&db, &members, first).map_err(failed)?;
+        StateMachine::bootstrap(&db, &members, first).map_err(io_error)?;
         log.purge(first.id()).await?;
     }
-    let machine = StateMachine::again(Arc::clone(&db), &log)?;
-    let network = SimNetwork { world: Arc::clone(world), me: (number, life) };
+    let machine = StateMachine::recover(Arc::clone(&db), &log)?;
+    let network = SimNetwork { world: Arc::clone(world), me: (number, incarnation) };
     let raft = Raft::new(number, raft_config("simulated")?, network, log, machine).await;
-    let raft = raft.map_err(failed)?;
-    world.nodes.lock().insert(number, SimNode { life, disk, db, raft });
+    let raft = raft.map_err(io_error)?;
+    world.nodes.lock().insert(number, SimNode { incarnation, disk, db, raft });
     Ok(())
 }
 
 /// Crashes a server with a power loss or a process kill, and returns the resulting disk.
-fn lose(world: &World, number: u64) -> Option<SimVfs> {
+fn crash_node(world: &World, number: u64) -> Option<SimVfs> {
     let node = world.nodes.lock().remove(&number)?;
     let plans: Vec<CrashPlan> = CrashPlan::all(world.below(1 << 20)).collect();
     let left = match world.below(3) {
@@ -253,12 +258,12 @@ async fn term_of(world: &World, node: &SimNode) -> Option<u64> {
         let now = node.raft.server_metrics().borrow_watched().clone();
         (now.state.is_leader(), now.vote.leader_id.term)
     };
-    if !leads || world.leads.lock().contains(&(node.life, term)) {
+    if !leads || world.ready_leaders.lock().contains(&(node.incarnation, term)) {
         return leads.then_some(term);
     }
     let upto = node.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.ok()?;
     let term = upto.committed_leader_id().term;
-    world.leads.lock().insert((node.life, term));
+    world.ready_leaders.lock().insert((node.incarnation, term));
     Some(term)
 }
 
@@ -306,7 +311,7 @@ async fn act(
         SimRuntime::sleep(ms(world.below(5000))).await;
     }
     let end = match proposal.batch.is_empty() {
-        true => confirm(&node.raft, term).await,
+        true => confirm_read(&node.raft, term).await,
         false => {
             let proposed = propose(&node.raft, number, term, proposal);
             match SimRuntime::timeout(ms(3000), proposed).await {
@@ -316,15 +321,15 @@ async fn act(
         }
     };
     // A server that has lost its power has acknowledged nothing.
-    let is_there = world.node(number).is_some_and(|now| now.life == node.life);
+    let is_alive = world.node(number).is_some_and(|now| now.incarnation == node.incarnation);
     match end {
-        Ok(()) if is_there => Some((true, done)),
+        Ok(()) if is_alive => Some((true, done)),
         Err(CommitFailure::NotWritten(_)) => None,
         _ => Some((false, action)),
     }
 }
 
-async fn play(world: Arc<World>, client: u64, until: u64) {
+async fn run_client(world: Arc<World>, client: u64, until: u64) {
     let mut count = 0;
     while now() < until {
         let key = format!("r{}:k{}", now() / 2_000_000_000, world.below(KEYS));
@@ -340,9 +345,9 @@ async fn play(world: Arc<World>, client: u64, until: u64) {
         let began = now();
         let done = act(&world, 1 + world.below(NODES), &key, action).await;
         let ended = now();
-        let (is_told, action) = done.unwrap_or((false, KeyAction::Read(None)));
-        if is_told || !matches!(action, KeyAction::Read(_)) {
-            let ended = is_told.then_some(ended);
+        let (is_acknowledged, action) = done.unwrap_or((false, KeyAction::Read(None)));
+        if is_acknowledged || !matches!(action, KeyAction::Read(_)) {
+            let ended = is_acknowledged.then_some(ended);
             let action = ClientAction { client, began, ended, action };
             world.histories.lock().entry(key).or_default().push(action);
         }
@@ -351,7 +356,7 @@ async fn play(world: Arc<World>, client: u64, until: u64) {
 }
 
 /// Makes random servers purge their applied entries, so that lagging servers need a snapshot.
-async fn forget_logs(world: &World) {
+async fn purge_logs(world: &World) {
     for number in (1..=NODES).filter(|_| world.below(2) == 0) {
         let Some(node) = world.node(number) else { continue };
         let last = node.raft.metrics().borrow_watched().last_applied;
@@ -362,7 +367,7 @@ async fn forget_logs(world: &World) {
 }
 
 /// Breaks links, crashes servers and purges Raft logs until the time `until`.
-async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
+async fn inject_faults(world: Arc<World>, until: u64) -> io::Result<()> {
     while now() < until {
         SimRuntime::sleep(ms(world.below(800))).await;
         let victim = 1 + world.below(NODES);
@@ -371,14 +376,14 @@ async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
                 let is_hit = |it: &u64| *it == victim || world.below(3) == 0;
                 let victims: Vec<u64> = (1..=NODES).filter(is_hit).collect();
                 let left: Vec<_> =
-                    victims.iter().filter_map(|it| Some((*it, lose(&world, *it)?))).collect();
+                    victims.iter().filter_map(|it| Some((*it, crash_node(&world, *it)?))).collect();
                 for (number, disk) in left {
                     SimRuntime::sleep(ms(world.below(1500))).await;
-                    forget_logs(&world).await;
+                    purge_logs(&world).await;
                     boot(&world, number, disk, false).await?;
                 }
             }
-            2 => forget_logs(&world).await,
+            2 => purge_logs(&world).await,
             _ => {
                 // Usually isolate the leader, and often from all others.
                 let leads = |it: &u64| {
@@ -392,11 +397,11 @@ async fn do_harm(world: Arc<World>, until: u64) -> io::Result<()> {
                 for other in (1..=NODES).filter(|it| *it != victim) {
                     let ways = [(victim, other), (other, victim)];
                     let cut = ways.into_iter().filter(|_| is_alone || world.below(3) > 0);
-                    world.cut.lock().extend(cut.collect::<Vec<_>>());
+                    world.broken_links.lock().extend(cut.collect::<Vec<_>>());
                 }
                 SimRuntime::sleep(ms(world.below(4000))).await;
-                forget_logs(&world).await;
-                world.cut.lock().clear();
+                purge_logs(&world).await;
+                world.broken_links.lock().clear();
                 if let Some(node) = world.node(victim).filter(|_| world.below(2) == 0) {
                     // Make the formerly isolated server run for leader again, after other servers
                     // have led.
@@ -416,13 +421,13 @@ fn content(db: &Db) -> Vec<(Vec<u8>, Vec<u8>)> {
     pairs.map(|(key, value)| (key, value.to_vec())).filter(|(key, _)| *key != own).collect()
 }
 
-async fn begin(seed: u64) -> Arc<World> {
+async fn start_cluster(seed: u64) -> Arc<World> {
     let world = Arc::new(World {
-        dice: Mutex::new(SeededDice::new(seed, 0)),
+        rng: Mutex::new(SeededDice::new(seed, 0)),
         nodes: Mutex::default(),
-        lives: Mutex::default(),
-        cut: Mutex::default(),
-        leads: Mutex::default(),
+        incarnations: Mutex::default(),
+        broken_links: Mutex::default(),
+        ready_leaders: Mutex::default(),
         histories: Mutex::default(),
     });
     for number in 1..=NODES {
@@ -447,16 +452,16 @@ async fn leader_of(world: &World, numbers: impl Fn(u64) -> bool) -> (SimNode, u6
 /// A re-elected leader has missed the entries that other leaders committed in between, so its reads
 /// from the earlier term are stale.
 #[test]
-fn what_was_read_in_an_earlier_term_is_not_confirmed() {
+fn reads_from_an_earlier_term_are_not_confirmed() {
     SimRuntime::with_seed(1).block_on(async {
-        let world = begin(1).await;
+        let world = start_cluster(1).await;
         let (first, number, term) = leader_of(&world, |_| true).await;
-        assert_eq!(confirm(&first.raft, term).await, Ok(()));
+        assert_eq!(confirm_read(&first.raft, term).await, Ok(()));
         for other in (1..=NODES).filter(|it| *it != number) {
-            world.cut.lock().extend([(number, other), (other, number)]);
+            world.broken_links.lock().extend([(number, other), (other, number)]);
         }
         leader_of(&world, |it| it != number).await;
-        world.cut.lock().clear();
+        world.broken_links.lock().clear();
         let again = loop {
             SimRuntime::sleep(ms(300)).await;
             let _ = first.raft.trigger().elect(false).await;
@@ -466,20 +471,21 @@ fn what_was_read_in_an_earlier_term_is_not_confirmed() {
                 break now;
             }
         };
-        assert!(confirm(&first.raft, term).await.is_err());
-        assert_eq!(confirm(&first.raft, again).await, Ok(()));
+        assert!(confirm_read(&first.raft, term).await.is_err());
+        assert_eq!(confirm_read(&first.raft, again).await, Ok(()));
     });
 }
 
 async fn simulate(seed: u64) {
-    let world = begin(seed).await;
-    let until = now() + PLAY.as_nanos() as u64;
-    let players = (0..CLIENTS).map(|it| SimRuntime::spawn(play(Arc::clone(&world), it, until)));
-    let players: Vec<_> = players.collect();
-    let harmed = do_harm(Arc::clone(&world), until).await;
-    harmed.unwrap_or_else(|why| panic!("seed {seed}: a server does not begin again: {why}"));
-    for player in players {
-        player.await.expect("it ends");
+    let world = start_cluster(seed).await;
+    let until = now() + WORKLOAD_TIME.as_nanos() as u64;
+    let clients =
+        (0..CLIENTS).map(|it| SimRuntime::spawn(run_client(Arc::clone(&world), it, until)));
+    let clients: Vec<_> = clients.collect();
+    let injected = inject_faults(Arc::clone(&world), until).await;
+    injected.unwrap_or_else(|why| panic!("seed {seed}: a server does not begin again: {why}"));
+    for task in clients {
+        task.await.expect("it ends");
     }
     // From here on every read must return the latest value, and the servers must soon converge.
     let keys: Vec<String> = world.histories.lock().keys().cloned().collect();
@@ -491,15 +497,15 @@ async fn simulate(seed: u64) {
             if let Some((true, action)) = act(&world, number, &key, KeyAction::Read(None)).await {
                 break ClientAction { client: CLIENTS, began: asked, ended: Some(now()), action };
             }
-            let is_late = now() > began + 4 * PEACE.as_nanos() as u64;
-            assert!(!is_late, "seed {seed}: nobody leads: {}", world.picture());
+            let is_late = now() > began + 4 * CONVERGE_TIME.as_nanos() as u64;
+            assert!(!is_late, "seed {seed}: nobody leads: {}", world.describe());
             SimRuntime::sleep(ms(20)).await;
         };
         let history = world.histories.lock().entry(key.clone()).or_default().clone();
         let history = [history, vec![last]].concat();
         assert!(is_linear(&history), "seed {seed}: {key} was seen so: {history:#?}");
     }
-    SimRuntime::sleep(PEACE).await;
+    SimRuntime::sleep(CONVERGE_TIME).await;
     let nodes: Vec<SimNode> = world.nodes.lock().values().cloned().collect();
     let first = content(&nodes[0].db);
     assert!(nodes.iter().all(|node| content(&node.db) == first), "seed {seed}: they differ");
@@ -510,7 +516,7 @@ async fn simulate(seed: u64) {
 }
 
 #[test]
-fn whatever_happens_clients_see_one_store() {
+fn client_histories_are_linearizable_under_faults() {
     let number = |name: &str| std::env::var(name).ok().and_then(|it| it.parse::<u64>().ok());
     let seeds = match number("SEED") {
         Some(seed) => seed..seed + 1,

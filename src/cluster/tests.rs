@@ -18,7 +18,7 @@ use openraft::{AsyncRuntime, EntryPayload, Membership, RaftLogReader, StorageErr
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 
-use super::entry::{ClusterNode, LogPlace, Members};
+use super::entry::{ClusterNode, Members, StoredLogId};
 use super::simulation::run_threads;
 use super::{Proposal, RaftLog, RaftTypes, StateMachine};
 use crate::runtime::inline::InlineRuntime;
@@ -30,7 +30,7 @@ struct Builder;
 
 impl StoreBuilder<RaftTypes, RaftLog, StateMachine, Arc<Db>> for Builder {
     async fn build(&self) -> Result<(Arc<Db>, RaftLog, StateMachine), StorageError<RaftTypes>> {
-        let lab = Lab::on(SimVfs::new());
+        let lab = TestEnv::on(SimVfs::new());
         let log = RaftLog::open(Path::new("log"), lab.options()).expect("a log");
         let db = Arc::new(lab.options().open(Path::new(DIR)).expect("a store"));
         run_threads(&lab, &db, |most| most - 1);
@@ -46,16 +46,16 @@ fn openrafts_own_suite_passes() {
 }
 
 /// A disk and threads that a test controls.
-pub(super) struct Lab {
+pub(super) struct TestEnv {
     pub(super) disk: SimVfs,
     pub(super) runtime: InlineRuntime,
 }
 
 const DIR: &str = "node";
 
-impl Lab {
-    pub(super) fn on(disk: SimVfs) -> Lab {
-        Lab { disk, runtime: InlineRuntime::new(7) }
+impl TestEnv {
+    pub(super) fn on(disk: SimVfs) -> TestEnv {
+        TestEnv { disk, runtime: InlineRuntime::new(7) }
     }
 
     /// Returns options with small sizes, so that flushes and compactions happen soon.
@@ -74,7 +74,7 @@ impl Lab {
     }
 
     /// Runs a future to completion, stepping the engine's background jobs while it is pending.
-    fn end<T>(&self, work: impl Future<Output = T>) -> T {
+    fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
             if let Poll::Ready(end) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -86,7 +86,7 @@ impl Lab {
 
     /// Simulates every kind of crash at every change of the disk, and calls `check` on each
     /// resulting disk.
-    fn watch(&self, check: impl Fn(&Lab) + Send + 'static) {
+    fn check_every_crash(&self, check: impl Fn(&TestEnv) + Send + 'static) {
         // Deduplicate kills and power losses separately. A killed process also leaves unsynced
         // data, so its disk is a different state even if the bytes are equal.
         let mut last = [None; 2];
@@ -95,7 +95,7 @@ impl Lab {
             for (way, image) in plans.chain([(1, disk.kill())]) {
                 let hash = image.image_hash_but("LOCK");
                 if last[way].replace(hash) != Some(hash) {
-                    check(&Lab::on(image));
+                    check(&TestEnv::on(image));
                 }
             }
         }));
@@ -106,13 +106,13 @@ fn entry(term: u64, index: u64, size: usize) -> EntryOf<RaftTypes> {
     let mut batch = WriteBatch::new();
     batch.put(format!("tide{}", index % 7), vec![b'x'; size]);
     let proposal = Proposal { after: None, batch: Arc::new(batch) };
-    let log_id = LogPlace { term, leader: 1, index }.id();
+    let log_id = StoredLogId { term, leader: 1, index }.id();
     openraft::Entry { log_id, payload: EntryPayload::Normal(proposal) }
 }
 
 /// The entries and the vote that were reported to Raft as durable.
 #[derive(Clone, Debug, Default)]
-struct Promised {
+struct Acknowledged {
     terms: BTreeMap<u64, u64>,
     vote: u64,
 }
@@ -121,16 +121,17 @@ struct Promised {
 /// has no gaps.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_loss_of_power_takes_nothing_from_the_log_that_was_promised() {
-    let lab = Lab::on(SimVfs::new());
-    let promised = Arc::new(Mutex::new(Promised::default()));
-    let expected = Arc::clone(&promised);
-    lab.watch(move |left| {
+fn acknowledged_log_writes_survive_a_power_loss() {
+    let lab = TestEnv::on(SimVfs::new());
+    let acknowledged = Arc::new(Mutex::new(Acknowledged::default()));
+    let expected = Arc::clone(&acknowledged);
+    lab.check_every_crash(move |left| {
         let expected = expected.lock().clone();
         let mut log = left.log();
-        let vote = left.end(log.read_vote()).expect("a vote").map_or(0, |vote| vote.leader_id.term);
+        let vote =
+            left.block_on(log.read_vote()).expect("a vote").map_or(0, |vote| vote.leader_id.term);
         assert!(vote >= expected.vote, "{vote} {expected:?}");
-        let entries = left.end(log.try_get_log_entries(..)).expect("no gap");
+        let entries = left.block_on(log.try_get_log_entries(..)).expect("no gap");
         let terms: BTreeMap<_, _> =
             entries.iter().map(|it| (it.log_id.index, it.log_id.leader_id.term)).collect();
         assert!(
@@ -142,43 +143,44 @@ fn a_loss_of_power_takes_nothing_from_the_log_that_was_promised() {
         }
         // Raft relies on the entries that it has read, so they must also survive the next power
         // failure.
-        let again = Lab::on(left.disk.crash(&CrashPlan::LOSE_ALL));
+        let again = TestEnv::on(left.disk.crash(&CrashPlan::LOSE_ALL));
         let mut log = again.log();
-        assert_eq!(again.end(log.try_get_log_entries(..)).expect("no gap"), entries);
+        assert_eq!(again.block_on(log.try_get_log_entries(..)).expect("no gap"), entries);
         let vote_again =
-            again.end(log.read_vote()).expect("a vote").map_or(0, |it| it.leader_id.term);
+            again.block_on(log.read_vote()).expect("a vote").map_or(0, |it| it.leader_id.term);
         assert_eq!(vote_again, vote);
     });
     let append = |log: &mut RaftLog, term: u64, indexes: std::ops::Range<u64>| {
-        let (tell, told) = RaftTypes::oneshot();
+        let (sender, receiver) = RaftTypes::oneshot();
         let entries: Vec<_> = indexes.clone().map(|index| entry(term, index, 300)).collect();
-        lab.end(log.append(entries, IOFlushed::signal(tell))).expect("taken");
-        let written: io::Result<()> = lab.end(told).expect("told");
+        lab.block_on(log.append(entries, IOFlushed::signal(sender))).expect("taken");
+        let written: io::Result<()> = lab.block_on(receiver).expect("told");
         written.expect("written");
-        promised.lock().terms.extend(indexes.map(|index| (index, term)));
+        acknowledged.lock().terms.extend(indexes.map(|index| (index, term)));
     };
     let vote = |log: &mut RaftLog, term: u64| {
-        lab.end(log.save_vote(&VoteOf::<RaftTypes>::new(term, 1))).expect("a vote");
-        promised.lock().vote = term;
+        lab.block_on(log.save_vote(&VoteOf::<RaftTypes>::new(term, 1))).expect("a vote");
+        acknowledged.lock().vote = term;
     };
     let mut log = lab.log();
     vote(&mut log, 1);
     append(&mut log, 1, 0..6);
     append(&mut log, 1, 6..12);
-    promised.lock().terms.split_off(&9);
-    lab.end(log.truncate_after(Some(LogPlace { term: 1, leader: 1, index: 8 }.id()))).expect("cut");
+    acknowledged.lock().terms.split_off(&9);
+    lab.block_on(log.truncate_after(Some(StoredLogId { term: 1, leader: 1, index: 8 }.id())))
+        .expect("cut");
     vote(&mut log, 2);
     append(&mut log, 2, 9..10);
     append(&mut log, 2, 10..14);
-    let upto = LogPlace { term: 1, leader: 1, index: 5 };
-    promised.lock().terms.retain(|index, _| *index > upto.index);
-    lab.end(log.purge(upto.id())).expect("purged");
+    let upto = StoredLogId { term: 1, leader: 1, index: 5 };
+    acknowledged.lock().terms.retain(|index, _| *index > upto.index);
+    lab.block_on(log.purge(upto.id())).expect("purged");
     append(&mut log, 2, 14..20);
     drop(log);
     let mut log = lab.log();
     append(&mut log, 2, 20..30);
     lab.disk.clear_observer();
-    let left = lab.end(log.get_log_state()).expect("a state");
+    let left = lab.block_on(log.get_log_state()).expect("a state");
     assert_eq!(left.last_purged_log_id, Some(upto.id()));
     assert_eq!(left.last_log_id.map(|last| last.index), Some(29));
 }
@@ -189,26 +191,28 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
     let mut refusals = 0;
     let kinds = [OpKind::Create, OpKind::Write, OpKind::Allocate, OpKind::Sync, OpKind::Rename];
     for (op, after) in kinds.into_iter().flat_map(|op| (0..25).map(move |after| (op, after))) {
-        let lab = Lab::on(SimVfs::new());
+        let lab = TestEnv::on(SimVfs::new());
         let faults = FaultVfs::over_sim(lab.disk.clone());
         let options = lab.options().vfs(Arc::new(faults.clone()));
         let mut log = RaftLog::open(Path::new(DIR), options).expect("a log");
         let (times, error) = (Times::Once, FaultError::Enospc);
         faults.add(Fault { op, path_contains: String::new(), after, times, error });
-        let mut told = Vec::new();
+        let mut receivers = Vec::new();
         for from in (0..60).step_by(2) {
-            let (tell, hear) = RaftTypes::oneshot();
+            let (sender, receiver) = RaftTypes::oneshot();
             let entries = [entry(1, from, 300), entry(1, from + 1, 300)];
             // Raft continues before the write is durable.
-            if lab.end(log.append(entries, IOFlushed::signal(tell))).is_ok() {
-                told.push(hear);
+            if lab.block_on(log.append(entries, IOFlushed::signal(sender))).is_ok() {
+                receivers.push(receiver);
             }
             if from % 6 == 4 {
                 lab.runtime.run_until_idle();
             }
         }
-        let written: Vec<bool> =
-            told.into_iter().map(|hear| lab.end(hear).expect("told").is_ok()).collect();
+        let written: Vec<bool> = receivers
+            .into_iter()
+            .map(|receiver| lab.block_on(receiver).expect("told").is_ok())
+            .collect();
         assert!(
             written.is_sorted_by(|before, after| before >= after),
             "{op:?} {after} {written:?}"
@@ -216,8 +220,8 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
         let count = written.iter().filter(|is_written| **is_written).count();
         refusals += usize::from(count < 30);
         drop(log);
-        let left = Lab::on(lab.disk.crash(&CrashPlan::LOSE_ALL));
-        let entries = left.end(left.log().try_get_log_entries(..)).expect("no gap");
+        let left = TestEnv::on(lab.disk.crash(&CrashPlan::LOSE_ALL));
+        let entries = left.block_on(left.log().try_get_log_entries(..)).expect("no gap");
         assert!(entries.len() >= 2 * count, "{op:?} {after}: {} of {count} pairs", entries.len());
         assert!((0..).zip(&entries).all(|(index, entry)| entry.log_id.index == index));
     }
@@ -227,20 +231,20 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
 /// A store must not be ahead of its log: entries are applied only once they are durable.
 #[test]
 fn nothing_is_applied_that_is_not_durable() {
-    let lab = Lab::on(SimVfs::new());
+    let lab = TestEnv::on(SimVfs::new());
     let mut log = lab.log();
-    lab.end(log.append([entry(1, 0, 10)], IOFlushed::noop())).expect("taken");
-    assert_eq!(lab.end(log.try_get_log_entries(..)).expect("readable at once").len(), 1);
-    let mut entries = pin!(lab.end(log.entries_stream(..)));
+    lab.block_on(log.append([entry(1, 0, 10)], IOFlushed::noop())).expect("taken");
+    assert_eq!(lab.block_on(log.try_get_log_entries(..)).expect("readable at once").len(), 1);
+    let mut entries = pin!(lab.block_on(log.entries_stream(..)));
     let mut next = pin!(entries.next());
-    let is_there = next.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
-    assert!(!is_there);
-    assert_eq!(lab.end(next).expect("an entry").expect("read").log_id.index, 0);
+    let is_ready = next.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
+    assert!(!is_ready);
+    assert_eq!(lab.block_on(next).expect("an entry").expect("read").log_id.index, 0);
 }
 
-fn apply(lab: &Lab, machine: &mut StateMachine, entries: Vec<EntryOf<RaftTypes>>) {
+fn apply(lab: &TestEnv, machine: &mut StateMachine, entries: Vec<EntryOf<RaftTypes>>) {
     let entries = futures_util::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
-    lab.end(machine.apply(entries)).expect("applied");
+    lab.block_on(machine.apply(entries)).expect("applied");
 }
 
 /// Returns all pairs of the store, including those in the system keyspace.
@@ -254,7 +258,7 @@ fn pairs(db: &Db) -> BTreeMap<Vec<u8>, Vec<u8>> {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_loss_of_power_leaves_the_store_before_a_snapshot_or_after_it() {
-    let (ours, theirs) = (Lab::on(SimVfs::new()), Lab::on(SimVfs::new()));
+    let (ours, theirs) = (TestEnv::on(SimVfs::new()), TestEnv::on(SimVfs::new()));
     let (mut behind, mut ahead) = (ours.machine(), theirs.machine());
     apply(&ours, &mut behind, (0..9).map(|index| entry(1, index, 200)).collect());
     apply(
@@ -265,42 +269,42 @@ fn a_loss_of_power_leaves_the_store_before_a_snapshot_or_after_it() {
     let mut more = WriteBatch::new();
     more.delete("tide3").put("wave", "high");
     let proposal = Proposal { after: Some(39), batch: Arc::new(more) };
-    let log_id = LogPlace { term: 1, leader: 1, index: 40 }.id();
+    let log_id = StoredLogId { term: 1, leader: 1, index: 40 }.id();
     apply(
         &theirs,
         &mut ahead,
         vec![openraft::Entry { log_id, payload: EntryPayload::Normal(proposal) }],
     );
-    let snapshot = theirs.end(ahead.build_snapshot()).expect("a snapshot");
+    let snapshot = theirs.block_on(ahead.build_snapshot()).expect("a snapshot");
     let (old, new) = (pairs(behind.store()), pairs(ahead.store()));
     behind.store().sync().expect("synced");
     let counts = Arc::new(Mutex::new((0, 0)));
     let (seen, wanted) = (Arc::clone(&counts), new.clone());
-    ours.watch(move |left| {
+    ours.check_every_crash(move |left| {
         let found = pairs(left.machine().store());
         assert!(found == old || found == wanted, "{} pairs", found.len());
         let mut seen = seen.lock();
         if found == old { seen.0 += 1 } else { seen.1 += 1 }
     });
-    ours.end(behind.install_snapshot(&snapshot.meta, snapshot.snapshot)).expect("installed");
+    ours.block_on(behind.install_snapshot(&snapshot.meta, snapshot.snapshot)).expect("installed");
     ours.disk.clear_observer();
     assert_eq!(pairs(behind.store()), new);
     let (before, after) = *counts.lock();
     assert!(before > 10 && after > 0, "{before} {after}");
-    let (applied, _) = ours.end(behind.applied_state()).expect("a state");
+    let (applied, _) = ours.block_on(behind.applied_state()).expect("a state");
     assert_eq!(applied, snapshot.meta.last_log_id);
 }
 
 /// No node applies a proposal that was evaluated against an older state.
 #[test]
 fn a_proposal_that_was_overtaken_is_not_applied() {
-    let lab = Lab::on(SimVfs::new());
+    let lab = TestEnv::on(SimVfs::new());
     let mut machine = lab.machine();
     let proposal = |after, index, value: &str| {
         let mut batch = WriteBatch::new();
         batch.put("tide", value);
         let payload = EntryPayload::Normal(Proposal { after, batch: Arc::new(batch) });
-        openraft::Entry { log_id: LogPlace { term: 1, leader: 1, index }.id(), payload }
+        openraft::Entry { log_id: StoredLogId { term: 1, leader: 1, index }.id(), payload }
     };
     let tide =
         |machine: &StateMachine| machine.store().get("tide").expect("a read").expect("a value");
@@ -316,32 +320,32 @@ fn a_proposal_that_was_overtaken_is_not_applied() {
 /// A snapshot was installed, but a power failure undid the corresponding truncation of the Raft
 /// log.
 #[test]
-fn a_log_gives_way_to_a_store_that_is_ahead() {
+fn the_log_is_discarded_if_the_store_is_ahead() {
     for (term, last) in [(2, 4), (1, 5)] {
-        let (lab, store) = (Lab::on(SimVfs::new()), Lab::on(SimVfs::new()));
+        let (lab, store) = (TestEnv::on(SimVfs::new()), TestEnv::on(SimVfs::new()));
         let mut log = lab.log();
-        let (tell, told) = RaftTypes::oneshot();
+        let (sender, receiver) = RaftTypes::oneshot();
         let entries: Vec<_> = (0..6).map(|index| entry(1, index, 10)).collect();
-        lab.end(log.append(entries, IOFlushed::signal(tell))).expect("taken");
-        let written: io::Result<()> = lab.end(told).expect("told");
+        lab.block_on(log.append(entries, IOFlushed::signal(sender))).expect("taken");
+        let written: io::Result<()> = lab.block_on(receiver).expect("told");
         written.expect("written");
         let db = Arc::new(store.options().open(Path::new(DIR)).expect("a store"));
-        let applied = LogPlace { term, leader: 1, index: 4 };
-        StateMachine::begin(&db, &Members::default(), applied).expect("applied");
-        StateMachine::again(db, &log).expect("a machine");
-        let left = lab.end(log.get_log_state()).expect("a state");
-        assert_eq!(left.last_log_id, Some(LogPlace { term, leader: 1, index: last }.id()));
+        let applied = StoredLogId { term, leader: 1, index: 4 };
+        StateMachine::bootstrap(&db, &Members::default(), applied).expect("applied");
+        StateMachine::recover(db, &log).expect("a machine");
+        let left = lab.block_on(log.get_log_state()).expect("a state");
+        assert_eq!(left.last_log_id, Some(StoredLogId { term, leader: 1, index: last }.id()));
         assert_eq!(left.last_purged_log_id, (term == 2).then(|| applied.id()));
     }
 }
 
 #[test]
-fn a_server_has_a_vote_when_that_is_certain() {
+fn a_server_is_a_voter_only_if_it_is_in_both_joint_configs() {
     let (before, after) = (BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3]));
     let all: BTreeMap<u64, _> = after.iter().map(|it| (*it, ClusterNode::default())).collect();
     let members = |voters| Members::of(None, &Membership::new(voters, all.clone()).expect("some"));
     // During the change, a majority of the previous voters is needed as well.
     let changing = members(vec![before, after.clone()]);
-    assert_eq!([1, 2, 3].map(|it| changing.votes(it)), [true, true, false]);
-    assert!(members(vec![after]).votes(3));
+    assert_eq!([1, 2, 3].map(|it| changing.is_voter(it)), [true, true, false]);
+    assert!(members(vec![after]).is_voter(3));
 }

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
 
-use super::entry::{ClusterNode, RaftTypes, decoded, encoded};
-use super::failed;
+use super::entry::{ClusterNode, RaftTypes, decode_entry, encode_entry};
+use super::io_error;
 use crate::VALUE_SIZE_MAX;
 use crate::format::coding::{ByteReader, put_sized};
 use crate::runtime::sockets::keep_alive;
@@ -33,14 +33,14 @@ const PROTOCOL: u32 = 1;
 const MESSAGE_SIZE_MAX: u32 = (VALUE_SIZE_MAX + (64 << 20)) as u32;
 
 /// The maximum size of a handshake, and of the reply to it.
-const GREETING_SIZE_MAX: u32 = 64 << 10;
+const HANDSHAKE_SIZE_MAX: u32 = 64 << 10;
 
 /// How long connecting may take, including the reply to the handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
 /// The first message on a connection.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Greeting {
+pub(super) struct Handshake {
     protocol: u32,
     /// Whether the sender's clients need a password.
     asks_who: bool,
@@ -53,12 +53,12 @@ pub(super) struct Greeting {
     /// The index of the last entry that the receiver has acknowledged to the sender.
     #[serde(default)]
     pub(super) acknowledged: u64,
-    pub(super) errand: PeerErrand,
+    pub(super) errand: ConnectionPurpose,
 }
 
 /// What a connection is for.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum PeerErrand {
+pub(super) enum ConnectionPurpose {
     /// [`PeerRequest`]s follow.
     Raft,
     /// The sender wants to join the cluster. The reply is the cluster's id.
@@ -69,7 +69,7 @@ pub(super) enum PeerErrand {
 
 /// The reason why a peer's connection is rejected.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Dismissal {
+pub(super) enum PeerRejection {
     /// Retrying is pointless.
     Refused(String),
     /// Retry later or at the leader, whose address is given if known.
@@ -124,34 +124,42 @@ impl fmt::Debug for PeerTls {
 
 /// The settings shared by all of a server's peer connections.
 #[derive(Debug)]
-pub(super) struct Cable {
+pub(super) struct PeerTransport {
     tls: Option<PeerTls>,
-    asks_who: bool,
+    requires_auth: bool,
     /// Simulates a network partition: while this is true, traffic stops without an error.
-    pub(super) is_pulled: watch::Sender<bool>,
+    pub(super) is_partitioned: watch::Sender<bool>,
 }
 
-impl Cable {
-    pub(super) fn new(tls: Option<PeerTls>, asks_who: bool) -> Cable {
-        Cable { tls, asks_who, is_pulled: watch::Sender::new(false) }
+impl PeerTransport {
+    pub(super) fn new(tls: Option<PeerTls>, requires_auth: bool) -> PeerTransport {
+        PeerTransport { tls, requires_auth, is_partitioned: watch::Sender::new(false) }
     }
 
     /// Builds this server's handshake.
-    pub(super) fn greeting(
+    pub(super) fn handshake(
         &self,
         cluster: &str,
         from: u64,
         to: Option<(u64, u64)>,
-        errand: PeerErrand,
-    ) -> Greeting {
-        let (asks_who, cluster) = (self.asks_who, cluster.to_owned());
-        Greeting { protocol: PROTOCOL, asks_who, cluster, from, to, acknowledged: 0, errand }
+        purpose: ConnectionPurpose,
+    ) -> Handshake {
+        let (requires_auth, cluster) = (self.requires_auth, cluster.to_owned());
+        Handshake {
+            protocol: PROTOCOL,
+            asks_who: requires_auth,
+            cluster,
+            from,
+            to,
+            acknowledged: 0,
+            errand: purpose,
+        }
     }
 
     /// Checks that the sender is compatible with this server. The error is the reason why it is
     /// not.
-    pub(super) fn check(&self, greeting: &Greeting) -> Result<(), String> {
-        let why = match (greeting.protocol == PROTOCOL, greeting.asks_who, self.asks_who) {
+    pub(super) fn check(&self, handshake: &Handshake) -> Result<(), String> {
+        let why = match (handshake.protocol == PROTOCOL, handshake.asks_who, self.requires_auth) {
             (false, ..) => "it runs another version of beach: all servers need the same",
             (_, false, true) => {
                 "its clients need no password, and others do: all servers need the same users"
@@ -164,44 +172,47 @@ impl Cable {
         Err(why.to_owned())
     }
 
-    async fn until(&self, is_pulled: bool) {
+    async fn wait_for_partition_state(&self, is_partitioned: bool) {
         // The sender lives as long as `self`, so this cannot fail.
-        let _ = self.is_pulled.subscribe().wait_for(|it| *it == is_pulled).await;
+        let _ = self.is_partitioned.subscribe().wait_for(|it| *it == is_partitioned).await;
     }
 
     /// Waits until a simulated partition starts.
-    pub(super) async fn pulled(&self) {
-        self.until(true).await;
+    pub(super) async fn partitioned(&self) {
+        self.wait_for_partition_state(true).await;
     }
 }
 
 /// The idle time after which TCP keepalive probes start.
-const IDLE: Duration = Duration::from_secs(300);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(300);
 
 /// Plain TCP on one machine, TLS otherwise.
 pub(super) type PeerStream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// A connection between two servers.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct PeerConnection {
     stream: BufReader<PeerStream>,
-    cable: Arc<Cable>,
+    transport: Arc<PeerTransport>,
 }
 
-impl Wire {
+impl PeerConnection {
     /// Accepts a connection.
-    pub(super) async fn accept(stream: TcpStream, cable: &Arc<Cable>) -> io::Result<Wire> {
+    pub(super) async fn accept(
+        stream: TcpStream,
+        transport: &Arc<PeerTransport>,
+    ) -> io::Result<PeerConnection> {
         // Disable Nagle's algorithm. If that fails, small messages are only delayed.
         let _ = stream.set_nodelay(true);
-        keep_alive(&stream, IDLE);
-        let stream = match &cable.tls {
+        keep_alive(&stream, KEEPALIVE_IDLE);
+        let stream = match &transport.tls {
             None => Either::Left(stream),
             Some(tls) => {
                 let accepted = tls.0.load().acceptor.accept(stream);
                 Either::Right(Box::new(accepted.await?.into()))
             }
         };
-        Ok(Wire { stream: BufReader::new(stream), cable: Arc::clone(cable) })
+        Ok(PeerConnection { stream: BufReader::new(stream), transport: Arc::clone(transport) })
     }
 
     /// Connects to a peer, sends the handshake, and returns the connection with the peer's cluster
@@ -212,56 +223,60 @@ impl Wire {
     /// handshake.
     pub(super) async fn connect(
         address: &str,
-        cable: &Arc<Cable>,
-        greeting: &Greeting,
-    ) -> io::Result<Result<(Wire, String), Dismissal>> {
+        transport: &Arc<PeerTransport>,
+        handshake: &Handshake,
+    ) -> io::Result<Result<(PeerConnection, String), PeerRejection>> {
         let connect = async {
             let stream = TcpStream::connect(address).await?;
             let _ = stream.set_nodelay(true);
-            keep_alive(&stream, IDLE);
-            let stream = match &cable.tls {
+            keep_alive(&stream, KEEPALIVE_IDLE);
+            let stream = match &transport.tls {
                 None => Either::Left(stream),
                 Some(tls) => {
                     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
                     let name = host.trim_matches(['[', ']']).to_owned().try_into();
-                    let name = name.map_err(failed)?;
+                    let name = name.map_err(io_error)?;
                     let connected = tls.0.load().connector.connect(name, stream);
                     Either::Right(Box::new(connected.await?.into()))
                 }
             };
-            let mut wire = Wire { stream: BufReader::new(stream), cable: Arc::clone(cable) };
-            wire.say(greeting, &[]).await?;
-            let (answer, _) = wire.hear_short::<Result<String, Dismissal>>().await?;
-            Ok(answer.map(|cluster| (wire, cluster)))
+            let mut connection =
+                PeerConnection { stream: BufReader::new(stream), transport: Arc::clone(transport) };
+            connection.send(handshake, &[]).await?;
+            let (answer, _) =
+                connection.receive_handshake::<Result<String, PeerRejection>>().await?;
+            Ok(answer.map(|cluster| (connection, cluster)))
         };
         // The timeout is needed because the kernel accepts connections even for a stopped process.
-        timeout(CONNECT_MAX, connect).await.unwrap_or_else(|late| Err(failed(late)))
+        timeout(CONNECT_MAX, connect).await.unwrap_or_else(|late| Err(io_error(late)))
     }
 
     /// Sends a message, with bytes after it.
-    pub(super) async fn say(&mut self, message: &impl Serialize, bytes: &[u8]) -> io::Result<()> {
+    pub(super) async fn send(&mut self, message: &impl Serialize, bytes: &[u8]) -> io::Result<()> {
         let mut frame = vec![0; 4];
         serde_json::to_writer(&mut frame, message)?;
         frame.push(b'\n');
         frame.extend_from_slice(bytes);
-        let size = u32::try_from(frame.len() - 4).map_err(failed)?;
+        let size = u32::try_from(frame.len() - 4).map_err(io_error)?;
         frame[..4].copy_from_slice(&size.to_le_bytes());
-        self.cable.until(false).await;
+        self.transport.wait_for_partition_state(false).await;
         self.stream.get_mut().write_all(&frame).await?;
         self.stream.get_mut().flush().await
     }
 
     /// Receives the next message, and the bytes after it.
-    pub(super) async fn hear<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<u8>)> {
-        self.hear_within(MESSAGE_SIZE_MAX).await
+    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<u8>)> {
+        self.receive_limited(MESSAGE_SIZE_MAX).await
     }
 
     /// Receives a message from a peer that has not been identified yet, with a small size limit.
-    pub(super) async fn hear_short<T: DeserializeOwned>(&mut self) -> io::Result<(T, Vec<u8>)> {
-        self.hear_within(GREETING_SIZE_MAX).await
+    pub(super) async fn receive_handshake<T: DeserializeOwned>(
+        &mut self,
+    ) -> io::Result<(T, Vec<u8>)> {
+        self.receive_limited(HANDSHAKE_SIZE_MAX).await
     }
 
-    async fn hear_within<T: DeserializeOwned>(
+    async fn receive_limited<T: DeserializeOwned>(
         &mut self,
         size_max: u32,
     ) -> io::Result<(T, Vec<u8>)> {
@@ -278,7 +293,7 @@ impl Wire {
         if frame.len() < size as usize {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        self.cable.until(false).await;
+        self.transport.wait_for_partition_state(false).await;
         let end = frame.iter().position(|byte| *byte == b'\n').unwrap_or(frame.len());
         let message = serde_json::from_slice(&frame[..end])?;
         frame.drain(..frame.len().min(end + 1));
@@ -296,7 +311,7 @@ impl Wire {
 pub(super) fn write_entries(entries: &[EntryOf<RaftTypes>]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for entry in entries {
-        put_sized(&mut bytes, &encoded(entry)?);
+        put_sized(&mut bytes, &encode_entry(entry)?);
     }
     Ok(bytes)
 }
@@ -305,8 +320,8 @@ pub(super) fn write_entries(entries: &[EntryOf<RaftTypes>]) -> io::Result<Vec<u8
 pub(super) fn read_entries(index: u64, bytes: &[u8]) -> io::Result<Vec<EntryOf<RaftTypes>>> {
     let (mut reader, mut entries) = (ByteReader::new(bytes), Vec::new());
     while !reader.is_empty() {
-        let entry = reader.sized(bytes.len()).ok_or_else(|| failed("an entry is cut short"))?;
-        entries.push(decoded(index + entries.len() as u64, entry)?);
+        let entry = reader.sized(bytes.len()).ok_or_else(|| io_error("an entry is cut short"))?;
+        entries.push(decode_entry(index + entries.len() as u64, entry)?);
     }
     Ok(entries)
 }

@@ -17,7 +17,7 @@ use super::dispatch::{Pause, answer_from_disk};
 use super::introduction::Introduction;
 use super::reopening::StatePlace;
 use super::state::ServerState;
-use crate::cluster::{ClusterNews, CommitFailure};
+use crate::cluster::{ClusterEvent, CommitFailure};
 use crate::{Error, Result};
 
 /// A task for a worker thread.
@@ -82,12 +82,12 @@ pub(crate) struct LoopNotifier {
 
 impl LoopNotifier {
     /// Passes an event from the cluster to the event loop.
-    pub(crate) fn hear(&self, news: ClusterNews) {
+    pub(crate) fn hear(&self, news: ClusterEvent) {
         match news {
-            ClusterNews::Leader => self.tell(LoopNews::Leader),
-            ClusterNews::Ended(why) => self.tell(LoopNews::Ended(why)),
+            ClusterEvent::Leader => self.tell(LoopNews::Leader),
+            ClusterEvent::Ended(why) => self.tell(LoopNews::Ended(why)),
             // If the forwarded session cannot be parsed, the client's connection is closed.
-            ClusterNews::Guest(socket, introduction) => {
+            ClusterEvent::Guest(socket, introduction) => {
                 if let Ok(introduction) = serde_json::from_str(&introduction) {
                     self.tell(LoopNews::Referred(socket.into(), introduction));
                 }

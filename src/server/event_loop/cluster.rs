@@ -12,7 +12,8 @@ use super::super::state::Databases;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
-    CommitFailure, LEADERLESS_MAX, NOBODY_LEADS, Proposal, Referred, Replica, last_proposal,
+    CommitFailure, ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR, Proposal, Replica,
+    last_proposal,
 };
 
 /// The error for clients that have read from a former leader.
@@ -57,7 +58,7 @@ impl EventLoop {
             };
             if *connection.leaderless_ms.get_or_insert(now_ms) + patience_ms < now_ms {
                 connection.leaderless_ms = None;
-                refuse_next(client, &self.state, NOBODY_LEADS);
+                refuse_next(client, &self.state, NO_LEADER_ERROR);
                 self.settle(index, Pause::Turn);
             }
         }
@@ -197,7 +198,7 @@ impl EventLoop {
         let referred = self.connections[index].as_ref().and_then(|connection| {
             let client = connection.client.as_ref()?;
             let introduction = Introduction::of(&client.session, &self.state)?;
-            Some(Referred {
+            Some(ForwardedClient {
                 socket: connection.socket.as_fd().try_clone_to_owned().ok()?,
                 introduction: serde_json::to_string(&introduction).ok()?,
                 output: connection.unread().to_vec(),
@@ -205,7 +206,7 @@ impl EventLoop {
             })
         });
         if let (Some(referred), Some(node)) = (referred, self.state.node.get()) {
-            node.refer(referred);
+            node.forward_to_leader(referred);
         }
         self.close(index);
     }
