@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use beachdb::Result;
-use beachdb::engine::compaction::run::{MergePlan, Merged, Older, run};
+use beachdb::engine::compaction::run::{MergePlan, Merged, OlderTables, run};
 use beachdb::format::key::Trailer;
 use beachdb::format::names;
 use beachdb::format::table::Origin;
@@ -87,7 +87,7 @@ impl Dir<'_> {
             runs: inputs.iter().map(|table| vec![Arc::clone(table)]).collect(),
             snapshots: &[],
             now_ms: 0,
-            older: Older::default(),
+            older: OlderTables::default(),
             ranges: None,
             applied_upto: SeqNo::ZERO,
             is_needed: &|_| true,

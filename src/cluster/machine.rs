@@ -174,7 +174,7 @@ impl StateMachine {
 
     /// Replaces the store's contents with those of a snapshot, writing only the differences.
     fn replace_contents(&self, other: &Snapshot) -> Result<()> {
-        let mut changes = self.db.ingest_writer()?.with_own();
+        let mut changes = self.db.ingest_writer()?.allow_system_keyspace();
         let mut ours = self.db.everything().peekable();
         // An error sorts first, so that the loop below consumes it and returns it.
         let is_before = |pair: &Result<(Vec<u8>, Value)>, key: &Vec<u8>| {

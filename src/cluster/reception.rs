@@ -153,7 +153,7 @@ async fn receive_snapshot(
         let options = Options::new().create(true).clock(Clock::Written);
         let options = options.permissions_of(staging_dir.parent().unwrap_or(&staging_dir));
         let db = options.open(&staging_dir).map_err(io_error)?;
-        let mut incoming = db.ingest_writer().map_err(io_error)?.with_own();
+        let mut incoming = db.ingest_writer().map_err(io_error)?.allow_system_keyspace();
         loop {
             let (request, bytes) = handle.block_on(connection.receive::<PeerRequest>())?;
             if !matches!(request, PeerRequest::Pairs) {

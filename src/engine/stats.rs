@@ -191,7 +191,7 @@ pub struct Stats {
 impl Stats {
     /// Returns the compaction counters, under the names that `beach compact` reports.
     #[cfg(feature = "cli")]
-    pub(crate) fn merge_figures(&self) -> [(&'static str, u64); 6] {
+    pub(crate) fn compaction_counters(&self) -> [(&'static str, u64); 6] {
         [
             ("dropped_shadowed", self.dropped_shadowed),
             ("dropped_tombstones", self.dropped_tombstones),

@@ -275,7 +275,7 @@ mod tests {
 
         /// Leaving the common prefix out of the heads changes nothing.
         #[test]
-        fn heads_may_skip_a_common_beginning(lists in prop::collection::vec(keys(), 0..6)) {
+        fn heads_may_skip_a_common_prefix(lists in prop::collection::vec(keys(), 0..6)) {
             let longer = |key: &Vec<u8>| [b"common/".as_slice(), key].concat();
             let lists: Vec<Vec<_>> =
                 lists.iter().map(|keys| keys.iter().map(longer).collect()).collect();
@@ -287,7 +287,7 @@ mod tests {
 
     /// A tournament restarted with more or fewer sources keeps no old state.
     #[test]
-    fn a_tournament_can_be_begun_again() {
+    fn a_tournament_can_be_restarted() {
         let lists = |count: usize| -> Vec<List> {
             let keys = |i: usize| vec![vec![b'a' + i as u8], vec![b'n' + i as u8]];
             (0..count).map(|i| List::new(keys(i), true, 0)).collect()

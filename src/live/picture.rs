@@ -101,7 +101,7 @@ fn key_fields(stored: &[u8]) -> KeyFields<'_> {
 
 /// The memtables, newest first, each with a few of its keys.
 fn memtables(db: &Db) -> Vec<impl Serialize + use<>> {
-    let outlines = db.memtable_outlines().into_iter();
+    let outlines = db.memtable_summaries().into_iter();
     outlines
         .map(|it| {
             let keys: Vec<_> = it.keys.into_iter().map(StoredKeyFields).collect();

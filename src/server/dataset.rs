@@ -232,12 +232,13 @@ impl<'a> Dataset<'a> {
                 let (server, moment) = (self.server, &self.moment);
                 let allowed =
                     (self.claim.held() / 2).saturating_sub(self.large_size).max(LARGE_SIZE) as u64;
-                let read = Db::sparing(allowed, || match (&mut self.transaction, moment) {
-                    (Some(transaction), _) => transaction.get(key),
-                    (_, Some(moment)) => moment.get(key),
-                    _ if server.feed.is_watched() => server.get_watched(key),
-                    _ => server.db.get(key),
-                });
+                let read =
+                    Db::with_block_size_limit(allowed, || match (&mut self.transaction, moment) {
+                        (Some(transaction), _) => transaction.get(key),
+                        (_, Some(moment)) => moment.get(key),
+                        _ if server.feed.is_watched() => server.get_watched(key),
+                        _ => server.db.get(key),
+                    });
                 match read {
                     Ok(found) => break found,
                     Err(size) => self.claim(usize::try_from(size).unwrap_or(usize::MAX))?,

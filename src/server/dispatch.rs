@@ -329,7 +329,7 @@ fn rehearse(client: &mut Client, server: &ServerState, has_time: bool) -> Pause 
     let (args, session) = (client.input.request(), &mut client.session);
     let database = session.database;
     let Ok(command) = commands::find(args, &mut None) else { return Pause::Transaction };
-    let done = server.db.rehearse(|tx| {
+    let done = server.db.dry_run(|tx| {
         let mut data = Dataset::within(server, tx);
         (data.is_rehearsal, data.is_patient, data.has_time) = (true, true, has_time);
         run_now(command, args, &mut data, session, &mut Vec::new())

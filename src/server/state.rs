@@ -425,7 +425,7 @@ impl ServerState {
     /// As [`Db::get`].
     pub(crate) fn get_watched(&self, key: KeyRef<'_>) -> Result<Option<Value>> {
         let (trace, found) =
-            self.db.get_watched(key, |ns| self.feed.is_slowest(ns, self.ticks_ms()));
+            self.db.get_traced_if(key, |ns| self.feed.is_slowest(ns, self.ticks_ms()));
         if let Some(trace) = trace {
             self.feed.read(&key.stored(), trace);
         }

@@ -11,7 +11,7 @@ pub(super) const OVERLAP_MAX: u64 = 10;
 /// Once an output has reached half its target size, the best split point is the end of an SSTable
 /// in the level below. A later compaction of the output then involves as few SSTables as possible.
 #[derive(Debug)]
-pub(super) struct Cuts<'a> {
+pub(super) struct OutputSplitter<'a> {
     /// The SSTables in the level below the output, without those that end before the last key
     /// checked.
     below: &'a [&'a TableMeta],
@@ -22,15 +22,15 @@ pub(super) struct Cuts<'a> {
     table_size: u64,
 }
 
-impl<'a> Cuts<'a> {
-    pub(super) fn new(below: &'a [&'a TableMeta], table_size: u64) -> Cuts<'a> {
-        Cuts { below, overlap: 0, table_size }
+impl<'a> OutputSplitter<'a> {
+    pub(super) fn new(below: &'a [&'a TableMeta], table_size: u64) -> OutputSplitter<'a> {
+        OutputSplitter { below, overlap: 0, table_size }
     }
 
     /// Returns whether the current output, which has `written` bytes, should end before this key.
     /// Keys must be passed in ascending order.
     #[inline]
-    pub(super) fn end_before(&mut self, user: &[u8], written: u64) -> bool {
+    pub(super) fn should_split_before(&mut self, user: &[u8], written: u64) -> bool {
         let mut boundary = false;
         while let Some((first, rest)) = self.below.split_first()
             && first.largest.user.as_slice() < user
@@ -47,7 +47,7 @@ impl<'a> Cuts<'a> {
     }
 
     /// Returns whether there may be a good split point between the last key checked and `user`.
-    pub(super) fn may_end_up_to(&self, user: &[u8], written: u64) -> bool {
+    pub(super) fn may_split_up_to(&self, user: &[u8], written: u64) -> bool {
         let boundary = self.below.first().is_some_and(|table| table.largest.user.as_slice() < user);
         boundary && written >= self.table_size / 2
     }
@@ -77,10 +77,10 @@ mod tests {
             .map(|&(end, size)| TableMeta { size, ..table(&key(end), &key(end)) })
             .collect();
         let tables: Vec<&TableMeta> = tables.iter().collect();
-        let mut cuts = Cuts::new(&tables, table_size);
+        let mut splitter = OutputSplitter::new(&tables, table_size);
         let (mut written, mut ends) = (0, Vec::new());
         for i in 0..1000 {
-            if cuts.end_before(key(i).as_bytes(), written) {
+            if splitter.should_split_before(key(i).as_bytes(), written) {
                 ends.push(i);
                 written = 0;
             }
@@ -92,7 +92,7 @@ mod tests {
     /// Without a level below, each output has the target size. With one, an output ends at the
     /// first SSTable boundary after half the target size, and at 1.5 times that size at the latest.
     #[test]
-    fn outputs_end_at_ends_below_within_bounds() {
+    fn outputs_split_at_lower_level_boundaries_within_size_limits() {
         assert_eq!(ends(&[], 300, 1), [300, 600, 900]);
         assert_eq!(ends(&[(140, 1), (160, 1), (320, 1)], 300, 1), [161, 321, 621, 921]);
         assert_eq!(ends(&[(999, 1)], 300, 1), [450, 900]);
@@ -102,7 +102,7 @@ mod tests {
     /// The output is too small to end at any of the many boundaries below it. It ends once it
     /// overlaps more than ten times the target size.
     #[test]
-    fn an_output_overlaps_only_so_much_of_the_level_below() {
+    fn overlap_with_the_level_below_is_limited() {
         let below: Vec<(u32, u64)> = (1..100).map(|i| (10 * i, 100)).collect();
         assert_eq!(ends(&below, 100, 0), [] as [u32; 0]); // Nothing is written, nothing to end.
         let tiny = ends(&below, 10_000, 1);
@@ -114,12 +114,12 @@ mod tests {
     /// A boundary is a split point only if it lies before the key and the output has reached half
     /// its target size.
     #[test]
-    fn a_place_to_end_ahead_is_announced() {
+    fn an_upcoming_split_point_is_detected() {
         let table = table("m", "m");
         let tables = [&table];
-        let cuts = Cuts::new(&tables, 100);
-        assert!(cuts.may_end_up_to(b"n", 50));
-        assert!(!cuts.may_end_up_to(b"n", 49));
-        assert!(!cuts.may_end_up_to(b"m", 50));
+        let splitter = OutputSplitter::new(&tables, 100);
+        assert!(splitter.may_split_up_to(b"n", 50));
+        assert!(!splitter.may_split_up_to(b"n", 49));
+        assert!(!splitter.may_split_up_to(b"m", 50));
     }
 }

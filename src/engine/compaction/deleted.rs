@@ -2,18 +2,19 @@
 //! them.
 
 use super::waste::newest_range;
-use super::{Action, Cause, Job, Limits, TreeShape};
+use super::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
 /// Picks all SSTables that contain nothing visible to any reader.
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let levels = (0..).map(Level).zip(&shape.levels);
-    let is_over =
-        |table: &&&TableMeta| is_spent(shape, limits, table) || is_deleted(shape, limits, table);
+    let is_droppable = |table: &&&TableMeta| {
+        has_only_obsolete_tombstones(shape, limits, table) || is_deleted(shape, limits, table)
+    };
     let of = |(level, tables): (Level, &Vec<&TableMeta>)| {
-        let over = tables.iter().filter(is_over).map(|table| (level, table.number));
-        over.collect::<Vec<_>>()
+        let droppable = tables.iter().filter(is_droppable).map(|table| (level, table.number));
+        droppable.collect::<Vec<_>>()
     };
     let inputs: Vec<_> = levels.flat_map(of).collect();
     let (cause, action, output) = (Cause::Deleted, Action::Drop, Level(0));
@@ -25,7 +26,7 @@ pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
 /// Any version that the SSTable shadows is even older, so the same tombstones delete it. An SSTable
 /// that has range tombstones of its own does not qualify: it needs a merge, which keeps the
 /// tombstones that are still needed.
-fn is_deleted(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
+fn is_deleted(shape: &TreeShape<'_>, limits: &PickerInputs, table: &TableMeta) -> bool {
     let (smallest, largest) = (&table.smallest.user, &table.largest.user);
     table.ranges.tombstones.is_empty()
         && shape.ranges.is_some_and(|ranges| {
@@ -34,24 +35,32 @@ fn is_deleted(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool
 }
 
 /// Returns whether the SSTable contains only obsolete range tombstones.
-fn is_spent(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
+fn has_only_obsolete_tombstones(
+    shape: &TreeShape<'_>,
+    limits: &PickerInputs,
+    table: &TableMeta,
+) -> bool {
     let tombstones = &table.ranges.tombstones;
     !tombstones.is_empty()
         && tombstones.len() as u64 == table.entries
-        && spent_tombstones(shape, limits, table) == tombstones.len()
+        && obsolete_tombstones(shape, limits, table) == tombstones.len()
 }
 
 /// Returns how many of the SSTable's range tombstones have nothing left to delete.
-fn spent_tombstones(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> usize {
+fn obsolete_tombstones(shape: &TreeShape<'_>, limits: &PickerInputs, table: &TableMeta) -> usize {
     let tombstones = table.ranges.tombstones.iter();
-    let spent = tombstones.filter(|it| {
+    let obsolete = tombstones.filter(|it| {
         let found = shape.ranges.and_then(|ranges| ranges.over(&it.from, it.seqno));
         it.seqno <= limits.oldest_snapshot && found.is_none_or(|found| found.seqno != it.seqno)
     });
-    spent.count()
+    obsolete.count()
 }
 
 /// Returns whether rewriting this SSTable alone would drop deleted entries or range tombstones.
-pub(super) fn is_worth_a_merge(shape: &TreeShape<'_>, limits: &Limits, table: &TableMeta) -> bool {
-    newest_range(shape, limits, table).is_some() || spent_tombstones(shape, limits, table) > 0
+pub(super) fn has_range_garbage(
+    shape: &TreeShape<'_>,
+    limits: &PickerInputs,
+    table: &TableMeta,
+) -> bool {
+    newest_range(shape, limits, table).is_some() || obsolete_tombstones(shape, limits, table) > 0
 }

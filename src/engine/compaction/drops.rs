@@ -23,7 +23,7 @@ use crate::types::SeqNo;
 
 /// Decides which versions to keep, one key after another.
 #[derive(Debug)]
-pub(super) struct Judge<'a> {
+pub(super) struct RetentionPolicy<'a> {
     /// Live snapshots, ascending.
     snapshots: &'a [SeqNo],
     /// The stripe of the last version kept, or `None` if no version of this key is kept yet.
@@ -45,11 +45,11 @@ pub(super) enum VersionVerdict {
     Shadowed,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> RetentionPolicy<'a> {
     /// Creates a policy for these live snapshots, which must be in ascending order.
-    pub(super) fn new(snapshots: &'a [SeqNo]) -> Judge<'a> {
+    pub(super) fn new(snapshots: &'a [SeqNo]) -> RetentionPolicy<'a> {
         debug_assert!(snapshots.is_sorted(), "snapshots ascend");
-        Judge { snapshots, stripe: None, held: None }
+        RetentionPolicy { snapshots, stripe: None, held: None }
     }
 
     /// Ends the current key and returns the held tombstone, if any. That tombstone is needed only
@@ -61,14 +61,14 @@ impl<'a> Judge<'a> {
     }
 
     /// Drops the held tombstone. Returns whether there was one.
-    pub(super) fn forget_held(&mut self) -> bool {
+    pub(super) fn drop_held(&mut self) -> bool {
         self.held.take().is_some()
     }
 
     /// Decides what to do with the next version of the key, which must be older than the previous
     /// versions.
     #[inline]
-    pub(super) fn judge(&mut self, trailer: Trailer) -> VersionVerdict {
+    pub(super) fn decide(&mut self, trailer: Trailer) -> VersionVerdict {
         let stripe = self.stripe_of(trailer.seqno());
         if self.stripe.replace(stripe) == Some(stripe) {
             return VersionVerdict::Shadowed;
@@ -97,19 +97,19 @@ impl<'a> Judge<'a> {
 ///
 /// Keys must be checked in ascending order.
 #[derive(Clone, Debug, Default)]
-pub struct Older<'a> {
+pub struct OlderTables<'a> {
     /// SSTables that may overlap each other.
     loose: Vec<&'a TableMeta>,
     /// Sorted runs of non-overlapping SSTables, without those that end before the last key checked.
     runs: Vec<&'a [&'a TableMeta]>,
 }
 
-impl<'a> Older<'a> {
+impl<'a> OlderTables<'a> {
     /// Creates the set. The SSTables in `loose` may overlap. Each of `runs` must be sorted by key,
     /// without overlap.
     #[must_use]
-    pub fn new(loose: Vec<&'a TableMeta>, runs: Vec<&'a [&'a TableMeta]>) -> Older<'a> {
-        Older { loose, runs }
+    pub fn new(loose: Vec<&'a TableMeta>, runs: Vec<&'a [&'a TableMeta]>) -> OlderTables<'a> {
+        OlderTables { loose, runs }
     }
 
     /// Whether an older version of the key may exist.
@@ -148,17 +148,17 @@ pub(super) mod tests {
     /// Returns the versions that a compaction keeps, and the numbers of shadowed versions and of
     /// tombstones that it drops.
     fn merge(versions: &[Trailer], snapshots: &[SeqNo], older: bool) -> (Vec<Trailer>, [usize; 2]) {
-        let mut judge = Judge::new(snapshots);
+        let mut retention = RetentionPolicy::new(snapshots);
         let (mut kept, mut dropped) = (Vec::new(), [0, 0]);
         for &version in versions {
-            match judge.judge(version) {
+            match retention.decide(version) {
                 VersionVerdict::Keep(held) => kept.extend(held.into_iter().chain([version])),
                 VersionVerdict::Hold => {}
                 VersionVerdict::HoldInstead => dropped[1] += 1,
                 VersionVerdict::Shadowed => dropped[0] += 1,
             }
         }
-        match judge.end_key() {
+        match retention.end_key() {
             Some(held) if older => kept.push(held),
             Some(_) => dropped[1] += 1,
             None => {}
@@ -178,7 +178,7 @@ pub(super) mod tests {
     /// nothing. Every snapshot and the latest reader must get the same result before and after. The
     /// output must also be minimal: removing any kept version could change what some reader sees.
     #[test]
-    fn every_reader_sees_what_it_saw_and_nothing_is_kept_in_vain() {
+    fn retention_preserves_every_read_and_is_minimal() {
         let mut cases = 0;
         for count in 1..=by_tier(4, 6usize) {
             for kinds in 0..1 << count {
@@ -227,7 +227,7 @@ pub(super) mod tests {
 
     /// The cases of the rule as readable examples.
     #[test]
-    fn the_rules_in_examples() {
+    fn example_histories_keep_the_expected_versions() {
         let put = |seqno| Trailer::new(SeqNo(seqno), ValueKind::Put);
         let del = |seqno| Trailer::new(SeqNo(seqno), ValueKind::Delete);
         let history = [put(9), del(7), put(5), del(3)];
@@ -270,7 +270,7 @@ pub(super) mod tests {
     /// Looks up keys of one and two letters, in ascending order with every stride, in overlapping
     /// SSTables and in runs. The result must match a search of all SSTables.
     #[test]
-    fn older_versions_are_looked_for_in_every_table() {
+    fn may_hold_matches_a_search_of_all_tables() {
         let run = [table("b", "b"), table("d", "ea"), table("h", "h")];
         let other = [table("eb", "f")];
         let loose = [table("m", "p"), table("n", "q"), table("b", "c")];
@@ -281,13 +281,13 @@ pub(super) mod tests {
             ('a'..='r').flat_map(|c| ["", "a", "b", "c"].map(|end| format!("{c}{end}"))).collect();
         for stride in 1..keys.len() {
             let mut older =
-                Older::new(loose.iter().collect(), vec![run_refs.as_slice(), &other_refs]);
+                OlderTables::new(loose.iter().collect(), vec![run_refs.as_slice(), &other_refs]);
             for key in keys.iter().step_by(stride) {
                 let key = key.as_bytes();
                 let covers = |t: &&TableMeta| *t.smallest.user <= *key && *key <= *t.largest.user;
                 assert_eq!(older.may_hold(key), all.iter().any(covers), "{key:?}");
             }
         }
-        assert!(!Older::default().may_hold(b"a"));
+        assert!(!OlderTables::default().may_hold(b"a"));
     }
 }

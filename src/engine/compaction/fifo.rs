@@ -19,7 +19,7 @@ pub(super) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
         shape.levels[level].iter().enumerate().map(move |(at, table)| (level, at, *table))
     });
     let (level, _, oldest) = all
-        .filter(|&(level, at, table)| !hides(shape, level, at, table))
+        .filter(|&(level, at, table)| !overlaps_older(shape, level, at, table))
         .min_by_key(|(level, _, table)| (table.max_seqno, std::cmp::Reverse(*level)))?;
     Some(Job {
         cause: Cause::Expired,
@@ -30,9 +30,9 @@ pub(super) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
 }
 
 /// Returns whether an older SSTable overlaps the key span of `table`.
-fn hides(shape: &TreeShape<'_>, level: usize, at: usize, table: &TableMeta) -> bool {
+fn overlaps_older(shape: &TreeShape<'_>, level: usize, at: usize, table: &TableMeta) -> bool {
     let span = KeySpan::of(table);
     let older = if level == 0 { &shape.levels[0][at + 1..] } else { &[] };
-    older.iter().any(|older| KeySpan::of(older).touches(&span))
+    older.iter().any(|older| KeySpan::of(older).overlaps(&span))
         || !shape.is_clear(level + 1..Level::COUNT, &span)
 }

@@ -22,10 +22,10 @@ use std::ops::Range;
 
 use super::slice::{BOTTOM, Slice};
 use super::steps::{
-    RUNS, STEP_TABLES, compressed, more_pressing, move_to_bottom, runs_debt, top_slice,
+    RUNS, STEP_TABLES, combine_debts, compressed_size, l0_slice, move_to_bottom, runs_debt,
 };
 use super::tombstones;
-use super::{Action, Cause, Debt, Job, Limits, TreeShape};
+use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
 /// Maximum number of L0 SSTables in one job, if the others can be left out. The oldest are taken.
@@ -35,13 +35,13 @@ const RUNS_MAX: usize = 2 * RUNS;
 const SLOTS: usize = 3;
 
 /// Target size ratio of the bottom level to all levels above it.
-const SPACE: u64 = 4;
+const SPACE_RATIO: u64 = 4;
 
 /// Replaces [`SPACE_RATIO`] while the store is idle and its slots hold more data than [`RUNS`]
 /// memtables.
-const IDLE_SPACE: u64 = 10;
+const IDLE_SPACE_RATIO: u64 = 10;
 
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     move_slot_down(shape)
         .or_else(|| move_to_bottom(shape))
         .or_else(|| free_a_slot(shape, limits))
@@ -58,11 +58,13 @@ fn bytes_above(shape: &TreeShape<'_>) -> (u64, u64) {
 
 /// Returns whether there is too much data above the bottom level. L0 is counted at its estimated
 /// compressed size, unless the store is idle.
-fn is_crowded(shape: &TreeShape<'_>, limits: &Limits) -> bool {
+fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
     let (top, slots) = bytes_above(shape);
-    let top = if limits.idle { top } else { compressed(shape, shape.levels[0].iter().copied()) };
+    let top =
+        if limits.idle { top } else { compressed_size(shape, shape.levels[0].iter().copied()) };
     let is_tight = limits.idle && slots > limits.memtable_size.saturating_mul(RUNS as u64);
-    (top + slots).saturating_mul(if is_tight { IDLE_SPACE } else { SPACE }) > shape.bytes(BOTTOM)
+    (top + slots).saturating_mul(if is_tight { IDLE_SPACE_RATIO } else { SPACE_RATIO })
+        > shape.bytes(BOTTOM)
 }
 
 /// Moves a slot's run down into empty levels without a rewrite, so that the slots in use stay next
@@ -81,27 +83,27 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
 }
 
 /// Merges L0 into a slot or into the bottom level.
-fn merge_l0(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let tables = &shape.levels[0];
-    let lags = limits.idle && is_crowded(shape, limits) && bytes_above(shape).1 == 0;
+    let lags = limits.idle && exceeds_space_target(shape, limits) && bytes_above(shape).1 == 0;
     if tables.is_empty() || !(tables.len() >= RUNS || lags) {
         return None;
     }
     // Take the oldest SSTables, so that nothing older remains in L0.
     let oldest = tables.len().saturating_sub(RUNS_MAX)..tables.len();
-    Some(top_slice(shape, limits, oldest.collect()).job(Cause::Runs))
+    Some(l0_slice(shape, limits, oldest.collect()).job(Cause::Runs))
 }
 
 /// Frees a slot when none is left for L0. Until it has [`RUNS_MAX`] SSTables, L0 waits for a free
 /// slot instead of being merged with a whole run.
-fn free_a_slot(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+fn free_a_slot(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let waits = shape.first_run() == Some(1) && shape.levels[0].len() < RUNS_MAX;
     waits.then(|| merge_slots(shape, limits)).flatten()
 }
 
 /// Returns the number of slots that the data needs if each is about four times as large as the slot
 /// above.
-fn slots_max(shape: &TreeShape<'_>, limits: &Limits) -> usize {
+fn slots_max(shape: &TreeShape<'_>, limits: &PickerInputs) -> usize {
     let one = (limits.memtable_size.saturating_mul(RUNS as u64) / 2).max(1);
     let slots = bytes_above(shape).1 / one;
     // The logarithm to base four is half of that to base two.
@@ -112,7 +114,7 @@ fn slots_max(shape: &TreeShape<'_>, limits: &Limits) -> usize {
 ///
 /// Picks the two slots that are closest in size. Any slots between them count as part of the upper
 /// slot.
-fn merge_slots(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+fn merge_slots(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let used = (1..BOTTOM).filter(|&level| !shape.levels[level].is_empty()).count();
     if used <= slots_max(shape, limits) {
         return None;
@@ -129,29 +131,29 @@ fn merge_slots(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
         .filter(|&level| !shape.levels[level].is_empty())
         .flat_map(|level| (level + 1..BOTTOM).map(move |output| (level, output)));
     let (level, output) = groups.max_by(|a, b| gain(a).total_cmp(&gain(b)))?;
-    let slice = best(shape, limits, level..level + 1, output)?;
+    let slice = best_slice(shape, limits, level..level + 1, output)?;
     Some(slice.job(Cause::LevelFull(Level(level as u8))))
 }
 
 /// Merges a slice through all slots into the bottom level if there is too much data above that
 /// level.
-fn merge_to_bottom(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
-    if !is_crowded(shape, limits) {
+fn merge_to_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
+    if !exceeds_space_target(shape, limits) {
         return None;
     }
-    let slice = best(shape, limits, 1..BOTTOM, BOTTOM)?;
+    let slice = best_slice(shape, limits, 1..BOTTOM, BOTTOM)?;
     Some(slice.job(Cause::LevelFull(Level(BOTTOM as u8 - 1))))
 }
 
 /// Returns the slice with the highest gain that starts from adjacent SSTables in one of `levels`
 /// and extends down to `output`.
-fn best<'s, 'a>(
+fn best_slice<'s, 'a>(
     shape: &'s TreeShape<'a>,
-    limits: &Limits,
+    limits: &PickerInputs,
     levels: Range<usize>,
     output: usize,
 ) -> Option<Slice<'s, 'a>> {
-    let room = limits.table_size.saturating_mul(STEP_TABLES);
+    let size_max = limits.table_size.saturating_mul(STEP_TABLES);
     let through = |level: usize, tables: Range<usize>| {
         let slice = Slice::of_run(shape, level, tables, output);
         if output == BOTTOM { slice.with_covered() } else { slice }
@@ -160,12 +162,12 @@ fn best<'s, 'a>(
         .flat_map(|level| (0..shape.levels[level].len()).map(move |at| (level, at)))
         .map(|(level, at)| (level, at, through(level, at..at + 1)))
         .max_by(|a, b| {
-            let fits = |slice: &Slice<'_, '_>| slice.size() <= room;
+            let fits = |slice: &Slice<'_, '_>| slice.size() <= size_max;
             fits(&a.2).cmp(&fits(&b.2)).then(a.2.gain().total_cmp(&b.2.gain()))
         })?;
     // Include neighbours with about the same gain. Each job needlessly rewrites the SSTables that
     // only its ends overlap, so wider jobs waste less.
-    let least = slice.gain() * 0.9;
+    let gain_min = slice.gain() * 0.9;
     let mut tables = at..at + 1;
     loop {
         let left = (tables.start > 0).then(|| tables.start - 1..tables.end);
@@ -173,7 +175,7 @@ fn best<'s, 'a>(
         let wider =
             [left, right].into_iter().flatten().map(|wider| (wider.clone(), through(level, wider)));
         let Some(wider) = wider
-            .filter(|(_, slice)| slice.gain() >= least && slice.size() <= room)
+            .filter(|(_, slice)| slice.gain() >= gain_min && slice.size() <= size_max)
             .max_by(|a, b| a.1.gain().total_cmp(&b.1.gain()))
         else {
             return Some(slice);
@@ -188,11 +190,11 @@ fn best<'s, 'a>(
 /// The part with the higher pressure sets the limit. L0 runs throttle writers from twice [`RUNS`]
 /// and reach the limit at three times [`RUNS`]. The bytes throttle writers from 1.5 times their
 /// target and reach the limit at twice the target.
-pub(super) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
+pub(super) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let (top, slots) = bytes_above(shape);
-    let share = (shape.bytes(BOTTOM) / SPACE).max(limits.memtable_size.saturating_mul(8));
-    let crowd = (top + slots).saturating_sub(share);
+    let share = (shape.bytes(BOTTOM) / SPACE_RATIO).max(limits.memtable_size.saturating_mul(8));
+    let excess = (top + slots).saturating_sub(share);
     // Merging one byte into the bottom level rewrites about 2.5 bytes there.
-    let space = (crowd.saturating_mul(7) / 2, share.saturating_mul(7) / 2);
-    more_pressing(runs_debt(shape.levels[0].len(), top), space)
+    let space = (excess.saturating_mul(7) / 2, share.saturating_mul(7) / 2);
+    combine_debts(runs_debt(shape.levels[0].len(), top), space)
 }

@@ -5,7 +5,7 @@
 
 use super::cuts::OVERLAP_MAX;
 use super::slice::{BOTTOM, KeySpan, Slice, bytes};
-use super::{Cause, Job, Limits, TreeShape};
+use super::{Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 
 /// Background compaction merges small SSTables only if the result is at least this many times as
@@ -14,7 +14,7 @@ use crate::format::table::TableMeta;
 pub(super) const GROWTH: u64 = 8;
 
 /// Like [`GROWTH`], but for a manual compaction, which should leave few SSTables.
-pub(super) const GROWTH_REQUESTED: u64 = 2;
+pub(super) const GROWTH_MANUAL: u64 = 2;
 
 /// Maximum number of SSTables in one job. They are all open at the same time.
 const TABLES_MAX: usize = 64;
@@ -23,7 +23,7 @@ const TABLES_MAX: usize = 64;
 /// size.
 pub(super) fn pick(
     shape: &TreeShape<'_>,
-    limits: &Limits,
+    limits: &PickerInputs,
     growth: u64,
     is_wanted: impl Fn(&TableMeta) -> bool,
 ) -> Option<Job> {
@@ -38,7 +38,7 @@ pub(super) fn pick(
 /// Returns how many SSTables to merge, starting at index `start` of the level.
 fn count(
     shape: &TreeShape<'_>,
-    limits: &Limits,
+    limits: &PickerInputs,
     growth: u64,
     level: usize,
     start: usize,
@@ -64,7 +64,7 @@ fn count(
 
 /// Returns whether one SSTable with the key span of `tables` could later be compacted into the
 /// lower levels at a bounded cost.
-fn fits(shape: &TreeShape<'_>, limits: &Limits, level: usize, tables: &[&TableMeta]) -> bool {
+fn fits(shape: &TreeShape<'_>, limits: &PickerInputs, level: usize, tables: &[&TableMeta]) -> bool {
     let ends = tables.first().into_iter().chain(tables.last()).copied();
     KeySpan::around(ends).is_none_or(|span| {
         let overlap = |below: usize| bytes(&shape.levels[below][shape.overlapping(below, &span)]);

@@ -2,9 +2,9 @@
 //! sizes are derived from the bottom level, so a small store uses only L0 and L6.
 
 use super::slice::{BOTTOM, Slice};
-use super::steps::{RUNS, more_pressing, move_to_bottom, runs_debt};
+use super::steps::{RUNS, combine_debts, move_to_bottom, runs_debt};
 use super::tombstones;
-use super::{Action, Cause, Debt, Job, Limits, TreeShape};
+use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
 /// Size ratio of a level to the one above it.
@@ -13,15 +13,18 @@ const RATIO: u64 = 10;
 /// Target size of the shallowest level in use, in memtables.
 const BASE: u64 = 4;
 
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     move_to_bottom(shape)
-        .or_else(|| runs(shape, limits))
-        .or_else(|| full(shape, limits))
+        .or_else(|| merge_l0(shape, limits))
+        .or_else(|| merge_fullest_level(shape, limits))
         .or_else(|| tombstones::pick(shape, limits))
 }
 
 /// The target size of each level in bytes, and the shallowest level that should be in use.
-pub(super) fn targets(shape: &TreeShape<'_>, limits: &Limits) -> ([u64; Level::COUNT], usize) {
+pub(super) fn targets(
+    shape: &TreeShape<'_>,
+    limits: &PickerInputs,
+) -> ([u64; Level::COUNT], usize) {
     let base_size = limits.memtable_size.saturating_mul(BASE);
     let mut targets = [0; Level::COUNT];
     let mut base = BOTTOM;
@@ -36,20 +39,20 @@ pub(super) fn targets(shape: &TreeShape<'_>, limits: &Limits) -> ([u64; Level::C
 }
 
 /// Merges all of L0 into the shallowest level in use.
-fn runs(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let count = shape.levels[0].len();
     if count < RUNS {
         return None;
     }
     let base = targets(shape, limits).1;
     let output = shape.first_run().map_or(base, |first| first.min(base));
-    let slice = Slice::of_top(shape, (0..count).collect(), output);
+    let slice = Slice::of_l0(shape, (0..count).collect(), output);
     Some(slice.job(Cause::Runs))
 }
 
 /// Merges one SSTable into the next level, from the level that exceeds its target the most. Picks
 /// the SSTable with the least overlap in the next level relative to its own size.
-fn full(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+fn merge_fullest_level(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let targets = targets(shape, limits).0;
     let fullness = |level: usize| shape.bytes(level) as f64 / (targets[level] as f64).max(1.0);
     let over = (1..BOTTOM).filter(|&level| shape.bytes(level) > targets[level]);
@@ -70,11 +73,11 @@ fn full(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
 /// - the L0 runs beyond the number that triggers a compaction;
 /// - the bytes by which levels exceed their targets, plus the data that those bytes will be merged
 ///   with. The limit for the excess is a quarter of the bottom level.
-pub(super) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
+pub(super) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let targets = targets(shape, limits).0;
     let over = |level: usize| shape.bytes(level).saturating_sub(targets[level]);
     let over: u64 = (1..BOTTOM).map(over).sum();
     let share = (shape.bytes(BOTTOM) / 4).max(limits.memtable_size.saturating_mul(8));
     let space = (over.saturating_mul(RATIO), share.saturating_mul(RATIO));
-    more_pressing(runs_debt(shape.levels[0].len(), shape.bytes(0)), space)
+    combine_debts(runs_debt(shape.levels[0].len(), shape.bytes(0)), space)
 }

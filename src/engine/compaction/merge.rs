@@ -63,7 +63,7 @@ impl Source {
     }
 
     /// Reloads the current block if its huge value was released.
-    pub(super) fn take_up(&mut self) -> Result<()> {
+    pub(super) fn reload_value(&mut self) -> Result<()> {
         self.scan.as_mut().map_or(Ok(()), TableScan::take_up)
     }
 

@@ -76,7 +76,7 @@ pub(crate) struct TreeShape<'a> {
 
 /// The settings and state that the picker considers besides the shape of the tree.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct PickerInputs {
     /// Memtable size, in bytes, that triggers a flush.
     pub(crate) memtable_size: u64,
     /// Target size of an output SSTable, in bytes.

@@ -5,25 +5,31 @@
 
 use std::collections::BTreeSet;
 
-use super::range::{self, Wanted};
+use super::range::{self, ManualTarget};
 use super::slice::KeySpan;
-use super::waste::{self, KnownWaste};
-use super::{Debt, Job, Limits, Strategy, TreeShape, deleted, fifo, hybrid, join, leveled, tiered};
+use super::waste::{self, GarbageEstimates};
+use super::{
+    Debt, Job, PickerInputs, Strategy, TreeShape, deleted, fifo, hybrid, join, leveled, tiered,
+};
 use crate::types::{FileNumber, Level};
 
 /// Maximum number of SSTables in one step of the garbage scan.
-const LOOKS: usize = 100;
+const SCAN_TABLES_MAX: usize = 100;
 
 /// What the compaction worker does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Pick {
     Job(Job),
     /// Estimate how much space a compaction of each of these SSTables would free.
-    LookInto(BTreeSet<FileNumber>),
+    EstimateGarbage(BTreeSet<FileNumber>),
 }
 
 /// Returns the most urgent job, or `None` if no job is due.
-pub(crate) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(crate) fn pick(
+    strategy: Strategy,
+    shape: &TreeShape<'_>,
+    limits: &PickerInputs,
+) -> Option<Job> {
     deleted::pick(shape, limits).or_else(|| match strategy {
         Strategy::Hybrid => hybrid::pick(shape, limits),
         Strategy::Leveled => leveled::pick(shape, limits),
@@ -33,17 +39,17 @@ pub(crate) fn pick(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -
 }
 
 /// Picks optional work for when no job is due. This work saves space and files, but is not urgent.
-pub(crate) fn pick_rest(
+pub(crate) fn pick_optional(
     strategy: Strategy,
     shape: &TreeShape<'_>,
-    limits: &Limits,
-    known: &KnownWaste,
+    limits: &PickerInputs,
+    estimates: &GarbageEstimates,
 ) -> Option<Pick> {
     let joined = || join::pick(shape, limits, join::GROWTH, |_| true).map(Pick::Job);
-    let wasted = || waste::pick(shape, limits, known).map(Pick::Job);
-    let unknown = || look_into(waste::unknown(shape, limits, known));
+    let garbage = || waste::pick(shape, limits, estimates).map(Pick::Job);
+    let unknown = || garbage_scan(waste::tables_to_scan(shape, limits, estimates));
     match strategy {
-        Strategy::Hybrid | Strategy::Leveled => joined().or_else(wasted).or_else(unknown),
+        Strategy::Hybrid | Strategy::Leveled => joined().or_else(garbage).or_else(unknown),
         Strategy::SizeTiered => joined(),
         Strategy::Fifo { .. } => None,
     }
@@ -56,18 +62,19 @@ pub(crate) fn pick_rest(
 /// have only newer entries are left alone.
 pub(crate) fn pick_range(
     shape: &TreeShape<'_>,
-    limits: &Limits,
-    known: &KnownWaste,
-    wanted: Wanted<'_>,
+    limits: &PickerInputs,
+    estimates: &GarbageEstimates,
+    target: ManualTarget<'_>,
 ) -> Option<Pick> {
-    let job = deleted::pick(shape, limits).or_else(|| range::pick(shape, limits, known, wanted));
-    let unknown = || waste::unknown_within(shape, known, |table| wanted.concerns(table));
-    job.map(Pick::Job).or_else(|| look_into(unknown()))
+    let job =
+        deleted::pick(shape, limits).or_else(|| range::pick(shape, limits, estimates, target));
+    let unknown = || waste::tables_to_scan_within(shape, estimates, |table| target.includes(table));
+    job.map(Pick::Job).or_else(|| garbage_scan(unknown()))
 }
 
-fn look_into(tables: impl Iterator<Item = FileNumber>) -> Option<Pick> {
-    let tables: BTreeSet<_> = tables.take(LOOKS).collect();
-    (!tables.is_empty()).then_some(Pick::LookInto(tables))
+fn garbage_scan(tables: impl Iterator<Item = FileNumber>) -> Option<Pick> {
+    let tables: BTreeSet<_> = tables.take(SCAN_TABLES_MAX).collect();
+    (!tables.is_empty()).then_some(Pick::EstimateGarbage(tables))
 }
 
 /// Returns whether a flush of the keys `from..=to` should be compressed. Compaction output always
@@ -83,7 +90,7 @@ pub(crate) fn flush_compresses(
     to: &[u8],
 ) -> bool {
     let span = KeySpan { from, to };
-    let is_alone = !shape.levels[0].iter().any(|table| KeySpan::of(table).touches(&span))
+    let is_alone = !shape.levels[0].iter().any(|table| KeySpan::of(table).overlaps(&span))
         && shape.is_clear(1..Level::COUNT, &span);
     match strategy {
         Strategy::Hybrid | Strategy::Leveled => is_alone,
@@ -93,7 +100,7 @@ pub(crate) fn flush_compresses(
 }
 
 /// The compaction debt.
-pub(crate) fn debt(strategy: Strategy, shape: &TreeShape<'_>, limits: &Limits) -> Debt {
+pub(crate) fn debt(strategy: Strategy, shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     match strategy {
         Strategy::Hybrid => hybrid::debt(shape, limits),
         Strategy::Leveled => leveled::debt(shape, limits),

@@ -14,8 +14,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use super::cuts::Cuts;
-use super::drops::{Judge, VersionVerdict};
+use super::cuts::OutputSplitter;
+use super::drops::{RetentionPolicy, VersionVerdict};
 use super::merge::Merge;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -26,7 +26,7 @@ use crate::format::table::TableMeta;
 use crate::table::{Table, TableWriter};
 use crate::types::{SeqNo, ValueKind};
 
-pub use super::drops::Older;
+pub use super::drops::OlderTables;
 
 /// Bytes of input between two calls of `pause`.
 pub(crate) const PAUSE_SIZE: u64 = 256 << 10;
@@ -40,7 +40,7 @@ pub struct MergePlan<'a> {
     /// No reader sees values that expired by this time.
     pub now_ms: u64,
     /// The SSTables that may hold versions older than the inputs.
-    pub older: Older<'a>,
+    pub older: OlderTables<'a>,
     /// Range tombstones, those of the inputs included.
     pub ranges: Option<&'a RangeTombstones>,
     /// All entries deleted by range tombstones up to this sequence number are dropped.
@@ -94,20 +94,20 @@ pub fn run(
 ) -> Result<Merged> {
     let merge = Merge::new(plan.runs)?;
     let mut runner = Runner {
-        judge: Judge::new(plan.snapshots),
+        retention: RetentionPolicy::new(plan.snapshots),
         snapshots: plan.snapshots,
         now_ms: plan.now_ms,
         ranges: plan.ranges,
         is_needed: plan.is_needed,
         applied_upto: plan.applied_upto,
         older: plan.older,
-        cuts: Cuts::new(plan.below, plan.table_size),
+        splitter: OutputSplitter::new(plan.below, plan.table_size),
         user: Vec::new(),
         trailer: Trailer::FIRST,
         writer: None,
         create,
         pause,
-        unpaused: 0,
+        bytes_since_pause: 0,
         merged: Merged::default(),
     };
     runner.run(merge)?;
@@ -115,14 +115,14 @@ pub fn run(
 }
 
 struct Runner<'a> {
-    judge: Judge<'a>,
+    retention: RetentionPolicy<'a>,
     snapshots: &'a [SeqNo],
     now_ms: u64,
     ranges: Option<&'a RangeTombstones>,
     is_needed: &'a dyn Fn(&RangeTombstone) -> bool,
     applied_upto: SeqNo,
-    older: Older<'a>,
-    cuts: Cuts<'a>,
+    older: OlderTables<'a>,
+    splitter: OutputSplitter<'a>,
     /// The last key read. Initially empty, which is less than every other key.
     user: Vec<u8>,
     trailer: Trailer,
@@ -131,7 +131,7 @@ struct Runner<'a> {
     create: &'a mut dyn FnMut() -> Result<TableWriter>,
     pause: &'a mut dyn FnMut(&Merged, &[u8]) -> Result<()>,
     /// Bytes of input since the last pause.
-    unpaused: u64,
+    bytes_since_pause: u64,
     merged: Merged,
 }
 
@@ -140,13 +140,13 @@ impl Runner<'_> {
         while let Some(index) = merge.first() {
             if merge.sources[index].begins_block() {
                 self.count_block(&merge, index)?;
-                merge.sources[index].take_up()?;
-                if self.take_block(&merge, index)? {
+                merge.sources[index].reload_value()?;
+                if self.try_copy_block(&merge, index)? {
                     merge.skip_block(index)?;
                     continue;
                 }
             }
-            self.take_entry(&mut merge, index)?;
+            self.process_entry(&mut merge, index)?;
             merge.next(index)?;
         }
         self.end_key()
@@ -157,23 +157,23 @@ impl Runner<'_> {
         let size = merge.sources[index].scan().map_or(0, |scan| scan.block_bytes());
         self.merged.blocks_in += 1;
         self.merged.bytes_in += size;
-        self.unpaused += size;
-        if self.unpaused >= PAUSE_SIZE {
-            self.unpaused = 0;
+        self.bytes_since_pause += size;
+        if self.bytes_since_pause >= PAUSE_SIZE {
+            self.bytes_since_pause = 0;
             (self.pause)(&self.merged, &self.user)?;
         }
         Ok(())
     }
 
     #[inline]
-    fn take_entry(&mut self, merge: &mut Merge, index: usize) -> Result<()> {
+    fn process_entry(&mut self, merge: &mut Merge, index: usize) -> Result<()> {
         let source = &mut merge.sources[index];
         let trailer = source.trailer();
         match self.user.cmp(&source.user) {
             Ordering::Less => {
                 self.end_key()?;
                 std::mem::swap(&mut self.user, &mut source.user);
-                self.cut()?;
+                self.maybe_split_output()?;
             }
             // Rule 15: within a level, all versions of a key are in one SSTable.
             Ordering::Equal if self.trailer > trailer => {}
@@ -182,7 +182,7 @@ impl Runner<'_> {
         self.trailer = trailer;
         self.merged.entries_in += 1;
         if trailer.kind() == Some(ValueKind::DeleteRange) {
-            return self.take_range(trailer, source.value());
+            return self.process_range_tombstone(trailer, source.value());
         }
         let is_deleted =
             |it: &RangeTombstones| it.bury(&self.user, trailer.seqno(), self.snapshots);
@@ -196,7 +196,7 @@ impl Runner<'_> {
             false => trailer,
         };
         self.merged.expired += u64::from(trailer != self.trailer);
-        match self.judge.judge(trailer) {
+        match self.retention.decide(trailer) {
             VersionVerdict::Keep(held) => {
                 if let Some(tombstone) = held {
                     self.write(tombstone, &[])?;
@@ -216,13 +216,13 @@ impl Runner<'_> {
     }
 
     /// Keeps a range tombstone if an older snapshot exists or it still has something to delete.
-    fn take_range(&mut self, trailer: Trailer, to: &[u8]) -> Result<()> {
+    fn process_range_tombstone(&mut self, trailer: Trailer, to: &[u8]) -> Result<()> {
         let (from, to, seqno) = (self.user.clone(), to.to_vec(), trailer.seqno());
         let tombstone = RangeTombstone { from, to, seqno };
-        let is_seen_through = self.snapshots.first().is_some_and(|oldest| *oldest < seqno);
-        if is_seen_through || (self.is_needed)(&tombstone) {
+        let has_older_snapshot = self.snapshots.first().is_some_and(|oldest| *oldest < seqno);
+        if has_older_snapshot || (self.is_needed)(&tombstone) {
             // The range tombstone also deletes everything that the held tombstone hides.
-            self.merged.dropped_tombstones += u64::from(self.judge.forget_held());
+            self.merged.dropped_tombstones += u64::from(self.retention.drop_held());
             return self.write(trailer, &tombstone.to);
         }
         self.merged.dropped_tombstones += 1;
@@ -232,7 +232,7 @@ impl Runner<'_> {
     /// Called when all versions of the last key have been read.
     #[inline]
     fn end_key(&mut self) -> Result<()> {
-        match self.judge.end_key() {
+        match self.retention.end_key() {
             None => Ok(()),
             // Rule 14: a tombstone is dropped only if nothing older can exist.
             Some(tombstone) if self.older.may_hold(&self.user) => self.write(tombstone, &[]),
@@ -245,14 +245,18 @@ impl Runner<'_> {
 
     /// Ends the output SSTable before the key just read, if that is a good split point.
     #[inline]
-    fn cut(&mut self) -> Result<()> {
+    fn maybe_split_output(&mut self) -> Result<()> {
         let written = self.writer.as_ref().map_or(0, TableWriter::counted_bytes);
-        if self.cuts.end_before(&self.user, written) { self.finish_table() } else { Ok(()) }
+        if self.splitter.should_split_before(&self.user, written) {
+            self.finish_table()
+        } else {
+            Ok(())
+        }
     }
 
     /// Copies the block that source `index` has just entered, if all its entries would be written.
     /// Otherwise does nothing and returns `false`.
-    fn take_block(&mut self, merge: &Merge, index: usize) -> Result<bool> {
+    fn try_copy_block(&mut self, merge: &Merge, index: usize) -> Result<bool> {
         let source = &merge.sources[index];
         let Some(stored) = source.scan().and_then(|scan| scan.stored()) else { return Ok(false) };
         let block = stored.block;
@@ -269,19 +273,19 @@ impl Runner<'_> {
             return Ok(false);
         }
         let written = self.writer.as_ref().map_or(0, TableWriter::counted_bytes);
-        if self.cuts.may_end_up_to(&last_user, written) {
+        if self.splitter.may_split_up_to(&last_user, written) {
             return Ok(false);
         }
         self.end_key()?;
         self.user.clear();
         self.user.extend_from_slice(&source.user);
-        self.cut()?;
+        self.maybe_split_output()?;
         self.merged.entries_in += block.count() as u64;
         self.merged.blocks_copied += u64::from(self.writer()?.add_block(&stored)?);
         self.user = last_user;
         self.trailer = block.trailer(last);
         // More versions of the last key may follow, so pass this one to the retention policy.
-        self.judge.judge(self.trailer);
+        self.retention.decide(self.trailer);
         Ok(true)
     }
 
@@ -348,3 +352,7 @@ fn all_are_kept(block: &Block, now_ms: u64) -> bool {
 
 #[cfg(test)]
 mod tests;
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::OlderTables as Older;

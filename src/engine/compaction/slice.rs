@@ -37,7 +37,7 @@ impl<'a> KeySpan<'a> {
         KeySpan { from: self.from.min(other.from), to: self.to.max(other.to) }
     }
 
-    pub(super) fn touches(&self, other: &KeySpan<'_>) -> bool {
+    pub(super) fn overlaps(&self, other: &KeySpan<'_>) -> bool {
         self.from <= other.to && other.from <= self.to
     }
 
@@ -71,7 +71,7 @@ impl<'a> TreeShape<'a> {
     }
 
     /// Returns the level and index of each SSTable, from L0 down.
-    pub(super) fn places(&self) -> impl Iterator<Item = (usize, usize)> {
+    pub(super) fn positions(&self) -> impl Iterator<Item = (usize, usize)> {
         self.levels
             .iter()
             .enumerate()
@@ -89,7 +89,7 @@ impl<'a> TreeShape<'a> {
         let mut taken: Vec<usize> = Vec::new();
         for (index, table) in self.levels[0].iter().enumerate() {
             let span = KeySpan::of(table);
-            let overlaps = |&newer: &usize| KeySpan::of(self.levels[0][newer]).touches(&span);
+            let overlaps = |&newer: &usize| KeySpan::of(self.levels[0][newer]).overlaps(&span);
             if is_seed(table) || taken.iter().any(overlaps) {
                 taken.push(index);
             }
@@ -112,12 +112,8 @@ pub(super) struct Slice<'s, 'a> {
 impl<'s, 'a> Slice<'s, 'a> {
     /// Creates a slice from these L0 SSTables and everything that they overlap below. `top` must
     /// already include every older L0 SSTable that overlaps them.
-    pub(super) fn of_top(
-        shape: &'s TreeShape<'a>,
-        top: Vec<usize>,
-        output: usize,
-    ) -> Slice<'s, 'a> {
-        Slice { shape, top, ranges: Default::default(), output }.closed()
+    pub(super) fn of_l0(shape: &'s TreeShape<'a>, top: Vec<usize>, output: usize) -> Slice<'s, 'a> {
+        Slice { shape, top, ranges: Default::default(), output }.expanded()
     }
 
     /// Creates a slice from these adjacent SSTables of a level below L0 and everything that they
@@ -130,7 +126,7 @@ impl<'s, 'a> Slice<'s, 'a> {
     ) -> Slice<'s, 'a> {
         let mut ranges: [Range<usize>; Level::COUNT] = Default::default();
         ranges[level] = tables;
-        Slice { shape, top: Vec::new(), ranges, output }.closed()
+        Slice { shape, top: Vec::new(), ranges, output }.expanded()
     }
 
     /// Creates a slice from one SSTable and everything that must be merged into the bottom level
@@ -140,10 +136,10 @@ impl<'s, 'a> Slice<'s, 'a> {
             return Slice::of_run(shape, level, at..at + 1, BOTTOM);
         }
         let number = shape.levels[0][at].number;
-        Slice::of_top(shape, shape.with_older(|other| other.number == number), BOTTOM)
+        Slice::of_l0(shape, shape.with_older(|other| other.number == number), BOTTOM)
     }
 
-    fn closed(mut self) -> Slice<'s, 'a> {
+    fn expanded(mut self) -> Slice<'s, 'a> {
         let mut span = KeySpan::around(self.top.iter().map(|&index| self.shape.levels[0][index]));
         for level in 1..=self.output {
             if let Some(span) = &span {

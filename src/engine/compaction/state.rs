@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::range::Wanted;
-use super::waste::KnownWaste;
+use super::range::ManualTarget;
+use super::waste::GarbageEstimates;
 use crate::types::{Level, SeqNo};
 
 /// The state of a store's compactions.
@@ -27,10 +27,10 @@ pub(crate) struct Compactions {
 
 #[derive(Debug, Default)]
 pub(crate) struct CompactionState {
-    pub(crate) manual: VecDeque<Arc<Manual>>,
+    pub(crate) manual: VecDeque<Arc<ManualCompaction>>,
     pub(crate) running: Option<JobRange>,
     /// The number of [`CompactionPause`] guards, which keep the next job from starting.
-    pub(crate) held: u32,
+    pub(crate) pauses: u32,
     /// Whether no job was due at the last check and the tree has not changed since.
     pub(crate) up_to_date: bool,
     /// The number of consecutive failed jobs. `retry_at_us` is the earliest time for the next
@@ -43,17 +43,17 @@ pub(crate) struct CompactionState {
     /// the jobs that are due would take too long.
     pub(crate) size_max: Option<u64>,
     /// Whether an optional job has run while a caller may have been waiting for the worker.
-    pub(crate) has_tidied: bool,
+    pub(crate) ran_optional_job: bool,
     /// The time from which the store counts as idle, unless another flush comes first. `None`
     /// before the first flush.
-    pub(crate) rests_us: Option<u64>,
+    pub(crate) idle_from_us: Option<u64>,
     /// The space that compacting each scanned SSTable would free.
-    pub(crate) known: KnownWaste,
+    pub(crate) garbage_estimates: GarbageEstimates,
 }
 
 /// A queued request to compact a key range into one run.
 #[derive(Debug)]
-pub(crate) struct Manual {
+pub(crate) struct ManualCompaction {
     pub(crate) from: Option<Vec<u8>>,
     pub(crate) to: Option<Vec<u8>>,
     pub(crate) upto: SeqNo,
@@ -62,9 +62,9 @@ pub(crate) struct Manual {
     pub(crate) done: AtomicBool,
 }
 
-impl Manual {
-    pub(crate) fn wanted(&self) -> Wanted<'_> {
-        Wanted { from: self.from.as_deref(), to: self.to.as_deref(), upto: self.upto }
+impl ManualCompaction {
+    pub(crate) fn target(&self) -> ManualTarget<'_> {
+        ManualTarget { from: self.from.as_deref(), to: self.to.as_deref(), upto: self.upto }
     }
 }
 
@@ -84,7 +84,7 @@ pub(crate) struct CompactionPause<'a>(&'a Compactions);
 
 impl Drop for CompactionPause<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().held -= 1;
+        self.0.state.lock().pauses -= 1;
     }
 }
 
@@ -105,8 +105,8 @@ impl Compactions {
 
     /// Keeps new jobs from starting while the guard lives, so that the caller can change the tree.
     /// A running job continues.
-    pub(crate) fn hold(&self) -> CompactionPause<'_> {
-        self.state.lock().held += 1;
+    pub(crate) fn pause(&self) -> CompactionPause<'_> {
+        self.state.lock().pauses += 1;
         CompactionPause(self)
     }
 

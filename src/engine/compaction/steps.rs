@@ -2,7 +2,7 @@
 //! job, and debt arithmetic.
 
 use super::slice::{BOTTOM, KeySpan, Slice};
-use super::{Action, Cause, Debt, Job, Limits, TreeShape};
+use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
@@ -11,7 +11,7 @@ pub(super) const RUNS: usize = 4;
 
 /// L0 is merged directly into the bottom level if that rewrites at most this many bytes for each
 /// byte moved down. Small stores therefore need no slots.
-const DIRECT: f64 = 4.0;
+const DIRECT_RATIO_MAX: f64 = 4.0;
 
 /// Size limit for a compaction that could also be split into steps, as a number of output SSTables.
 pub(super) const JOB_TABLES: u64 = 16;
@@ -20,11 +20,11 @@ pub(super) const JOB_TABLES: u64 = 16;
 pub(super) const STEP_TABLES: u64 = 8;
 
 /// Estimates the size of these SSTables at the compression ratio of the bottom level.
-pub(super) fn compressed<'a>(
+pub(super) fn compressed_size<'a>(
     shape: &TreeShape<'a>,
     tables: impl Iterator<Item = &'a TableMeta>,
 ) -> u64 {
-    let scale = density(shape).unwrap_or(f64::MAX);
+    let scale = compression_ratio(shape).unwrap_or(f64::MAX);
     tables.map(|table| ((table.raw_bytes as f64 * scale) as u64).min(table.size)).sum()
 }
 
@@ -39,8 +39,8 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
         let span = KeySpan::of(table);
         let older = &shape.levels[0][at + 1..];
         if table.tombstones == 0
-            && is_dense(shape, table.size, table.raw_bytes)
-            && !older.iter().any(|older| KeySpan::of(older).touches(&span))
+            && is_well_compressed(shape, table.size, table.raw_bytes)
+            && !older.iter().any(|older| KeySpan::of(older).overlaps(&span))
             && shape.is_clear(1..Level::COUNT, &span)
         {
             inputs.push((Level(0), table.number));
@@ -60,32 +60,32 @@ pub(super) fn move_to_bottom(shape: &TreeShape<'_>) -> Option<Job> {
 }
 
 /// Returns whether an L0 SSTable is about as well compressed as the bottom level.
-fn is_dense(shape: &TreeShape<'_>, size: u64, raw: u64) -> bool {
-    match density(shape) {
+fn is_well_compressed(shape: &TreeShape<'_>, size: u64, raw: u64) -> bool {
+    match compression_ratio(shape) {
         Some(bottom) => size as f64 <= raw as f64 * bottom * 1.2,
         None => size as f64 <= raw as f64 * 0.9,
     }
 }
 
 /// Returns the file bytes per byte of keys and values in the bottom level.
-fn density(shape: &TreeShape<'_>) -> Option<f64> {
+fn compression_ratio(shape: &TreeShape<'_>) -> Option<f64> {
     let raw: u64 = shape.levels[BOTTOM].iter().map(|table| table.raw_bytes).sum();
     (raw > 0).then(|| shape.bytes(BOTTOM) as f64 / raw as f64)
 }
 
 /// Returns the slice that compacts these L0 SSTables. Its output is the bottom level if that is
 /// cheap. Otherwise it is a free slot, so no other SSTables are rewritten.
-pub(super) fn top_slice<'s, 'a>(
+pub(super) fn l0_slice<'s, 'a>(
     shape: &'s TreeShape<'a>,
-    limits: &Limits,
+    limits: &PickerInputs,
     top: Vec<usize>,
 ) -> Slice<'s, 'a> {
-    let through = Slice::of_top(shape, top.clone(), BOTTOM);
-    let down = compressed(shape, through.above()) as f64;
+    let through = Slice::of_l0(shape, top.clone(), BOTTOM);
+    let down = compressed_size(shape, through.above()) as f64;
     let bounded = through.bytes_below() <= limits.table_size.saturating_mul(JOB_TABLES);
-    let direct = through.bytes_below() as f64 <= down * DIRECT && bounded;
+    let direct = through.bytes_below() as f64 <= down * DIRECT_RATIO_MAX && bounded;
     match shape.first_run() {
-        Some(first) if !direct => Slice::of_top(shape, top, (first - 1).max(1)),
+        Some(first) if !direct => Slice::of_l0(shape, top, (first - 1).max(1)),
         _ => through,
     }
 }
@@ -98,7 +98,7 @@ pub(super) fn runs_debt(count: usize, size: u64) -> (u64, u64) {
 
 /// Adds two debts, each given as (bytes, limit). The result has the higher of their two ratios of
 /// bytes to limit.
-pub(super) fn more_pressing(a: (u64, u64), b: (u64, u64)) -> Debt {
+pub(super) fn combine_debts(a: (u64, u64), b: (u64, u64)) -> Debt {
     let weight = |(bytes, limit): (u64, u64)| bytes as f64 / (limit as f64).max(1.0);
     let bytes = a.0.saturating_add(b.0);
     let most = weight(a).max(weight(b));

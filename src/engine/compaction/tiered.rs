@@ -5,24 +5,24 @@
 //! job. A store therefore has about one run per GiB, plus a few smaller runs.
 
 use super::slice::bytes;
-use super::steps::{RUNS, more_pressing, runs_debt};
-use super::{Action, Cause, Debt, Job, Limits, TreeShape};
+use super::steps::{RUNS, combine_debts, runs_debt};
+use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
 /// Runs are similar if the largest is at most this many times as large as the smallest.
-const SIMILAR: u64 = 2;
+const SIZE_RATIO_MAX: u64 = 2;
 
 /// Maximum size of a run, in bytes.
 const RUN_SIZE_MAX: u64 = 1 << 30;
 
 /// Merges the newest four adjacent runs of similar size.
-pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     merge_similar(shape, limits.memtable_size / 4, RUN_SIZE_MAX)
 }
 
 /// Picks an intra-L0 compaction of at most `size_max` bytes, for use with any strategy. It keeps
 /// new SSTables from piling up while the jobs that are due are too large to run.
-pub(crate) fn pick_little(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
+pub(crate) fn pick_small(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
     merge_similar(shape, size_max / 16, size_max)
 }
 
@@ -33,7 +33,7 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
     let four = runs.windows(RUNS).find(|four| {
         let sizes = four.iter().map(|table| table.size.max(small));
         let (min, max) = (sizes.clone().min(), sizes.max());
-        let similar = max.unwrap_or(0) <= min.unwrap_or(0).saturating_mul(SIMILAR);
+        let similar = max.unwrap_or(0) <= min.unwrap_or(0).saturating_mul(SIZE_RATIO_MAX);
         similar && bytes(four) <= size_max
     })?;
     Some(Job {
@@ -45,8 +45,8 @@ fn merge_similar(shape: &TreeShape<'_>, small: u64, size_max: u64) -> Option<Job
 }
 
 /// Returns the compaction debt: the flush-sized runs beyond the number that triggers a compaction.
-pub(crate) fn debt(shape: &TreeShape<'_>, limits: &Limits) -> Debt {
-    let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIMILAR);
+pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
+    let is_small = |size: u64| size <= limits.memtable_size.saturating_mul(SIZE_RATIO_MAX);
     let sizes = shape.levels[0].iter().map(|table| table.size).filter(|size| is_small(*size));
-    more_pressing(runs_debt(sizes.clone().count(), sizes.sum()), (0, 1))
+    combine_debts(runs_debt(sizes.clone().count(), sizes.sum()), (0, 1))
 }

@@ -10,16 +10,16 @@
 use std::collections::BTreeMap;
 
 use super::slice::{BOTTOM, Slice};
-use super::tombstones::{ENTRIES, is_free};
-use super::{Cause, Job, Limits, TreeShape};
+use super::tombstones::{REWRITE_RATIO_MAX, predates_snapshots};
+use super::{Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, SeqNo};
 
 /// The garbage that a scan found in one SSTable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TableWaste {
+pub(crate) struct TableGarbage {
     /// A lower bound on the number of entries shadowed by a newer version of the same key.
-    pub(crate) older: u64,
+    pub(crate) shadowed: u64,
     /// Bytes deleted by range tombstones.
     pub(crate) deleted: u64,
     /// The sequence number of the newest range tombstone that the scan considered.
@@ -27,62 +27,73 @@ pub(crate) struct TableWaste {
 }
 
 /// The garbage estimates of the SSTables that have been scanned.
-pub(crate) type KnownWaste = BTreeMap<FileNumber, TableWaste>;
+pub(crate) type GarbageEstimates = BTreeMap<FileNumber, TableGarbage>;
 
 /// Merges an SSTable into the bottom level, or rewrites it there, if the job frees at least a
 /// quarter of the bytes that it reads.
-pub(crate) fn pick(shape: &TreeShape<'_>, limits: &Limits, known: &KnownWaste) -> Option<Job> {
-    let wasted = |table: &TableMeta| {
-        let older = u128::from(table.size) * u128::from(older(table, limits, known));
-        let deleted = known.get(&table.number).map_or(0, |found| found.deleted);
+pub(crate) fn pick(
+    shape: &TreeShape<'_>,
+    limits: &PickerInputs,
+    estimates: &GarbageEstimates,
+) -> Option<Job> {
+    let garbage_bytes = |table: &TableMeta| {
+        let older =
+            u128::from(table.size) * u128::from(shadowed_versions(table, limits, estimates));
+        let deleted = estimates.get(&table.number).map_or(0, |estimate| estimate.deleted);
         deleted + (older / u128::from(table.entries.max(1))) as u64
     };
-    let wasteful = shape.places().filter(|&(level, at)| wasted(shape.levels[level][at]) > 0);
-    let mut slices = wasteful.map(|(level, at)| Slice::to_bottom(shape, level, at));
+    let candidates =
+        shape.positions().filter(|&(level, at)| garbage_bytes(shape.levels[level][at]) > 0);
+    let mut slices = candidates.map(|(level, at)| Slice::to_bottom(shape, level, at));
     let slice = slices.find(|slice| {
-        let freed: u64 = slice.above().chain(slice.below()).map(wasted).sum();
-        freed.saturating_mul(ENTRIES) >= slice.size()
+        let freed: u64 = slice.above().chain(slice.below()).map(garbage_bytes).sum();
+        freed.saturating_mul(REWRITE_RATIO_MAX) >= slice.size()
     });
     Some(slice?.job(Cause::Deleted))
 }
 
 /// Returns the number of shadowed versions that a compaction of this SSTable is known to drop.
-pub(crate) fn older(table: &TableMeta, limits: &Limits, known: &KnownWaste) -> u64 {
-    let found = known.get(&table.number).filter(|_| is_free(table, limits.oldest_snapshot));
-    found.map_or(0, |found| found.older)
+pub(crate) fn shadowed_versions(
+    table: &TableMeta,
+    limits: &PickerInputs,
+    estimates: &GarbageEstimates,
+) -> u64 {
+    let estimate =
+        estimates.get(&table.number).filter(|_| predates_snapshots(table, limits.oldest_snapshot));
+    estimate.map_or(0, |estimate| estimate.shadowed)
 }
 
 /// Returns the SSTables whose garbage estimate is missing or out of date.
-pub(crate) fn unknown(
+pub(crate) fn tables_to_scan(
     shape: &TreeShape<'_>,
-    limits: &Limits,
-    known: &KnownWaste,
+    limits: &PickerInputs,
+    estimates: &GarbageEstimates,
 ) -> impl Iterator<Item = FileNumber> {
-    let is_unknown = move |table: &&&TableMeta| {
-        let found = known.get(&table.number);
-        found.is_none() && may_have_older(table)
+    let needs_scan = move |table: &&&TableMeta| {
+        let estimate = estimates.get(&table.number);
+        estimate.is_none() && may_have_shadowed(table)
             || newest_range(shape, limits, table)
-                .is_some_and(|newest| found.is_none_or(|found| found.ranges_upto < newest))
+                .is_some_and(|newest| estimate.is_none_or(|estimate| estimate.ranges_upto < newest))
     };
-    shape.levels.iter().flatten().filter(is_unknown).map(|table| table.number)
+    shape.levels.iter().flatten().filter(needs_scan).map(|table| table.number)
 }
 
 /// Returns the SSTables that must be scanned for shadowed versions before a manual compaction is
 /// complete.
-pub(super) fn unknown_within(
+pub(super) fn tables_to_scan_within(
     shape: &TreeShape<'_>,
-    known: &KnownWaste,
-    concerns: impl Fn(&TableMeta) -> bool,
+    estimates: &GarbageEstimates,
+    is_included: impl Fn(&TableMeta) -> bool,
 ) -> impl Iterator<Item = FileNumber> {
-    let is_unknown = move |table: &&&TableMeta| {
-        concerns(table) && may_have_older(table) && !known.contains_key(&table.number)
+    let needs_scan = move |table: &&&TableMeta| {
+        is_included(table) && may_have_shadowed(table) && !estimates.contains_key(&table.number)
     };
-    shape.levels[BOTTOM].iter().filter(is_unknown).map(|table| table.number)
+    shape.levels[BOTTOM].iter().filter(needs_scan).map(|table| table.number)
 }
 
 /// Returns whether the SSTable may have two versions of a key, which requires two different
 /// sequence numbers.
-fn may_have_older(table: &TableMeta) -> bool {
+fn may_have_shadowed(table: &TableMeta) -> bool {
     table.min_seqno < table.max_seqno
 }
 
@@ -90,7 +101,7 @@ fn may_have_older(table: &TableMeta) -> bool {
 /// apply, if any.
 pub(crate) fn newest_range(
     shape: &TreeShape<'_>,
-    limits: &Limits,
+    limits: &PickerInputs,
     table: &TableMeta,
 ) -> Option<SeqNo> {
     let (smallest, largest) = (&table.smallest.user, &table.largest.user);

@@ -23,7 +23,7 @@ use crate::engine::open::read_only::DurableTables;
 use crate::engine::read::clock::ReadPoint;
 use crate::engine::read::iter::Iter;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::write::bell::{Bell, NextWrite};
+use crate::engine::write::bell::{NextWrite, WriteNotifier};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
 use crate::format::frame::{BatchPayload, FrameKind};
@@ -32,16 +32,16 @@ use crate::format::names;
 use crate::format::table::TableMeta;
 use crate::table::{Table, TableIter};
 use crate::types::{FileId, FileNumber, SeqNo};
-use durable::{DurablePast, replaced, too_old};
-use frames::{FollowedDir, FrameTail, Trail};
+use durable::{DurableHistory, replaced, too_old};
+use frames::{FeedDir, FrameTail, Trail};
 
 pub use position::ChangePosition;
 
 /// Data from SSTables is emitted in chunks of about this many bytes.
-const PIECE_SIZE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
 
 /// The interval at which a consumer polls for another process's writes, in microseconds.
-const PAUSE_US: u64 = 10_000;
+const POLL_INTERVAL_US: u64 = 10_000;
 
 /// How many times [`Db::position`] retries because a flush removed the WAL that it was reading.
 const POSITION_ATTEMPTS_MAX: usize = 20;
@@ -83,27 +83,27 @@ pub struct Change {
 /// # Ok(()) }
 /// ```
 pub struct Changes {
-    dir: FollowedDir,
+    dir: FeedDir,
     /// The writer's notifier, if the writer is in this process.
-    bell: Option<Arc<Bell>>,
-    past: DurablePast,
+    notifier: Option<Arc<WriteNotifier>>,
+    durable: DurableHistory,
     log: FrameTail,
     /// The position after the last emitted change. While `chunks` is set, the position after the
     /// last chunk.
     at: ChangePosition,
-    pieces: Option<TablePieces>,
+    chunks: Option<TableChunks>,
     failure: Option<Error>,
     /// A batch of more bytes than this is not read. Its size is stored in `oversized_batch_size`
     /// instead.
-    pub(crate) room: usize,
-    pub(crate) wanted: usize,
+    pub(crate) batch_size_max: usize,
+    pub(crate) oversized_batch_size: usize,
     /// Whether the feed has stopped at a batch that is not known to be durable yet.
     #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "the tools ask a server to sync"))]
     pub(crate) awaits_sync: bool,
 }
 
 /// SSTable data that is being emitted in chunks.
-enum TablePieces {
+enum TableChunks {
     Store(Box<Iter>),
     /// The iterator of the current SSTable, and the remaining SSTables in reverse order.
     Ingest(Option<Box<TableIter>>, Vec<TableMeta>),
@@ -123,7 +123,7 @@ impl Db {
     /// this store's history: resync with [`Db::changes`]. Also [`Error::Io`] and
     /// [`Error::Corruption`].
     pub fn changes_since(&self, position: ChangePosition) -> Result<Changes> {
-        self.follow(position, Default::default())
+        self.open_feed(position, Default::default())
     }
 
     /// Returns a feed that rebuilds this store from an empty one. It first emits the contents of
@@ -133,9 +133,9 @@ impl Db {
     /// # Errors
     /// As [`Db::changes_since`].
     pub fn changes(&self) -> Result<Changes> {
-        let (mut changes, tables) = self.follow_tables()?;
+        let (mut changes, tables) = self.open_feed_after_tables()?;
         let (memtable, seqno) = (Memtable::new().0, tables.seqno);
-        let view = SuperVersion {
+        let superversion = SuperVersion {
             memtable,
             immutables: Vec::new(),
             version: tables.version,
@@ -144,8 +144,8 @@ impl Db {
         // Include expired values: the store's time is an ordinary write, and may not be durable
         // yet.
         let at = ReadPoint { seqno, now_ms: 0 };
-        let pairs = Iter::of(&self.reader, Arc::new(view), at, KeyBounds::everything());
-        changes.pieces = Some(TablePieces::Store(Box::new(pairs)));
+        let pairs = Iter::of(&self.reader, Arc::new(superversion), at, KeyBounds::everything());
+        changes.chunks = Some(TableChunks::Store(Box::new(pairs)));
         Ok(changes)
     }
 
@@ -156,10 +156,10 @@ impl Db {
     /// As [`Db::changes_since`].
     pub fn position(&self) -> Result<ChangePosition> {
         let read = || {
-            let (mut changes, tables) = self.follow_tables()?;
+            let (mut changes, tables) = self.open_feed_after_tables()?;
             // Stop at the last write that existed at the start: the feed may never catch up with a
             // fast writer.
-            while changes.at.seqno < tables.written && changes.step()?.is_some() {}
+            while changes.at.seqno < tables.written && changes.next_batch()?.is_some() {}
             Ok(changes.at)
         };
         // If no WALs are retained, a flush may remove a WAL while it is being read.
@@ -168,7 +168,7 @@ impl Db {
     }
 
     /// Opens a feed that starts after the last write in the SSTables.
-    fn follow_tables(&self) -> Result<(Changes, DurableTables)> {
+    fn open_feed_after_tables(&self) -> Result<(Changes, DurableTables)> {
         let tables = match &self.writer {
             Some(writer) => {
                 writer.check_process()?;
@@ -187,9 +187,9 @@ impl Db {
         let (seqno, log) = (tables.seqno, tables.log);
         let history = log.id.0 ^ self.reader.files.store.0 ^ seqno.0;
         let position = ChangePosition { seqno, log: log.number, history, trail: Trail::default() };
-        let mut changes = self.follow(position, tables.manifest)?;
+        let mut changes = self.open_feed(position, tables.manifest)?;
         let ingest = changes
-            .past
+            .durable
             .ingests
             .iter()
             .map(|it| it.id)
@@ -200,23 +200,34 @@ impl Db {
 
     /// Opens a feed at position `at`. `manifest` is the file and offset up to which the manifest is
     /// known to be durable.
-    fn follow(&self, at: ChangePosition, manifest: (FileNumber, u64)) -> Result<Changes> {
+    fn open_feed(&self, at: ChangePosition, manifest: (FileNumber, u64)) -> Result<Changes> {
         self.reader.check_process()?;
         if self.reader.has_plain_keys {
             return Err(Error::Outdated { path: self.reader.files.dir.clone() });
         }
-        let bell = self.writer.as_ref().map(|writer| Arc::clone(&writer.bell));
-        let by_path = bell.is_none().then(|| Arc::clone(&self.reader.options.vfs));
-        let dir = FollowedDir { files: Arc::clone(&self.reader.files), by_path };
-        let mut past = DurablePast::from(&dir, at.log, at.trail.last)?;
-        past.promised(&dir, None, manifest)?;
+        let notifier = self.writer.as_ref().map(|writer| Arc::clone(&writer.notifier));
+        let by_path = notifier.is_none().then(|| Arc::clone(&self.reader.options.vfs));
+        let dir = FeedDir { files: Arc::clone(&self.reader.files), by_path };
+        let mut durable = DurableHistory::open(&dir, at.log, at.trail.last)?;
+        durable.record_promises(&dir, None, manifest)?;
         let log = dir.log(at.log)?;
-        let (pieces, failure, room, wanted, awaits_sync) = (None, None, usize::MAX, 0, false);
-        let mut changes =
-            Changes { dir, bell, past, log, at, pieces, failure, room, wanted, awaits_sync };
-        changes.ask_writer()?;
-        while let Some(error) = changes.doubt_position()? {
-            if !changes.past.look_ahead(&changes.dir)? {
+        let (chunks, failure, batch_size_max, oversized_batch_size, awaits_sync) =
+            (None, None, usize::MAX, 0, false);
+        let mut changes = Changes {
+            dir,
+            notifier,
+            durable,
+            log,
+            at,
+            chunks,
+            failure,
+            batch_size_max,
+            oversized_batch_size,
+            awaits_sync,
+        };
+        changes.load_writer_offsets()?;
+        while let Some(error) = changes.validate_position()? {
+            if !changes.durable.read_next_mark(&changes.dir)? {
                 return Err(error);
             }
         }
@@ -230,7 +241,7 @@ impl Changes {
     /// and a later position stays valid for longer.
     #[must_use]
     pub fn reached(&self) -> Option<ChangePosition> {
-        (self.pieces.is_none() && self.failure.is_none()).then_some(self.at)
+        (self.chunks.is_none() && self.failure.is_none()).then_some(self.at)
     }
 
     /// Returns the next change, or `None` if none arrives within `timeout`. A writing handle wakes
@@ -249,59 +260,59 @@ impl Changes {
             if let Some(change) = self.next() {
                 return change.map(Some);
             }
-            let left =
+            let remaining =
                 timeout.saturating_sub(Duration::from_micros(runtime.monotonic_us() - began_us));
             match next {
                 _ if is_closed => return Err(Error::Closed),
-                _ if left.is_zero() => return Ok(None),
-                Some(next) if !next.wait(left) => return Ok(None),
+                _ if remaining.is_zero() => return Ok(None),
+                Some(next) if !next.wait(remaining) => return Ok(None),
                 Some(_) => {}
-                None => runtime.sleep_us(PAUSE_US),
+                None => runtime.sleep_us(POLL_INTERVAL_US),
             }
         }
     }
 
     pub(crate) fn next_write(&self) -> Option<NextWrite> {
-        self.bell.as_ref().map(Bell::listen)
+        self.notifier.as_ref().map(WriteNotifier::subscribe)
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.bell.as_ref().is_some_and(|bell| bell.is_closed())
+        self.notifier.as_ref().is_some_and(|notifier| notifier.is_closed())
     }
 
     /// Checks the position against the history read so far, and returns the error if it does not
     /// match. If it matches, the WAL reader is left at that position.
-    fn doubt_position(&mut self) -> Result<Option<Error>> {
+    fn validate_position(&mut self) -> Result<Option<Error>> {
         let ChangePosition { seqno, log, history, trail } = self.at;
-        let Some(fate) = self.past.history.logs.get(&log) else {
+        let Some(log_state) = self.durable.history.logs.get(&log) else {
             let is_forgotten =
-                self.past.history.logs.keys().next().is_some_and(|oldest| log < *oldest);
+                self.durable.history.logs.keys().next().is_some_and(|oldest| log < *oldest);
             return Ok(Some(if is_forgotten { too_old() } else { replaced() }));
         };
         let is_found = match (trail.last, trail.checksum) {
-            _ if history != self.history(fate.id, seqno) => return Ok(Some(replaced())),
+            _ if history != self.history_id(log_state.id, seqno) => return Ok(Some(replaced())),
             (0, 0) => true,
             (0, checksum) => self
-                .past
+                .durable
                 .ingests
                 .iter()
                 .any(|it| (it.id.seqno, it.id.checksum) == (seqno, checksum)),
-            _ => self.log.find(trail)?,
+            _ => self.log.seek_past(trail)?,
         };
         // The position's batch was removed with its WAL, or was never synced there. That is
         // harmless if no write followed it in that WAL.
-        let may_be_gone = trail.last > 0 && !is_found && fate.dropped_at.is_some();
+        let may_be_gone = trail.last > 0 && !is_found && log_state.dropped_at.is_some();
         let is_gone = may_be_gone
             && (self.log.file.is_none()
-                || fate.end.is_none() && self.dir.log(log)?.breaks_off_by(trail.last)?);
-        Ok(match fate.dropped_at.filter(|_| is_gone) {
+                || log_state.end.is_none() && self.dir.log(log)?.is_truncated_by(trail.last)?);
+        Ok(match log_state.dropped_at.filter(|_| is_gone) {
             Some(flushed) if seqno < flushed => Some(too_old()),
             flushed if is_found || flushed == Some(seqno) => None,
             _ => Some(replaced()),
         })
     }
 
-    fn history(&self, log: FileId, seqno: SeqNo) -> u64 {
+    fn history_id(&self, log: FileId, seqno: SeqNo) -> u64 {
         log.0 ^ self.dir.files.store.0 ^ seqno.0
     }
 
@@ -309,101 +320,101 @@ impl Changes {
         self.at = ChangePosition {
             seqno,
             log: self.log.number,
-            history: self.history(log, seqno),
+            history: self.history_id(log, seqno),
             trail,
         };
     }
 
     /// Takes the synced offsets from a writer in this process. They include syncs that have no sync
     /// mark yet.
-    fn ask_writer(&mut self) -> Result<()> {
-        if self.bell.is_none() {
+    fn load_writer_offsets(&mut self) -> Result<()> {
+        if self.notifier.is_none() {
             return Ok(());
         }
         let log = *self.dir.files.promises.log.lock();
         let manifest = *self.dir.files.promises.manifest.lock();
-        self.past.promised(&self.dir, log, manifest)
+        self.durable.record_promises(&self.dir, log, manifest)
     }
 
     /// Reads the next batch and advances past it. Returns an empty batch for an ingest, whose
     /// chunks follow.
-    fn step(&mut self) -> Result<Option<WriteBatch>> {
-        (self.awaits_sync, self.wanted) = (false, 0);
-        self.ask_writer()?;
+    fn next_batch(&mut self) -> Result<Option<WriteBatch>> {
+        (self.awaits_sync, self.oversized_batch_size) = (false, 0);
+        self.load_writer_offsets()?;
         loop {
-            if let Some(batch) = self.read_known()? {
+            if let Some(batch) = self.next_durable_batch()? {
                 self.awaits_sync = false;
                 return Ok(Some(batch));
             }
-            if self.wanted > 0 {
+            if self.oversized_batch_size > 0 {
                 return Ok(None);
             }
-            if self.past.look_ahead(&self.dir)? {
+            if self.durable.read_next_mark(&self.dir)? {
                 continue;
             }
-            if self.bell.is_some() {
+            if self.notifier.is_some() {
                 return Ok(None);
             }
-            if self.past.open_again(&self.dir)? {
-                if self.log.number == self.past.ahead.number {
-                    self.log.file.clone_from(&self.past.ahead.file);
+            if self.durable.reopen_newest(&self.dir)? {
+                if self.log.number == self.durable.ahead.number {
+                    self.log.file.clone_from(&self.durable.ahead.file);
                 }
                 // The file may have been replaced by a copy, which may have grown since.
-                if self.past.ahead.head()?.is_some() && self.past.look_ahead(&self.dir)? {
+                if self.durable.ahead.head()?.is_some() && self.durable.read_next_mark(&self.dir)? {
                     continue;
                 }
                 return Ok(None);
             }
             // The WAL is gone. That is fine only if it has just been flushed and removed.
-            if !self.past.look_ahead(&self.dir)? {
+            if !self.durable.read_next_mark(&self.dir)? {
                 return Err(replaced());
             }
         }
     }
 
     /// Like `next_batch`, but reads only as far as the WALs are already known to be durable.
-    fn read_known(&mut self) -> Result<Option<WriteBatch>> {
-        let visible = self.bell.as_ref().map_or(SeqNo::MAX, |bell| bell.visible());
+    fn next_durable_batch(&mut self) -> Result<Option<WriteBatch>> {
+        let visible = self.notifier.as_ref().map_or(SeqNo::MAX, |notifier| notifier.visible());
         // A write can be durable a moment before it is visible.
         let is_visible = self.at.seqno < visible;
         loop {
             let (log, offset, seqno) = (self.log.number, self.log.offset, self.at.seqno);
-            let fate = *self.past.history.logs.get(&log).ok_or_else(too_old)?;
-            while self.past.ingests.pop_front_if(|it| it.id.seqno <= seqno).is_some() {}
-            if !is_visible && !self.past.ingests.is_empty() {
+            let log_state = *self.durable.history.logs.get(&log).ok_or_else(too_old)?;
+            while self.durable.ingests.pop_front_if(|it| it.id.seqno <= seqno).is_some() {}
+            if !is_visible && !self.durable.ingests.is_empty() {
                 break;
             }
-            if let Some(mut ingest) = self.past.ingests.pop_front_if(|it| it.id.log <= log) {
+            if let Some(mut ingest) = self.durable.ingests.pop_front_if(|it| it.id.log <= log) {
                 if ingest.after != Some(seqno) {
                     return Err(too_old());
                 }
                 ingest.tables.reverse();
-                self.pieces = Some(TablePieces::Ingest(None, ingest.tables));
+                self.chunks = Some(TableChunks::Ingest(None, ingest.tables));
                 self.move_to(
-                    fate.id,
+                    log_state.id,
                     ingest.id.seqno,
                     Trail { checksum: ingest.id.checksum, ..Trail::default() },
                 );
                 return Ok(Some(WriteBatch::new()));
             }
-            let is_over = fate.end.is_some_and(|end| offset >= end);
-            let is_synced = fate.end.is_some() || (log, offset) < self.past.synced;
+            let is_over = log_state.end.is_some_and(|end| offset >= end);
+            let is_synced = log_state.end.is_some() || (log, offset) < self.durable.synced;
             let head = self.log.head()?.filter(|_| !is_over);
             match head {
                 Some(head) if head.kind == FrameKind::Batch && !is_visible => break,
                 Some(head) if head.kind == FrameKind::Batch => {
-                    if !is_synced && fate.dropped_at.is_none() {
+                    if !is_synced && log_state.dropped_at.is_none() {
                         self.awaits_sync = true;
                         return Ok(None);
                     }
-                    if head.size() > self.room {
-                        self.wanted = head.size();
+                    if head.size() > self.batch_size_max {
+                        self.oversized_batch_size = head.size();
                         return Ok(None);
                     }
-                    if let Some((first, batch)) = self.log.payload(&head)?.and_then(batch_of) {
+                    if let Some((first, batch)) = self.log.payload(&head)?.and_then(decode_batch) {
                         let end =
                             SeqNo(first.0.saturating_add(batch.len() as u64).saturating_sub(1));
-                        self.log.pass(&head);
+                        self.log.advance(&head);
                         // Skip a duplicate that recovery has rewritten.
                         if end <= seqno {
                             continue;
@@ -411,21 +422,21 @@ impl Changes {
                         if first != seqno.plus(1) {
                             return Err(too_old());
                         }
-                        self.move_to(fate.id, end, self.log.trail());
+                        self.move_to(log_state.id, end, self.log.trail());
                         return Ok(Some(batch));
                     }
                 }
                 Some(head) if head.kind != FrameKind::End => {
-                    self.log.pass(&head);
+                    self.log.advance(&head);
                     continue;
                 }
                 _ => {}
             }
             // This WAL has no more readable frames.
             let is_ended = is_over || head.is_some_and(|head| head.kind == FrameKind::End);
-            let next = self.past.history.logs.keys().copied().find(|number| *number > log);
+            let next = self.durable.history.logs.keys().copied().find(|number| *number > log);
             match (next, &self.log.file) {
-                (Some(next), _) if is_ended || fate.dropped_at.is_some() => {
+                (Some(next), _) if is_ended || log_state.dropped_at.is_some() => {
                     self.switch_log(next)?
                 }
                 (_, Some(file)) if is_synced && !is_ended => {
@@ -437,7 +448,7 @@ impl Changes {
                         "a record that was synced cannot be read",
                     ));
                 }
-                _ if self.past.history.flushed > seqno => return Err(too_old()),
+                _ if self.durable.history.flushed > seqno => return Err(too_old()),
                 _ => break,
             }
         }
@@ -447,52 +458,55 @@ impl Changes {
     /// Moves from a fully read WAL to the WAL `number`. That file is opened by name, so it may
     /// belong to another history.
     fn switch_log(&mut self, number: FileNumber) -> Result<()> {
-        let (next, left, seqno) = (self.dir.log(number)?, self.log.number, self.at.seqno);
-        let is_gone = self.bell.is_none() && self.dir.reopen(&self.log)?.is_none();
+        let (next, previous, seqno) = (self.dir.log(number)?, self.log.number, self.at.seqno);
+        let is_gone = self.notifier.is_none() && self.dir.reopen(&self.log)?.is_none();
         if is_gone {
-            self.past.read_until_dropped(&self.dir, left)?;
+            self.durable.read_until_dropped(&self.dir, previous)?;
         }
-        let fate_of = |log| self.past.history.logs.get(&log).copied().ok_or_else(too_old);
-        let (fate, next_fate) = (fate_of(left)?, fate_of(number)?);
+        let state_of = |log| self.durable.history.logs.get(&log).copied().ok_or_else(too_old);
+        let (log_state, next_state) = (state_of(previous)?, state_of(number)?);
         let has_batch = self.at.trail.last > 0;
-        let is_abandoned = fate.end.is_some_and(|end| self.at.trail.last >= end)
-            || is_gone && fate.dropped_at < Some(seqno);
-        if has_batch && is_abandoned || next.file.is_some() && next.id != next_fate.id {
+        let is_abandoned = log_state.end.is_some_and(|end| self.at.trail.last >= end)
+            || is_gone && log_state.dropped_at < Some(seqno);
+        if has_batch && is_abandoned || next.file.is_some() && next.id != next_state.id {
             return Err(replaced());
         }
         // WALs that fed one memtable are dropped together. The last of them ends where the SSTables then end.
-        let logs = &mut self.past.history.logs;
+        let logs = &mut self.durable.history.logs;
         *logs = logs.split_off(&number);
-        if fate.dropped_at > Some(seqno) && logs.values().all(|it| it.dropped_at != fate.dropped_at)
+        if log_state.dropped_at > Some(seqno)
+            && logs.values().all(|it| it.dropped_at != log_state.dropped_at)
         {
             return Err(too_old());
         }
         self.log = next;
-        self.move_to(next_fate.id, seqno, Trail::default());
+        self.move_to(next_state.id, seqno, Trail::default());
         Ok(())
     }
 
     /// Reads the next chunk of SSTable data.
-    fn read_piece(&mut self) -> Result<WriteBatch> {
+    fn read_chunk(&mut self) -> Result<WriteBatch> {
         let mut batch = WriteBatch::new();
-        while let Some(pieces) = self.pieces.as_mut().filter(|_| batch.size_bytes() < PIECE_SIZE) {
-            match pieces {
-                TablePieces::Store(pairs) => match pairs.next().transpose()? {
+        while let Some(chunks) = self.chunks.as_mut().filter(|_| batch.size_bytes() < CHUNK_SIZE) {
+            match chunks {
+                TableChunks::Store(pairs) => match pairs.next().transpose()? {
                     Some((key, value)) => drop(batch.put_with(
                         StoredKey::from_stored(key),
                         &value,
                         value.attributes(),
                     )),
-                    None => self.pieces = None,
+                    None => self.chunks = None,
                 },
-                TablePieces::Ingest(Some(entries), _) if entries.valid() => {
+                TableChunks::Ingest(Some(entries), _) if entries.valid() => {
                     let (key, trailer) = entries.key();
                     trailer.kind().map(|kind| batch.push(kind, key, entries.value()));
                     entries.next()?;
                 }
-                TablePieces::Ingest(entries, tables) => match tables.pop() {
-                    Some(table) => *entries = Some(Box::new(ingested(&self.dir, &table)?)),
-                    None => self.pieces = None,
+                TableChunks::Ingest(entries, tables) => match tables.pop() {
+                    Some(table) => {
+                        *entries = Some(Box::new(open_ingested_table(&self.dir, &table)?))
+                    }
+                    None => self.chunks = None,
                 },
             }
         }
@@ -501,10 +515,10 @@ impl Changes {
 
     fn read_change(&mut self) -> Result<Option<Change>> {
         loop {
-            let is_piece = self.pieces.is_some();
-            let batch = if is_piece { Some(self.read_piece()?) } else { self.step()? };
+            let is_chunk = self.chunks.is_some();
+            let batch = if is_chunk { Some(self.read_chunk()?) } else { self.next_batch()? };
             let Some(batch) = batch.map(without_cluster_keys) else { return Ok(None) };
-            if is_piece || !batch.is_empty() {
+            if is_chunk || !batch.is_empty() {
                 return Ok(Some(Change { batch, position: self.reached() }));
             }
         }
@@ -520,7 +534,7 @@ impl Iterator for Changes {
         }
         let change = self.read_change();
         if let Err(error) = &change {
-            (self.failure, self.pieces) = (Some(error.clone()), None);
+            (self.failure, self.chunks) = (Some(error.clone()), None);
         }
         change.transpose()
     }
@@ -532,7 +546,7 @@ impl fmt::Debug for Changes {
     }
 }
 
-fn batch_of(payload: &[u8]) -> Option<(SeqNo, WriteBatch)> {
+fn decode_batch(payload: &[u8]) -> Option<(SeqNo, WriteBatch)> {
     let BatchPayload { first, batch } = BatchPayload::decode(payload).ok()?;
     Some((first, WriteBatch::from_bytes(batch).ok()?))
 }
@@ -551,7 +565,7 @@ fn without_cluster_keys(batch: WriteBatch) -> WriteBatch {
 }
 
 /// Opens an iterator over an ingested SSTable, which is either still live or retained for the feed.
-fn ingested(dir: &FollowedDir, meta: &TableMeta) -> Result<TableIter> {
+fn open_ingested_table(dir: &FeedDir, meta: &TableMeta) -> Result<TableIter> {
     for name in [names::table(meta.number), names::table_kept(meta.number)] {
         match Table::open(dir.vfs(), &dir.files.path(name), meta, None) {
             Err(error) if error.is_not_found() => {}

@@ -21,9 +21,9 @@ use super::Db;
 use crate::engine::counters::HandleCounters;
 use crate::engine::memtable::Memtable;
 use crate::engine::open;
-use crate::engine::open::image::{self, Vacancy};
+use crate::engine::open::image::{self, MissingCurrent};
 use crate::engine::read::reader::{ReadPin, StoreReader};
-use crate::engine::tree::files::{Failure, Files, or_here};
+use crate::engine::tree::files::{FileManager, WriteFailure, or_current_dir};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::tables::TableFile;
 use crate::engine::write::manifest::Manifest;
@@ -74,11 +74,11 @@ struct CheckpointBuilder<'a> {
     reader: &'a StoreReader,
     source: TableSource<'a>,
     /// The contents to copy. Entries newer than `seqno` are left out.
-    view: Arc<SuperVersion>,
+    superversion: Arc<SuperVersion>,
     seqno: SeqNo,
     /// The new store's directory.
-    files: Arc<Files>,
-    made: Checkpoint,
+    files: Arc<FileManager>,
+    checkpoint: Checkpoint,
 }
 
 impl Db {
@@ -108,31 +108,38 @@ impl Db {
         dir: &Path,
         source: TableSource<'_>,
     ) -> Result<Checkpoint> {
-        self.reader.check_turn()?;
-        let dir = or_here(dir);
-        make_room(&*self.reader.options.vfs, dir)?;
+        self.reader.check_may_wait()?;
+        let dir = or_current_dir(dir);
+        prepare_dir(&*self.reader.options.vfs, dir)?;
         let own = &self.reader.files;
         let private = own.vfs.with_permissions_of(&own.path(names::CURRENT));
         // A hard link has the permissions of its original, so the directory must be as private as the store's.
         private.iter().try_for_each(|vfs| vfs.create_dir_all(dir).map(drop))?;
         // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
         let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
-        let _lock = claim(&*vfs, dir)?;
+        let _lock = lock_dir(&*vfs, dir)?;
         // Check this before taking the superversion, so that a time written in between is in the
         // superversion.
         let time = self.reader.unwritten_time();
-        let (view, seqno, _pin) = self.moment();
+        let (superversion, seqno, _pin) = self.pin_current_state();
         let store = StoreId(self.reader.files.runtime.random_u64());
         let next = self.reader.files.next_number();
-        let files = Arc::new(Files::new(&self.reader.options, (&vfs, dir), store, next));
-        let made = Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() };
-        let made =
-            CheckpointBuilder { reader: &self.reader, source, view, seqno, files, made }.run(time);
-        if made.is_err() {
-            // The marker file still covers any files that cannot be removed.
-            let _ = abandon(&*vfs, dir);
+        let files = Arc::new(FileManager::new(&self.reader.options, (&vfs, dir), store, next));
+        let checkpoint = Checkpoint { store, last_seqno: seqno, ..Checkpoint::default() };
+        let checkpoint = CheckpointBuilder {
+            reader: &self.reader,
+            source,
+            superversion,
+            seqno,
+            files,
+            checkpoint,
         }
-        made
+        .run(time);
+        if checkpoint.is_err() {
+            // The marker file still covers any files that cannot be removed.
+            let _ = clean_up_failed(&*vfs, dir);
+        }
+        checkpoint
     }
 
     /// Returns the current superversion, its sequence number, and the pin that keeps the range
@@ -140,11 +147,11 @@ impl Db {
     ///
     /// Takes the write lock, because during a write the superversion may be behind the visible
     /// sequence number, or ahead of it (an ingest publishes one after the other).
-    fn moment(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&StoreReader>>) {
-        let _writing = self.writer.as_ref().map(|writer| writer.writing.lock());
-        let view = self.reader.superversion.load_full();
-        let (seqno, pin) = self.reader.latest(&view);
-        (view, seqno, pin)
+    fn pin_current_state(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&StoreReader>>) {
+        let _writing = self.writer.as_ref().map(|writer| writer.write_state.lock());
+        let superversion = self.reader.superversion.load_full();
+        let (seqno, pin) = self.reader.pin_latest(&superversion);
+        (superversion, seqno, pin)
     }
 }
 
@@ -152,25 +159,25 @@ impl CheckpointBuilder<'_> {
     /// Writes the checkpoint. `time` is a batch that sets the store's time. It is given if reads
     /// have relied on a time that the superversion may not contain yet.
     fn run(mut self, time: Option<WriteBatch>) -> Result<Checkpoint> {
-        mark(&*self.files.vfs, &self.files.dir)?;
-        let mut tables = self.share_tables()?;
+        create_marker(&*self.files.vfs, &self.files.dir)?;
+        let mut tables = self.link_or_copy_tables()?;
         tables.extend(self.write_memtables()?);
         if let Some(batch) = time {
             tables.extend(self.write_last_batch(&batch)?.map(|table| (Level(0), table)));
         }
-        self.made.tables = tables.len() as u64;
-        self.made.table_bytes = tables.iter().map(|(_, table)| table.size).sum();
-        self.begin_store(tables)?;
-        self.unmark();
-        Ok(self.made)
+        self.checkpoint.tables = tables.len() as u64;
+        self.checkpoint.table_bytes = tables.iter().map(|(_, table)| table.size).sum();
+        self.create_store_files(tables)?;
+        self.remove_marker();
+        Ok(self.checkpoint)
     }
 
-    fn share_tables(&mut self) -> Result<Vec<(Level, TableMeta)>> {
-        let view = Arc::clone(&self.view);
+    fn link_or_copy_tables(&mut self) -> Result<Vec<(Level, TableMeta)>> {
+        let superversion = Arc::clone(&self.superversion);
         let mut tables = Vec::new();
-        for (level, files) in (0u8..).map(Level).zip(&view.version.levels) {
+        for (level, files) in (0u8..).map(Level).zip(&superversion.version.levels) {
             for table in files.iter() {
-                self.made.linked += u64::from(self.share(table)?);
+                self.checkpoint.linked += u64::from(self.link_or_copy(table)?);
                 tables.push((level, TableMeta::clone(&table.meta)));
             }
         }
@@ -178,7 +185,7 @@ impl CheckpointBuilder<'_> {
     }
 
     /// Links or copies an SSTable into the new store, and returns whether it was linked.
-    fn share(&self, table: &TableFile) -> Result<bool> {
+    fn link_or_copy(&self, table: &TableFile) -> Result<bool> {
         let vfs = &*self.files.vfs;
         let number = table.meta.number;
         let to = self.files.table_path(number);
@@ -191,10 +198,10 @@ impl CheckpointBuilder<'_> {
             }
             TableSource::Copies => Vec::new(),
         };
-        let is_meant = |file: Arc<dyn File>| Table::check_file(&*file, &table.meta).is_ok();
+        let is_expected = |file: Arc<dyn File>| Table::check_file(&*file, &table.meta).is_ok();
         for from in linkable {
             match vfs.link(&from, &to) {
-                Ok(()) if vfs.open(&to, Access::Read).is_ok_and(is_meant) => return Ok(true),
+                Ok(()) if vfs.open(&to, Access::Read).is_ok_and(is_expected) => return Ok(true),
                 // On a read-only handle, the writer may have removed the name, or a restore may have
                 // given it to another file; the right file is still open here.
                 Ok(()) => vfs.remove(&to)?,
@@ -207,9 +214,10 @@ impl CheckpointBuilder<'_> {
 
     /// Writes the memtables to SSTables, oldest first.
     fn write_memtables(&self) -> Result<Vec<(Level, TableMeta)>> {
-        let immutables = self.view.immutables.iter().rev().map(|immutable| &immutable.memtable);
+        let immutables =
+            self.superversion.immutables.iter().rev().map(|immutable| &immutable.memtable);
         // Rule 17: a checkpoint includes the writes that were only in the memtables and the WAL.
-        let memtables = immutables.chain([&self.view.memtable]);
+        let memtables = immutables.chain([&self.superversion.memtable]);
         let compression = self.reader.options.compression;
         let write = |it| self.files.write_memtable(it, &[self.seqno], (0, &[]), compression);
         let tables = memtables.filter_map(|memtable| write(memtable).transpose());
@@ -220,19 +228,19 @@ impl CheckpointBuilder<'_> {
     fn write_last_batch(&mut self, batch: &WriteBatch) -> Result<Option<TableMeta>> {
         let (memtable, mut writer) = Memtable::new();
         let count = writer.insert_batch(self.seqno.plus(1), batch.as_bytes());
-        self.made.last_seqno = self.seqno.plus(count.map_err(Error::InvalidArgument)?);
+        self.checkpoint.last_seqno = self.seqno.plus(count.map_err(Error::InvalidArgument)?);
         let compression = self.reader.options.compression;
-        self.files.write_memtable(&memtable, &[self.made.last_seqno], (0, &[]), compression)
+        self.files.write_memtable(&memtable, &[self.checkpoint.last_seqno], (0, &[]), compression)
     }
 
     /// Creates the remaining files of a new store: an empty WAL, a manifest that lists all
     /// SSTables, and CURRENT. Then closes the WAL.
-    fn begin_store(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
+    fn create_store_files(&self, tables: Vec<(Level, TableMeta)>) -> Result<()> {
         let files = &self.files;
         let log = files.create_log(Fill::Zeros, 0, 0)?;
         let order = if self.reader.has_plain_keys { COMPARATOR } else { STORE_ORDER };
-        let mut timeline = Timeline::clone(&self.view.version.timeline);
-        for memtable in self.view.memtables() {
+        let mut timeline = Timeline::clone(&self.superversion.version.timeline);
+        for memtable in self.superversion.memtables() {
             timeline.add(memtable.timeline(self.seqno).stretches());
         }
         let first = Edit {
@@ -243,7 +251,7 @@ impl CheckpointBuilder<'_> {
                 comparator: order.to_owned(),
                 format_version: FORMAT_VERSION,
             }),
-            last_seqno: Some(self.made.last_seqno),
+            last_seqno: Some(self.checkpoint.last_seqno),
             logs_added: vec![log.0],
             tables_added: tables,
             ..Edit::default()
@@ -251,7 +259,7 @@ impl CheckpointBuilder<'_> {
         // Creating the manifest syncs the directory, so the SSTable names are durable before
         // CURRENT.
         Manifest::create(files, first, self.reader.options.manifest_size)
-            .map_err(Failure::into_error)?;
+            .map_err(WriteFailure::into_error)?;
         let mut wal = Wal::fresh(files, &Arc::new(HandleCounters::default()), log);
         wal.mark()?;
         wal.close()?;
@@ -260,19 +268,19 @@ impl CheckpointBuilder<'_> {
 
     /// Removes the marker file once the store is complete. If the marker stays, or a crash brings
     /// it back, it is ignored because CURRENT exists. The first open for writing removes it.
-    fn unmark(&self) {
+    fn remove_marker(&self) {
         let _ = self.files.vfs.remove(&self.files.path(names::CHECKPOINT_TEMP));
         let _ = self.files.sync_dir();
     }
 }
 
 /// Makes sure that the directory exists and is empty, apart from an unfinished store or checkpoint.
-fn make_room(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+fn prepare_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     if vfs.exists(dir)? { check_vacant(vfs, dir) } else { open::create_dir(vfs, dir) }
 }
 
 /// Locks the directory against other processes.
-fn claim(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
+fn lock_dir(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
     let pid = format!("{}\n", std::process::id());
     let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
     // Another process may have created a store here before the lock was taken.
@@ -292,23 +300,23 @@ pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
         Err(Error::NoStore { detail, .. }) => return taken(&detail),
         Err(error) => return Err(error),
     }
-    match image::vacancy(vfs, dir)? {
-        Vacancy::Free | Vacancy::Unfinished => Ok(()),
-        Vacancy::Taken(name) => taken(&format!("it holds {name}")),
+    match image::classify_missing_current(vfs, dir)? {
+        MissingCurrent::Free | MissingCurrent::Unfinished => Ok(()),
+        MissingCurrent::Taken(name) => taken(&format!("it holds {name}")),
     }
 }
 
 /// Creates the marker file durably, then removes the files of an interrupted attempt.
-fn mark(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    let mark = dir.join(names::CHECKPOINT_TEMP);
-    if !vfs.exists(&mark)? {
-        vfs.create(&mark)?;
+fn create_marker(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+    let marker = dir.join(names::CHECKPOINT_TEMP);
+    if !vfs.exists(&marker)? {
+        vfs.create(&marker)?;
     }
     vfs.sync_dir(dir)?;
-    clear(vfs, dir)
+    remove_store_files(vfs, dir)
 }
 
-fn clear(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+fn remove_store_files(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     for name in vfs.list(dir)? {
         match names::parse(&name) {
             FileName::Table(_)
@@ -325,13 +333,13 @@ fn clear(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 
 /// Removes the files of a failed attempt. CURRENT is removed first, durably, so that no crash
 /// leaves it without the files that it refers to. The marker file is removed last.
-fn abandon(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
+fn clean_up_failed(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     let current = dir.join(names::CURRENT);
     if vfs.exists(&current)? {
         vfs.remove(&current)?;
         vfs.sync_dir(dir)?;
     }
-    clear(vfs, dir)?;
+    remove_store_files(vfs, dir)?;
     vfs.sync_dir(dir)?;
     vfs.remove(&dir.join(names::CHECKPOINT_TEMP))
 }

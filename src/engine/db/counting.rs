@@ -12,7 +12,7 @@ use crate::format::keyspace::{Key, Keyspace, StoredKey};
 
 /// The key prefix of the append log counters. It is followed by the stored form of the log's
 /// prefix.
-const LAST: &[u8] = b"appended ";
+const COUNTER_PREFIX: &[u8] = b"appended ";
 
 /// No append log reaches this number, so keys from here on are unrelated keys such as `log:2026`.
 const NUMBER_END: u64 = 10_000_000_000_000_000;
@@ -48,10 +48,11 @@ impl Transaction {
         let (keyspace, prefix) = Keyspace::split(&stored);
         let key = |number: u64| [prefix, format!("{number:020}").as_bytes()].concat();
         let counter = counter_key(&stored);
-        let mut last = self.get(&counter)?.and_then(|it| number_in(&it)).unwrap_or(0);
+        let mut last = self.get(&counter)?.and_then(|it| parse_number(&it)).unwrap_or(0);
         // Entries may also have been written without `append`, for example by loading a dump.
         for pair in self.range(keyspace.key(key(last + 1))..keyspace.key(key(NUMBER_END))).rev() {
-            if let Some(number) = pair?.0[prefix.len()..].get(..Self::DIGITS).and_then(number_in) {
+            if let Some(number) = pair?.0[prefix.len()..].get(..Self::DIGITS).and_then(parse_number)
+            {
                 last = number;
                 break;
             }
@@ -70,7 +71,7 @@ impl Transaction {
             return Err(Error::InvalidArgument(format!("no append log reaches the number {last}")));
         }
         let counter = counter_key(&prefix.stored());
-        if self.get(&counter)?.and_then(|it| number_in(&it)).unwrap_or(0) < last {
+        if self.get(&counter)?.and_then(|it| parse_number(&it)).unwrap_or(0) < last {
             self.put(&counter, last.to_string());
         }
         Ok(())
@@ -80,7 +81,7 @@ impl Transaction {
     #[cfg(feature = "cli")]
     pub(crate) fn append_counter(op: crate::Op<'_>) -> Option<(&[u8], u64)> {
         let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };
-        Some((key.strip_prefix(LAST)?, number_in(op.value())?))
+        Some((key.strip_prefix(COUNTER_PREFIX)?, parse_number(op.value())?))
     }
 
     /// As [`crate::Db::increment`].
@@ -102,17 +103,18 @@ impl Transaction {
             let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
             (number.to_string().as_bytes() == old).then_some(number)
         };
-        let wrong = |what| Error::InvalidArgument(format!("{what} \"{}\"", key.escape_ascii()));
-        let old = old.map_or(Some(0), number).ok_or_else(|| wrong("there is no integer under"))?;
-        old.checked_add(by).ok_or_else(|| wrong("the sum is too large for"))
+        let invalid = |what| Error::InvalidArgument(format!("{what} \"{}\"", key.escape_ascii()));
+        let old =
+            old.map_or(Some(0), number).ok_or_else(|| invalid("there is no integer under"))?;
+        old.checked_add(by).ok_or_else(|| invalid("the sum is too large for"))
     }
 }
 
 /// The key that holds the last number of the append log with this stored prefix.
 fn counter_key(stored_prefix: &[u8]) -> StoredKey {
-    Keyspace::SYSTEM.key([LAST, stored_prefix].concat())
+    Keyspace::SYSTEM.key([COUNTER_PREFIX, stored_prefix].concat())
 }
 
-fn number_in(digits: &[u8]) -> Option<u64> {
+fn parse_number(digits: &[u8]) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
 }

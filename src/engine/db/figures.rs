@@ -42,15 +42,15 @@ impl Db {
     /// As [`Db::get`], when the index of an SSTable at the edge of the range cannot be read.
     pub fn approximate_size<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<u64> {
         let (from, to) = KeyBounds::range_or_everything(range).outer();
-        let view = self.reader.superversion.load_full();
-        size_between(view.version.tables(), from.as_deref(), to.as_deref())
+        let superversion = self.reader.superversion.load_full();
+        size_between(superversion.version.tables(), from.as_deref(), to.as_deref())
     }
 
     /// Returns the live SSTables: L0 newest first, then level by level in key order.
     #[must_use]
     pub fn tables(&self) -> Vec<(Level, TableMeta)> {
-        let view = self.reader.superversion.load();
-        let levels = (0u8..).zip(&view.version.levels);
+        let superversion = self.reader.superversion.load();
+        let levels = (0u8..).zip(&superversion.version.levels);
         levels
             .flat_map(|(level, tables)| {
                 tables.iter().map(move |table| (Level(level), TableMeta::clone(&table.meta)))
@@ -74,16 +74,16 @@ impl Db {
 
     /// Reserves part of [`memory_size`](crate::Options::memory_size) for the program itself, at the expense of the block cache.
     pub fn leave_memory(&self, bytes: u64) {
-        self.reader.tables.budget.leave(bytes);
+        self.reader.tables.budget.reserve(bytes);
     }
 }
 
 impl StoreReader {
     fn stats(&self) -> Stats {
-        let view = self.superversion.load();
+        let superversion = self.superversion.load();
         let mut stats = Stats {
-            last_seqno: self.seqno_of(&view),
-            immutable_memtables: view.immutables.len() as u64,
+            last_seqno: self.seqno_of(&superversion),
+            immutable_memtables: superversion.immutables.len() as u64,
             cache_bytes: self.tables.budget.cache.size(),
             reads: self.tables.budget.reads(),
             writes: self.counters.writes.get(),
@@ -99,21 +99,21 @@ impl StoreReader {
             dropped_shadowed: self.counters.dropped_shadowed.get(),
             dropped_tombstones: self.counters.dropped_tombstones.get(),
             blocks_copied: self.counters.blocks_copied.get(),
-            debt_bytes: self.debt(&view.version).bytes,
-            read_amplification: view.version.runs().len() as u64,
-            space_amplification: self.space_amplification(&view),
+            debt_bytes: self.debt(&superversion.version).bytes,
+            read_amplification: superversion.version.runs().len() as u64,
+            space_amplification: self.space_amplification(&superversion),
             background_errors: self.counters.background_errors.get(),
             lifetime: *self.lifetime.lock(),
             ..Stats::default()
         };
         let mut memtables = 0;
-        for memtable in view.memtables() {
+        for memtable in superversion.memtables() {
             memtables += memtable.allocated_bytes();
             stats.memtable_entries += memtable.entries();
             stats.memtable_bytes += memtable.size_bytes();
         }
         stats.memory = self.tables.budget.memory(memtables);
-        for (level, tables) in stats.levels.iter_mut().zip(&view.version.levels) {
+        for (level, tables) in stats.levels.iter_mut().zip(&superversion.version.levels) {
             tables.iter().for_each(|table| level.add(&table.meta));
         }
         let (snapshots, oldest) = self.snapshots.summary();
@@ -121,8 +121,8 @@ impl StoreReader {
         stats
     }
 
-    fn space_amplification(&self, view: &SuperVersion) -> Option<f64> {
-        let version = &view.version;
+    fn space_amplification(&self, superversion: &SuperVersion) -> Option<f64> {
+        let version = &superversion.version;
         let size = |run: &Tables| run.iter().map(|file| file.meta.size).sum::<u64>();
         let largest = version.runs().iter().max_by_key(|run| size(run))?;
         let all = version.tables().map(|file| file.meta.size).sum::<u64>() as f64;
@@ -136,7 +136,7 @@ impl StoreReader {
             spans.map(|it| (it.from.to_vec(), it.to.to_vec(), it.seqno)).collect::<Vec<_>>()
         };
         let mut spans = version.ranges().map(copied).unwrap_or_default();
-        for ranges in view.memtables().filter_map(|memtable| memtable.ranges()) {
+        for ranges in superversion.memtables().filter_map(|memtable| memtable.ranges()) {
             spans.extend(copied(&ranges.read()));
         }
         let mut deleted = 0;

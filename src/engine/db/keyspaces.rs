@@ -49,7 +49,7 @@ impl Db {
         let name = name.to_owned();
         // No sync is needed: writes to the keyspace come later in the WAL, so they cannot survive a
         // crash without the name.
-        self.transact_with(Durability::Buffered, move |tx| number_of(tx, &name))
+        self.transact_with(Durability::Buffered, move |tx| get_or_assign(tx, &name))
     }
 
     /// Writes a batch that contains keyspace names from another store. Fails if this store uses
@@ -96,7 +96,7 @@ impl Transaction {
     /// As [`Db::keyspace`].
     pub fn keyspace(&mut self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
-        name.parse().or_else(|_| number_of(self, name))
+        name.parse().or_else(|_| get_or_assign(self, name))
     }
 }
 
@@ -157,7 +157,7 @@ impl Snapshot {
         if self.reader.has_plain_keys {
             return Err(Error::Outdated { path: self.reader.files.dir.clone() });
         }
-        let mut names = names_in(self.prefix(name_key("")))?;
+        let mut names = read_names(self.prefix(name_key("")))?;
         names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
         // Only raise the cached number, never initialize it: this snapshot may be too old to hold
@@ -174,7 +174,7 @@ fn name_key(name: &str) -> StoredKey {
 }
 
 /// Returns the keyspace with this name, and assigns a number if the name is new.
-fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
+fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if let Some(number) = tx.get(name_key(name))? {
         return read_number(name, &number);
     }
@@ -186,7 +186,7 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     if next >= Keyspace::NOWHERE {
         return Err(Error::InvalidArgument("the store has no keyspaces left".to_owned()));
     }
-    if !tx.is_rehearsal {
+    if !tx.is_dry_run {
         tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
     }
     tx.put(name_key(name), next.0.to_string());
@@ -197,14 +197,14 @@ fn number_of(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
 fn last_number(tx: &mut Transaction) -> Result<Keyspace> {
     match Keyspace(tx.reader.last_keyspace.load(Ordering::Relaxed)) {
         Keyspace::DEFAULT => {
-            Ok(names_in(tx.prefix(name_key("")))?.into_keys().fold(Keyspace::SYSTEM, Ord::max))
+            Ok(read_names(tx.prefix(name_key("")))?.into_keys().fold(Keyspace::SYSTEM, Ord::max))
         }
         last => Ok(last),
     }
 }
 
 /// Reads the pairs that hold the names.
-fn names_in(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
+fn read_names(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
     let read = |pair: Result<(Vec<u8>, Value)>| {
         let (key, number) = pair?;
         let name = String::from_utf8_lossy(&key[NAME.len()..]).into_owned();
@@ -233,7 +233,7 @@ fn adopt_name(
     let last = last_number(tx)?;
     // A number above all others is free, and that is the usual case.
     if keyspace <= last && known.is_none() {
-        *known = Some(names_in(tx.prefix(name_key("")))?);
+        *known = Some(read_names(tx.prefix(name_key("")))?);
     }
     if let Some(other) = known.as_mut().and_then(|known| known.insert(keyspace, name.clone())) {
         return conflict(&other, keyspace);

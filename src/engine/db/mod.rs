@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::open::image::Image;
+use super::open::image::LoadedStore;
 use super::open::{self, read_only};
 use super::options::Options;
 use super::read::cursor::Cursor;
-use super::read::get::Found;
+use super::read::get::PinnedValue;
 use super::read::iter::Iter;
 use super::read::reader::StoreReader;
 use super::read::snapshot::Snapshot;
@@ -56,7 +56,7 @@ struct DbClones {
     writer: Option<Arc<StoreWriter>>,
     /// The state that a read-only handle last loaded, from which the next refresh continues. Locked
     /// during a refresh.
-    last_image: Mutex<Option<Image>>,
+    last_loaded: Mutex<Option<LoadedStore>>,
     /// The result of `close`. Locked while the store is being closed.
     closed: Mutex<Option<Result<()>>>,
 }
@@ -92,7 +92,7 @@ impl Db {
     fn new(writer: Option<Arc<StoreWriter>>, reader: Arc<StoreReader>) -> Db {
         let clones = DbClones {
             writer: writer.clone(),
-            last_image: Mutex::default(),
+            last_loaded: Mutex::default(),
             closed: Mutex::default(),
         };
         Db { writer, reader, clones: Arc::new(clones) }
@@ -125,7 +125,7 @@ impl Db {
     pub fn refresh(&self) -> Result<()> {
         match self.writer {
             Some(_) => Ok(()),
-            None => self.reader.refresh(&mut self.clones.last_image.lock()),
+            None => self.reader.refresh(&mut self.clones.last_loaded.lock()),
         }
     }
 
@@ -136,7 +136,7 @@ impl Db {
     /// cannot be read: `None` always means that the key is absent.
     /// [`crate::Error::InvalidArgument`] for a key of more than 65,535 bytes.
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
-        Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(Found::into_value))
+        Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(PinnedValue::into_value))
     }
 
     /// Passes the value of `key` to `read` and returns the result, or `None` if the key is absent. The
@@ -273,7 +273,7 @@ impl Db {
     /// As [`Db::write`]. The store is closed even then, and the next open recovers it.
     pub fn close(self) -> Result<()> {
         let Some(writer) = &self.writer else { return Ok(()) };
-        writer.check_turn()?;
+        writer.check_may_wait()?;
         if Arc::strong_count(&self.clones) > 1 {
             error::note_holder(Arc::<DbClones>::downgrade(&self.clones));
         }
@@ -300,7 +300,7 @@ impl Drop for DbClones {
             std::mem::forget(Arc::clone(writer));
             return;
         }
-        writer.close_quietly();
+        writer.close_without_sync();
         // The writer itself holds one reference.
         if Arc::strong_count(&writer.reader) > 1 {
             error::note_holder(Arc::<StoreReader>::downgrade(&writer.reader));

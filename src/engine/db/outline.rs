@@ -7,7 +7,7 @@ use crate::engine::memtable::Memtable;
 
 /// A summary of a memtable. Its size does not depend on the size of the memtable.
 #[derive(Clone, Debug)]
-pub(crate) struct MemtableOutline {
+pub(crate) struct MemtableSummary {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
     /// A sorted sample of stored keys: the first, the last and, unless the memtable is very large,
@@ -15,28 +15,28 @@ pub(crate) struct MemtableOutline {
     pub(crate) keys: Vec<Vec<u8>>,
 }
 
-impl MemtableOutline {
+impl MemtableSummary {
     /// The quartiles are computed only for memtables with at most this many entries.
-    const WALKED_MAX: u64 = 20_000;
+    const SCAN_ENTRIES_MAX: u64 = 20_000;
 
-    fn of(memtable: &Arc<Memtable>) -> MemtableOutline {
+    fn of(memtable: &Arc<Memtable>) -> MemtableSummary {
         let (entries, mut iter, mut keys) = (memtable.entries(), memtable.iter(), Vec::new());
         iter.first();
         keys.extend(iter.valid().then(|| iter.key().0.to_vec()));
-        for _ in 0..if entries <= Self::WALKED_MAX { 3 } else { 0 } {
+        for _ in 0..if entries <= Self::SCAN_ENTRIES_MAX { 3 } else { 0 } {
             (0..entries / 4).for_each(|_| iter.next());
             keys.extend(iter.valid().then(|| iter.key().0.to_vec()));
         }
         iter.last();
         keys.extend(iter.valid().then(|| iter.key().0.to_vec()));
         keys.dedup();
-        MemtableOutline { entries, bytes: memtable.size_bytes(), keys }
+        MemtableSummary { entries, bytes: memtable.size_bytes(), keys }
     }
 }
 
 impl Db {
     /// Returns a summary of each memtable, newest first.
-    pub(crate) fn memtable_outlines(&self) -> Vec<MemtableOutline> {
-        self.reader.superversion.load_full().memtables().map(MemtableOutline::of).collect()
+    pub(crate) fn memtable_summaries(&self) -> Vec<MemtableSummary> {
+        self.reader.superversion.load_full().memtables().map(MemtableSummary::of).collect()
     }
 }

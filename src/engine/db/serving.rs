@@ -27,12 +27,12 @@ impl Db {
     /// Runs a transaction outside the commit queue and discards its writes, to load the blocks that
     /// it reads into memory. The transaction sees concurrent writes, even partial batches, so
     /// nothing may depend on its result.
-    pub(crate) fn rehearse<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> T {
-        let (view, at, _pin) = self.reader.present();
+    pub(crate) fn dry_run<T>(&self, work: impl FnOnce(&mut Transaction) -> T) -> T {
+        let (superversion, at, _pin) = self.reader.current_read_point();
         // Give the transaction's writes sequence numbers that no real write uses.
         let at = ReadPoint { seqno: SeqNo(SeqNo::MAX.0 - u64::from(u32::MAX)), ..at };
-        let mut transaction = Transaction::new(&self.reader, &view, at);
-        transaction.is_rehearsal = true;
+        let mut transaction = Transaction::new(&self.reader, &superversion, at);
+        transaction.is_dry_run = true;
         work(&mut transaction)
     }
 
@@ -44,7 +44,7 @@ impl Db {
 
     /// Runs `read` without letting it read SSTable blocks larger than `size_max`. If it needs such
     /// a block, returns the block's size instead of the result of `read`.
-    pub(crate) fn sparing<T>(
+    pub(crate) fn with_block_size_limit<T>(
         size_max: u64,
         read: impl FnOnce() -> Result<T>,
     ) -> std::result::Result<Result<T>, u64> {
@@ -63,21 +63,21 @@ impl Db {
     pub(crate) fn may_wait(&self, size: usize) -> bool {
         let Some(writer) = &self.writer else { return false };
         let is_full = || {
-            let writing = writer.writing.lock();
-            writing.memtable.memtable().size_bytes() >= self.reader.options.memtable_size
-                || !writing.wal.has_room_for(Wal::record_size(size as u64))
+            let write_state = writer.write_state.lock();
+            write_state.memtable.memtable().size_bytes() >= self.reader.options.memtable_size
+                || !write_state.wal.has_room_for(Wal::record_size(size as u64))
         };
         writer.throttle.is_slowing() || is_full()
     }
 
     /// Like [`Db::get`], but also returns a trace if `wants_trace` returns true for the read's
     /// duration in nanoseconds.
-    pub(crate) fn get_watched(
+    pub(crate) fn get_traced_if(
         &self,
         key: impl crate::Key,
-        is_wanted: impl Fn(u64) -> bool,
+        wants_trace: impl Fn(u64) -> bool,
     ) -> (Option<Trace>, Result<Option<Value>>) {
-        self.reader.get_traced(&key.stored(), false, is_wanted)
+        self.reader.get_traced(&key.stored(), false, wants_trace)
     }
 
     /// Deletes the retained WALs to free space, and returns whether there were any.

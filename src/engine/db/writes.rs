@@ -19,7 +19,7 @@ impl Db {
     /// Returns the writer. Every call that may wait for other writers must get the writer through
     /// this method.
     pub(super) fn writer(&self) -> Result<&StoreWriter> {
-        self.reader.check_turn()?;
+        self.reader.check_may_wait()?;
         self.writer.as_deref().ok_or(Error::ReadOnly)
     }
 
@@ -243,8 +243,8 @@ impl Db {
     /// # Errors
     /// [`Error::ReadOnly`] and [`Error::Closed`].
     pub fn next_write(&self) -> Result<NextWrite> {
-        let bell = &self.writer()?.bell;
-        if bell.is_closed() { Err(Error::Closed) } else { Ok(bell.listen()) }
+        let notifier = &self.writer()?.notifier;
+        if notifier.is_closed() { Err(Error::Closed) } else { Ok(notifier.subscribe()) }
     }
 
     /// Makes everything written so far durable.

@@ -137,11 +137,11 @@ impl Bump {
     /// Allocates bytes, neither initialised nor aligned.
     pub(super) fn bytes(&mut self, arena: &Arena, size: usize) -> NonNull<u8> {
         self.used += size as u64;
-        if size > self.room() {
+        if size > self.remaining() {
             if size > BIG_SIZE {
                 return non_null(arena.add(size).0);
             }
-            self.renew(arena, size);
+            self.start_chunk(arena, size);
         }
         let start = self.low;
         // SAFETY: `size` bytes are left between `low` and `high`.
@@ -152,20 +152,20 @@ impl Bump {
     /// Transfers ownership of the buffer to the arena, without copying it.
     pub(super) fn adopt<'t>(&mut self, arena: &'t Arena, mut bytes: Vec<u8>) -> Adopted<'t> {
         bytes.shrink_to_fit();
-        let piece = ptr::slice_from_raw_parts(bytes.as_ptr(), bytes.len());
+        let slice = ptr::slice_from_raw_parts(bytes.as_ptr(), bytes.len());
         self.used += bytes.len() as u64;
         arena.allocated.store(arena.allocated() + bytes.len() as u64, Ordering::Relaxed);
         arena.adopted.lock().push(bytes);
         // SAFETY: moving a vector does not move its bytes, and nothing changes or frees them before the arena is dropped.
-        Adopted(unsafe { &*piece })
+        Adopted(unsafe { &*slice })
     }
 
     /// Moves `node` into the arena. Its size is a multiple of its alignment, one cache line.
     pub(super) fn node<T>(&mut self, arena: &Arena, node: T) -> NonNull<T> {
         const { assert!(align_of::<T>() == LINE_SIZE && !std::mem::needs_drop::<T>()) };
         self.used += size_of::<T>() as u64;
-        if size_of::<T>() > self.room() {
-            self.renew(arena, size_of::<T>());
+        if size_of::<T>() > self.remaining() {
+            self.start_chunk(arena, size_of::<T>());
         }
         // SAFETY: that many bytes are left between `low` and `high`, and `high` is aligned: it
         // begins at a chunk's end and moves by multiples of the line size.
@@ -177,12 +177,12 @@ impl Bump {
         }
     }
 
-    fn room(&self) -> usize {
+    fn remaining(&self) -> usize {
         self.high.addr() - self.low.addr()
     }
 
     /// Starts a new chunk with room for at least `size` bytes, which must be at most [`BIG_SIZE`].
-    fn renew(&mut self, arena: &Arena, size: usize) {
+    fn start_chunk(&mut self, arena: &Arena, size: usize) {
         while self.chunk_size < 2 * size {
             self.chunk_size *= 2;
         }
@@ -206,24 +206,24 @@ mod tests {
     /// Allocates bytes and nodes of many sizes, fills each with its own pattern, and checks all of
     /// them at the end: any overlap or move would have changed one.
     #[test]
-    fn pieces_never_overlap_and_never_move() {
+    fn allocations_never_overlap_and_never_move() {
         let (arena, mut bump) = Arena::new();
-        let mut pieces = Vec::new();
+        let mut allocations = Vec::new();
         let mut lines = Vec::new();
         for round in 0..3000usize {
             let size = if round % 500 == 0 { 300_000 } else { round * 7 % 400 };
             let start = bump.bytes(&arena, size);
             // SAFETY: these bytes were just allocated.
             unsafe { start.write_bytes(round as u8, size) };
-            pieces.push((start, size, round as u8));
+            allocations.push((start, size, round as u8));
             let line = bump.node(&arena, Line([!round as u8; 64]));
             assert_eq!(line.addr().get() % 64, 0);
             lines.push((line, !round as u8));
         }
-        let used: usize = pieces.iter().map(|(_, size, _)| size + 64).sum();
+        let used: usize = allocations.iter().map(|(_, size, _)| size + 64).sum();
         assert_eq!(bump.used(), used as u64);
         assert!(arena.allocated() >= bump.used());
-        for (start, size, byte) in pieces {
+        for (start, size, byte) in allocations {
             // SAFETY: the bytes were written above, and the arena is still alive.
             let bytes = unsafe { std::slice::from_raw_parts(start.as_ptr(), size) };
             assert!(bytes.iter().all(|b| *b == byte));
@@ -237,7 +237,7 @@ mod tests {
     /// An empty arena has no chunk, and its first chunk is small. An oversized allocation gets its
     /// own chunk, and the current chunk stays in use.
     #[test]
-    fn chunks_start_small_and_big_pieces_stand_alone() {
+    fn chunks_start_small_and_large_allocations_get_their_own() {
         let (arena, mut bump) = Arena::new();
         assert_eq!(arena.allocated(), 0);
         let first = bump.bytes(&arena, 10);

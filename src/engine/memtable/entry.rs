@@ -23,7 +23,7 @@ use crate::format::key::{self, Trailer};
 pub(super) const HEADER_SIZE: usize = 14;
 
 /// Flag in the value size: the entry holds the value's address instead of the value.
-const ELSEWHERE: u32 = 1 << 31;
+const INDIRECT: u32 = 1 << 31;
 
 /// The target of a search: an internal key that need not exist.
 #[derive(Clone, Copy)]
@@ -53,14 +53,14 @@ impl<'t> MemEntry<'t> {
         value: &[u8],
         adopted: Option<Adopted<'t>>,
     ) -> Self {
-        let (Ok(key_size), Ok(mut value_size @ ..ELSEWHERE)) =
+        let (Ok(key_size), Ok(mut value_size @ ..INDIRECT)) =
             (u16::try_from(key.user.len()), u32::try_from(value.len()))
         else {
             panic!("a key of {} or a value of {} bytes", key.user.len(), value.len());
         };
         let (mut value, address) = (value, value.as_ptr().expose_provenance().to_ne_bytes());
         if value.len() >= HUGE_SIZE && adopted.is_some_and(|it| it.contains(value)) {
-            (value, value_size) = (&address, value_size | ELSEWHERE);
+            (value, value_size) = (&address, value_size | INDIRECT);
         }
         let start = bump.bytes(arena, MemEntry::size(key.user.len(), value.len()));
         // SAFETY: the allocation has exactly the bytes that these consecutive writes fill.
@@ -121,10 +121,10 @@ impl<'t> MemEntry<'t> {
         unsafe {
             let size = self.start.add(8).cast::<u32>().read_unaligned();
             let mut start = self.start.add(HEADER_SIZE + user.len()).as_ptr().cast_const();
-            if size & ELSEWHERE != 0 {
+            if size & INDIRECT != 0 {
                 start = std::ptr::with_exposed_provenance(start.cast::<usize>().read_unaligned());
             }
-            std::slice::from_raw_parts(start, (size & !ELSEWHERE) as usize)
+            std::slice::from_raw_parts(start, (size & !INDIRECT) as usize)
         }
     }
 
@@ -174,7 +174,7 @@ impl SearchKey<'_> {
 }
 
 /// Length of the common prefix.
-pub(super) fn common_size(a: &[u8], b: &[u8]) -> usize {
+pub(super) fn common_prefix_size(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 

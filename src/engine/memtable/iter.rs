@@ -56,12 +56,12 @@ impl MemtableIter {
 
     /// Goes to the first entry.
     pub fn first(&mut self) {
-        self.edge(Side::First);
+        self.seek_to_edge(Side::First);
     }
 
     /// Goes to the last entry.
     pub fn last(&mut self) {
-        self.edge(Side::Last);
+        self.seek_to_edge(Side::Last);
     }
 
     /// Goes to the first entry not before the given internal key.
@@ -117,7 +117,7 @@ impl MemtableIter {
     }
 
     /// Returns whether this iterator belongs to `memtable`.
-    pub(crate) fn is_over(&self, memtable: &Arc<Memtable>) -> bool {
+    pub(crate) fn belongs_to(&self, memtable: &Arc<Memtable>) -> bool {
         Arc::ptr_eq(&self.memtable, memtable)
     }
 
@@ -164,7 +164,7 @@ impl MemtableIter {
         self.position.expect("an iterator is asked only while it is valid").entry
     }
 
-    fn edge(&mut self, side: Side) {
+    fn seek_to_edge(&mut self, side: Side) {
         self.path.clear();
         self.descend(tree(&self.memtable).root(), side);
     }

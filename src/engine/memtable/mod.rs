@@ -38,8 +38,8 @@ use crate::types::{SeqNo, ValueKind};
 
 use arena::Adopted;
 use entry::SearchKey;
-use newest::{Newest, NewestEntries};
-use tree::{ABREAST, BPlusTree, TreeWriter};
+use newest::{HashIndex, HashLookup};
+use tree::{BPlusTree, PREFETCH_BATCH, TreeWriter};
 
 pub(crate) use dead_runs::DeadRuns;
 pub use iter::MemtableIter;
@@ -49,7 +49,7 @@ pub use value::MemValue;
 pub struct Memtable {
     tree: BPlusTree,
     /// The hash index, created once the memtable has grown; see [`MemtableWriter::expect_size`].
-    newest: OnceLock<NewestEntries>,
+    hash_index: OnceLock<HashIndex>,
     counters: MemtableCounters,
     /// Range tombstones, which are kept outside the tree. Initialised by the first range delete.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
@@ -65,9 +65,9 @@ pub struct MemtableWriter {
     tree: TreeWriter,
     /// Range tombstones that are not yet visible to readers; see
     /// [`MemtableWriter::publish_ranges`].
-    unseen: RangeTombstones,
+    unpublished: RangeTombstones,
     /// The size at which the memtable builds its hash index.
-    hashed_from: Option<u64>,
+    hash_index_threshold: Option<u64>,
 }
 
 /// Counters that only the writer updates. They have their own cache lines, so updates do not slow
@@ -97,20 +97,23 @@ impl Memtable {
     pub fn new() -> (Arc<Memtable>, MemtableWriter) {
         let (tree, writer) = BPlusTree::new();
         let (counters, ranges) = (MemtableCounters::default(), OnceLock::new());
-        let (newest, dead_runs, times) = Default::default();
-        let memtable = Arc::new(Memtable { tree, newest, counters, ranges, dead_runs, times });
+        let (hash_index, dead_runs, times) = Default::default();
+        let memtable = Arc::new(Memtable { tree, hash_index, counters, ranges, dead_runs, times });
         memtable.counters.size.store(writer.used(), Ordering::Relaxed);
-        let unseen = RangeTombstones::default();
-        (memtable.clone(), MemtableWriter { memtable, tree: writer, unseen, hashed_from: None })
+        let unpublished = RangeTombstones::default();
+        (
+            memtable.clone(),
+            MemtableWriter { memtable, tree: writer, unpublished, hash_index_threshold: None },
+        )
     }
 
     /// The newest version of a user key with a sequence number of at most `seqno`; it may be a
     /// tombstone.
     #[must_use]
     pub fn get(self: &Arc<Self>, user_key: &[u8], seqno: SeqNo) -> Option<(Trailer, MemValue)> {
-        let entry = match self.newest.get().map(|newest| newest.place(user_key).get()) {
-            Some(Newest::Absent) => return None,
-            Some(Newest::Perhaps(entry))
+        let entry = match self.hash_index.get().map(|index| index.locate(user_key).get()) {
+            Some(HashLookup::Absent) => return None,
+            Some(HashLookup::Candidate(entry))
                 if entry.user() == user_key && entry.trailer().seqno() <= seqno =>
             {
                 entry
@@ -131,8 +134,8 @@ impl Memtable {
     /// overlap.
     #[cfg(feature = "server")]
     pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
-        let Some(newest) = self.newest.get() else { return };
-        let places: Vec<_> = user_keys.iter().map(|user| newest.place(user)).collect();
+        let Some(index) = self.hash_index.get() else { return };
+        let places: Vec<_> = user_keys.iter().map(|user| index.locate(user)).collect();
         places.into_iter().for_each(|place| place.prefetch_entry());
     }
 
@@ -183,7 +186,7 @@ impl Memtable {
     /// Bytes taken from the allocator for entries, nodes and the hash index.
     #[must_use]
     pub fn allocated_bytes(&self) -> u64 {
-        self.tree.allocated() + self.newest.get().map_or(0, NewestEntries::size)
+        self.tree.allocated() + self.hash_index.get().map_or(0, HashIndex::size)
     }
 
     /// Number of entries, tombstones included.
@@ -234,7 +237,7 @@ impl MemtableWriter {
         adopted: Option<Adopted<'_>>,
     ) {
         let key = SearchKey { user: user_key, trailer };
-        let place = self.memtable.newest.get().map(|newest| newest.place(user_key));
+        let place = self.memtable.hash_index.get().map(|index| index.locate(user_key));
         let entry = self.tree.insert(&self.memtable.tree, key, value, adopted);
         if let Some(place) = place {
             debug_assert!(trailer.seqno() > self.memtable.max_seqno());
@@ -244,8 +247,8 @@ impl MemtableWriter {
         if let Some(ranges) = self.memtable.ranges() {
             ranges.read().wrote(user_key);
         }
-        if !self.unseen.is_empty() {
-            self.unseen.wrote(user_key);
+        if !self.unpublished.is_empty() {
+            self.unpublished.wrote(user_key);
         }
         if let Some(runs) = self.memtable.dead_runs().filter(|_| !trailer.is_tombstone()) {
             runs.revive(user_key);
@@ -270,24 +273,24 @@ impl MemtableWriter {
     /// The hash index is built once a small fraction of `size_max` has been written, so a
     /// short-lived process never pays for it.
     #[inline]
-    pub(crate) fn grows_to(&mut self, size_max: u64) {
+    pub(crate) fn expect_size(&mut self, size_max: u64) {
         let size = self.tree.used();
-        if size >= *self.hashed_from.get_or_insert(size + size_max / 64) {
-            self.hash_entries(size_max);
+        if size >= *self.hash_index_threshold.get_or_insert(size + size_max / 64) {
+            self.build_hash_index(size_max);
         }
     }
 
     #[cold]
-    fn hash_entries(&mut self, size_max: u64) {
-        let (newest, mut entries) = (NewestEntries::new(size_max), self.memtable.iter());
+    fn build_hash_index(&mut self, size_max: u64) {
+        let (index, mut entries) = (HashIndex::new(size_max), self.memtable.iter());
         // Backwards, so that the newest version of each key comes last.
         entries.last();
         while entries.valid() {
-            newest.place(entries.key().0).set(entries.entry());
+            index.locate(entries.key().0).set(entries.entry());
             entries.prev();
         }
-        self.memtable.newest.get_or_init(|| newest);
-        self.hashed_from = Some(u64::MAX);
+        self.memtable.hash_index.get_or_init(|| index);
+        self.hash_index_threshold = Some(u64::MAX);
     }
 
     /// Inserts an entry of any kind; a range tombstone takes effect with [`MemtableWriter::publish_ranges`].
@@ -297,7 +300,7 @@ impl MemtableWriter {
             return self.insert(key, trailer, value);
         }
         let (from, to, seqno) = (key.to_vec(), value.to_vec(), trailer.seqno());
-        self.unseen.insert(&RangeTombstone { from, to, seqno }, Some(&[]));
+        self.unpublished.insert(&RangeTombstone { from, to, seqno }, Some(&[]));
         self.count(key, trailer, value);
     }
 
@@ -308,14 +311,14 @@ impl MemtableWriter {
     /// assumed to be possible at every sequence number.
     #[inline]
     pub fn publish_ranges(&mut self, readers: Option<ReaderBefore<'_>>) -> bool {
-        if self.unseen.is_empty() {
+        if self.unpublished.is_empty() {
             return false;
         }
-        let unseen = std::mem::take(&mut self.unseen);
+        let unpublished = std::mem::take(&mut self.unpublished);
         let size = |it: RangeTombstone| (it.from.len() + it.to.len()) as u64 + RANGE_SIZE;
-        add(&self.memtable.counters.ranges, unseen.iter().map(size).sum());
+        add(&self.memtable.counters.ranges, unpublished.iter().map(size).sum());
         let ranges = self.memtable.ranges.get_or_init(RwLock::default);
-        Arc::make_mut(&mut *ranges.write()).append(unseen, readers);
+        Arc::make_mut(&mut *ranges.write()).append(unpublished, readers);
         true
     }
 
@@ -356,12 +359,13 @@ impl MemtableWriter {
     ) -> Result<u64, String> {
         let mut count = 0;
         let (ops, mut ahead) = (batch::Decoder::new(bytes)?, None);
-        if ops.left() > 3 && self.memtable.newest.get().is_some() {
+        if ops.left() > 3 && self.memtable.hash_index.get().is_some() {
             ahead = Some(ops.clone());
         }
         for op in ops {
             let op = op?;
-            if let Some(ahead) = ahead.as_mut().filter(|_| (count as usize).is_multiple_of(ABREAST))
+            if let Some(ahead) =
+                ahead.as_mut().filter(|_| (count as usize).is_multiple_of(PREFETCH_BATCH))
             {
                 self.prefetch_next(ahead);
             }
@@ -377,12 +381,12 @@ impl MemtableWriter {
 
     /// Prefetches the hash buckets and tree nodes that the next operations will use.
     fn prefetch_next(&self, ops: &mut batch::Decoder<'_>) {
-        let (mut keys, mut count) = ([&[][..]; ABREAST], 0);
+        let (mut keys, mut count) = ([&[][..]; PREFETCH_BATCH], 0);
         for (key, op) in keys.iter_mut().zip(ops.map_while(Result::ok)) {
             (*key, count) = (op.key(), count + 1);
         }
-        if let Some(newest) = self.memtable.newest.get() {
-            keys[..count].iter().for_each(|key| _ = newest.place(key));
+        if let Some(index) = self.memtable.hash_index.get() {
+            keys[..count].iter().for_each(|key| _ = index.locate(key));
         }
         // Ascending keys are usually neighbours in the tree, so they need no prefetch.
         if !keys[..count].is_sorted() {

@@ -31,21 +31,21 @@ struct HashBucket {
 }
 
 /// Maps each user key of one memtable to its newest entry.
-pub(super) struct NewestEntries(Box<[HashBucket]>);
+pub(super) struct HashIndex(Box<[HashBucket]>);
 
 /// The result of looking up a key in the hash index.
-pub(super) enum Newest<'t> {
+pub(super) enum HashLookup<'t> {
     Absent,
     /// The newest entry of this key, or of another key with the same bucket and tag.
-    Perhaps(MemEntry<'t>),
+    Candidate(MemEntry<'t>),
     Unknown,
 }
 
-impl NewestEntries {
+impl HashIndex {
     /// Creates an empty index for a memtable that will grow to this size.
-    pub(super) fn new(memtable_size: u64) -> NewestEntries {
+    pub(super) fn new(memtable_size: u64) -> HashIndex {
         let count = (memtable_size / BYTES_PER_BUCKET).clamp(1, BUCKETS_MAX);
-        NewestEntries((0..count).map(|_| HashBucket::default()).collect())
+        HashIndex((0..count).map(|_| HashBucket::default()).collect())
     }
 
     /// Memory used, in bytes.
@@ -55,22 +55,22 @@ impl NewestEntries {
 
     /// Returns the bucket and tag of a user key, and prefetches the bucket.
     #[inline]
-    pub(super) fn place(&self, user: &[u8]) -> NewestPlace<'_> {
+    pub(super) fn locate(&self, user: &[u8]) -> HashPosition<'_> {
         let hash = filter::hash(user);
         let bucket = &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize];
         prefetch(bucket);
-        NewestPlace { bucket, tag: (hash as u8).max(1) }
+        HashPosition { bucket, tag: (hash as u8).max(1) }
     }
 }
 
 /// The bucket and tag of a key.
 #[derive(Clone, Copy)]
-pub(super) struct NewestPlace<'t> {
+pub(super) struct HashPosition<'t> {
     bucket: &'t HashBucket,
     tag: u8,
 }
 
-impl<'t> NewestPlace<'t> {
+impl<'t> HashPosition<'t> {
     /// The bucket's tags, and the slot that has this tag or else the first free one.
     #[inline]
     fn slot(self) -> ([u8; 8], Option<usize>) {
@@ -79,13 +79,13 @@ impl<'t> NewestPlace<'t> {
     }
 
     #[inline]
-    pub(super) fn get(self) -> Newest<'t> {
+    pub(super) fn get(self) -> HashLookup<'t> {
         match self.slot() {
-            (_, None) => Newest::Unknown,
-            (tags, Some(slot)) if tags[slot] == 0 => Newest::Absent,
+            (_, None) => HashLookup::Unknown,
+            (tags, Some(slot)) if tags[slot] == 0 => HashLookup::Absent,
             // SAFETY: the slot was filled before its tag was published. It points to a fully
             // written entry of the memtable that owns this index.
-            (_, Some(slot)) => Newest::Perhaps(unsafe {
+            (_, Some(slot)) => HashLookup::Candidate(unsafe {
                 MemEntry::from_ptr(self.bucket.entries[slot].load(Acquire))
             }),
         }
@@ -94,7 +94,7 @@ impl<'t> NewestPlace<'t> {
     /// Prefetches the beginning of the entry.
     #[cfg(feature = "server")]
     pub(super) fn prefetch_entry(self) {
-        if let Newest::Perhaps(entry) = self.get() {
+        if let HashLookup::Candidate(entry) = self.get() {
             (0..3).for_each(|line| {
                 prefetch(entry.as_ptr().wrapping_add(line * super::arena::LINE_SIZE))
             });

@@ -95,7 +95,7 @@ pub(super) struct NodePosition {
     pub(super) index: usize,
     /// Whether any entry has the same head as the target. If not, no entry has the target's user
     /// key.
-    pub(super) head: bool,
+    pub(super) head_matches: bool,
 }
 
 /// A reference to a leaf or an inner node of an arena that lives at least for `'t`.
@@ -236,7 +236,7 @@ impl NodeKeys {
                 Equal | Greater => end = middle,
             }
         }
-        NodePosition { index, head: same > 0 }
+        NodePosition { index, head_matches: same > 0 }
     }
 
     /// Prefetches the entries that a search for the target will read.
@@ -252,15 +252,15 @@ impl NodeKeys {
 
     /// Like [`NodeKeys::find`], but the target need not start with the common prefix.
     pub(super) fn find_any(&self, permutation: Permutation, target: SearchKey<'_>) -> NodePosition {
-        match self.compare_skipped(permutation, target) {
-            Less => NodePosition { index: 0, head: false },
+        match self.compare_prefix(permutation, target) {
+            Less => NodePosition { index: 0, head_matches: false },
             Equal => self.find(permutation, target),
-            Greater => NodePosition { index: permutation.count(), head: false },
+            Greater => NodePosition { index: permutation.count(), head_matches: false },
         }
     }
 
     /// Compares the target's beginning with the common prefix of the entries.
-    pub(super) fn compare_skipped(
+    pub(super) fn compare_prefix(
         &self,
         permutation: Permutation,
         target: SearchKey<'_>,
@@ -357,7 +357,7 @@ mod tests {
     /// vector. Every permutation, old ones included, must yield the children that the vector had at
     /// that time.
     #[test]
-    fn the_newer_separator_knows_the_child() {
+    fn the_newer_separator_determines_the_child() {
         let (arena, mut bump) = Arena::new();
         let mut entry = |n: usize| {
             let user = [n as u8];

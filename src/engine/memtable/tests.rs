@@ -26,7 +26,7 @@ fn insert(model: &mut Model, writer: &mut MemtableWriter, user: &[u8], at: Trail
     assert!(model.insert((user.to_vec(), Reverse(at)), value.to_vec()).is_none());
 }
 
-fn here(iter: &MemtableIter) -> Option<(Key, Vec<u8>)> {
+fn current(iter: &MemtableIter) -> Option<(Key, Vec<u8>)> {
     iter.valid().then(|| {
         let (user, trailer) = iter.key();
         assert_eq!(&*iter.value_pinned(), iter.value());
@@ -44,7 +44,7 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     assert!(!iter.valid());
     iter.first();
     for entry in model {
-        assert_eq!(here(&iter), owned(Some(entry)));
+        assert_eq!(current(&iter), owned(Some(entry)));
         iter.next();
     }
     assert!(!iter.valid());
@@ -52,7 +52,7 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     assert!(!iter.valid());
     iter.last();
     for entry in model.iter().rev() {
-        assert_eq!(here(&iter), owned(Some(entry)));
+        assert_eq!(current(&iter), owned(Some(entry)));
         iter.prev();
     }
     assert!(!iter.valid());
@@ -78,16 +78,16 @@ fn check_at(model: &Model, memtable: &Arc<Memtable>, user: &[u8], trailer: Trail
     let at = (user.to_vec(), Reverse(trailer));
     let mut iter = memtable.iter();
     iter.seek(user, trailer);
-    assert_eq!(here(&iter), owned(model.range(&at..).next()));
+    assert_eq!(current(&iter), owned(model.range(&at..).next()));
     iter.prev();
     if model.range(&at..).next().is_some() {
-        assert_eq!(here(&iter), owned(model.range(..&at).next_back()));
+        assert_eq!(current(&iter), owned(model.range(..&at).next_back()));
     }
     iter.seek_before(user, trailer);
-    assert_eq!(here(&iter), owned(model.range(..&at).next_back()));
+    assert_eq!(current(&iter), owned(model.range(..&at).next_back()));
     iter.next();
     if model.range(..&at).next().is_some() {
-        assert_eq!(here(&iter), owned(model.range(&at..).next()));
+        assert_eq!(current(&iter), owned(model.range(&at..).next()));
     }
     let seqno = trailer.seqno();
     let newest = (user.to_vec(), Reverse(Trailer::seek(seqno)));
@@ -136,7 +136,7 @@ proptest! {
         for (seqno, (user, delete, size)) in (1..).zip(&operations) {
             let kind = if *delete { ValueKind::Delete } else { ValueKind::Put };
             let trailer = Trailer::new(SeqNo(seqno), kind);
-            size_max.into_iter().for_each(|size_max| writer.grows_to(size_max));
+            size_max.into_iter().for_each(|size_max| writer.expect_size(size_max));
             insert(&mut model, &mut writer, user, trailer, &vec![seqno as u8; *size]);
         }
         check_whole(&model, &memtable);
@@ -175,7 +175,7 @@ proptest! {
 /// Insertion orders that take different code paths: each end of the tree, several streams at once,
 /// runs with different prefixes, short and long common prefixes.
 #[test]
-fn every_order_of_insertion_gives_the_same_table() {
+fn every_insertion_order_gives_the_same_contents() {
     let count = 5000u64;
     let orders: [fn(u64) -> u64; 6] = [
         |n| n,
@@ -185,7 +185,7 @@ fn every_order_of_insertion_gives_the_same_table() {
         |n| n % 5 * 1000 + 999 - n / 5,
         |n| if n % 2 == 0 { n / 2 } else { 4999 - n / 2 },
     ];
-    let spellings: [fn(u64) -> Vec<u8>; 5] = [
+    let encodings: [fn(u64) -> Vec<u8>; 5] = [
         |n| n.to_be_bytes().to_vec(),
         |n| format!("{n:016}").into_bytes(),
         |n| format!("{}/of/the/{:03}", n / 300, n % 300).into_bytes(),
@@ -193,15 +193,15 @@ fn every_order_of_insertion_gives_the_same_table() {
         |n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes().to_vec(),
     ];
     for order in orders.into_iter().skip(by_tier(5, 0)) {
-        for spelling in spellings {
+        for encode in encodings {
             let (memtable, mut writer) = Memtable::new();
             let mut model = Model::new();
             for n in 0..count {
-                insert(&mut model, &mut writer, &spelling(order(n)), put(n + 1), b"value");
+                insert(&mut model, &mut writer, &encode(order(n)), put(n + 1), b"value");
             }
             check_whole(&model, &memtable);
             for n in (0..count + 5).step_by(11) {
-                let user = spelling(n);
+                let user = encode(n);
                 check_at(&model, &memtable, &user, put(n));
                 check_at(&model, &memtable, &user[..user.len() - 1], Trailer::FIRST);
             }
@@ -230,7 +230,7 @@ fn sorted_keys_leave_full_leaves() {
 
 /// The largest key, an empty one, an empty value and values of megabytes, among many small ones.
 #[test]
-fn the_largest_and_the_smallest_come_back() {
+fn the_largest_and_smallest_entries_round_trip() {
     let (memtable, mut writer) = Memtable::new();
     let mut model = Model::new();
     let largest = vec![7u8; 65_535];
@@ -292,7 +292,7 @@ fn values_and_iterators_outlive_the_handle() {
 /// the seek must be returned once, in order, whether or not newer entries appear.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn iterators_go_on_while_entries_come() {
+fn iterators_stay_valid_during_inserts() {
     for start in (0..3000u64).step_by(97) {
         let (memtable, mut writer) = Memtable::new();
         for n in 0..3000u64 {
@@ -326,28 +326,28 @@ fn iterators_go_on_while_entries_come() {
 /// arbitrary keys still reach the tree.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn most_gets_need_no_tree() {
+fn the_hash_index_answers_most_gets() {
     let ((memtable, mut writer), mut model) = (Memtable::new(), Model::new());
     let user =
-        |n: u64| spell(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))[..1 + n as usize % 16].to_vec();
+        |n: u64| encode_key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15))[..1 + n as usize % 16].to_vec();
     for first in (1..20_000).step_by(50) {
         let mut batch = batch::WriteBatch::new();
         for n in first..first + 50 {
             batch.push(ValueKind::Put, &user(n % 9000), b"");
             model.insert((user(n % 9000), Reverse(put(n))), Vec::new());
         }
-        writer.grows_to(4 << 20);
-        assert!(first > 100 || memtable.newest.get().is_none());
+        writer.expect_size(4 << 20);
+        assert!(first > 100 || memtable.hash_index.get().is_none());
         assert_eq!(writer.insert_batch(SeqNo(first), batch.as_bytes()), Ok(50));
     }
     check_whole(&model, &memtable);
-    let newest = memtable.newest.get().expect("it has grown");
+    let index = memtable.hash_index.get().expect("it has grown");
     let is_answered = |n: &u64| {
         check_at(&model, &memtable, &user(*n), Trailer::seek(SeqNo::MAX));
-        match newest.place(&user(*n)).get() {
-            Newest::Absent => true,
-            Newest::Perhaps(entry) => entry.user() == user(*n),
-            Newest::Unknown => false,
+        match index.locate(&user(*n)).get() {
+            HashLookup::Absent => true,
+            HashLookup::Candidate(entry) => entry.user() == user(*n),
+            HashLookup::Unknown => false,
         }
     };
     assert!((0..18_000).filter(is_answered).count() > 17_500);
@@ -357,15 +357,15 @@ fn most_gets_need_no_tree() {
 /// visible sequence number and check every entry up to it with gets, forward scans and backward
 /// scans. Each key is computed from its sequence number, so the expected results are known.
 #[test]
-fn readers_see_all_that_was_published_while_a_writer_writes() {
-    let spellings: [fn(u64) -> [u8; 16]; 4] = [
-        |n| spell(n),
-        |n| spell(u64::MAX - n),
-        |n| spell(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
-        |n| spell((n % 8) << 40 | n),
+fn concurrent_readers_see_every_published_entry() {
+    let encodings: [fn(u64) -> [u8; 16]; 4] = [
+        |n| encode_key(n),
+        |n| encode_key(u64::MAX - n),
+        |n| encode_key(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
+        |n| encode_key((n % 8) << 40 | n),
     ];
     let rounds = if cfg!(debug_assertions) { 1 } else { 4 };
-    for (round, spelling) in (0..rounds * 4).map(|round| (round, spellings[round % 4])) {
+    for (round, encode) in (0..rounds * 4).map(|round| (round, encodings[round % 4])) {
         let count = by_tier(6000, 40_000u64);
         let (memtable, mut writer) = Memtable::new();
         let visible = AtomicU64::new(0);
@@ -384,8 +384,8 @@ fn readers_see_all_that_was_published_while_a_writer_writes() {
                         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
                         match reader {
                             0 => {
-                                read_points(memtable, seqno, spelling, random);
-                                read_latest(memtable, visible, spelling);
+                                read_points(memtable, seqno, encode, random);
+                                read_latest(memtable, visible, encode);
                             }
                             1 => read_forwards(memtable, seqno),
                             _ => read_backwards(memtable, seqno),
@@ -397,9 +397,9 @@ fn readers_see_all_that_was_published_while_a_writer_writes() {
             barrier.wait();
             for n in 1..=count {
                 if round % 4 > 1 {
-                    writer.grows_to(4 << 20);
+                    writer.expect_size(4 << 20);
                 }
-                writer.insert(&spelling(n), put(n), &n.to_le_bytes());
+                writer.insert(&encode(n), put(n), &n.to_le_bytes());
                 visible.store(n, Ordering::Release);
                 // On a busy machine the writer might finish before any reader has started.
                 while reads.load(Ordering::Relaxed) < n / 2000
@@ -415,35 +415,35 @@ fn readers_see_all_that_was_published_while_a_writer_writes() {
     }
 }
 
-fn spell(n: u64) -> [u8; 16] {
+fn encode_key(n: u64) -> [u8; 16] {
     std::array::from_fn(|i| b'a' + (n >> (60 - 4 * i) & 15) as u8)
 }
 
-fn read_points(memtable: &Arc<Memtable>, seqno: SeqNo, spelling: fn(u64) -> [u8; 16], random: u64) {
+fn read_points(memtable: &Arc<Memtable>, seqno: SeqNo, encode: fn(u64) -> [u8; 16], random: u64) {
     let mut iter = memtable.iter();
     for step in 0..50u64 {
         // Read a recent entry, where the tree is changing, and a random older one.
         let old = seqno.0.saturating_sub((random >> 20).wrapping_mul(step) % (seqno.0 + 1));
         for n in [seqno.0.saturating_sub(step), old] {
-            let found = memtable.get(&spelling(n), seqno);
+            let found = memtable.get(&encode(n), seqno);
             if n == 0 {
                 assert!(found.is_none());
                 continue;
             }
             let (trailer, value) = found.expect("what is visible is found");
             assert_eq!((trailer, &*value), (put(n), &n.to_le_bytes()[..]));
-            assert!(memtable.get(&spelling(n), SeqNo(n - 1)).is_none());
-            iter.seek(&spelling(n), Trailer::FIRST);
-            assert_eq!(iter.key(), (&spelling(n)[..], put(n)));
+            assert!(memtable.get(&encode(n), SeqNo(n - 1)).is_none());
+            iter.seek(&encode(n), Trailer::FIRST);
+            assert_eq!(iter.key(), (&encode(n)[..], put(n)));
         }
     }
 }
 
 /// Repeatedly reads where the writer is currently writing.
-fn read_latest(memtable: &Arc<Memtable>, visible: &AtomicU64, spelling: fn(u64) -> [u8; 16]) {
+fn read_latest(memtable: &Arc<Memtable>, visible: &AtomicU64, encode: fn(u64) -> [u8; 16]) {
     for _ in 0..1000 {
         let seqno = visible.load(Ordering::Acquire);
-        assert_eq!(memtable.get(&spelling(seqno), SeqNo::MAX).is_some(), seqno > 0);
+        assert_eq!(memtable.get(&encode(seqno), SeqNo::MAX).is_some(), seqno > 0);
     }
 }
 
@@ -517,7 +517,7 @@ impl BPlusTree {
             assert!(lower.is_none_or(|lower| lower.key().compare(key).is_le()));
             assert!(upper.is_none_or(|upper| key.compare(upper.key()).is_lt()));
             assert!(before.replace(entry).is_none_or(|b| b.key().compare(key).is_lt()));
-            assert!(keys.compare_skipped(permutation, key).is_eq());
+            assert!(keys.compare_prefix(permutation, key).is_eq());
         }
         let is_guess =
             depth == 1 || upper.is_none() && lower.is_some() && node.as_inner().is_none();

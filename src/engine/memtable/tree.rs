@@ -21,13 +21,13 @@ use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
 use super::arena::{Adopted, Arena, Bump, LINE_SIZE};
-use super::entry::{MemEntry, SearchKey, common_size};
+use super::entry::{MemEntry, SearchKey, common_prefix_size};
 use super::node::{INNER_SIZE, InnerNode, LEAF_SIZE, Node, NodeKeys, Permutation, SLOT_COUNT};
 use crate::format::key::Trailer;
 use crate::types::SeqNo;
 
 /// The number of searches whose prefetches are interleaved.
-pub(super) const ABREAST: usize = 16;
+pub(super) const PREFETCH_BATCH: usize = 16;
 
 /// The tree as readers see it.
 pub(super) struct BPlusTree {
@@ -60,7 +60,7 @@ pub(super) struct LeafPosition<'t> {
     pub(super) index: usize,
     /// Whether any entry of the leaf has the same head as the target. If not, none has the target's
     /// user key.
-    pub(super) head: bool,
+    pub(super) head_matches: bool,
     /// The first entry after the leaf.
     pub(super) upper: Option<MemEntry<'t>>,
 }
@@ -122,21 +122,27 @@ impl BPlusTree {
             Some(_) => keys.find(permutation, target),
             None => keys.find_any(permutation, target),
         };
-        LeafPosition { leaf: node, permutation, index: found.index, head: found.head, upper }
+        LeafPosition {
+            leaf: node,
+            permutation,
+            index: found.index,
+            head_matches: found.head_matches,
+            upper,
+        }
     }
 
     /// Prefetches the nodes on the paths to up to [`PREFETCH_BATCH`] user keys. The searches
     /// descend together, one level at a time, so that their cache misses overlap.
-    pub(super) fn prefetch(&self, users: &[&[u8]]) {
+    pub(super) fn prefetch(&self, user_keys: &[&[u8]]) {
         let target = |user| SearchKey { user, trailer: Trailer::seek(SeqNo::MAX) };
-        let mut nodes = [self.root(); ABREAST];
+        let mut nodes = [self.root(); PREFETCH_BATCH];
         let mut at_root = true;
         // All leaves are equally deep.
         while nodes[0].as_inner().is_some() {
-            for node in &nodes[..users.len()] {
+            for node in &nodes[..user_keys.len()] {
                 node.prefetch(LEAF_SIZE / LINE_SIZE..INNER_SIZE / LINE_SIZE);
             }
-            for (node, user) in nodes.iter_mut().zip(users) {
+            for (node, user) in nodes.iter_mut().zip(user_keys) {
                 let Some(inner) = node.as_inner() else { continue };
                 let permutation = inner.keys().permutation();
                 let found = match at_root {
@@ -147,7 +153,7 @@ impl BPlusTree {
             }
             at_root = false;
         }
-        for (leaf, user) in nodes.iter().zip(users) {
+        for (leaf, user) in nodes.iter().zip(user_keys) {
             leaf.keys().prefetch_entries(target(user));
         }
     }
@@ -165,7 +171,7 @@ impl<'t> LeafPosition<'t> {
 
     /// Whether an entry of this leaf may have the target's user key.
     pub(super) fn may_match(&self) -> bool {
-        self.head || self.index == self.permutation.count()
+        self.head_matches || self.index == self.permutation.count()
     }
 }
 
@@ -208,13 +214,13 @@ impl TreeWriter {
         let last = unsafe { Node::from_ptr(self.last) }.keys();
         let permutation = last.permutation();
         let count = permutation.count();
-        let is_place = (1..SLOT_COUNT).contains(&count)
+        let can_append = (1..SLOT_COUNT).contains(&count)
             && last.entry(permutation, count - 1).key().compare(entry.key()) == Less
-            && last.compare_skipped(permutation, entry.key()).is_eq();
-        if is_place {
+            && last.compare_prefix(permutation, entry.key()).is_eq();
+        if can_append {
             last.insert(permutation, count, entry);
         }
-        is_place
+        can_append
     }
 
     /// Inserts into a leaf that is full or whose guessed prefix is wrong. Splits the leaf, and then
@@ -341,7 +347,7 @@ impl TreeWriter {
         }
         // Shorten the prefix by three bytes. A decimal counter then breaks the guess only once in a
         // thousand leaves, and five bytes of the head remain to distinguish keys.
-        let skip = common_size(like.user(), entries[0].user()).saturating_sub(3);
+        let skip = common_prefix_size(like.user(), entries[0].user()).saturating_sub(3);
         Node::leaf(arena, &mut self.bump, skip, entries)
     }
 
@@ -371,7 +377,7 @@ fn gather<'t>(step: PathStep<'t>, split: Split<'t>) -> (Vec<MemEntry<'t>>, Vec<N
 
 /// Whether the key has the leaf's prefix; this can only fail in the last leaf.
 fn fits(place: &LeafPosition<'_>, key: SearchKey<'_>) -> bool {
-    place.upper.is_some() || place.leaf.keys().compare_skipped(place.permutation, key).is_eq()
+    place.upper.is_some() || place.leaf.keys().compare_prefix(place.permutation, key).is_eq()
 }
 
 /// The bounds of the node below `path`: the nearest separators to its left and right.
@@ -387,7 +393,7 @@ fn bounds<'t>(path: &[PathStep<'t>]) -> (Option<MemEntry<'t>>, Option<MemEntry<'
 /// Returns the length of a prefix that all keys between the two bounds share.
 pub(super) fn skip_between(lower: Option<MemEntry<'_>>, upper: Option<MemEntry<'_>>) -> usize {
     match (lower, upper) {
-        (Some(lower), Some(upper)) => common_size(lower.user(), upper.user()),
+        (Some(lower), Some(upper)) => common_prefix_size(lower.user(), upper.user()),
         _ => 0,
     }
 }

@@ -28,7 +28,7 @@ use crate::vfs::{Access, File, Vfs, open_if_there};
 pub(super) use catch_up::CaughtUp;
 
 /// The manifest state and the replayed WALs of a store whose files passed validation.
-pub(crate) struct Image {
+pub(crate) struct LoadedStore {
     pub(super) store: StoreInfo,
     pub(super) state: State,
     pub(super) manifest_header: Header,
@@ -46,15 +46,15 @@ pub(crate) struct Image {
     /// WAL bytes replayed into the memtable.
     pub(super) replayed_bytes: u64,
     /// The time in the last time mark of the last WAL.
-    pub(super) timed_ms: Option<u64>,
+    pub(super) last_time_mark_ms: Option<u64>,
     /// The directory listing.
     pub(super) names: Vec<String>,
     /// Checksums that identify the files and the bytes read from them; empty until
     /// [`LoadedStore::with_fingerprints`].
-    traces: Vec<u32>,
+    fingerprints: Vec<u32>,
     /// The superversions of a read-only handle that share this memtable, oldest first. They are the
     /// memtable's only readers.
-    pub(super) shown: Vec<Weak<SuperVersion>>,
+    pub(super) published: Vec<Weak<SuperVersion>>,
 }
 
 /// A WAL that the manifest lists.
@@ -66,7 +66,7 @@ pub(super) struct OpenLog {
     pub(super) records_end: u64,
 }
 
-impl Image {
+impl LoadedStore {
     /// Whether the last writer closed the store cleanly, and it has not changed since.
     pub(super) fn is_clean(&self) -> bool {
         let close = self.logs.last().and_then(|log| log.facts.scan.closed.as_ref());
@@ -77,13 +77,13 @@ impl Image {
     }
 
     /// Whether the store dates from before keyspaces.
-    pub(super) fn is_older(&self) -> bool {
+    pub(super) fn predates_keyspaces(&self) -> bool {
         self.store.comparator != STORE_ORDER
     }
 
     /// Whether older versions of this program can still open the store.
     pub(super) fn is_of_older_format(&self) -> bool {
-        self.is_older() || self.manifest_header.version < FORMAT_VERSION
+        self.predates_keyspaces() || self.manifest_header.version < FORMAT_VERSION
     }
 
     /// Whether writing can continue in the last WAL: it was closed cleanly and has the current
@@ -100,7 +100,8 @@ impl Image {
         entries.last();
         let in_log = entries.valid() && Keyspace::has_prefix(entries.key().0);
         let mut tables = self.state.tables();
-        self.is_older() && (in_log || tables.any(|(_, it)| Keyspace::has_prefix(&it.largest.user)))
+        self.predates_keyspaces()
+            && (in_log || tables.any(|(_, it)| Keyspace::has_prefix(&it.largest.user)))
     }
 
     /// The unsynced tails that were dropped.
@@ -118,7 +119,7 @@ impl Image {
 
 /// The state of a directory without CURRENT.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Vacancy {
+pub(crate) enum MissingCurrent {
     /// The directory is empty, or the creation of a store was interrupted. A store may be created
     /// here.
     Free,
@@ -132,7 +133,7 @@ pub(crate) enum Vacancy {
 ///
 /// # Errors
 /// [`Error::Corruption`] if CURRENT must have existed: there is an SSTable, or a WAL with a frame.
-pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
+pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<MissingCurrent> {
     let missing = |name: &str| {
         Error::corruption(dir.join(names::CURRENT), None, format!("it is missing beside {name}"))
     };
@@ -159,8 +160,8 @@ pub(crate) fn vacancy(vfs: &dyn Vfs, dir: &Path) -> Result<Vacancy> {
             | FileName::Lock => {}
         }
     }
-    let vacant = if unfinished { Vacancy::Unfinished } else { Vacancy::Free };
-    Ok(taken.map_or(vacant, Vacancy::Taken))
+    let vacant = if unfinished { MissingCurrent::Unfinished } else { MissingCurrent::Free };
+    Ok(taken.map_or(vacant, MissingCurrent::Taken))
 }
 
 /// Whether a WAL has been written to. A WAL that another process has just removed counts as unused.
@@ -181,13 +182,13 @@ pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Re
         Some(header) if header.store == store => Ok(true),
         // Perhaps from an interrupted creation of this store, which used another id.
         Some(_) => record::is_blank(&*file),
-        None => Ok(begins_as_ours(&*file)? && record::is_blank(&*file)?),
+        None => Ok(has_partial_wal_header(&*file)? && record::is_blank(&*file)?),
     }
 }
 
 /// Whether a file with an incomplete header could be a WAL that was being created: it starts with
 /// zeros, or with a prefix of the magic number.
-fn begins_as_ours(file: &dyn File) -> Result<bool> {
+fn has_partial_wal_header(file: &dyn File) -> Result<bool> {
     let magic = FileKind::Wal.magic();
     let mut start = [0; 8];
     let read = file.read_at(&mut start, 0)?;
@@ -195,10 +196,15 @@ fn begins_as_ours(file: &dyn File) -> Result<bool> {
 }
 
 /// Loads and validates the store whose CURRENT points to manifest `number`.
-pub(crate) fn load(vfs: &dyn Vfs, dir: &Path, number: FileNumber, access: Access) -> Result<Image> {
+pub(crate) fn load(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    number: FileNumber,
+    access: Access,
+) -> Result<LoadedStore> {
     let manifest = read_manifest(vfs, dir, number, access)?;
     load_state(vfs, dir, access, &manifest).map_err(|error| match error {
-        Error::Corruption(_) => older_manifest(vfs, dir, &manifest).unwrap_or(error),
+        Error::Corruption(_) => detect_stale_manifest(vfs, dir, &manifest).unwrap_or(error),
         other => other,
     })
 }
@@ -206,7 +212,7 @@ pub(crate) fn load(vfs: &dyn Vfs, dir: &Path, number: FileNumber, access: Access
 /// Checks whether the manifest has lost its last edits, and returns that error if so. Called when
 /// the files do not match the manifest. A sync mark in any WAL of the store can prove the loss,
 /// even in a WAL that this manifest does not list.
-fn older_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Option<Error> {
+fn detect_stale_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Option<Error> {
     let mut marks = None;
     for name in vfs.list(dir).ok()? {
         let FileName::Log(_) = names::parse(&name) else { continue };
@@ -218,7 +224,7 @@ fn older_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Optio
             marks = marks.max(scan.manifest_promise);
         }
     }
-    manifest.judge(marks).err()
+    manifest.validate(marks).err()
 }
 
 /// Loads and validates the files that a manifest lists, and then validates the manifest's own tail.
@@ -227,7 +233,7 @@ fn load_state(
     dir: &Path,
     access: Access,
     manifest: &LoadedManifest,
-) -> Result<Image> {
+) -> Result<LoadedStore> {
     let (state, store) = (&manifest.state, &manifest.store);
     let names = vfs.list(dir)?;
     check_tables_exist(dir, state, &names)?;
@@ -238,7 +244,7 @@ fn load_state(
         last_seqno: state.last_seqno,
         bytes: 0,
         records_end: 0,
-        timed_ms: None,
+        last_time_mark_ms: None,
     };
     let mut logs: Vec<OpenLog> = Vec::new();
     let mut gapless = true;
@@ -252,11 +258,11 @@ fn load_state(
         logs.push(log);
     }
     let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
-    let manifest_tail = manifest.judge(marks)?;
+    let manifest_tail = manifest.validate(marks)?;
     let facts: Vec<LogFacts> = logs.iter().map(|log| log.facts.clone()).collect();
-    let verdict = judge::judge_logs(&facts, state.log_synced)?;
-    check_unnamed_logs(vfs, dir, store.id, state, &names)?;
-    Ok(Image {
+    let verdict = judge::validate_logs(&facts, state.log_synced)?;
+    check_unlisted_logs(vfs, dir, store.id, state, &names)?;
+    Ok(LoadedStore {
         store: store.clone(),
         state: state.clone(),
         manifest_header: manifest.header,
@@ -269,11 +275,11 @@ fn load_state(
         memtable,
         last_seqno: replay.last_seqno,
         replayed_bytes: replay.bytes,
-        timed_ms: replay.timed_ms,
+        last_time_mark_ms: replay.last_time_mark_ms,
         memtable_writer: replay.memtable_writer,
         names,
-        traces: Vec::new(),
-        shown: Vec::new(),
+        fingerprints: Vec::new(),
+        published: Vec::new(),
     })
 }
 
@@ -288,13 +294,13 @@ struct LoadedManifest {
 }
 
 impl LoadedManifest {
-    fn judge(&self, marks: Option<(FileNumber, u64)>) -> Result<Option<DroppedTail>> {
-        judge::judge_manifest(&self.path, self.header.number, &self.scan, marks)
+    fn validate(&self, marks: Option<(FileNumber, u64)>) -> Result<Option<DroppedTail>> {
+        judge::validate_manifest(&self.path, self.header.number, &self.scan, marks)
     }
 }
 
 /// Opens a file that the file `by` refers to. A missing file is reported as corruption.
-fn open_named(vfs: &dyn Vfs, path: &Path, access: Access, by: &str) -> Result<Arc<dyn File>> {
+fn open_referenced(vfs: &dyn Vfs, path: &Path, access: Access, by: &str) -> Result<Arc<dyn File>> {
     vfs.open(path, access).map_err(|error| {
         if error.is_not_found() {
             Error::corruption(path, None, format!("it is missing, but {by} names it"))
@@ -311,8 +317,8 @@ fn read_manifest(
     access: Access,
 ) -> Result<LoadedManifest> {
     let path = dir.join(names::manifest(number));
-    let file = open_named(vfs, &path, access, "CURRENT")?;
-    let header = record::read_header(&*file, FileKind::Manifest).map_err(ours_by_name)?;
+    let file = open_referenced(vfs, &path, access, "CURRENT")?;
+    let header = record::read_header(&*file, FileKind::Manifest).map_err(foreign_as_corruption)?;
     if header.number != number {
         let detail = format!("its header says it is manifest {}", header.number);
         return Err(Error::corruption(path, 0, detail));
@@ -324,7 +330,7 @@ fn read_manifest(
     })?;
     // First validate the manifest against its own promises: a truncated manifest lists the wrong
     // SSTables and WALs.
-    judge::judge_manifest(&path, number, &scan, None)?;
+    judge::validate_manifest(&path, number, &scan, None)?;
     let store = check_store(&path, &header, &state)?;
     Ok(LoadedManifest { path, file, header, scan, state, store })
 }
@@ -339,7 +345,7 @@ fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), 
 }
 
 /// Turns `NotOurs` into corruption: a file with the expected name but a foreign format is corrupt.
-fn ours_by_name(error: Error) -> Error {
+fn foreign_as_corruption(error: Error) -> Error {
     match error {
         Error::NotOurs { path, detail, .. } => Error::corruption(path, 0, detail),
         other => other,
@@ -382,13 +388,13 @@ fn open_log(
 ) -> Result<OpenLog> {
     let meta = log.meta;
     let path = dir.join(names::log(meta.number));
-    let file = open_named(vfs, &path, access, "the manifest")?;
+    let file = open_referenced(vfs, &path, access, "the manifest")?;
     let size = file.size()?;
     // Rule 3: a WAL is at least as large as the manifest records.
     if let Some(detail) = named::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
-    let header = record::read_header(&*file, FileKind::Wal).map_err(ours_by_name)?;
+    let header = record::read_header(&*file, FileKind::Wal).map_err(foreign_as_corruption)?;
     // Rule 3: this file is the WAL that the manifest refers to.
     let other = named::other_file(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
@@ -401,7 +407,7 @@ fn open_log(
 
 /// Fails if a WAL of this store contains a frame although no edit ever added or dropped it. In that
 /// case the manifest is not the store's latest.
-fn check_unnamed_logs(
+fn check_unlisted_logs(
     vfs: &dyn Vfs,
     dir: &Path,
     store: StoreId,
@@ -435,7 +441,7 @@ struct Replay {
     /// The end offset of the last record in the current WAL.
     records_end: u64,
     /// The time in the last time mark of the current WAL.
-    timed_ms: Option<u64>,
+    last_time_mark_ms: Option<u64>,
 }
 
 impl Replay {
@@ -448,16 +454,15 @@ impl Replay {
         end: Option<u64>,
         gapless: bool,
     ) -> Result<LogScan> {
-        (self.records_end, self.timed_ms) = (0, None);
+        (self.records_end, self.last_time_mark_ms) = (0, None);
         let scan = record::scan_log(file, header, end, &mut |offset, kind, payload| {
-            let taken = match kind {
+            let result = match kind {
                 FrameKind::Batch if gapless => {
                     self.records_end = offset + frame::frame_size(payload.len()) as u64;
                     self.batch(payload)
                 }
-                FrameKind::Time if gapless => {
-                    replay_time(&self.memtable_writer, payload).map(|at| self.timed_ms = Some(at))
-                }
+                FrameKind::Time if gapless => replay_time(&self.memtable_writer, payload)
+                    .map(|at| self.last_time_mark_ms = Some(at)),
                 FrameKind::Batch
                 | FrameKind::Time
                 | FrameKind::Mark
@@ -467,7 +472,7 @@ impl Replay {
                     Err(format!("a frame of kind {kind} in a live log"))
                 }
             };
-            taken.map_err(|reason| Error::corruption(file.path(), offset, reason))
+            result.map_err(|reason| Error::corruption(file.path(), offset, reason))
         })?;
         if gapless {
             self.bytes += scan.valid_end - FIRST_FRAME;
@@ -515,14 +520,14 @@ impl Recovery {
         Recovery { created: true, clean: true, logs: 1, ..Recovery::default() }
     }
 
-    pub(super) fn of(image: &Image, clean: bool) -> Recovery {
+    pub(super) fn of(loaded: &LoadedStore, clean: bool) -> Recovery {
         Recovery {
             created: false,
             clean,
-            last_seqno: image.last_seqno,
-            logs: image.logs.len() as u64,
-            replayed_bytes: image.replayed_bytes,
-            dropped: image.dropped(),
+            last_seqno: loaded.last_seqno,
+            logs: loaded.logs.len() as u64,
+            replayed_bytes: loaded.replayed_bytes,
+            dropped: loaded.dropped(),
             network: None,
         }
     }

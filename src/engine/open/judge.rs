@@ -52,7 +52,7 @@ pub(super) struct LogVerdict {
 
 /// Validates the WALs, given oldest first. `promised` is the WAL and offset that the manifest
 /// records as synced.
-pub(super) fn judge_logs(
+pub(super) fn validate_logs(
     logs: &[LogFacts],
     promised: Option<(FileNumber, u64)>,
 ) -> Result<LogVerdict, Error> {
@@ -67,15 +67,15 @@ pub(super) fn judge_logs(
         let by_manifest = promised.filter(|(number, _)| *number == log.number);
         let promised = log.scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto));
         check_promised(log, promised)?;
-        let standing = record::standing(&endings, index);
-        if standing == LogStanding::Whole {
+        let continuity = record::standing(&endings, index);
+        if continuity == LogStanding::Whole {
             continue;
         }
         check_flipped(log.scan.first_bad.as_ref(), log)?;
         if log.scan.ended {
             return Err(log.damage(log.scan.valid_end, "bytes after the end of a finished log"));
         }
-        if let LogStanding::Contradicted(next) = standing {
+        if let LogStanding::Contradicted(next) = continuity {
             let detail = format!(
                 "the log breaks off here, but log {} says that it was synced to its end",
                 logs[next].number
@@ -87,7 +87,9 @@ pub(super) fn judge_logs(
         verdict.live = index + 1;
         verdict.closed = later.is_empty() && log.scan.closed.is_some();
         verdict.dropped.extend(dropped_tail(log));
-        verdict.dropped.extend(later.iter().filter(|log| log.scan.has_frames()).map(whole_log));
+        verdict
+            .dropped
+            .extend(later.iter().filter(|log| log.scan.has_frames()).map(dropped_whole_log));
         for log in later {
             check_flipped(log.scan.first_bad.as_ref(), log)?;
         }
@@ -136,7 +138,7 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
     Some(DroppedTail { path: log.path.clone(), offset: bad.offset, bytes, reason })
 }
 
-fn whole_log(log: &LogFacts) -> DroppedTail {
+fn dropped_whole_log(log: &LogFacts) -> DroppedTail {
     let offset = FIRST_FRAME;
     let bytes = log.scan.size - offset;
     let reason = "unsynced, and the log before it breaks off".to_owned();
@@ -156,7 +158,7 @@ pub(super) fn manifest_promised(
 
 /// Validates the manifest's tail against its own promises and the sync `marks` in the WALs. Returns
 /// the torn tail, if there is one.
-pub(super) fn judge_manifest(
+pub(super) fn validate_manifest(
     path: &std::path::Path,
     number: FileNumber,
     scan: &LogScan,

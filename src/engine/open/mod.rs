@@ -30,15 +30,15 @@ use super::read::clock::StoreClock;
 use super::read::reader::StoreReader;
 use super::read::snapshot::SnapshotList;
 use super::stats::Recovery;
-use super::tree::files::{Failure, Files, or_here};
+use super::tree::files::{FileManager, WriteFailure, or_current_dir};
 use super::tree::old_logs;
 use super::tree::superversion::SuperVersion;
-use super::tree::tables::TableSpace;
+use super::tree::tables::TableCache;
 use super::tree::version::Version;
 use super::write::close::LIVE_LOGS_MAX;
 use super::write::manifest::Manifest;
-use super::write::wal::{Resumed, Wal};
-use super::write::writer::{StoreWriter, Writing};
+use super::write::wal::{ResumeState, Wal};
+use super::write::writer::{StoreWriter, WriteState};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::keyspace::STORE_ORDER;
@@ -49,8 +49,8 @@ use crate::record;
 use crate::runtime::{Priority, Step};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, Fill, Lock, Vfs};
-use image::{Image, Vacancy};
-use orphans::remove_left_over;
+use image::{LoadedStore, MissingCurrent};
+use orphans::remove_orphans;
 
 /// How many times a writer tries to lock a directory that other processes are creating and removing
 /// concurrently.
@@ -58,10 +58,11 @@ const LOCK_ATTEMPTS_MAX: usize = 10;
 
 /// Opens for reading and writing.
 pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
-    let dir = or_here(dir);
+    let dir = or_current_dir(dir);
     match open_once(dir, options.clone()) {
         Err(error)
-            if old_logs::wants_only_space(&error) && old_logs::remove_all(&*options.vfs, dir) =>
+            if old_logs::is_retryable_with_space(&error)
+                && old_logs::remove_all(&*options.vfs, dir) =>
         {
             open_once(dir, options)
         }
@@ -74,8 +75,8 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
-            let image = image::load(&*vfs, dir, number, Access::ReadWrite)?;
-            resume((&vfs, dir), options, image, lock)?
+            let loaded = image::load(&*vfs, dir, number, Access::ReadWrite)?;
+            resume((&vfs, dir), options, loaded, lock)?
         }
         None => {
             check_free(&*vfs, dir)?;
@@ -84,7 +85,7 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     };
     let writer = Arc::new(writer);
     start_workers(&writer);
-    writer.report(&opened(&writer.recovery));
+    writer.report(&opened_event(&writer.recovery));
     writer.flush_if_many_logs();
     Ok(writer)
 }
@@ -141,7 +142,7 @@ fn check_creatable(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
     if create {
         return check_free(vfs, dir);
     }
-    image::vacancy(vfs, dir)?;
+    image::classify_missing_current(vfs, dir)?;
     Err(no_store(dir, "it has no CURRENT"))
 }
 
@@ -164,10 +165,12 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 }
 
 fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    match image::vacancy(vfs, dir)? {
-        Vacancy::Free => Ok(()),
-        Vacancy::Unfinished => Err(no_store(dir, "it holds a checkpoint that was not finished")),
-        Vacancy::Taken(name) => {
+    match image::classify_missing_current(vfs, dir)? {
+        MissingCurrent::Free => Ok(()),
+        MissingCurrent::Unfinished => {
+            Err(no_store(dir, "it holds a checkpoint that was not finished"))
+        }
+        MissingCurrent::Taken(name) => {
             Err(no_store(dir, &format!("it holds other files ({name}) and no CURRENT")))
         }
     }
@@ -180,7 +183,7 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
     let store = StoreId(options.runtime.random_u64());
     let names = held.0.list(held.1)?;
     // Start the file numbers above those of any partly created store.
-    let files = Arc::new(Files::new(&options, held, store, names::number_above(&names)));
+    let files = Arc::new(FileManager::new(&options, held, store, names::number_above(&names)));
     let counters = Arc::new(HandleCounters::default());
     // The first WAL will either be synced often or stay small, so filling it with zeros pays off.
     let log = files.create_log(Fill::Zeros, 0, 0)?;
@@ -196,81 +199,85 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
         ..Edit::default()
     };
     let manifest =
-        Manifest::create(&files, first, options.manifest_size).map_err(Failure::into_error)?;
+        Manifest::create(&files, first, options.manifest_size).map_err(WriteFailure::into_error)?;
     let mut wal = Wal::fresh(&files, &counters, log);
     wal.mark()?;
-    remove_left_over(&files, &manifest, FileNumber(0), names)?;
+    remove_orphans(&files, &manifest, FileNumber(0), names)?;
     let (memtable, memtable_writer) = Memtable::new();
-    let writing = Writing {
+    let write_state = WriteState {
         memtable_logs: vec![wal.number()],
         wal,
         memtable: memtable_writer,
         last_seqno: SeqNo::ZERO,
         spare: None,
     };
-    let own = Some((lock, &writing.wal));
+    let own = Some((lock, &write_state.wal));
     let recovery = Recovery::created();
     let reader =
         new_reader(options, files, counters, own, memtable, (&State::default(), false), recovery)?;
-    Ok(StoreWriter::new(reader, manifest, writing))
+    Ok(StoreWriter::new(reader, manifest, write_state))
 }
 
 fn resume(
     held: StoreDir<'_>,
     options: Options,
-    image: Image,
+    loaded: LoadedStore,
     lock: Box<dyn Lock>,
 ) -> Result<StoreWriter> {
-    if image.has_plain_keys() {
+    if loaded.has_plain_keys() {
         return Err(Error::Outdated { path: held.1.to_owned() });
     }
-    let next = image.next_number();
-    let files = Arc::new(Files::new(&options, held, image.store.id, next));
+    let next = loaded.next_number();
+    let files = Arc::new(FileManager::new(&options, held, loaded.store.id, next));
     let counters = Arc::new(HandleCounters::default());
-    let clean = image.is_clean();
-    let recovery = Recovery::of(&image, clean);
-    let mut state = image.state.clone();
-    if let Some(store) = state.store.as_mut().filter(|_| image.is_of_older_format()) {
+    let clean = loaded.is_clean();
+    let recovery = Recovery::of(&loaded, clean);
+    let mut state = loaded.state.clone();
+    if let Some(store) = state.store.as_mut().filter(|_| loaded.is_of_older_format()) {
         (store.comparator, store.format_version) = (STORE_ORDER.to_owned(), FORMAT_VERSION);
     }
     let mut manifest = Manifest::resume(
         &files,
-        Arc::clone(&image.manifest_file),
-        &image.manifest_header,
+        Arc::clone(&loaded.manifest_file),
+        &loaded.manifest_header,
         state,
-        image.manifest_end,
+        loaded.manifest_end,
         options.manifest_size,
     );
-    if image.is_of_older_format() {
+    if loaded.is_of_older_format() {
         // Older versions of this program would accept the existing manifest, but cannot read the
         // data written from now on. Start a new manifest first, which they reject.
-        manifest.distrust_tail();
+        manifest.require_rollover();
     }
     // Rule 7: nothing is appended after a torn tail.
-    let wal = if image.can_continue() {
-        resume_clean(&files, &counters, &image)?
+    let wal = if loaded.can_continue() {
+        resume_clean(&files, &counters, &loaded)?
     } else {
-        recover::recover(&files, &counters, &mut manifest, &image)?
+        recover::recover(&files, &counters, &mut manifest, &loaded)?
     };
-    manifest.mend().map_err(Failure::into_error)?;
-    remove_left_over(&files, &manifest, image.state.logs_dropped_upto, image.names)?;
+    manifest.roll_over_after_failure().map_err(WriteFailure::into_error)?;
+    remove_orphans(&files, &manifest, loaded.state.logs_dropped_upto, loaded.names)?;
     let state = manifest.state().clone();
-    let writing = Writing {
+    let write_state = WriteState {
         memtable_logs: state.logs.keys().copied().collect(),
         wal,
-        memtable: image.memtable_writer,
-        last_seqno: image.last_seqno,
+        memtable: loaded.memtable_writer,
+        last_seqno: loaded.last_seqno,
         spare: None,
     };
-    let own = Some((lock, &writing.wal));
+    let own = Some((lock, &write_state.wal));
     let reader =
-        new_reader(options, files, counters, own, image.memtable, (&state, false), recovery)?;
-    Ok(StoreWriter::new(reader, manifest, writing))
+        new_reader(options, files, counters, own, loaded.memtable, (&state, false), recovery)?;
+    Ok(StoreWriter::new(reader, manifest, write_state))
 }
 
 /// Continues writing in a WAL that was closed cleanly.
-fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Image) -> Result<Wal> {
-    let Some((live, older)) = image.logs.split_last() else {
+fn resume_clean(
+    files: &Arc<FileManager>,
+    counters: &Arc<HandleCounters>,
+    loaded: &LoadedStore,
+) -> Result<Wal> {
+    let Some((live, older)) = loaded.logs.split_last() else {
         // Cannot happen: `is_clean` has checked the last WAL.
         return Err(Error::corruption(&files.dir, None, "a closed store without a log"));
     };
@@ -281,10 +288,10 @@ fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Imag
         .filter(|log| log.facts.recorded_end.is_none() && scan.promised == 0)
         .map(|log| (log.meta.number, Arc::clone(&log.file)))
         .collect();
-    let at = Resumed {
+    let at = ResumeState {
         end: scan.valid_end,
         synced_upto: scan.promised,
-        timed_ms: image.timed_ms,
+        last_time_mark_ms: loaded.last_time_mark_ms,
         dirty: !unsynced.is_empty() || live.records_end > scan.promised,
         unsynced,
     };
@@ -295,23 +302,23 @@ fn resume_clean(files: &Arc<Files>, counters: &Arc<HandleCounters>, image: &Imag
 /// live WAL.
 pub(super) fn new_reader(
     options: Options,
-    files: Arc<Files>,
+    files: Arc<FileManager>,
     counters: Arc<HandleCounters>,
     writer: Option<(Box<dyn Lock>, &Wal)>,
     memtable: Arc<Memtable>,
     (state, has_plain_keys): (&State, bool),
     recovery: Recovery,
 ) -> Result<StoreReader> {
-    let tables = Arc::new(TableSpace::new(&options, &files, writer.is_none()));
+    let tables = Arc::new(TableCache::new(&options, &files, writer.is_none()));
     let version = Arc::new(Version::from_state(state, &Version::default(), &tables)?);
     let recovery = Recovery { network: files.vfs.network_name(&files.dir), ..recovery };
     let visible = Arc::new(AtomicU64::new(recovery.last_seqno.0));
     let frozen_at = writer.is_none().then_some(recovery.last_seqno);
-    let view = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
+    let superversion = SuperVersion { memtable, immutables: Vec::new(), version, frozen_at };
     let clock = StoreClock::default();
     let is_dirty = writer.as_ref().is_some_and(|(_, wal)| wal.is_dirty());
-    clock.read(&view, recovery.last_seqno, !is_dirty)?;
-    tables.budget.share_with_memtables(&view, 0);
+    clock.load(&superversion, recovery.last_seqno, !is_dirty)?;
+    tables.budget.reserve_for_memtables(&superversion, 0);
     let reader = StoreReader {
         options,
         files,
@@ -321,7 +328,7 @@ pub(super) fn new_reader(
         has_plain_keys,
         lifetime: Mutex::new(state.counters),
         lock: writer.map(|(lock, _)| lock),
-        superversion: ArcSwap::from_pointee(view),
+        superversion: ArcSwap::from_pointee(superversion),
         tree: Mutex::new(()),
         tree_changed: Condvar::new(),
         visible,
@@ -329,11 +336,11 @@ pub(super) fn new_reader(
         snapshots: SnapshotList::default(),
         last_keyspace: AtomicU32::new(0),
     };
-    reader.stay_ahead();
+    reader.restore_clock_offset();
     Ok(reader)
 }
 
-fn opened(recovery: &Recovery) -> Event {
+fn opened_event(recovery: &Recovery) -> Event {
     Event::Opened {
         clean: recovery.clean,
         logs: recovery.logs,
@@ -344,11 +351,11 @@ fn opened(recovery: &Recovery) -> Event {
 }
 
 fn start_workers(writer: &Arc<StoreWriter>) {
-    let start = |place: &OnceLock<_>, name, priority, step: fn(&StoreWriter) -> Step| {
+    let start = |slot: &OnceLock<_>, name, priority, step: fn(&StoreWriter) -> Step| {
         let weak = Arc::downgrade(writer);
         let step = move || weak.upgrade().map_or(Step::Idle, |writer| step(&writer));
         Arc::downgrade(
-            place.get_or_init(|| writer.files.runtime.spawn(name, priority, Box::new(step))),
+            slot.get_or_init(|| writer.files.runtime.spawn(name, priority, Box::new(step))),
         )
     };
     start(&writer.flusher, "beachdb-flush", Priority::Normal, StoreWriter::flush_step);
@@ -369,7 +376,7 @@ fn start_workers(writer: &Arc<StoreWriter>) {
         writer.wake_compactor();
     }
     if writer.superversion.load().memtable.ranges().is_some() {
-        writer.look_at_ranges_soon(false);
+        writer.schedule_range_delete_check(false);
     }
 }
 
@@ -377,11 +384,11 @@ impl StoreWriter {
     /// Starts a flush if many crashes in a row have left many WALs. The flush at close is not
     /// enough, because no process may ever close the store.
     fn flush_if_many_logs(&self) {
-        let mut writing = self.writing.lock();
-        if self.recovery.clean || writing.memtable_logs.len() <= LIVE_LOGS_MAX {
+        let mut write_state = self.write_state.lock();
+        if self.recovery.clean || write_state.memtable_logs.len() <= LIVE_LOGS_MAX {
             return;
         }
-        if let Err(error) = self.rotate(&mut writing, 0) {
+        if let Err(error) = self.rotate(&mut write_state, 0) {
             *self.background_error.lock() = Some(error);
         }
     }

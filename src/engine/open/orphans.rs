@@ -1,8 +1,8 @@
 //! Removes the files that an interrupted job or a crash has left behind.
 
 use super::image;
-use crate::engine::tree::files::Files;
-use crate::engine::tree::obsolete::set_aside;
+use crate::engine::tree::files::FileManager;
+use crate::engine::tree::obsolete::rename_obsolete;
 use crate::engine::write::manifest::Manifest;
 use crate::error::Result;
 use crate::format::names::{self, FileName};
@@ -17,18 +17,18 @@ use crate::types::FileNumber;
 ///
 /// `names` is the directory listing from before this handle created any file. Dropped WALs numbered
 /// up to `flushed` become retained WALs, as they would have after a flush.
-pub(super) fn remove_left_over(
-    files: &Files,
+pub(super) fn remove_orphans(
+    files: &FileManager,
     manifest: &Manifest,
     flushed: FileNumber,
     mut names: Vec<String>,
 ) -> Result<()> {
     let (state, manifest) = (manifest.state(), manifest.position().0);
-    if set_left_over_aside(files, state, &names)? {
+    if set_orphans_aside(files, state, &names)? {
         names = files.vfs.list(&files.dir)?;
     }
     for name in names {
-        let left_over = match names::parse(&name) {
+        let is_orphan = match names::parse(&name) {
             FileName::Table(number) => state.tree.table(number).is_none(),
             FileName::Log(number) => {
                 !state.logs.contains_key(&number)
@@ -42,7 +42,7 @@ pub(super) fn remove_left_over(
             FileName::CurrentTemp | FileName::CheckpointTemp => true,
             FileName::OldLog(_) | FileName::Current | FileName::Lock | FileName::Other => false,
         };
-        if !left_over {
+        if !is_orphan {
             continue;
         }
         let path = files.path(&name);
@@ -63,7 +63,7 @@ pub(super) fn remove_left_over(
 
 /// Renames the orphan SSTables of an interrupted job: compaction inputs, or uncommitted outputs.
 /// Returns whether there were any.
-fn set_left_over_aside(files: &Files, state: &State, names: &[String]) -> Result<bool> {
+fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Result<bool> {
     let mut tables = Vec::new();
     for name in names {
         // Skip unreadable SSTables: they cannot hide any other entries.
@@ -75,7 +75,7 @@ fn set_left_over_aside(files: &Files, state: &State, names: &[String]) -> Result
         }
     }
     tables.sort_by_key(|table| table.max_seqno);
-    set_aside(&*files.vfs, &files.dir, &tables.iter().collect::<Vec<_>>());
+    rename_obsolete(&*files.vfs, &files.dir, &tables.iter().collect::<Vec<_>>());
     if tables.is_empty() {
         return Ok(false);
     }

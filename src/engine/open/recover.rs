@@ -16,11 +16,11 @@
 
 use std::sync::Arc;
 
-use super::image::{Image, OpenLog};
+use super::image::{LoadedStore, OpenLog};
 use crate::engine::counters::HandleCounters;
-use crate::engine::tree::files::{FIRST_FRAME, Failure, Files};
+use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure};
 use crate::engine::write::manifest::Manifest;
-use crate::engine::write::wal::{TIME_SIZE, Wal};
+use crate::engine::write::wal::{TIME_MARK_SIZE, Wal};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Reason};
 use crate::format::frame::{FrameKind, TimePayload};
@@ -36,47 +36,47 @@ const ZEROS_SIZE_MAX: u64 = 1 << 20;
 
 /// Makes replayed writes durable and starts a new WAL.
 pub(super) fn recover(
-    files: &Arc<Files>,
+    files: &Arc<FileManager>,
     counters: &Arc<HandleCounters>,
     manifest: &mut Manifest,
-    image: &Image,
+    loaded: &LoadedStore,
 ) -> Result<Wal> {
-    if image.manifest_tail.is_some() || image.manifest_promised < image.manifest_end {
-        manifest.distrust_tail();
+    if loaded.manifest_tail.is_some() || loaded.manifest_promised < loaded.manifest_end {
+        manifest.require_rollover();
     }
-    let doubtful: u64 = image.logs.iter().map(|log| doubtful_size(image, log)).sum();
-    let fill = if doubtful > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
+    let unsynced: u64 = loaded.logs.iter().map(|log| unsynced_size(loaded, log)).sum();
+    let fill = if unsynced > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
     // Records copied from the middle of a WAL need their time mark repeated.
-    let log = files.create_log(fill, doubtful + TIME_SIZE * image.logs.len() as u64, 0)?;
+    let log = files.create_log(fill, unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64, 0)?;
     let added = vec![log.0];
     let mut wal = Wal::fresh(files, counters, log);
     let mut edit = Edit { reason: Reason::Recovery, ..Edit::default() };
-    if doubtful > 0 {
+    if unsynced > 0 {
         let edit = Edit { logs_added: added, ..edit.clone() };
-        manifest.append(edit).map_err(Failure::into_error)?;
-        write_again(&mut wal, image)?;
+        manifest.append(edit).map_err(WriteFailure::into_error)?;
+        rewrite_unsynced(&mut wal, loaded)?;
         // Rule 7: replayed writes are durable before they can be read.
         wal.sync_written()?;
     } else {
         edit.logs_added = added;
     }
     // Rule 4: the edit that adds the next WAL records where the old WALs end.
-    end_logs(&mut edit, image);
-    manifest.append(edit).map_err(Failure::into_error)?;
-    if doubtful > 0 {
-        wal.promise();
+    end_logs(&mut edit, loaded);
+    manifest.append(edit).map_err(WriteFailure::into_error)?;
+    if unsynced > 0 {
+        wal.record_synced();
     }
     wal.mark()?;
     Ok(wal)
 }
 
 /// Returns the offset up to which a WAL is known to be on stable storage.
-fn durable_end(image: &Image, log: &OpenLog) -> u64 {
+fn durable_end(loaded: &LoadedStore, log: &OpenLog) -> u64 {
     let scan = &log.facts.scan;
     let number = log.meta.number;
     // A promise about a later WAL also covers the older WALs.
-    let mut later = image.logs.iter().filter(|later| later.meta.number > number);
-    let by_manifest = image.state.log_synced;
+    let mut later = loaded.logs.iter().filter(|later| later.meta.number > number);
+    let by_manifest = loaded.state.log_synced;
     if by_manifest.is_some_and(|(promised, _)| promised > number)
         || later.any(|later| later.facts.scan.promised > 0)
     {
@@ -87,22 +87,22 @@ fn durable_end(image: &Image, log: &OpenLog) -> u64 {
 }
 
 /// Returns the size of a WAL's replayed records that no promise covers.
-fn doubtful_size(image: &Image, log: &OpenLog) -> u64 {
+fn unsynced_size(loaded: &LoadedStore, log: &OpenLog) -> u64 {
     match log.facts.recorded_end {
         Some(_) => 0,
-        None => log.records_end.saturating_sub(durable_end(image, log)),
+        None => log.records_end.saturating_sub(durable_end(loaded, log)),
     }
 }
 
 /// Records the end of each WAL in the edit.
-fn end_logs(edit: &mut Edit, image: &Image) {
-    for (index, log) in image.logs.iter().enumerate() {
+fn end_logs(edit: &mut Edit, loaded: &LoadedStore) {
+    for (index, log) in loaded.logs.iter().enumerate() {
         let number = log.meta.number;
-        match (log.facts.recorded_end, index < image.verdict.live) {
+        match (log.facts.recorded_end, index < loaded.verdict.live) {
             (Some(_), _) => {}
             // This WAL has no records: the handle that created it wrote nothing.
             (None, true) if log.records_end == 0 => edit.logs_dropped.push(number),
-            (None, true) => edit.logs_ended.push((number, durable_end(image, log))),
+            (None, true) => edit.logs_ended.push((number, durable_end(loaded, log))),
             // WALs after the first hole are ignored, but their files stay until the next flush.
             (None, false) => edit.logs_ended.push((number, FIRST_FRAME)),
         }
@@ -110,9 +110,9 @@ fn end_logs(edit: &mut Edit, image: &Image) {
 }
 
 /// Copies the records that no promise covers to the new WAL.
-fn write_again(wal: &mut Wal, image: &Image) -> Result<()> {
-    for log in image.logs.iter().filter(|log| doubtful_size(image, log) > 0) {
-        let end = durable_end(image, log);
+fn rewrite_unsynced(wal: &mut Wal, loaded: &LoadedStore) -> Result<()> {
+    for log in loaded.logs.iter().filter(|log| unsynced_size(loaded, log) > 0) {
+        let end = durable_end(loaded, log);
         let (header, mut time) = (&log.facts.scan.header, None);
         record::scan_log(&*log.file, header, None, &mut |offset, kind, payload| {
             if kind == FrameKind::Time {

@@ -43,14 +43,14 @@ pub(super) const UNKNOWN_MS: u64 = u64::MAX;
 
 /// How long the worker waits for a write before it persists a time that a read relied on, in
 /// microseconds.
-const WAIT_US: u64 = 1_000_000;
+const PERSIST_DELAY_US: u64 = 1_000_000;
 
 /// The key that is written together with the store's time. Its value holds that time, its offset
 /// from the system clock, and the machine's boot time by the system clock.
 const AHEAD_KEY: &[u8] = b"\xff\xff\x01ahead";
 
 /// Boot times that differ by at most this many milliseconds are treated as the same boot.
-const START_SLACK_MS: u64 = 1000;
+const BOOT_TIME_SLACK_MS: u64 = 1000;
 
 /// The sequence number and time at which a read sees the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,10 +76,10 @@ pub(crate) struct StoreClock {
     /// read-only handle.
     expired_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
-    behind_ms: AtomicU64,
+    monotonic_offset_ms: AtomicU64,
     /// Values that expired by this time need no write of the time: a time at least this late is
     /// durable, or the store is closed.
-    pub(crate) settled_ms: AtomicU64,
+    pub(crate) durable_ms: AtomicU64,
     /// When the worker must next run, by the monotonic clock; 0 if it is idle.
     pub(crate) due_us: AtomicU64,
     pub(crate) worker: OnceLock<Arc<dyn Worker>>,
@@ -95,23 +95,28 @@ impl StoreClock {
     ///
     /// # Errors
     /// Only [`Error::Moved`], after which the whole store is read again.
-    pub(crate) fn read(&self, view: &SuperVersion, seqno: SeqNo, is_durable: bool) -> Result<()> {
+    pub(crate) fn load(
+        &self,
+        superversion: &SuperVersion,
+        seqno: SeqNo,
+        is_durable: bool,
+    ) -> Result<()> {
         let tables = SuperVersion {
             memtable: Memtable::new().0,
             immutables: Vec::new(),
-            version: Arc::clone(&view.version),
+            version: Arc::clone(&superversion.version),
             frozen_at: None,
         };
         // If the stored time is unreadable, compactions treat nothing as expired.
-        let in_tables = time_of(&tables, SeqNo::MAX).unwrap_or_default();
+        let in_tables = read_written_time(&tables, SeqNo::MAX).unwrap_or_default();
         self.in_tables_ms.store(in_tables, Ordering::Release);
-        match time_of(view, seqno) {
+        match read_written_time(superversion, seqno) {
             Err(error @ Error::Moved { .. }) => return Err(error),
             Err(_) => self.is_unread.store(true, Ordering::Release),
             Ok(written) => {
                 self.written_ms.store(written, Ordering::Release);
-                let settled = if is_durable { written } else { in_tables };
-                self.settled_ms.store(settled, Ordering::Release);
+                let durable_ms = if is_durable { written } else { in_tables };
+                self.durable_ms.store(durable_ms, Ordering::Release);
                 self.is_unread.store(false, Ordering::Release);
             }
         }
@@ -119,7 +124,7 @@ impl StoreClock {
     }
 
     /// Keeps the written time from changing until the guard is dropped.
-    pub(crate) fn hold(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
         self.changing.lock()
     }
 
@@ -132,10 +137,10 @@ impl StoreClock {
             self.seen_ms.store(time_ms, Ordering::Release);
             self.relied_ms.store(time_ms, Ordering::Release);
             self.expired_ms.store(time_ms, Ordering::Release);
-            self.settled_ms.store(time_ms, Ordering::Release);
-            self.behind_ms.store(0, Ordering::Release);
+            self.durable_ms.store(time_ms, Ordering::Release);
+            self.monotonic_offset_ms.store(0, Ordering::Release);
         } else if is_durable {
-            self.settled_ms.fetch_max(time_ms, Ordering::AcqRel);
+            self.durable_ms.fetch_max(time_ms, Ordering::AcqRel);
         }
     }
 
@@ -157,8 +162,8 @@ impl crate::Db {
     }
 }
 
-fn time_of(view: &SuperVersion, seqno: SeqNo) -> Result<u64> {
-    let found = get::get(view, &TIME_KEY, seqno, &mut Unwatched)?;
+fn read_written_time(superversion: &SuperVersion, seqno: SeqNo) -> Result<u64> {
+    let found = get::get(superversion, &TIME_KEY, seqno, &mut Unwatched)?;
     Ok(found.and_then(|found| read_time(found.bytes())).unwrap_or(0))
 }
 
@@ -172,8 +177,10 @@ impl StoreReader {
             Clock::System => {
                 let floor_ms = written.max(self.clock.seen_ms.load(Ordering::Acquire));
                 let system_ms = self.files.runtime.now_ms();
-                match system_ms < floor_ms || self.clock.behind_ms.load(Ordering::Acquire) > 0 {
-                    true => self.go_on_from(floor_ms).max(system_ms),
+                match system_ms < floor_ms
+                    || self.clock.monotonic_offset_ms.load(Ordering::Acquire) > 0
+                {
+                    true => self.continue_from(floor_ms).max(system_ms),
                     false => system_ms,
                 }
             }
@@ -183,20 +190,20 @@ impl StoreReader {
     /// Returns the store's time after the system clock was set back. It continues from `floor_ms`,
     /// the last time relied on, until the system clock has caught up.
     #[cold]
-    fn go_on_from(&self, floor_ms: u64) -> u64 {
+    fn continue_from(&self, floor_ms: u64) -> u64 {
         let ticks_ms = self.files.runtime.monotonic_us() / 1000;
-        let behind_ms = &self.clock.behind_ms;
-        if behind_ms.load(Ordering::Acquire) + ticks_ms < floor_ms {
-            behind_ms.fetch_max(floor_ms - ticks_ms, Ordering::AcqRel);
+        let offset_ms = &self.clock.monotonic_offset_ms;
+        if offset_ms.load(Ordering::Acquire) + ticks_ms < floor_ms {
+            offset_ms.fetch_max(floor_ms - ticks_ms, Ordering::AcqRel);
             // New expiry times are based on this time from now on. Force the next write to persist
             // the time and its offset, even if `floor_ms` is already the written time.
             self.clock.relied_ms.fetch_max(floor_ms.saturating_add(1), Ordering::SeqCst);
         }
-        behind_ms.load(Ordering::Acquire) + ticks_ms
+        offset_ms.load(Ordering::Acquire) + ticks_ms
     }
 
     /// Adds the store's time to a batch, and its offset from the system clock if it is ahead.
-    pub(crate) fn note_time(&self, batch: &mut WriteBatch, now_ms: u64) {
+    pub(crate) fn add_time_to_batch(&self, batch: &mut WriteBatch, now_ms: u64) {
         batch.set_time(now_ms);
         if let ahead_ms @ 1.. = self.ahead_ms()
             && let Some(started_ms) = self.files.runtime.machine_started_ms()
@@ -214,27 +221,28 @@ impl StoreReader {
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
         (self.clock.expired_ms.load(Ordering::Acquire) > written_ms).then(|| {
             let mut batch = WriteBatch::new();
-            self.note_time(&mut batch, self.now_ms());
+            self.add_time_to_batch(&mut batch, self.now_ms());
             batch
         })
     }
 
     /// Restores the written offset between the store's time and the system clock, unless the
     /// machine was restarted or its clock was set since.
-    pub(crate) fn stay_ahead(&self) {
+    pub(crate) fn restore_clock_offset(&self) {
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
         if written_ms == 0 || self.options.clock == Clock::Written {
             return;
         }
-        let view = self.superversion.load();
+        let superversion = self.superversion.load();
         // If the offset cannot be read, the time continues from the written time.
-        let found = get::get(&view, AHEAD_KEY, self.seqno_of(&view), &mut Unwatched);
+        let found =
+            get::get(&superversion, AHEAD_KEY, self.seqno_of(&superversion), &mut Unwatched);
         let Ok(Some(found)) = found else { return };
         let numbers: Vec<_> = found.bytes().split(|byte| *byte == b' ').map(read_time).collect();
         let [Some(time_ms), Some(ahead_ms), Some(started_ms)] = numbers[..] else { return };
         let runtime = &self.files.runtime;
-        let is_same_start = |now: u64| now.abs_diff(started_ms) <= START_SLACK_MS;
-        if time_ms == written_ms && runtime.machine_started_ms().is_some_and(is_same_start) {
+        let is_same_boot = |now: u64| now.abs_diff(started_ms) <= BOOT_TIME_SLACK_MS;
+        if time_ms == written_ms && runtime.machine_started_ms().is_some_and(is_same_boot) {
             let now_ms = runtime.now_ms().saturating_add(ahead_ms);
             self.clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
             self.now_ms();
@@ -245,7 +253,7 @@ impl StoreReader {
     pub(crate) fn ahead_ms(&self) -> u64 {
         // Call this first: it detects whether the system clock was set back.
         let now_ms = self.now_ms();
-        match self.clock.behind_ms.load(Ordering::Acquire) {
+        match self.clock.monotonic_offset_ms.load(Ordering::Acquire) {
             0 => 0,
             _ => now_ms.saturating_sub(self.files.runtime.now_ms()),
         }
@@ -253,16 +261,16 @@ impl StoreReader {
 
     /// The store's time for a read that begins now.
     pub(crate) fn read_ms(&self) -> u64 {
-        self.ms_if(self.knows_time())
+        self.now_ms_if_known(self.is_time_known())
     }
 
-    pub(super) fn ms_if(&self, is_known: bool) -> u64 {
+    pub(super) fn now_ms_if_known(&self, is_known: bool) -> u64 {
         if is_known { self.now_ms() } else { UNKNOWN_MS }
     }
 
     #[inline]
-    fn knows_time(&self) -> bool {
-        !self.clock.is_unread.load(Ordering::Acquire) || self.read_time_again().is_ok()
+    fn is_time_known(&self) -> bool {
+        !self.clock.is_unread.load(Ordering::Acquire) || self.reload_time().is_ok()
     }
 
     /// The time by which a value must have expired to be absent for all current and future reads, even after a crash.
@@ -282,33 +290,35 @@ impl StoreReader {
 
     /// Returns a consistent superversion, sequence number and time, for a read that may find values
     /// with a TTL.
-    pub(crate) fn present(&self) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&StoreReader>>) {
+    pub(crate) fn current_read_point(
+        &self,
+    ) -> (Arc<SuperVersion>, ReadPoint, Option<ReadPin<&StoreReader>>) {
         loop {
-            let view = self.superversion.load_full();
+            let superversion = self.superversion.load_full();
             if self.is_in_forked_child() {
                 // The read will be rejected. Avoid the locks below: a thread that did not survive
                 // the fork may hold them.
                 let at = ReadPoint { seqno: self.visible_seqno(), now_ms: 0 };
-                return (view, at, None);
+                return (superversion, at, None);
             }
-            let (is_known, _held) = self.hold_time();
+            let (is_known, _held) = self.lock_time();
             // Take the time before the sequence number, so that a value renewed by that time is
             // visible.
-            let now_ms = self.ms_if(is_known);
-            let (seqno, pin) = self.latest(&view);
+            let now_ms = self.now_ms_if_known(is_known);
+            let (seqno, pin) = self.pin_latest(&superversion);
             // If the superversion is still current, it contains every write, and the values that
             // compactions dropped from it had expired before `now_ms`.
-            if Arc::ptr_eq(&view, &self.superversion.load()) {
-                return (view, ReadPoint { seqno, now_ms }, pin);
+            if Arc::ptr_eq(&superversion, &self.superversion.load()) {
+                return (superversion, ReadPoint { seqno, now_ms }, pin);
             }
         }
     }
 
     /// Returns whether the store's time is known. With [`Clock::Written`], also returns a guard
     /// that keeps the time consistent with the visible sequence number.
-    pub(super) fn hold_time(&self) -> (bool, Option<MutexGuard<'_, ()>>) {
-        let is_known = self.knows_time();
-        (is_known, (self.options.clock == Clock::Written).then(|| self.clock.hold()))
+    pub(super) fn lock_time(&self) -> (bool, Option<MutexGuard<'_, ()>>) {
+        let is_known = self.is_time_known();
+        (is_known, (self.options.clock == Clock::Written).then(|| self.clock.lock()))
     }
 
     /// Whether a value with these attributes is still unexpired for a read that began at `now_ms`.
@@ -316,50 +326,52 @@ impl StoreReader {
     /// # Errors
     /// Fails if the store's time is needed and cannot be read.
     #[inline]
-    pub(super) fn is_there(&self, attributes: Attributes, now_ms: u64) -> Result<bool> {
+    pub(super) fn is_unexpired(&self, attributes: Attributes, now_ms: u64) -> Result<bool> {
         let Some(expires_ms) = attributes.expires_ms else { return Ok(true) };
         let now_ms = match now_ms {
-            UNKNOWN_MS => self.read_time_again()?,
+            UNKNOWN_MS => self.reload_time()?,
             known => known,
         };
         let has_expired = expires_ms <= now_ms;
         if has_expired {
-            self.rely_on(expires_ms, now_ms);
+            self.record_expiry(expires_ms, now_ms);
         }
         Ok(!has_expired)
     }
 
     #[cold]
-    fn read_time_again(&self) -> Result<u64> {
-        let _held = self.clock.hold();
+    fn reload_time(&self) -> Result<u64> {
+        let _held = self.clock.lock();
         if self.clock.is_unread.load(Ordering::Acquire) {
-            let view = self.superversion.load_full();
-            let seqno = self.seqno_of(&view);
-            self.clock.read(&view, seqno, false)?;
+            let superversion = self.superversion.load_full();
+            let seqno = self.seqno_of(&superversion);
+            self.clock.load(&superversion, seqno, false)?;
             // If the time still cannot be read, this returns the error.
-            time_of(&view, seqno)?;
+            read_written_time(&superversion, seqno)?;
         }
         Ok(self.now_ms())
     }
 
     /// Records that a read found `expires_ms` in the past, so that the value stays expired.
-    fn rely_on(&self, expires_ms: u64, now_ms: u64) {
+    fn record_expiry(&self, expires_ms: u64, now_ms: u64) {
         let clock = &self.clock;
-        let is_settled = expires_ms <= clock.settled_ms.load(Ordering::Acquire);
-        if is_settled || self.options.clock == Clock::Written {
+        let is_durable = expires_ms <= clock.durable_ms.load(Ordering::Acquire);
+        if is_durable || self.options.clock == Clock::Written {
             return;
         }
         clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
         clock.expired_ms.fetch_max(expires_ms, Ordering::AcqRel);
         // A transaction commits the time with its own writes.
-        rely_in_transaction(self, now_ms);
+        record_transaction_expiry(self, now_ms);
         // A read-only handle has no worker, so the expiry holds only for this handle.
         let Some(worker) = clock.worker.get() else { return };
         // Store `relied_ms` before loading `due_us`. The worker accesses them in the opposite
         // order, so it misses no expiry.
         clock.relied_ms.fetch_max(expires_ms, Ordering::SeqCst);
         if clock.due_us.load(Ordering::SeqCst) == 0 {
-            clock.due_us.store(self.files.runtime.monotonic_us() + WAIT_US, Ordering::SeqCst);
+            clock
+                .due_us
+                .store(self.files.runtime.monotonic_us() + PERSIST_DELAY_US, Ordering::SeqCst);
             worker.wake();
         }
     }
@@ -374,7 +386,7 @@ thread_local! {
 
 /// Records that a value had expired by `now_ms`, if this thread is running a transaction of this
 /// store.
-fn rely_in_transaction(reader: &StoreReader, now_ms: u64) {
+fn record_transaction_expiry(reader: &StoreReader, now_ms: u64) {
     if ptr::eq(RUNNING_IN.get(), reader) {
         RELIED_ON_MS.set(RELIED_ON_MS.get().max(now_ms));
     }
@@ -387,23 +399,23 @@ pub(super) fn is_in_transaction() -> bool {
 }
 
 /// Marks this thread as running a transaction, until dropped.
-pub(crate) struct WithinTransaction;
+pub(crate) struct TransactionScope;
 
-impl WithinTransaction {
+impl TransactionScope {
     /// The latest time at which this thread's last transaction found an expired value; 0 if it
     /// found none.
     pub(crate) fn relied_on_ms() -> u64 {
         RELIED_ON_MS.get()
     }
 
-    pub(crate) fn begin(reader: &StoreReader) -> WithinTransaction {
+    pub(crate) fn begin(reader: &StoreReader) -> TransactionScope {
         RUNNING_IN.set(reader);
         RELIED_ON_MS.set(0);
-        WithinTransaction
+        TransactionScope
     }
 }
 
-impl Drop for WithinTransaction {
+impl Drop for TransactionScope {
     fn drop(&mut self) {
         RUNNING_IN.set(ptr::null());
     }

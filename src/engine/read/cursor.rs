@@ -48,7 +48,7 @@ pub struct Cursor {
     bounds: KeyBounds,
     /// Cached [`KeyBounds::plain_below`]: most keys need no other check against the bounds.
     plain_below: u8,
-    at: At,
+    state: CursorState,
     /// The current key, as it is stored.
     key: Vec<u8>,
     /// The size of the current key's keyspace prefix.
@@ -57,32 +57,32 @@ pub struct Cursor {
     value: Option<Value>,
     /// Whether the merging iterator's current value starts with attributes.
     has_attributes: bool,
-    ranges: Option<Box<RangeWalk>>,
+    ranges: Option<Box<RangeDeleteSkipper>>,
     streak: Option<Box<DeletedStreak>>,
     _pin: Option<ReadPin<Arc<StoreReader>>>,
 }
 
 /// Skips the entries that range tombstones delete.
-struct RangeWalk {
-    view: Arc<SuperVersion>,
+struct RangeDeleteSkipper {
+    superversion: Arc<SuperVersion>,
     /// The last range tombstone that deleted an entry.
     last: RangeTombstone,
     /// The number of consecutive versions that `last` has deleted.
-    met: u32,
+    deleted: u32,
 }
 
 /// After this many deleted versions in a row, seeking to the end of the range pays off.
-const MET_MAX: u32 = 4;
+const DELETED_STEPS_MAX: u32 = 4;
 
 /// After this many versions of one key, seeking is cheaper than stepping.
-const PASSED_MAX: u32 = 8;
+const VERSION_STEPS_MAX: u32 = 8;
 
-impl RangeWalk {
+impl RangeDeleteSkipper {
     /// Whether a range tombstone that is visible at `seqno` deletes this version.
     fn deletes(&mut self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
         let RangeTombstone { seqno: newest, .. } = self.last;
         if self.last.touches(key, key) && newest > version.seqno() {
-            self.met += 1;
+            self.deleted += 1;
             return true;
         }
         let make = |it: Covered<'_>| RangeTombstone {
@@ -90,24 +90,24 @@ impl RangeWalk {
             to: it.to.to_vec(),
             seqno: it.seqno,
         };
-        let found = self.view.covered(key, seqno, make);
+        let found = self.superversion.covering_tombstone(key, seqno, make);
         let Some(found) = found.filter(|found| found.seqno > version.seqno()) else { return false };
-        (self.last, self.met) = (found, 1);
+        (self.last, self.deleted) = (found, 1);
         true
     }
 
     /// Returns the last range tombstone if it is worth seeking to the end of its range.
-    fn long(&mut self) -> Option<&RangeTombstone> {
-        (self.met >= MET_MAX).then(|| {
-            self.met = 0;
+    fn seek_target(&mut self) -> Option<&RangeTombstone> {
+        (self.deleted >= DELETED_STEPS_MAX).then(|| {
+            self.deleted = 0;
             &self.last
         })
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum At {
-    Nowhere,
+enum CursorState {
+    Unpositioned,
     /// The merging iterator is on the current pair.
     Forward,
     /// The merging iterator is before all versions of the current key, because in reverse it
@@ -117,35 +117,35 @@ enum At {
 
 impl Cursor {
     pub(crate) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Cursor {
-        let (view, at, _pin) = reader.present();
-        Cursor::of(reader, &view, at, bounds)
+        let (superversion, at, _pin) = reader.current_read_point();
+        Cursor::of(reader, &superversion, at, bounds)
     }
 
     /// Creates a cursor over a superversion that holds all writes up to the read point.
     pub(crate) fn of(
         reader: &Arc<StoreReader>,
-        view: &Arc<SuperVersion>,
+        superversion: &Arc<SuperVersion>,
         at: ReadPoint,
         bounds: KeyBounds,
     ) -> Cursor {
         let bounds = if reader.has_plain_keys { bounds.plain() } else { bounds };
         Cursor {
-            merge: MergeIter::of(view),
+            merge: MergeIter::of(superversion),
             reader: Arc::clone(reader),
             read_point: at,
             plain_below: bounds.plain_below(),
             bounds,
-            at: At::Nowhere,
+            state: CursorState::Unpositioned,
             key: Vec::new(),
             prefix_size: 0,
             value: None,
             has_attributes: false,
-            ranges: view.has_ranges().then(|| {
-                let (view, last) = (Arc::clone(view), RangeTombstone::default());
-                Box::new(RangeWalk { view, last, met: 0 })
+            ranges: superversion.has_ranges().then(|| {
+                let (superversion, last) = (Arc::clone(superversion), RangeTombstone::default());
+                Box::new(RangeDeleteSkipper { superversion, last, deleted: 0 })
             }),
-            streak: DeletedStreak::of(view, at.seqno),
-            _pin: ReadPin::of(reader, view, at.seqno),
+            streak: DeletedStreak::of(superversion, at.seqno),
+            _pin: ReadPin::of(reader, superversion, at.seqno),
         }
     }
 
@@ -153,7 +153,7 @@ impl Cursor {
     #[must_use]
     #[inline]
     pub fn valid(&self) -> bool {
-        self.at != At::Nowhere
+        self.state != CursorState::Unpositioned
     }
 
     /// The current key; empty if the cursor is not on a pair.
@@ -167,22 +167,24 @@ impl Cursor {
     #[must_use]
     #[inline(always)]
     pub fn value(&self) -> &[u8] {
-        match self.at {
-            At::Forward if self.has_attributes => &self.merge.value()[ATTRIBUTES_SIZE..],
-            At::Forward => self.merge.value(),
-            At::Backward => self.value.as_deref().unwrap_or_default(),
-            At::Nowhere => &[],
+        match self.state {
+            CursorState::Forward if self.has_attributes => &self.merge.value()[ATTRIBUTES_SIZE..],
+            CursorState::Forward => self.merge.value(),
+            CursorState::Backward => self.value.as_deref().unwrap_or_default(),
+            CursorState::Unpositioned => &[],
         }
     }
 
     /// The current value, pinned so that it outlives the cursor's next move; `None` if the cursor is not on a pair.
     #[must_use]
     pub fn value_pinned(&self) -> Option<Value> {
-        match self.at {
-            At::Forward if self.has_attributes => self.merge.value_pinned(ValueKind::PutWith),
-            At::Forward => self.merge.value_pinned(ValueKind::Put),
-            At::Backward => self.value.clone(),
-            At::Nowhere => None,
+        match self.state {
+            CursorState::Forward if self.has_attributes => {
+                self.merge.value_pinned(ValueKind::PutWith)
+            }
+            CursorState::Forward => self.merge.value_pinned(ValueKind::Put),
+            CursorState::Backward => self.value.clone(),
+            CursorState::Unpositioned => None,
         }
     }
 
@@ -193,7 +195,7 @@ impl Cursor {
     /// cursor then has no position; a new seek tries again.
     pub fn first(&mut self) -> Result<()> {
         self.reader.check_process()?;
-        self.at = At::Nowhere;
+        self.state = CursorState::Unpositioned;
         match self.bounds.from() {
             Some((from, true)) => self.merge.seek(from, Trailer::FIRST)?,
             Some((from, false)) => self.merge.seek(from, Trailer::LAST)?,
@@ -209,7 +211,7 @@ impl Cursor {
     /// As [`Cursor::first`].
     pub fn last(&mut self) -> Result<()> {
         self.reader.check_process()?;
-        self.at = At::Nowhere;
+        self.state = CursorState::Unpositioned;
         match self.bounds.to() {
             Some((to, false)) => self.merge.seek_before(to, Trailer::FIRST)?,
             Some((to, true)) => self.merge.seek_before(&successor(to), Trailer::FIRST)?,
@@ -228,7 +230,7 @@ impl Cursor {
             return self.first();
         }
         self.reader.check_process()?;
-        self.at = At::Nowhere;
+        self.state = CursorState::Unpositioned;
         self.merge.seek(&key, Trailer::FIRST)?;
         self.skip_to_visible(false)
     }
@@ -243,7 +245,7 @@ impl Cursor {
             return self.last();
         }
         self.reader.check_process()?;
-        self.at = At::Nowhere;
+        self.state = CursorState::Unpositioned;
         self.merge.seek_before(&successor(&key), Trailer::FIRST)?;
         self.skip_back_to_visible()
     }
@@ -255,10 +257,10 @@ impl Cursor {
     #[inline]
     #[allow(clippy::should_implement_trait)] // It lends the current pair, and it can fail.
     pub fn next(&mut self) -> Result<()> {
-        match std::mem::replace(&mut self.at, At::Nowhere) {
-            At::Forward => self.merge.next()?,
-            At::Backward => self.merge.seek(&self.key, Trailer::LAST)?,
-            At::Nowhere => return Ok(()),
+        match std::mem::replace(&mut self.state, CursorState::Unpositioned) {
+            CursorState::Forward => self.merge.next()?,
+            CursorState::Backward => self.merge.seek(&self.key, Trailer::LAST)?,
+            CursorState::Unpositioned => return Ok(()),
         }
         self.skip_to_visible(true)
     }
@@ -269,10 +271,10 @@ impl Cursor {
     /// As [`Cursor::first`].
     #[inline]
     pub fn prev(&mut self) -> Result<()> {
-        match std::mem::replace(&mut self.at, At::Nowhere) {
-            At::Forward => self.merge.seek_before(&self.key, Trailer::FIRST)?,
-            At::Backward => {}
-            At::Nowhere => return Ok(()),
+        match std::mem::replace(&mut self.state, CursorState::Unpositioned) {
+            CursorState::Forward => self.merge.seek_before(&self.key, Trailer::FIRST)?,
+            CursorState::Backward => {}
+            CursorState::Unpositioned => return Ok(()),
         }
         self.skip_back_to_visible()
     }
@@ -290,8 +292,8 @@ impl Cursor {
     /// Moves from the merging iterator's current entry to the first visible pair. If `skip_key` is
     /// set, the remaining versions of `self.key` are skipped.
     #[inline]
-    fn skip_to_visible(&mut self, done: bool) -> Result<()> {
-        let found = self.find_visible(done);
+    fn skip_to_visible(&mut self, skip_key: bool) -> Result<()> {
+        let found = self.find_visible(skip_key);
         self.end_streak();
         found
     }
@@ -306,29 +308,29 @@ impl Cursor {
     /// Skips the current key, which has no value, together with the following keys that are known
     /// to be deleted. If there are no such keys, returns false without moving.
     fn skip_deleted(&mut self, newest: Trailer) -> Result<bool> {
-        if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.long()) {
+        if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.seek_target()) {
             self.merge.skip(range)?;
             self.end_streak();
             return Ok(true);
         }
         self.streak
             .as_mut()
-            .map_or(Ok(false), |streak| streak.pass(&self.key, newest, &mut self.merge))
+            .map_or(Ok(false), |streak| streak.visit(&self.key, newest, &mut self.merge))
     }
 
     #[inline(always)]
-    fn find_visible(&mut self, mut done: bool) -> Result<()> {
-        let mut passed = 0;
+    fn find_visible(&mut self, mut skip_key: bool) -> Result<()> {
+        let mut skipped = 0;
         while let Some((user, trailer)) = self.merge.key() {
             let is_too_new = trailer.seqno() > self.read_point.seqno;
-            if is_too_new || done && user == self.key.as_slice() {
+            if is_too_new || skip_key && user == self.key.as_slice() {
                 if is_too_new && user != self.key.as_slice() {
                     self.key.clear();
                     self.key.extend_from_slice(user);
-                    (done, passed) = (false, 0);
+                    (skip_key, skipped) = (false, 0);
                 }
-                passed += 1;
-                if passed % PASSED_MAX > 0 {
+                skipped += 1;
+                if skipped % VERSION_STEPS_MAX > 0 {
                     self.merge.next()?;
                 } else if is_too_new {
                     self.merge.advance(&self.key, Trailer::seek(self.read_point.seqno))?;
@@ -347,13 +349,13 @@ impl Cursor {
             self.has_attributes = false;
             if is_usual || self.has_value(trailer)? {
                 self.prefix_size = if is_plain { 0 } else { self.bounds.prefix_size(&self.key) };
-                self.at = At::Forward;
+                self.state = CursorState::Forward;
                 return Ok(());
             }
-            done = true;
+            skip_key = true;
             match self.skip_deleted(trailer)? {
                 true => {}
-                false if self.has_attributes => self.pass_expired()?,
+                false if self.has_attributes => self.skip_expired()?,
                 false => self.merge.next()?,
             }
         }
@@ -361,15 +363,15 @@ impl Cursor {
     }
 
     /// Moves forward from an entry that has expired.
-    fn pass_expired(&mut self) -> Result<()> {
+    fn skip_expired(&mut self) -> Result<()> {
         let now_ms = self.read_point.now_ms;
         if now_ms == UNKNOWN_MS {
             return self.merge.next();
         }
-        match self.merge.pass_expired(now_ms)? {
+        match self.merge.skip_expired(now_ms)? {
             // Record the expiry, so that the skipped entries stay expired as if they had been read.
             Some(latest_ms) => {
-                self.reader.is_there(Attributes::expiring(latest_ms), now_ms).map(drop)
+                self.reader.is_unexpired(Attributes::expiring(latest_ms), now_ms).map(drop)
             }
             None => self.merge.next(),
         }
@@ -389,7 +391,7 @@ impl Cursor {
             return Ok(!kind.is_tombstone());
         }
         let (attributes, _) = Attributes::of(kind, self.merge.value());
-        self.reader.is_there(attributes, self.read_point.now_ms)
+        self.reader.is_unexpired(attributes, self.read_point.now_ms)
     }
 
     /// Moves back from the merging iterator's current entry, the oldest version of its key, to the
@@ -411,7 +413,7 @@ impl Cursor {
             let newest = self.take_newest()?;
             if self.is_live(newest)? {
                 self.prefix_size = self.bounds.prefix_size(&self.key);
-                self.at = At::Backward;
+                self.state = CursorState::Backward;
                 return Ok(());
             }
             self.skip_deleted(newest)?;
@@ -431,13 +433,13 @@ impl Cursor {
     fn take_newest(&mut self) -> Result<Trailer> {
         self.value = None;
         let mut newest = Trailer::LAST;
-        let mut passed = 0;
+        let mut skipped = 0;
         while let Some((user, trailer)) = self.merge.key() {
             if user != self.key.as_slice() {
                 break;
             }
-            passed += 1;
-            if passed == PASSED_MAX {
+            skipped += 1;
+            if skipped == VERSION_STEPS_MAX {
                 self.merge.seek(&self.key, Trailer::seek(self.read_point.seqno))?;
                 let found = self.merge.key().filter(|(user, _)| *user == self.key.as_slice());
                 if let Some((_, trailer)) = found {
@@ -463,7 +465,7 @@ impl Cursor {
         }
         match &self.value {
             Some(value) if newest.kind() == Some(ValueKind::PutWith) => {
-                self.reader.is_there(value.attributes(), self.read_point.now_ms)
+                self.reader.is_unexpired(value.attributes(), self.read_point.now_ms)
             }
             value => Ok(value.is_some()),
         }

@@ -16,22 +16,22 @@ use crate::table::{BlockEntry, Unwatched, Watch};
 use crate::types::{SeqNo, ValueKind};
 
 /// A value that a get has found, pinned in its memtable or block.
-pub(crate) struct Found {
-    place: FoundPlace,
+pub(crate) struct PinnedValue {
+    location: ValueLocation,
     kind: ValueKind,
 }
 
-enum FoundPlace {
+enum ValueLocation {
     Memtable(MemValue),
     Block(BlockEntry),
 }
 
-impl Found {
+impl PinnedValue {
     #[inline]
     fn stored(&self) -> &[u8] {
-        match &self.place {
-            FoundPlace::Memtable(value) => value,
-            FoundPlace::Block(entry) => entry.value(),
+        match &self.location {
+            ValueLocation::Memtable(value) => value,
+            ValueLocation::Block(entry) => entry.value(),
         }
     }
 
@@ -43,15 +43,15 @@ impl Found {
 
     /// The value, pinned.
     pub(crate) fn into_value(self) -> Value {
-        match self.place {
-            FoundPlace::Memtable(value) => Value::memtable(value, self.kind),
-            FoundPlace::Block(entry) => Value::block(entry.into_value(), self.kind),
+        match self.location {
+            ValueLocation::Memtable(value) => Value::memtable(value, self.kind),
+            ValueLocation::Block(entry) => Value::block(entry.into_value(), self.kind),
         }
     }
 }
 
 /// Observes the steps of a get; see [`TableObserver`].
-pub(crate) trait Follow: Watch {
+pub(crate) trait ReadObserver: Watch {
     /// A memtable was searched, with this result.
     #[inline(always)]
     fn memtable(&mut self, _found: Option<&(Trailer, MemValue)>) {}
@@ -62,10 +62,10 @@ pub(crate) trait Follow: Watch {
 
     /// Called when the get has ended.
     #[inline(always)]
-    fn end(&mut self, _view: &SuperVersion, _key: &[u8], _seqno: SeqNo) {}
+    fn end(&mut self, _superversion: &SuperVersion, _key: &[u8], _seqno: SeqNo) {}
 }
 
-impl Follow for Unwatched {}
+impl ReadObserver for Unwatched {}
 
 impl StoreReader {
     /// The value of `key` at the snapshot, or the latest one.
@@ -74,15 +74,15 @@ impl StoreReader {
         &self,
         key: &[u8],
         snapshot: Option<ReadPoint>,
-        watch: &mut impl Follow,
-    ) -> Result<Option<Found>> {
+        observer: &mut impl ReadObserver,
+    ) -> Result<Option<PinnedValue>> {
         self.check_process()?;
-        let view = self.superversion.load();
-        let seqno = snapshot.map_or_else(|| self.seqno_of(&view), |at| at.seqno);
-        if self.has_plain_keys || snapshot.is_none() && view.memtable.ranges().is_some() {
-            return self.get_with_care(key, snapshot, watch);
+        let superversion = self.superversion.load();
+        let seqno = snapshot.map_or_else(|| self.seqno_of(&superversion), |at| at.seqno);
+        if self.has_plain_keys || snapshot.is_none() && superversion.memtable.ranges().is_some() {
+            return self.get_slow_path(key, snapshot, observer);
         }
-        let found = get(&view, key, seqno, watch);
+        let found = get(&superversion, key, seqno, observer);
         if !matches!(&found, Ok(Some(found)) if found.kind == ValueKind::PutWith) {
             return found;
         }
@@ -92,19 +92,19 @@ impl StoreReader {
     /// The slow path of `get`. It is used if the store predates keyspaces, or if a range tombstone
     /// may be dropped during the read.
     #[inline(never)]
-    fn get_with_care(
+    fn get_slow_path(
         &self,
         key: &[u8],
         snapshot: Option<ReadPoint>,
-        watch: &mut impl Follow,
-    ) -> Result<Option<Found>> {
+        observer: &mut impl ReadObserver,
+    ) -> Result<Option<PinnedValue>> {
         let Some(key) = self.as_stored(key) else { return Ok(None) };
-        let view = self.superversion.load();
+        let superversion = self.superversion.load();
         let (seqno, pin) = match snapshot {
             Some(at) => (at.seqno, None),
-            None => self.latest(&view),
+            None => self.pin_latest(&superversion),
         };
-        let found = get(&view, key, seqno, watch)?;
+        let found = get(&superversion, key, seqno, observer)?;
         drop(pin);
         self.unless_expired_at(key, found, snapshot)
     }
@@ -115,9 +115,9 @@ impl StoreReader {
     fn unless_expired_at(
         &self,
         key: &[u8],
-        found: Option<Found>,
+        found: Option<PinnedValue>,
         snapshot: Option<ReadPoint>,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<PinnedValue>> {
         if let Some(at) = snapshot {
             return self.unless_expired(found, at.now_ms);
         }
@@ -127,21 +127,21 @@ impl StoreReader {
             return Ok(found);
         }
         // The value may have been renewed between the lookup and its expiry, so read it again.
-        let (view, at, _pin) = self.present();
-        self.unless_expired(get(&view, key, at.seqno, &mut Unwatched)?, at.now_ms)
+        let (superversion, at, _pin) = self.current_read_point();
+        self.unless_expired(get(&superversion, key, at.seqno, &mut Unwatched)?, at.now_ms)
     }
 
     /// Returns `found` unless it has expired by `now_ms`.
     #[inline]
     pub(crate) fn unless_expired(
         &self,
-        found: Option<Found>,
+        found: Option<PinnedValue>,
         now_ms: u64,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<PinnedValue>> {
         match found {
             Some(found) if found.kind == ValueKind::PutWith => {
                 let (attributes, _) = Attributes::of(found.kind, found.stored());
-                Ok(self.is_there(attributes, now_ms)?.then_some(found))
+                Ok(self.is_unexpired(attributes, now_ms)?.then_some(found))
             }
             found => Ok(found),
         }
@@ -163,47 +163,47 @@ impl StoreReader {
 /// Returns the value of `key` in a superversion at `seqno`, without checking for expiry.
 #[inline]
 pub(crate) fn get(
-    view: &SuperVersion,
+    superversion: &SuperVersion,
     key: &[u8],
     seqno: SeqNo,
-    watch: &mut impl Follow,
-) -> Result<Option<Found>> {
+    observer: &mut impl ReadObserver,
+) -> Result<Option<PinnedValue>> {
     check_key(key)?;
-    let found = find(view, key, seqno, watch);
-    watch.end(view, key, seqno);
-    let Some((trailer, place)) = found? else { return Ok(None) };
+    let found = find(superversion, key, seqno, observer);
+    observer.end(superversion, key, seqno);
+    let Some((trailer, location)) = found? else { return Ok(None) };
     let kind = known_kind(trailer)?;
-    let is_value = !kind.is_tombstone() && !view.deletes(key, trailer, seqno);
-    Ok(is_value.then_some(Found { place, kind }))
+    let is_value = !kind.is_tombstone() && !superversion.deletes(key, trailer, seqno);
+    Ok(is_value.then_some(PinnedValue { location, kind }))
 }
 
 /// The newest version of `key` that is visible at `seqno`, a value or a tombstone.
 #[inline]
 fn find(
-    view: &SuperVersion,
+    superversion: &SuperVersion,
     key: &[u8],
     seqno: SeqNo,
-    watch: &mut impl Follow,
-) -> Result<Option<(Trailer, FoundPlace)>> {
-    for memtable in view.memtables() {
+    observer: &mut impl ReadObserver,
+) -> Result<Option<(Trailer, ValueLocation)>> {
+    for memtable in superversion.memtables() {
         let found = memtable.get(key, seqno);
-        watch.memtable(found.as_ref());
+        observer.memtable(found.as_ref());
         if let Some((trailer, value)) = found {
-            return Ok(Some((trailer, FoundPlace::Memtable(value))));
+            return Ok(Some((trailer, ValueLocation::Memtable(value))));
         }
     }
     let mut hash = None;
-    for file in view.version.candidates(key) {
+    for file in superversion.version.candidates(key) {
         let is_too_new = file.meta.min_seqno > seqno;
-        watch.table(file, is_too_new);
+        observer.table(file, is_too_new);
         if is_too_new {
             continue;
         }
         let hash = *hash.get_or_insert_with(|| filter::hash(key));
-        let guard = file.for_one_read()?;
+        let guard = file.table_guard()?;
         let Some(table) = guard.as_ref() else { continue };
-        if let Some((trailer, entry)) = table.get_watched(key, seqno, hash, watch)? {
-            return Ok(Some((trailer, FoundPlace::Block(entry))));
+        if let Some((trailer, entry)) = table.get_watched(key, seqno, hash, observer)? {
+            return Ok(Some((trailer, ValueLocation::Block(entry))));
         }
     }
     Ok(None)

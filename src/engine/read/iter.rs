@@ -25,7 +25,7 @@ use crate::format::keyspace::{Key, KeyBounds};
 /// iterator.
 pub struct Iter {
     _pin: Option<ReadPin<Arc<StoreReader>>>,
-    view: Arc<SuperVersion>,
+    superversion: Arc<SuperVersion>,
     reader: Arc<StoreReader>,
     at: ReadPoint,
     bounds: KeyBounds,
@@ -34,7 +34,7 @@ pub struct Iter {
     front: Option<Cursor>,
     /// Whether the front cursor's pair has not been yielded yet, because [`Iter::seek`] moved the
     /// cursor there.
-    front_waits: bool,
+    front_pending: bool,
     /// The lower bound for the back cursor: the key passed to `seek`, or just after the last key
     /// yielded from the front. Kept up to date only once the back cursor exists.
     from: Bound<Vec<u8>>,
@@ -44,7 +44,7 @@ pub struct Iter {
     back: Option<Cursor>,
     /// Whether the back cursor's pair has not been yielded, because the front had passed it. A seek
     /// can make that pair available again.
-    back_waits: bool,
+    back_pending: bool,
     /// The last key yielded from the back. All keys from there on have been yielded.
     back_key: Option<Vec<u8>>,
     failed: bool,
@@ -52,29 +52,29 @@ pub struct Iter {
 
 impl Iter {
     pub(crate) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Iter {
-        let (view, at, _pin) = reader.present();
-        Iter::of(reader, view, at, bounds)
+        let (superversion, at, _pin) = reader.current_read_point();
+        Iter::of(reader, superversion, at, bounds)
     }
 
     /// Creates an iterator over a superversion, as of a read point.
     pub(crate) fn of(
         reader: &Arc<StoreReader>,
-        view: Arc<SuperVersion>,
+        superversion: Arc<SuperVersion>,
         at: ReadPoint,
         bounds: KeyBounds,
     ) -> Iter {
         Iter {
-            _pin: ReadPin::of(reader, &view, at.seqno),
-            view,
+            _pin: ReadPin::of(reader, &superversion, at.seqno),
+            superversion,
             reader: Arc::clone(reader),
             at,
             bounds,
             front: None,
-            front_waits: false,
+            front_pending: false,
             from: Bound::Unbounded,
             front_ended: false,
             back: None,
-            back_waits: false,
+            back_pending: false,
             back_key: None,
             failed: false,
         }
@@ -94,7 +94,7 @@ impl Iter {
         let key = self.bounds.user_key(&stored).map_err(Error::InvalidArgument)?;
         self.from = Bound::Included(key.to_vec());
         self.front_ended = false;
-        self.front_waits = true;
+        self.front_pending = true;
         let mut front = self.front.take().unwrap_or_else(|| self.cursor());
         let placed = front.seek(key);
         self.front = Some(front);
@@ -103,13 +103,13 @@ impl Iter {
     }
 
     fn cursor(&self) -> Cursor {
-        Cursor::of(&self.reader, &self.view, self.at, self.bounds.clone())
+        Cursor::of(&self.reader, &self.superversion, self.at, self.bounds.clone())
     }
 
     fn take_front(&mut self) -> Result<Option<(Vec<u8>, Value)>> {
         let front = match &mut self.front {
             Some(front) => {
-                if !std::mem::take(&mut self.front_waits) {
+                if !std::mem::take(&mut self.front_pending) {
                     front.next()?;
                 }
                 front
@@ -137,22 +137,22 @@ impl Iter {
         }
         let back = match &mut self.back {
             Some(back) => {
-                if !self.back_waits {
+                if !self.back_pending {
                     back.prev()?;
                 }
                 back
             }
             None => {
-                self.note_front();
+                self.init_back_bound();
                 let mut back = self.cursor();
                 back.last()?;
                 self.back.insert(back)
             }
         };
         let key = back.key().to_vec();
-        self.back_waits =
+        self.back_pending =
             !RangeBounds::<Vec<u8>>::contains(&(self.from.as_ref(), Bound::Unbounded), &key);
-        let Some(value) = back.value_pinned().filter(|_| !self.back_waits) else {
+        let Some(value) = back.value_pinned().filter(|_| !self.back_pending) else {
             return Ok(None);
         };
         self.back_key = Some(key.clone());
@@ -161,8 +161,8 @@ impl Iter {
 
     /// Sets `from` to just after the last key yielded from the front. Called when the back is first
     /// used.
-    fn note_front(&mut self) {
-        let front = self.front.as_ref().filter(|front| front.valid() && !self.front_waits);
+    fn init_back_bound(&mut self) {
+        let front = self.front.as_ref().filter(|front| front.valid() && !self.front_pending);
         if let Some(front) = front {
             self.from = Bound::Excluded(front.key().to_vec());
         }

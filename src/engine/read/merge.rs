@@ -25,8 +25,8 @@ use crate::types::ValueKind;
 /// One sorted source of internal keys.
 struct SortedSource {
     /// Length of the prefix that all keys of all sources share.
-    skip: usize,
-    place: SourceIter,
+    common_prefix_size: usize,
+    iter: SourceIter,
 }
 
 enum SourceIter {
@@ -36,7 +36,7 @@ enum SourceIter {
 
 /// An iterator over a sorted run. It opens the run's SSTables one after the other.
 struct RunIter {
-    view: Arc<SuperVersion>,
+    superversion: Arc<SuperVersion>,
     /// The index of the run in the version.
     run: usize,
     /// The index of the current SSTable in the run. `table` is the iterator over that SSTable.
@@ -56,15 +56,15 @@ enum SeekTarget<'a> {
 }
 
 impl RunIter {
-    fn new(view: &Arc<SuperVersion>, run: usize) -> RunIter {
-        RunIter { view: Arc::clone(view), run, index: 0, table: None }
+    fn new(superversion: &Arc<SuperVersion>, run: usize) -> RunIter {
+        RunIter { superversion: Arc::clone(superversion), run, index: 0, table: None }
     }
 
     fn tables(&self) -> &[Arc<TableFile>] {
-        &self.view.version.runs()[self.run]
+        &self.superversion.version.runs()[self.run]
     }
 
-    fn go(&mut self, target: SeekTarget<'_>) -> Result<()> {
+    fn seek(&mut self, target: SeekTarget<'_>) -> Result<()> {
         let tables = self.tables();
         let count = tables.len();
         let index = match target {
@@ -168,8 +168,8 @@ impl RunIter {
 }
 
 impl SortedSource {
-    fn go(&mut self, target: SeekTarget<'_>) -> Result<()> {
-        match &mut self.place {
+    fn seek(&mut self, target: SeekTarget<'_>) -> Result<()> {
+        match &mut self.iter {
             SourceIter::Memtable(memtable) => {
                 match target {
                     SeekTarget::First => memtable.first(),
@@ -179,13 +179,13 @@ impl SortedSource {
                 }
                 Ok(())
             }
-            SourceIter::RunIter(run) => run.go(target),
+            SourceIter::RunIter(run) => run.seek(target),
         }
     }
 
     #[inline]
     fn next(&mut self) -> Result<()> {
-        match &mut self.place {
+        match &mut self.iter {
             SourceIter::RunIter(run) => run.next(),
             SourceIter::Memtable(memtable) => {
                 memtable.next();
@@ -196,7 +196,7 @@ impl SortedSource {
 
     #[inline]
     fn prev(&mut self) -> Result<()> {
-        match &mut self.place {
+        match &mut self.iter {
             SourceIter::RunIter(run) => run.prev(),
             SourceIter::Memtable(memtable) => {
                 memtable.prev();
@@ -212,7 +212,7 @@ impl SortedSource {
         if !self.key().is_some_and(|(user, _)| range.touches(user, user)) {
             return Ok(());
         }
-        match &mut self.place {
+        match &mut self.iter {
             SourceIter::RunIter(run) => run.skip(range, forward),
             SourceIter::Memtable(memtable) if memtable.is_older(range) => {
                 match forward {
@@ -228,7 +228,7 @@ impl SortedSource {
 
     #[inline]
     fn key(&self) -> Option<(&[u8], Trailer)> {
-        match &self.place {
+        match &self.iter {
             SourceIter::RunIter(run) => run.valid().map(TableIter::key),
             SourceIter::Memtable(memtable) => memtable.valid().then(|| memtable.key()),
         }
@@ -236,7 +236,7 @@ impl SortedSource {
 
     #[inline]
     fn value(&self) -> &[u8] {
-        match &self.place {
+        match &self.iter {
             SourceIter::RunIter(run) => run.valid().map_or(&[], TableIter::value),
             SourceIter::Memtable(memtable) => memtable.value(),
         }
@@ -244,14 +244,14 @@ impl SortedSource {
 
     #[inline]
     fn table(&mut self) -> Option<&mut TableIter> {
-        match &mut self.place {
+        match &mut self.iter {
             SourceIter::RunIter(run) => run.table.as_mut(),
             SourceIter::Memtable(_) => None,
         }
     }
 
     fn value_pinned(&self, kind: ValueKind) -> Option<Value> {
-        match &self.place {
+        match &self.iter {
             SourceIter::RunIter(run) => {
                 run.valid().map(|table| Value::block(table.value_pinned(), kind))
             }
@@ -263,7 +263,7 @@ impl SortedSource {
 impl Contender for SortedSource {
     #[inline]
     fn head(&self) -> Option<u64> {
-        self.key().map(|(user, _)| tournament::head(user, self.skip))
+        self.key().map(|(user, _)| tournament::head(user, self.common_prefix_size))
     }
 
     fn order(&self, other: &SortedSource) -> Ordering {
@@ -286,38 +286,44 @@ pub(crate) struct MergeIter {
 impl MergeIter {
     /// Creates an iterator over all sources of a superversion. Empty memtables are left out, since
     /// they hold nothing visible yet.
-    pub(crate) fn of(view: &Arc<SuperVersion>) -> MergeIter {
-        let memtables = view.memtables().filter(|memtable| !memtable.is_empty());
+    pub(crate) fn of(superversion: &Arc<SuperVersion>) -> MergeIter {
+        let memtables = superversion.memtables().filter(|memtable| !memtable.is_empty());
         let mut sources: Vec<_> = memtables
-            .map(|memtable| SortedSource { skip: 0, place: SourceIter::Memtable(memtable.iter()) })
+            .map(|memtable| SortedSource {
+                common_prefix_size: 0,
+                iter: SourceIter::Memtable(memtable.iter()),
+            })
             .collect();
         // A memtable may receive keys with any prefix.
-        let skip = if sources.is_empty() { view.version.common_size() } else { 0 };
-        for run in 0..view.version.runs().len() {
-            sources
-                .push(SortedSource { skip, place: SourceIter::RunIter(RunIter::new(view, run)) });
+        let common_prefix_size =
+            if sources.is_empty() { superversion.version.common_size() } else { 0 };
+        for run in 0..superversion.version.runs().len() {
+            sources.push(SortedSource {
+                common_prefix_size,
+                iter: SourceIter::RunIter(RunIter::new(superversion, run)),
+            });
         }
         MergeIter { sources, tournament: Tournament::new(), forward: true, has_huge: false }
     }
 
     /// Moves to the very first entry, ready for [`MergeIter::next`].
     pub(crate) fn first(&mut self) -> Result<()> {
-        self.go(SeekTarget::First, true)
+        self.seek_all(SeekTarget::First, true)
     }
 
     /// Moves to the very last entry, ready for [`MergeIter::prev`].
     pub(crate) fn last(&mut self) -> Result<()> {
-        self.go(SeekTarget::Last, false)
+        self.seek_all(SeekTarget::Last, false)
     }
 
     /// Moves to the first entry at or after the key, ready for [`MergeIter::next`].
     pub(crate) fn seek(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        self.go(SeekTarget::From(user, trailer), true)
+        self.seek_all(SeekTarget::From(user, trailer), true)
     }
 
     /// Moves to the last entry before the key, ready for [`MergeIter::prev`].
     pub(super) fn seek_before(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        self.go(SeekTarget::Before(user, trailer), false)
+        self.seek_all(SeekTarget::Before(user, trailer), false)
     }
 
     /// The current internal key.
@@ -352,7 +358,7 @@ impl MergeIter {
     /// An expired entry hides older versions of its key. So all SSTables advance together, and only
     /// over a key range in which they all hold nothing but expired entries. Memtables are newer,
     /// and do not move.
-    pub(super) fn pass_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
+    pub(super) fn skip_expired(&mut self, now_ms: u64) -> Result<Option<u64>> {
         let Some(winner) = self.tournament.winner() else { return Ok(None) };
         // Checking once per block is enough.
         let Some(first) = self.sources[winner].table().filter(|it| it.begins_block()) else {
@@ -373,7 +379,7 @@ impl MergeIter {
         }
         self.move_all(|_, it| {
             match it.table().is_some_and(|it| it.valid() && *it.key().0 < *end) {
-                true => it.go(SeekTarget::From(&end, Trailer::FIRST)),
+                true => it.seek(SeekTarget::From(&end, Trailer::FIRST)),
                 false => Ok(()),
             }
         })?;
@@ -385,7 +391,7 @@ impl MergeIter {
     pub(crate) fn advance(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
         debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
-        let moved = self.sources[winner].go(SeekTarget::From(user, trailer));
+        let moved = self.sources[winner].seek(SeekTarget::From(user, trailer));
         self.replay(winner, moved)
     }
 
@@ -412,8 +418,8 @@ impl MergeIter {
         memtable: &Arc<Memtable>,
         run: &Range<Vec<u8>>,
     ) -> Result<()> {
-        let is_it = |source: &SortedSource| matches!(&source.place, SourceIter::Memtable(it) if it.is_over(memtable));
-        let first = self.sources.iter().position(is_it).unwrap_or(self.sources.len());
+        let is_this_memtable = |source: &SortedSource| matches!(&source.iter, SourceIter::Memtable(it) if it.belongs_to(memtable));
+        let first = self.sources.iter().position(is_this_memtable).unwrap_or(self.sources.len());
         let target = match self.forward {
             true => SeekTarget::From(&run.end, Trailer::FIRST),
             false => SeekTarget::Before(&run.start, Trailer::FIRST),
@@ -421,21 +427,21 @@ impl MergeIter {
         let is_inside =
             |(key, _): (&[u8], Trailer)| run.start.as_slice() <= key && key < run.end.as_slice();
         self.move_all(|index, source| match index >= first && source.key().is_some_and(is_inside) {
-            true => source.go(target),
+            true => source.seek(target),
             false => Ok(()),
         })
     }
 
-    fn go(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
+    fn seek_all(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
         self.forward = forward;
         // Start the disk reads of all runs before waiting for the first of them.
-        let mut late = Vec::new();
+        let mut pending = Vec::new();
         table::from_memory(|| {
             let sources = self.sources.iter_mut().enumerate();
-            late.extend(sources.filter_map(|(index, it)| it.go(target).err().map(|_| index)));
+            pending.extend(sources.filter_map(|(index, it)| it.seek(target).err().map(|_| index)));
         });
         self.move_all(
-            |index, source| if late.contains(&index) { source.go(target) } else { Ok(()) },
+            |index, source| if pending.contains(&index) { source.seek(target) } else { Ok(()) },
         )
     }
 
@@ -448,7 +454,7 @@ impl MergeIter {
             }
         }
         self.tournament.begin(&self.sources, self.forward);
-        if self.has_huge { self.hold_only_first() } else { Ok(()) }
+        if self.has_huge { self.load_only_current_value() } else { Ok(()) }
     }
 
     /// Finds the next entry after one source has moved.
@@ -460,13 +466,13 @@ impl MergeIter {
         }
         self.tournament.replay(&self.sources);
         if self.has_huge || self.sources[source].table().is_some_and(|table| table.holds_huge()) {
-            return self.hold_only_first();
+            return self.load_only_current_value();
         }
         Ok(())
     }
 
     #[cold]
-    fn hold_only_first(&mut self) -> Result<()> {
+    fn load_only_current_value(&mut self) -> Result<()> {
         self.has_huge = true;
         let Some(first) = self.tournament.winner() else { return Ok(()) };
         let others = self.sources.iter_mut().enumerate().filter(|(index, _)| *index != first);

@@ -13,14 +13,14 @@ use parking_lot::{Condvar, Mutex};
 
 use super::clock::{self, StoreClock};
 use super::snapshot::SnapshotList;
-use crate::engine::compaction::{Debt, Limits, pick};
+use crate::engine::compaction::{Debt, PickerInputs, pick};
 use crate::engine::counters::HandleCounters;
 use crate::engine::events::Event;
 use crate::engine::options::Options;
 use crate::engine::stats::Recovery;
-use crate::engine::tree::files::Files;
+use crate::engine::tree::files::FileManager;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableSpace;
+use crate::engine::tree::tables::TableCache;
 use crate::engine::tree::version::Version;
 use crate::error::{Error, LockHolder, Result};
 use crate::format::edit;
@@ -30,8 +30,8 @@ use crate::vfs::Lock;
 pub(crate) struct StoreReader {
     // Constant after open.
     pub(crate) options: Options,
-    pub(crate) files: Arc<Files>,
-    pub(crate) tables: Arc<TableSpace>,
+    pub(crate) files: Arc<FileManager>,
+    pub(crate) tables: Arc<TableCache>,
     pub(crate) counters: Arc<HandleCounters>,
     pub(crate) recovery: Recovery,
     /// Whether the store predates keyspaces and has keys that would be mistaken for
@@ -66,8 +66,12 @@ pub(crate) struct ReadPin<C: Deref<Target = StoreReader>>(C, SeqNo);
 impl ReadPin<Arc<StoreReader>> {
     /// Pins `seqno` for an iterator over a superversion, if a pin is needed. The caller must keep
     /// the number valid during this call.
-    pub(crate) fn of(reader: &Arc<StoreReader>, view: &SuperVersion, seqno: SeqNo) -> Option<Self> {
-        let has_ranges = view.memtables().any(|memtable| memtable.ranges().is_some());
+    pub(crate) fn of(
+        reader: &Arc<StoreReader>,
+        superversion: &SuperVersion,
+        seqno: SeqNo,
+    ) -> Option<Self> {
+        let has_ranges = superversion.memtables().any(|memtable| memtable.ranges().is_some());
         (has_ranges && reader.has_pins()).then(|| {
             reader.snapshots.pin_again(seqno);
             ReadPin(Arc::clone(reader), seqno)
@@ -91,8 +95,8 @@ impl StoreReader {
     /// Returns the last sequence number that a read of this superversion sees. The superversion
     /// must be loaded first. It then holds all writes up to that number, or ends at a memtable
     /// rotation in between, which is also a consistent state.
-    pub(crate) fn seqno_of(&self, view: &SuperVersion) -> SeqNo {
-        view.frozen_at.unwrap_or_else(|| self.visible_seqno())
+    pub(crate) fn seqno_of(&self, superversion: &SuperVersion) -> SeqNo {
+        superversion.frozen_at.unwrap_or_else(|| self.visible_seqno())
     }
 
     /// Returns the last sequence number that a read of this superversion sees, and the pin that
@@ -102,9 +106,12 @@ impl StoreReader {
     /// is read before checking for range tombstones, so any that are added later are too new for
     /// this read.
     #[inline]
-    pub(crate) fn latest(&self, view: &SuperVersion) -> (SeqNo, Option<ReadPin<&StoreReader>>) {
-        let seqno = self.seqno_of(view);
-        if view.memtable.ranges().is_none() || !self.has_pins() {
+    pub(crate) fn pin_latest(
+        &self,
+        superversion: &SuperVersion,
+    ) -> (SeqNo, Option<ReadPin<&StoreReader>>) {
+        let seqno = self.seqno_of(superversion);
+        if superversion.memtable.ranges().is_none() || !self.has_pins() {
             return (seqno, None);
         }
         let seqno = self.snapshots.pin_seqno(|| self.visible_seqno());
@@ -129,10 +136,10 @@ impl StoreReader {
     /// # Errors
     /// Fails in a forked child. Also fails inside a transaction, where this thread leads the commit
     /// queue and waiting would deadlock.
-    pub(crate) fn check_turn(&self) -> Result<()> {
+    pub(crate) fn check_may_wait(&self) -> Result<()> {
         self.check_process()?;
         match clock::is_in_transaction() && self.lock.is_some() {
-            true => Err(written_past_transaction()),
+            true => Err(write_in_transaction_error()),
             false => Ok(()),
         }
     }
@@ -149,14 +156,14 @@ impl StoreReader {
     /// Fails in a forked child, where this handle must not be used.
     #[inline]
     pub(crate) fn check_process(&self) -> Result<()> {
-        if self.is_in_forked_child() { Err(opened_by_parent()) } else { Ok(()) }
+        if self.is_in_forked_child() { Err(forked_child_error()) } else { Ok(()) }
     }
 
     /// Replaces the superversion by the result of `change`.
-    pub(crate) fn replace_view(&self, change: impl FnOnce(&SuperVersion) -> SuperVersion) {
+    pub(crate) fn replace_superversion(&self, change: impl FnOnce(&SuperVersion) -> SuperVersion) {
         let _tree = self.tree.lock();
         let next = change(&self.superversion.load());
-        self.tables.budget.share_with_memtables(&next, 0);
+        self.tables.budget.reserve_for_memtables(&next, 0);
         self.superversion.store(Arc::new(next));
         self.tree_changed.notify_all();
     }
@@ -164,12 +171,13 @@ impl StoreReader {
     /// The compaction debt of a version.
     pub(crate) fn debt(&self, version: &Version) -> Debt {
         // The debt can be cached, since it depends only on the tree's shape and the options.
-        let debt = || pick::debt(self.options.strategy, &version.shape(), &self.limits(false));
+        let debt =
+            || pick::debt(self.options.strategy, &version.shape(), &self.picker_inputs(false));
         *version.debt.get_or_init(debt)
     }
 
-    pub(crate) fn limits(&self, idle: bool) -> Limits {
-        Limits {
+    pub(crate) fn picker_inputs(&self, idle: bool) -> PickerInputs {
+        PickerInputs {
             memtable_size: self.options.memtable_size,
             table_size: self.options.table_size,
             oldest_snapshot: self.snapshots.summary().1.unwrap_or(SeqNo::MAX),
@@ -189,7 +197,7 @@ impl LockHolder for StoreReader {
         if lock.parent().and_then(absolute) != absolute(&self.files.dir) {
             return None;
         }
-        let snapshots = self.snapshots.held();
+        let snapshots = self.snapshots.snapshot_seqnos();
         // Each snapshot holds one reference, and this call holds one more.
         let has_iterator = Arc::strong_count(&self) > snapshots.len() + 1;
         let snapshots = match snapshots[..] {
@@ -206,13 +214,13 @@ impl LockHolder for StoreReader {
 }
 
 #[cold]
-fn written_past_transaction() -> Error {
+fn write_in_transaction_error() -> Error {
     let detail = "inside a transaction, write through the transaction, not to the store";
     Error::InvalidArgument(detail.to_owned())
 }
 
 #[cold]
-fn opened_by_parent() -> Error {
+fn forked_child_error() -> Error {
     Error::Poisoned("this process was forked after the store was opened".to_owned())
 }
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::clock::ReadPoint;
 use super::cursor::Cursor;
-use super::get::{Found, get};
+use super::get::{PinnedValue, get};
 use super::iter::Iter;
 use super::reader::StoreReader;
 use super::value::Value;
@@ -37,12 +37,12 @@ const NO_TIME_MS: u64 = u64::MAX;
 impl SnapshotList {
     /// Pins the current read point. `current` runs with the list locked, so a later reader of the
     /// list either sees the pin, or saw a visible sequence number and time at or below it.
-    pub(crate) fn pin(&self, present: impl FnOnce() -> ReadPoint) -> ReadPoint {
+    pub(crate) fn pin(&self, current: impl FnOnce() -> ReadPoint) -> ReadPoint {
         let mut pinned = self.pinned.lock();
-        let moment = present();
+        let read_point = current();
         // Rule 13: every flush and compaction that drops versions takes all snapshots into account.
-        *pinned.entry(moment).or_default() += 1;
-        moment
+        *pinned.entry(read_point).or_default() += 1;
+        read_point
     }
 
     /// Like `pin`, for a read that already holds its superversion and needs no time pinned.
@@ -91,7 +91,7 @@ impl SnapshotList {
     }
 
     /// The sequence numbers of the live snapshots, without the pins of other reads.
-    pub(crate) fn held(&self) -> Vec<SeqNo> {
+    pub(crate) fn snapshot_seqnos(&self) -> Vec<SeqNo> {
         let pinned = self.pinned.lock();
         let snapshots = pinned.iter().filter(|(at, _)| at.now_ms != NO_TIME_MS);
         snapshots.flat_map(|(at, count)| std::iter::repeat_n(at.seqno, *count)).collect()
@@ -115,7 +115,7 @@ pub struct Snapshot {
     at: ReadPoint,
     /// The superversion to read, on a read-only handle. The writer's compactions cannot see this
     /// snapshot's pin.
-    view: Option<Arc<SuperVersion>>,
+    superversion: Option<Arc<SuperVersion>>,
 }
 
 impl Snapshot {
@@ -124,17 +124,24 @@ impl Snapshot {
             // Every read will be rejected. Avoid the locks below: a thread that did not survive the
             // fork may hold them.
             let at = ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 };
-            return Snapshot { reader: Arc::clone(reader), at, view: None };
+            return Snapshot { reader: Arc::clone(reader), at, superversion: None };
         }
-        let frozen = reader.lock.is_none().then(|| reader.present());
-        let (is_known, _held) = reader.hold_time();
+        let frozen = reader.lock.is_none().then(|| reader.current_read_point());
+        let (is_known, _held) = reader.lock_time();
         let at = reader.snapshots.pin(|| match &frozen {
             Some((_, at, _)) => *at,
             // Take the time before the sequence number, so that a value renewed by that time is
             // visible.
-            None => ReadPoint { now_ms: reader.ms_if(is_known), seqno: reader.visible_seqno() },
+            None => ReadPoint {
+                now_ms: reader.now_ms_if_known(is_known),
+                seqno: reader.visible_seqno(),
+            },
         });
-        Snapshot { reader: Arc::clone(reader), at, view: frozen.map(|(view, ..)| view) }
+        Snapshot {
+            reader: Arc::clone(reader),
+            at,
+            superversion: frozen.map(|(superversion, ..)| superversion),
+        }
     }
 
     /// The last sequence number that this snapshot sees.
@@ -148,7 +155,7 @@ impl Snapshot {
     /// # Errors
     /// As [`crate::Db::get`].
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
-        Ok(self.find(&key.stored())?.map(Found::into_value))
+        Ok(self.find(&key.stored())?.map(PinnedValue::into_value))
     }
 
     /// Passes the value of `key` at this snapshot to `read` and returns the result, or `None`.
@@ -168,12 +175,12 @@ impl Snapshot {
     }
 
     #[inline]
-    fn find(&self, key: &[u8]) -> Result<Option<Found>> {
-        let Some(view) = &self.view else {
+    fn find(&self, key: &[u8]) -> Result<Option<PinnedValue>> {
+        let Some(superversion) = &self.superversion else {
             return self.reader.get(key, Some(self.at), &mut Unwatched);
         };
         let Some(key) = self.reader.as_stored(key) else { return Ok(None) };
-        let found = get(view, key, self.at.seqno, &mut Unwatched)?;
+        let found = get(superversion, key, self.at.seqno, &mut Unwatched)?;
         self.reader.unless_expired(found, self.at.now_ms)
     }
 
@@ -186,7 +193,7 @@ impl Snapshot {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>> {
-        let (mut values, mut late) = (Vec::new(), VecDeque::new());
+        let (mut values, mut pending) = (Vec::new(), VecDeque::new());
         for key in keys {
             match table::from_memory(|| self.find(&key.stored())) {
                 // The SSTable is not open yet, so no block read can be started. Do a blocking get
@@ -195,18 +202,18 @@ impl Snapshot {
                     values.push(self.get(key)?);
                 }
                 (Err(Error::NotInMemory), _) => {
-                    late.push_back((values.len(), key));
+                    pending.push_back((values.len(), key));
                     values.push(None);
                 }
-                (found, _) => values.push(found?.map(Found::into_value)),
+                (found, _) => values.push(found?.map(PinnedValue::into_value)),
             }
-            if late.len() > READS_AHEAD
-                && let Some((index, key)) = late.pop_front()
+            if pending.len() > READS_AHEAD
+                && let Some((index, key)) = pending.pop_front()
             {
                 values[index] = self.get(key)?;
             }
         }
-        for (index, key) in late {
+        for (index, key) in pending {
             values[index] = self.get(key)?;
         }
         Ok(values)
@@ -251,15 +258,15 @@ impl Snapshot {
     fn iter_within(&self, bounds: KeyBounds) -> Iter {
         // The iterator pins the current files, which have every version that this snapshot sees, so
         // it may outlive the snapshot.
-        Iter::of(&self.reader, self.seen(), self.at, bounds)
+        Iter::of(&self.reader, self.superversion(), self.at, bounds)
     }
 
     pub(crate) fn cursor_of(&self, bounds: KeyBounds) -> Cursor {
-        Cursor::of(&self.reader, &self.seen(), self.at, bounds)
+        Cursor::of(&self.reader, &self.superversion(), self.at, bounds)
     }
 
-    fn seen(&self) -> Arc<SuperVersion> {
-        self.view.clone().unwrap_or_else(|| self.reader.superversion.load_full())
+    fn superversion(&self) -> Arc<SuperVersion> {
+        self.superversion.clone().unwrap_or_else(|| self.reader.superversion.load_full())
     }
 }
 

@@ -38,18 +38,21 @@ impl DeletedStreak {
     /// Returns `None` unless the superversion has a memtable with dead runs that a read at `seqno`
     /// can use.
     #[inline]
-    pub(super) fn of(view: &SuperVersion, seqno: SeqNo) -> Option<Box<DeletedStreak>> {
+    pub(super) fn of(superversion: &SuperVersion, seqno: SeqNo) -> Option<Box<DeletedStreak>> {
         let has_runs =
             |it: &&Arc<Memtable>| it.dead_runs().is_some_and(|runs| runs.first_seqno <= seqno);
-        let memtable = Arc::clone(view.memtables().find(has_runs)?);
-        let newer =
-            view.memtables().take_while(|it| !Arc::ptr_eq(it, &memtable)).cloned().collect();
+        let memtable = Arc::clone(superversion.memtables().find(has_runs)?);
+        let newer = superversion
+            .memtables()
+            .take_while(|it| !Arc::ptr_eq(it, &memtable))
+            .cloned()
+            .collect();
         Some(Box::new(DeletedStreak { memtable, newer, seqno, steps: 0, keys: Range::default() }))
     }
 
     /// Records a key that has no value and whose newest visible version is `newest`. Returns
     /// whether the merging iterator has skipped past the key.
-    pub(super) fn pass(
+    pub(super) fn visit(
         &mut self,
         key: &[u8],
         newest: Trailer,

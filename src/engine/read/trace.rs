@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::get::{Follow, Found};
+use super::get::{PinnedValue, ReadObserver};
 use super::reader::StoreReader;
 use super::value::Value;
 use crate::engine::memtable::MemValue;
@@ -143,7 +143,7 @@ struct Tracer<'r, W> {
     /// Whether to also time the steps that cannot have taken long. Reading the clock is most of the
     /// cost of tracing.
     is_exact: bool,
-    is_wanted: W,
+    wants_trace: W,
     trace: Option<Trace>,
 }
 
@@ -154,7 +154,7 @@ impl StoreReader {
         &self,
         key: &[u8],
         is_exact: bool,
-        is_wanted: impl Fn(u64) -> bool,
+        wants_trace: impl Fn(u64) -> bool,
     ) -> (Option<Trace>, Result<Option<Value>>) {
         let runtime = &*self.options.runtime;
         let began = runtime.monotonic_ns();
@@ -166,13 +166,13 @@ impl StoreReader {
             steps: SPARE.take(),
             has_filter: false,
             is_exact,
-            is_wanted,
+            wants_trace,
             trace: None,
         };
         let found = self.get(key, None, &mut tracer);
         tracer.steps.clear();
         SPARE.set(tracer.steps);
-        (tracer.trace, found.map(|found| found.map(Found::into_value)))
+        (tracer.trace, found.map(|found| found.map(PinnedValue::into_value)))
     }
 }
 
@@ -188,7 +188,7 @@ impl<W> Tracer<'_, W> {
     }
 
     /// Ends the current step.
-    fn table_ends(&mut self, outcome: TraceOutcome) {
+    fn end_table_step(&mut self, outcome: TraceOutcome) {
         let has_read = self.steps.last().is_some_and(|(_, step)| step.bytes_read > 0);
         let ns = self.lap(has_read);
         if let Some((_, step)) = self.steps.last_mut() {
@@ -197,7 +197,7 @@ impl<W> Tracer<'_, W> {
     }
 
     /// Returns all steps, including those for the SSTables that were skipped.
-    fn all_steps(&mut self, view: &SuperVersion) -> Vec<TraceStep> {
+    fn all_steps(&mut self, superversion: &SuperVersion) -> Vec<TraceStep> {
         let is_over = self.steps.last().is_some_and(|(_, step)| {
             matches!(step.outcome, TraceOutcome::Found { .. } | TraceOutcome::Failed)
         });
@@ -206,30 +206,30 @@ impl<W> Tracer<'_, W> {
         while let Some((_, step)) = taken.next_if(|(number, _)| number.is_none()) {
             steps.push(step);
         }
-        let top = view.version.levels[0].iter().map(std::slice::from_ref);
-        let below = view.version.levels[1..].iter().map(AsRef::as_ref);
-        let levels = std::iter::repeat_n(0, view.version.levels[0].len()).chain(1u8..);
+        let top = superversion.version.levels[0].iter().map(std::slice::from_ref);
+        let below = superversion.version.levels[1..].iter().map(AsRef::as_ref);
+        let levels = std::iter::repeat_n(0, superversion.version.levels[0].len()).chain(1u8..);
         for (level, tables) in levels.zip(top.chain(below)) {
             if is_over && taken.peek().is_none() {
                 break;
             }
             let level = Level(level);
             let next = taken.peek().and_then(|(number, _)| *number);
-            let looked_into = tables.iter().find(|table| Some(table.meta.number) == next);
-            match (looked_into.and_then(|table| Some((table, taken.next()?))), tables) {
+            let searched = tables.iter().find(|table| Some(table.meta.number) == next);
+            match (searched.and_then(|table| Some((table, taken.next()?))), tables) {
                 (Some((table, (_, step))), _) => {
                     steps.push(TraceStep { place: table_place(level, table), ..step });
                 }
                 (None, []) => {}
-                (None, [table]) => steps.push(passed(table_place(level, table))),
-                (None, tables) => steps.push(passed(TracePlace::Level(level, tables.len()))),
+                (None, [table]) => steps.push(skipped_step(table_place(level, table))),
+                (None, tables) => steps.push(skipped_step(TracePlace::Level(level, tables.len()))),
             }
         }
         steps
     }
 }
 
-fn passed(place: TracePlace) -> TraceStep {
+fn skipped_step(place: TracePlace) -> TraceStep {
     let outcome = TraceOutcome::OutOfRange;
     TraceStep { place, outcome, block: None, bytes_read: 0, was_opened: false, ns: 0 }
 }
@@ -244,7 +244,7 @@ fn found(trailer: Trailer, stored_size: usize) -> TraceOutcome {
     TraceOutcome::Found { seqno, kind, value_size: stored_size.saturating_sub(before) as u64 }
 }
 
-impl<W: Fn(u64) -> bool> Follow for Tracer<'_, W> {
+impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
     fn memtable(&mut self, hit: Option<&(Trailer, MemValue)>) {
         let outcome = match hit {
             Some((trailer, value)) => found(*trailer, value.len()),
@@ -256,7 +256,7 @@ impl<W: Fn(u64) -> bool> Follow for Tracer<'_, W> {
         };
         self.memtables += 1;
         let ns = self.lap(false);
-        self.steps.push((None, TraceStep { outcome, ns, ..passed(place) }));
+        self.steps.push((None, TraceStep { outcome, ns, ..skipped_step(place) }));
     }
 
     fn table(&mut self, file: &TableFile, is_too_new: bool) {
@@ -267,18 +267,18 @@ impl<W: Fn(u64) -> bool> Follow for Tracer<'_, W> {
         let root = file.meta.root().unwrap_or(file.meta.index);
         let size = FOOTER_SIZE as u64 + u64::from(root.size);
         let bytes_read = if was_opened { size } else { 0 };
-        let step = passed(TracePlace::Level(Level(0), 1));
+        let step = skipped_step(TracePlace::Level(Level(0), 1));
         let step = TraceStep { outcome, bytes_read, was_opened, ..step };
         self.steps.push((Some(file.meta.number), step));
     }
 
-    fn end(&mut self, view: &SuperVersion, key: &[u8], seqno: SeqNo) {
+    fn end(&mut self, superversion: &SuperVersion, key: &[u8], seqno: SeqNo) {
         let ns = self.last.saturating_sub(self.began);
-        if !(self.is_wanted)(ns) {
+        if !(self.wants_trace)(ns) {
             return;
         }
-        let steps = self.all_steps(view);
-        let newest = view.covered(key, seqno, |covered| covered.seqno);
+        let steps = self.all_steps(superversion);
+        let newest = superversion.covering_tombstone(key, seqno, |covered| covered.seqno);
         let deleted_by = newest.filter(|newest| match steps.last().map(|it| it.outcome) {
             Some(TraceOutcome::Found { seqno: version, .. }) => *newest > version,
             _ => false,
@@ -297,7 +297,7 @@ impl<W> Watch for Tracer<'_, W> {
     fn filter(&mut self, exists: bool, may_contain: bool) {
         self.has_filter = exists;
         if !may_contain {
-            self.table_ends(TraceOutcome::FilterNegative);
+            self.end_table_step(TraceOutcome::FilterNegative);
         }
     }
 
@@ -310,11 +310,11 @@ impl<W> Watch for Tracer<'_, W> {
     }
 
     fn found(&mut self, trailer: Trailer, entry: &BlockEntry) {
-        self.table_ends(found(trailer, entry.value().len()));
+        self.end_table_step(found(trailer, entry.value().len()));
     }
 
     fn absent(&mut self, false_positive: bool) {
-        self.table_ends(match false_positive && self.has_filter {
+        self.end_table_step(match false_positive && self.has_filter {
             true => TraceOutcome::FalsePositive,
             false => TraceOutcome::Absent,
         });

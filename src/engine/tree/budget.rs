@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::on_demand::OpenQueue;
+use super::on_demand::EvictionQueue;
 use super::superversion::SuperVersion;
 use super::tables::{ClosableFile, TableFile};
 use crate::engine::options::Options;
@@ -21,7 +21,7 @@ use crate::table::{BlockCache, Count, TableStats};
 
 /// Divides the memory of a store between memtables, open SSTables and the block cache.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct MemoryBudget {
     // Constant after open.
     memory_size: u64,
     /// The maximum size of a memtable; 0 on a read-only handle.
@@ -34,19 +34,19 @@ pub(crate) struct Budget {
     /// Memory used by the range tombstones of SSTables.
     range_bytes: AtomicU64,
     /// Memory reserved for the application.
-    left_bytes: AtomicU64,
-    tables: OpenQueue<TableFile>,
-    files: OpenQueue<ClosableFile>,
+    reserved_bytes: AtomicU64,
+    tables: EvictionQueue<TableFile>,
+    files: EvictionQueue<ClosableFile>,
     files_max: usize,
 }
 
-impl Budget {
-    pub(crate) fn new(options: &Options, read_only: bool) -> Budget {
+impl MemoryBudget {
+    pub(crate) fn new(options: &Options, read_only: bool) -> MemoryBudget {
         // The system's limit on open files is shared with the application, and with the files that
         // read-only handles keep open.
         let share = limits::open_files_max() / if read_only { 8 } else { 4 };
         let files_max = usize::try_from(share).unwrap_or(usize::MAX);
-        Budget {
+        MemoryBudget {
             memory_size: options.memory_size,
             memtable_size: if read_only { 0 } else { options.memtable_size },
             cache_size: options.cache_size,
@@ -54,9 +54,9 @@ impl Budget {
             stats: Arc::default(),
             memtable_bytes: AtomicU64::new(0),
             range_bytes: AtomicU64::new(0),
-            left_bytes: AtomicU64::new(0),
-            tables: OpenQueue::default(),
-            files: OpenQueue::default(),
+            reserved_bytes: AtomicU64::new(0),
+            tables: EvictionQueue::default(),
+            files: EvictionQueue::default(),
             files_max: options.open_files_max.min(files_max),
         }
     }
@@ -67,43 +67,44 @@ impl Budget {
     /// size, or at its size after `incoming` more bytes if that is larger. If the budget allows,
     /// memory for one immutable memtable is always reserved, so that each flush does not evict
     /// blocks from the cache.
-    pub(crate) fn share_with_memtables(&self, view: &SuperVersion, coming: u64) {
-        let waiting = view.immutables.iter().map(|waiting| waiting.memtable.allocated_bytes());
-        let active = (view.memtable.allocated_bytes() + coming).max(self.memtable_size);
+    pub(crate) fn reserve_for_memtables(&self, superversion: &SuperVersion, incoming: u64) {
+        let waiting =
+            superversion.immutables.iter().map(|waiting| waiting.memtable.allocated_bytes());
+        let active = (superversion.memtable.allocated_bytes() + incoming).max(self.memtable_size);
         let bytes = waiting.fold(active, u64::saturating_add);
         let usual = self.memtable_size.saturating_mul(2).min(self.memory_size / 2);
         self.memtable_bytes.store(bytes.max(usual), Ordering::Relaxed);
-        let range_bytes = view.version.ranges_size.load(Ordering::Relaxed);
+        let range_bytes = superversion.version.ranges_size.load(Ordering::Relaxed);
         self.range_bytes.store(range_bytes, Ordering::Relaxed);
-        self.share_out();
+        self.resize_block_cache();
     }
 
     /// Reserves memory for the application.
-    pub(crate) fn leave(&self, bytes: u64) {
-        if self.left_bytes.swap(bytes, Ordering::Relaxed) != bytes {
-            self.share_out();
+    pub(crate) fn reserve(&self, bytes: u64) {
+        if self.reserved_bytes.swap(bytes, Ordering::Relaxed) != bytes {
+            self.resize_block_cache();
         }
     }
 
     /// Gives the block cache the memory that is not otherwise reserved.
-    fn share_out(&self) {
+    fn resize_block_cache(&self) {
         let memtables = self.memtable_bytes.load(Ordering::Relaxed);
-        let left = self.left_bytes.load(Ordering::Relaxed);
+        let reserved = self.reserved_bytes.load(Ordering::Relaxed);
         let ranges = self.range_bytes.load(Ordering::Relaxed);
-        let taken = [ranges, left].into_iter().fold(memtables, u64::saturating_add);
+        let taken = [ranges, reserved].into_iter().fold(memtables, u64::saturating_add);
         let rest = self.memory_size.saturating_sub(taken);
-        let most = self.cache_size.unwrap_or(u64::MAX);
-        self.cache.set_limits(rest, (self.memory_size / 16, most), self.memory_size / 2);
+        let cache_max = self.cache_size.unwrap_or(u64::MAX);
+        self.cache.set_limits(rest, (self.memory_size / 16, cache_max), self.memory_size / 2);
     }
 
     /// Registers a newly opened SSTable, and closes others if the open SSTables need too much
     /// memory.
-    pub(crate) fn opened(&self, table: &Arc<TableFile>) {
+    pub(crate) fn register_table(&self, table: &Arc<TableFile>) {
         self.tables.add(table, |_| self.cache.needed() > self.memory_size / 2);
     }
 
     /// Registers a newly opened SSTable file, and closes others if too many are open.
-    pub(super) fn opened_file(&self, file: &Arc<ClosableFile>) {
+    pub(super) fn register_file(&self, file: &Arc<ClosableFile>) {
         self.files.add(file, |count| count > self.files_max);
     }
 
@@ -123,7 +124,7 @@ impl Budget {
 
     /// Returns the statistics of SSTable reads.
     pub(crate) fn reads(&self) -> ReadStats {
-        let count = |what| self.stats.get(what);
+        let count = |counter| self.stats.get(counter);
         let cache = self.cache.counts();
         let (negative, passed) = (count(Count::FilterNegative), count(Count::FilterPassed));
         ReadStats {

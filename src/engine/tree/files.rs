@@ -21,30 +21,34 @@ use crate::vfs::{self, File, Fill, Vfs};
 
 /// A failed write step, classified by its consequence.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum WriteFailure {
     /// The stored state is unchanged. This call fails, but later calls may succeed.
     Refused(Error),
     /// The outcome on disk cannot be determined, so the store is poisoned.
     Poison(Error),
 }
 
-impl Failure {
+impl WriteFailure {
     /// Classifies a failed append to a WAL or manifest. If the disk was full, nothing has changed.
-    pub(crate) fn of_append(error: Error) -> Failure {
-        if vfs::is_refusal(&error) { Failure::Refused(error) } else { Failure::Poison(error) }
+    pub(crate) fn of_append(error: Error) -> WriteFailure {
+        if vfs::is_refusal(&error) {
+            WriteFailure::Refused(error)
+        } else {
+            WriteFailure::Poison(error)
+        }
     }
 
     /// Returns the underlying error, for callers that have no handle to poison yet.
     pub(crate) fn into_error(self) -> Error {
         match self {
-            Failure::Refused(error) | Failure::Poison(error) => error,
+            WriteFailure::Refused(error) | WriteFailure::Poison(error) => error,
         }
     }
 }
 
 /// Names, numbers and creates the files of an open store.
 #[derive(Debug)]
-pub(crate) struct Files {
+pub(crate) struct FileManager {
     /// Holds the directory open, so that renames do not affect the open store.
     pub(crate) vfs: Arc<dyn Vfs>,
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -54,13 +58,13 @@ pub(crate) struct Files {
     /// it fills.
     log_size: u64,
     next: AtomicU64,
-    pub(crate) promises: Promises,
+    pub(crate) promises: SyncedOffsets,
 }
 
 /// How far the WAL and the manifest are known to be durable, as (file, offset). A promise recorded
 /// here never becomes false.
 #[derive(Debug, Default)]
-pub(crate) struct Promises {
+pub(crate) struct SyncedOffsets {
     /// The live WAL, once it and everything before it have been synced.
     pub(crate) log: Mutex<Option<(FileNumber, u64)>>,
     /// The manifest that CURRENT points to.
@@ -69,22 +73,22 @@ pub(crate) struct Promises {
     pub(crate) mark_due: AtomicBool,
 }
 
-impl Files {
+impl FileManager {
     /// Creates the manager for `dir`. `held` is a file system that holds that directory open.
     pub(crate) fn new(
         options: &Options,
         (held, dir): (&Arc<dyn Vfs>, &Path),
         store: StoreId,
         next: FileNumber,
-    ) -> Files {
-        Files {
+    ) -> FileManager {
+        FileManager {
             vfs: Arc::clone(held),
             runtime: Arc::clone(&options.runtime),
             dir: dir.to_owned(),
             store,
             log_size: options.log_size,
             next: AtomicU64::new(next.0),
-            promises: Promises::default(),
+            promises: SyncedOffsets::default(),
         }
     }
 
@@ -205,12 +209,12 @@ impl Files {
     /// # Errors
     /// [`WriteFailure::Refused`] while CURRENT is unchanged. [`WriteFailure::Poison`] from the
     /// rename on, because the outcome is unknown until the directory is synced.
-    pub(crate) fn set_current(&self, number: FileNumber) -> Result<(), Failure> {
+    pub(crate) fn set_current(&self, number: FileNumber) -> Result<(), WriteFailure> {
         let temp = self.path(names::CURRENT_TEMP);
-        self.write_current_temp(number).map_err(Failure::Refused)?;
+        self.write_current_temp(number).map_err(WriteFailure::Refused)?;
         let renamed = self.vfs.rename(&temp, &self.path(names::CURRENT));
         // Rule 8: the rename is durable before anything relies on it.
-        renamed.and_then(|()| self.sync_dir()).map_err(Failure::Poison)
+        renamed.and_then(|()| self.sync_dir()).map_err(WriteFailure::Poison)
     }
 
     fn write_current_temp(&self, number: FileNumber) -> Result<()> {
@@ -246,6 +250,6 @@ pub(crate) const FIRST_FRAME: u64 = HEADER_SIZE as u64;
 pub(crate) const TAIL_ROOM: u64 = 512;
 
 /// Replaces an empty path, the parent of a bare file name, by the current directory.
-pub(crate) fn or_here(dir: &Path) -> &Path {
+pub(crate) fn or_current_dir(dir: &Path) -> &Path {
     if dir.as_os_str().is_empty() { Path::new(".") } else { dir }
 }

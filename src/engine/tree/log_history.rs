@@ -7,7 +7,7 @@ use crate::types::{FileId, FileNumber, SeqNo};
 
 /// The state of one WAL, as recorded in the manifests.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LogFate {
+pub(crate) struct LogStatus {
     pub(crate) id: FileId,
     /// The offset at which recovery ended the WAL. Frames after it are ignored.
     pub(crate) end: Option<u64>,
@@ -17,7 +17,7 @@ pub(crate) struct LogFate {
 
 #[derive(Debug, Default)]
 pub(crate) struct LogHistory {
-    pub(crate) logs: BTreeMap<FileNumber, LogFate>,
+    pub(crate) logs: BTreeMap<FileNumber, LogStatus>,
     /// Everything up to this sequence number is in SSTables.
     pub(crate) flushed: SeqNo,
     pub(crate) last_ingest: Option<IngestId>,
@@ -31,10 +31,10 @@ impl LogHistory {
         for DroppedLog { number, id, end, dropped_at } in
             DroppedLog::decode_all(encoded).unwrap_or_default()
         {
-            self.logs.insert(number, LogFate { id, end, dropped_at: Some(dropped_at) });
+            self.logs.insert(number, LogStatus { id, end, dropped_at: Some(dropped_at) });
         }
         for log in &edit.logs_added {
-            self.logs.entry(log.number).or_insert(LogFate {
+            self.logs.entry(log.number).or_insert(LogStatus {
                 id: log.id,
                 end: None,
                 dropped_at: None,
@@ -58,9 +58,15 @@ impl LogHistory {
 
     /// Encodes the hints needed to resolve change feed positions from this sequence number on.
     pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
-        let describe = |(&number, &LogFate { id, end, dropped_at }): (&FileNumber, &LogFate)| {
-            Some(DroppedLog { number, id, end, dropped_at: dropped_at.filter(|at| *at >= seqno)? })
-        };
+        let describe =
+            |(&number, &LogStatus { id, end, dropped_at }): (&FileNumber, &LogStatus)| {
+                Some(DroppedLog {
+                    number,
+                    id,
+                    end,
+                    dropped_at: dropped_at.filter(|at| *at >= seqno)?,
+                })
+            };
         DroppedLog::encode_all(&self.logs.iter().filter_map(describe).collect::<Vec<_>>(), hints);
         if let Some(ingest) = self.last_ingest.filter(|it| it.seqno >= seqno) {
             ingest.encode(hints);

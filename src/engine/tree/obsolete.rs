@@ -7,18 +7,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::tables::{TableFile, TableSpace};
+use super::tables::{TableCache, TableFile};
 use crate::format::names;
 use crate::format::table::TableMeta;
 use crate::vfs::Vfs;
 
-impl TableSpace {
+impl TableCache {
     /// Renames the SSTables that an edit has removed. `tables` must be sorted newest first. After a
     /// failure, the remaining SSTables keep their names, and the next open removes them.
     pub(crate) fn retire(&self, tables: &[Arc<TableFile>]) {
         let metas: Vec<&TableMeta> = tables.iter().rev().map(|table| &*table.meta).collect();
-        let aside = set_aside(&*self.vfs, &self.dir, &metas);
-        tables.iter().rev().take(aside).for_each(|table| table.mark_obsolete());
+        let renamed = rename_obsolete(&*self.vfs, &self.dir, &metas);
+        tables.iter().rev().take(renamed).for_each(|table| table.mark_obsolete());
     }
 
     /// Removes the files of obsolete SSTables. If that fails for a file, the next open removes it.
@@ -32,7 +32,7 @@ impl TableSpace {
 
 /// Gives SSTables that are no longer live their obsolete file names. `tables` must be sorted oldest
 /// first. Stops at the first failure, and returns the number renamed.
-pub(crate) fn set_aside(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
+pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
     // SSTables whose rename is not yet durable. A power loss must not restore one of them without
     // the newer SSTable that deletes its keys.
     let mut unsynced: Vec<&TableMeta> = Vec::new();
@@ -45,8 +45,9 @@ pub(crate) fn set_aside(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usi
             }
             unsynced.clear();
         }
-        let (name, aside) = (names::table(table.number), names::table_obsolete(table.number));
-        if vfs.rename(&dir.join(name), &dir.join(aside)).is_err() {
+        let (name, obsolete_name) =
+            (names::table(table.number), names::table_obsolete(table.number));
+        if vfs.rename(&dir.join(name), &dir.join(obsolete_name)).is_err() {
             return index;
         }
         unsynced.push(table);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::files::Files;
+use super::files::FileManager;
 use crate::error::{Error, Result};
 use crate::format::names::{self, FileName};
 use crate::format::table::TableMeta;
@@ -24,14 +24,14 @@ use crate::vfs::{self, Access, File, Vfs};
 const COUNT_MAX: usize = 32;
 
 /// Retained WALs use at most 1/N of the free disk space.
-const FREE_PART: u64 = 10;
+const FREE_SPACE_DIVISOR: u64 = 10;
 
 /// Unused space at the end of a retained WAL is released in chunks of this size.
 const TRIM_SIZE: u64 = 64 << 10;
 
 /// A removed WAL is freed in chunks of this size, with a pause after each chunk for other I/O.
-const PIECE_SIZE: u64 = 1 << 20;
-const PIECE_WAIT_US: u64 = 2000;
+const CHUNK_SIZE: u64 = 1 << 20;
+const CHUNK_WAIT_US: u64 = 2000;
 
 /// Freeing a chunk fails while the WAL is still being read. After this many failures, the WAL is
 /// freed all at once.
@@ -43,23 +43,23 @@ const REMOVED_LOGS_MAX: usize = 4;
 
 /// The retained WALs of an open store.
 #[derive(Debug)]
-pub(crate) struct OldLogs {
+pub(crate) struct RetainedWals {
     size_max: u64,
     /// Held from before the manifest edit that drops WALs until those WALs have been renamed.
-    pub(crate) keeping: Mutex<()>,
+    pub(crate) rename_lock: Mutex<()>,
     /// Removed WALs that still take space, each with the number of failures left until it is freed
     /// all at once.
     removed: Mutex<Vec<(Arc<dyn File>, u32)>>,
 }
 
-impl OldLogs {
-    pub(crate) fn new(size_max: u64) -> OldLogs {
-        OldLogs { size_max, keeping: Mutex::new(()), removed: Mutex::default() }
+impl RetainedWals {
+    pub(crate) fn new(size_max: u64) -> RetainedWals {
+        RetainedWals { size_max, rename_lock: Mutex::new(()), removed: Mutex::default() }
     }
 
     /// Retains the WALs that an edit has just dropped, even if they exceed the size limit, and as
     /// many older WALs as fit.
-    pub(crate) fn keep(&self, files: &Files, logs: &[FileNumber]) {
+    pub(crate) fn keep(&self, files: &FileManager, logs: &[FileNumber]) {
         let vfs = &*files.vfs;
         for log in logs {
             // If this fails, the next open retries it.
@@ -68,7 +68,7 @@ impl OldLogs {
                 _ => drop(vfs.rename(&files.log_path(*log), &files.path(names::old_log(*log)))),
             }
         }
-        let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_PART);
+        let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
         let mut kept = 0;
         let fits = |(index, path): &(usize, &PathBuf)| {
             let is_latest = *index < logs.len();
@@ -91,7 +91,7 @@ impl OldLogs {
     }
 
     /// Retains the SSTables of an ingest by creating hard links to them.
-    pub(crate) fn keep_ingested(&self, files: &Files, tables: &[TableMeta]) {
+    pub(crate) fn keep_ingested(&self, files: &FileManager, tables: &[TableMeta]) {
         for number in tables.iter().map(|table| table.number).filter(|_| self.size_max > 0) {
             let _ =
                 files.vfs.link(&files.table_path(number), &files.path(names::table_kept(number)));
@@ -100,10 +100,11 @@ impl OldLogs {
 
     /// Removes retained ingest SSTables that exceed the limits for retained WALs, or whose number
     /// is not above `gone`. The newest `latest` SSTables are exempt from the size and count limits.
-    pub(crate) fn trim_ingested(&self, files: &Files, latest: usize, gone: FileNumber) {
+    pub(crate) fn trim_ingested(&self, files: &FileManager, latest: usize, gone: FileNumber) {
         let (vfs, mut kept) = (&*files.vfs, 0);
         let all = newest_first(vfs, &files.dir, names::is_table_kept);
-        let spare = || vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_PART);
+        let spare =
+            || vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
         let fits = |(index, path): &(usize, &PathBuf)| {
             kept = size_of(vfs, path, false).unwrap_or(u64::MAX).saturating_add(kept);
             let is_wanted = *index < latest || kept <= self.size_max && *index < COUNT_MAX;
@@ -113,7 +114,7 @@ impl OldLogs {
         all[count..].iter().rev().for_each(|path| drop(vfs.remove(path)));
     }
 
-    fn remove(&self, files: &Files, path: &Path) {
+    fn remove(&self, files: &FileManager, path: &Path) {
         // No writer waits for fsyncs, and data that is freed immediately may never have to be
         // written to disk.
         if files.promises.log.lock().is_none() {
@@ -133,25 +134,25 @@ impl OldLogs {
     pub(crate) fn shrink(&self) -> Step {
         let mut logs = self.removed.lock();
         let Some((file, tries)) = logs.last_mut() else { return Step::Idle };
-        let left = file.shrink_removed(PIECE_SIZE);
+        let left = file.shrink_removed(CHUNK_SIZE);
         *tries -= u32::from(left.is_err());
         if matches!(left, Ok(0)) || *tries == 0 {
             let done = logs.pop();
             drop(logs);
             drop(done);
         }
-        Step::After(PIECE_WAIT_US)
+        Step::After(CHUNK_WAIT_US)
     }
 
     /// Deletes all retained WALs if `error` was caused by a full disk. Returns whether a retry may
     /// succeed.
-    pub(crate) fn give_way(&self, files: &Files, error: &Error) -> bool {
-        vfs::is_refusal(error) && self.remove_all(files) && wants_only_space(error)
+    pub(crate) fn free_on_full_disk(&self, files: &FileManager, error: &Error) -> bool {
+        vfs::is_refusal(error) && self.remove_all(files) && is_retryable_with_space(error)
     }
 
     /// Deletes all retained WALs at once, and returns whether there were any.
-    pub(crate) fn remove_all(&self, files: &Files) -> bool {
-        let _keeping = self.keeping.lock();
+    pub(crate) fn remove_all(&self, files: &FileManager) -> bool {
+        let _guard = self.rename_lock.lock();
         let removed = std::mem::take(&mut *self.removed.lock());
         remove_all(&*files.vfs, &files.dir) || !removed.is_empty()
     }
@@ -159,7 +160,7 @@ impl OldLogs {
 
 /// Returns whether the failed operation can be retried once there is disk space. A failed fsync is
 /// never retried, but always reported.
-pub(crate) fn wants_only_space(error: &Error) -> bool {
+pub(crate) fn is_retryable_with_space(error: &Error) -> bool {
     vfs::is_refusal(error) && !matches!(error, Error::Io { action: "sync", .. })
 }
 
@@ -174,11 +175,11 @@ pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
 /// that was never used.
 fn size_of(vfs: &dyn Vfs, path: &Path, trims: bool) -> Result<u64> {
     let file = vfs.open(path, if trims { Access::ReadWrite } else { Access::Read })?;
-    let (size, mut piece) = (file.size()?, vec![0; if trims { TRIM_SIZE as usize } else { 0 }]);
+    let (size, mut chunk) = (file.size()?, vec![0; if trims { TRIM_SIZE as usize } else { 0 }]);
     let mut used = size;
     while trims && used > TRIM_SIZE {
-        let read = file.read_at(&mut piece, used - TRIM_SIZE)?;
-        if read < piece.len() || piece.iter().fold(0, |all, byte| all | byte) != 0 {
+        let read = file.read_at(&mut chunk, used - TRIM_SIZE)?;
+        if read < chunk.len() || chunk.iter().fold(0, |all, byte| all | byte) != 0 {
             break;
         }
         used -= TRIM_SIZE;

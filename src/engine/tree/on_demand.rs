@@ -41,11 +41,11 @@ impl<T> OnDemand<T> {
     pub(crate) fn get(
         &self,
         open: impl FnOnce() -> Result<T>,
-        announce: impl FnOnce(),
+        register: impl FnOnce(),
     ) -> Result<Guard<Option<Arc<T>>>> {
         let opened = self.opened.load();
         if opened.is_none() {
-            return self.open(open, announce).map(|opened| Guard::from_inner(Some(opened)));
+            return self.open(open, register).map(|opened| Guard::from_inner(Some(opened)));
         }
         if !self.used.load(Ordering::Relaxed) {
             self.used.store(true, Ordering::Relaxed);
@@ -54,7 +54,7 @@ impl<T> OnDemand<T> {
     }
 
     #[cold]
-    fn open(&self, open: impl FnOnce() -> Result<T>, announce: impl FnOnce()) -> Result<Arc<T>> {
+    fn open(&self, open: impl FnOnce() -> Result<T>, register: impl FnOnce()) -> Result<Arc<T>> {
         let opening = self.opening.lock();
         if let Some(opened) = self.opened.load_full() {
             return Ok(opened);
@@ -63,7 +63,7 @@ impl<T> OnDemand<T> {
         self.used.store(true, Ordering::Relaxed);
         self.opened.store(Some(Arc::clone(&opened)));
         drop(opening);
-        announce();
+        register();
         Ok(opened)
     }
 
@@ -87,18 +87,18 @@ pub(crate) trait Closable {
 
 /// All open items of one kind, with the next candidate for eviction first.
 #[derive(Debug)]
-pub(crate) struct OpenQueue<T>(Mutex<VecDeque<Weak<T>>>);
+pub(crate) struct EvictionQueue<T>(Mutex<VecDeque<Weak<T>>>);
 
-impl<T> Default for OpenQueue<T> {
-    fn default() -> OpenQueue<T> {
-        OpenQueue(Mutex::default())
+impl<T> Default for EvictionQueue<T> {
+    fn default() -> EvictionQueue<T> {
+        EvictionQueue(Mutex::default())
     }
 }
 
-impl<T: Closable> OpenQueue<T> {
+impl<T: Closable> EvictionQueue<T> {
     /// Adds a newly opened item. Then closes the least recently used other items while
     /// `is_over_limit`, given the number of open items, returns `true`.
-    pub(crate) fn add(&self, new: &Arc<T>, has_too_much: impl Fn(usize) -> bool) {
+    pub(crate) fn add(&self, new: &Arc<T>, is_over_limit: impl Fn(usize) -> bool) {
         let mut open = self.0.lock();
         open.push_back(Arc::downgrade(new));
         // Remove dropped items, rarely enough that the cost is negligible.
@@ -106,9 +106,9 @@ impl<T: Closable> OpenQueue<T> {
             open.retain(|one| one.strong_count() > 0);
         }
         // Each item may need two visits, because the first only clears its `used` flag.
-        let mut looks = 2 * open.len();
-        while looks > 0 && open.len() > 1 && has_too_much(open.len()) {
-            looks -= 1;
+        let mut visits = 2 * open.len();
+        while visits > 0 && open.len() > 1 && is_over_limit(open.len()) {
+            visits -= 1;
             let Some(candidate) = open.pop_front() else { break };
             let stays = candidate.upgrade().is_some_and(|candidate| {
                 Arc::ptr_eq(&candidate, new) || !candidate.on_demand().close_if_unused()

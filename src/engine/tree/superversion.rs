@@ -32,7 +32,7 @@ pub(crate) struct SuperVersion {
 
 impl SuperVersion {
     /// Returns a copy of this superversion with a newer memtable on top.
-    pub(crate) fn under(&self, newer: Arc<Memtable>) -> SuperVersion {
+    pub(crate) fn with_memtable(&self, newer: Arc<Memtable>) -> SuperVersion {
         let memtable = Arc::clone(&self.memtable);
         let own = Immutable { memtable, logs: Vec::new(), last_seqno: SeqNo::MAX };
         let immutables = std::iter::once(Arc::new(own)).chain(self.immutables.iter().cloned());
@@ -47,7 +47,7 @@ impl SuperVersion {
     /// Finds the newest range tombstone that covers `key` and is visible at `seqno`, and maps it
     /// with `make`.
     #[inline]
-    pub(crate) fn covered<T>(
+    pub(crate) fn covering_tombstone<T>(
         &self,
         key: &[u8],
         seqno: SeqNo,
@@ -63,7 +63,7 @@ impl SuperVersion {
     /// Whether a range tombstone that is visible at `seqno` deletes this version.
     #[inline]
     pub(crate) fn deletes(&self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
-        let newest = self.covered(key, seqno, |covered| covered.seqno);
+        let newest = self.covering_tombstone(key, seqno, |covered| covered.seqno);
         newest.is_some_and(|newest| newest > version.seqno())
     }
 

@@ -19,8 +19,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use arc_swap::Guard;
 use parking_lot::Mutex;
 
-use super::budget::Budget;
-use super::files::Files;
+use super::budget::MemoryBudget;
+use super::files::FileManager;
 use super::on_demand::{Closable, OnDemand};
 use crate::engine::options::Options;
 use crate::error::{Error, Result};
@@ -33,11 +33,11 @@ use crate::vfs::{Access, Advice, File, Fill, Vfs};
 
 /// Opens SSTables within the limits on memory and open files.
 #[derive(Debug)]
-pub(crate) struct TableSpace {
+pub(crate) struct TableCache {
     pub(crate) vfs: Arc<dyn Vfs>,
     pub(crate) dir: PathBuf,
     /// The store's memory budget and its limit on open SSTables.
-    pub(crate) budget: Budget,
+    pub(crate) budget: MemoryBudget,
     /// On a read-only handle, a missing SSTable means that the writer removed it. Otherwise it is
     /// corruption.
     pub(crate) read_only: bool,
@@ -49,12 +49,12 @@ pub(crate) struct TableSpace {
     pub(crate) collector: OnceLock<Weak<dyn Worker>>,
 }
 
-impl TableSpace {
-    pub(crate) fn new(options: &Options, files: &Files, read_only: bool) -> TableSpace {
-        TableSpace {
+impl TableCache {
+    pub(crate) fn new(options: &Options, files: &FileManager, read_only: bool) -> TableCache {
+        TableCache {
             vfs: Arc::clone(&files.vfs),
             dir: files.dir.clone(),
-            budget: Budget::new(options, read_only),
+            budget: MemoryBudget::new(options, read_only),
             read_only,
             filters: options.filters,
             garbage: Mutex::default(),
@@ -64,27 +64,28 @@ impl TableSpace {
 }
 
 /// How many files the read-only handles of this process keep open.
-static KEPT: AtomicU64 = AtomicU64::new(0);
+static PINNED_FILES: AtomicU64 = AtomicU64::new(0);
 
 /// A file that a read-only handle keeps open.
 #[derive(Debug)]
-struct KeptFile(Arc<dyn File>);
+struct PinnedFile(Arc<dyn File>);
 
-impl KeptFile {
+impl PinnedFile {
     /// Opens a file and keeps it open. Returns `None` if too many files are already pinned.
-    fn open(open: impl FnOnce() -> Result<Arc<dyn File>>) -> Result<Option<KeptFile>> {
-        let is_free = KEPT.fetch_add(1, Ordering::Relaxed) < limits::open_files_max() / 4 * 3;
+    fn open(open: impl FnOnce() -> Result<Arc<dyn File>>) -> Result<Option<PinnedFile>> {
+        let is_free =
+            PINNED_FILES.fetch_add(1, Ordering::Relaxed) < limits::open_files_max() / 4 * 3;
         let file = if is_free { open().map(Some) } else { Ok(None) };
         if !matches!(file, Ok(Some(_))) {
-            KEPT.fetch_sub(1, Ordering::Relaxed);
+            PINNED_FILES.fetch_sub(1, Ordering::Relaxed);
         }
-        Ok(file?.map(KeptFile))
+        Ok(file?.map(PinnedFile))
     }
 }
 
-impl Drop for KeptFile {
+impl Drop for PinnedFile {
     fn drop(&mut self) {
-        KEPT.fetch_sub(1, Ordering::Relaxed);
+        PINNED_FILES.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -92,7 +93,7 @@ impl Drop for KeptFile {
 #[derive(Debug)]
 struct TableOnDisk {
     meta: Arc<TableMeta>,
-    space: Arc<TableSpace>,
+    table_cache: Arc<TableCache>,
     obsolete: AtomicBool,
 }
 
@@ -101,9 +102,9 @@ impl Drop for TableOnDisk {
         if !*self.obsolete.get_mut() {
             return;
         }
-        self.space.garbage.lock().push(self.meta.number);
+        self.table_cache.garbage.lock().push(self.meta.number);
         // Removing a large file is slow, so the last reader leaves it to the worker.
-        if let Some(collector) = self.space.collector.get().and_then(Weak::upgrade) {
+        if let Some(collector) = self.table_cache.collector.get().and_then(Weak::upgrade) {
             collector.wake();
         }
     }
@@ -111,22 +112,23 @@ impl Drop for TableOnDisk {
 
 impl TableOnDisk {
     fn path(&self) -> PathBuf {
-        self.space.dir.join(names::table(self.meta.number))
+        self.table_cache.dir.join(names::table(self.meta.number))
     }
 
     /// Opens the SSTable's file by name.
     fn open(&self) -> Result<Arc<dyn File>> {
         let path = self.path();
-        let opened = self.space.vfs.open(&path, Access::Read).or_else(|error| match error {
+        let opened = self.table_cache.vfs.open(&path, Access::Read).or_else(|error| match error {
             // The file may have been renamed as obsolete in the meantime.
             error if error.is_not_found() => {
-                let aside = self.space.dir.join(names::table_obsolete(self.meta.number));
-                self.space.vfs.open(&aside, Access::Read).map_err(|_| error)
+                let obsolete_path =
+                    self.table_cache.dir.join(names::table_obsolete(self.meta.number));
+                self.table_cache.vfs.open(&obsolete_path, Access::Read).map_err(|_| error)
             }
             error => Err(error),
         });
         match opened {
-            Err(error) if error.is_not_found() && self.space.read_only => {
+            Err(error) if error.is_not_found() && self.table_cache.read_only => {
                 Err(Error::Moved { path })
             }
             Err(error) if error.is_not_found() => {
@@ -170,7 +172,7 @@ impl ClosableFile {
             file.advise(Advice::Scattered);
             Ok(file)
         };
-        let opened = self.file.get(open, || self.disk.space.budget.opened_file(self))?;
+        let opened = self.file.get(open, || self.disk.table_cache.budget.register_file(self))?;
         match opened.as_ref() {
             Some(file) => work(&***file),
             // Unreachable: the file was just opened.
@@ -229,7 +231,7 @@ pub(crate) struct TableFile {
     pub(crate) meta: Arc<TableMeta>,
     disk: Arc<TableOnDisk>,
     /// On a read-only handle, the SSTable's file, if it could be opened up front.
-    kept: Option<KeptFile>,
+    pinned: Option<PinnedFile>,
     table: OnDemand<Table>,
 }
 
@@ -247,18 +249,19 @@ impl Closable for TableFile {
 impl TableFile {
     /// # Errors
     /// [`Error::Moved`] if the file is gone, on a read-only handle.
-    pub(crate) fn new(meta: TableMeta, space: Arc<TableSpace>) -> Result<TableFile> {
+    pub(crate) fn new(meta: TableMeta, table_cache: Arc<TableCache>) -> Result<TableFile> {
         let meta = Arc::new(meta);
-        let disk = TableOnDisk { meta: Arc::clone(&meta), space, obsolete: AtomicBool::new(false) };
-        let kept = match disk.space.read_only {
-            true => match KeptFile::open(|| disk.open()) {
+        let disk =
+            TableOnDisk { meta: Arc::clone(&meta), table_cache, obsolete: AtomicBool::new(false) };
+        let pinned = match disk.table_cache.read_only {
+            true => match PinnedFile::open(|| disk.open()) {
                 Err(error @ Error::Moved { .. }) => return Err(error),
                 // Too many files may be open. Try again when the SSTable is read.
-                kept => kept.unwrap_or_default(),
+                pinned => pinned.unwrap_or_default(),
             },
             false => None,
         };
-        Ok(TableFile { meta, disk: Arc::new(disk), kept, table: OnDemand::closed() })
+        Ok(TableFile { meta, disk: Arc::new(disk), pinned, table: OnDemand::closed() })
     }
 
     /// Opens the file and checks that it is the SSTable that the manifest describes. A pinned file
@@ -266,10 +269,10 @@ impl TableFile {
     pub(crate) fn open_file(&self) -> Result<Arc<dyn File>> {
         let disk = &self.disk;
         let by_name = || disk.open().and_then(|file| disk.checked(file));
-        let Some(KeptFile(kept)) = &self.kept else { return by_name() };
+        let Some(PinnedFile(pinned)) = &self.pinned else { return by_name() };
         // A file opened during a restore may be the wrong one. By now the path refers to the right
         // file.
-        disk.checked(Arc::clone(kept)).or_else(|error| by_name().map_err(|_| error))
+        disk.checked(Arc::clone(pinned)).or_else(|error| by_name().map_err(|_| error))
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -290,7 +293,7 @@ impl TableFile {
 
     /// Returns the open SSTable, which stays open while the caller holds it.
     pub(crate) fn table(self: &Arc<Self>) -> Result<Arc<Table>> {
-        match Guard::into_inner(self.for_one_read()?) {
+        match Guard::into_inner(self.table_guard()?) {
             Some(table) => Ok(table),
             // Unreachable: the SSTable was just opened.
             None => self.open().map(Arc::new),
@@ -300,15 +303,15 @@ impl TableFile {
     /// Returns the open SSTable in a short-lived guard, which is cheaper than an `Arc`. The guard
     /// is never empty.
     #[inline]
-    pub(crate) fn for_one_read(self: &Arc<Self>) -> Result<TableGuard> {
-        self.table.get(|| self.open(), || self.disk.space.budget.opened(self))
+    pub(crate) fn table_guard(self: &Arc<Self>) -> Result<TableGuard> {
+        self.table.get(|| self.open(), || self.disk.table_cache.budget.register_table(self))
     }
 
     /// Opens the SSTable for reading.
     fn open(&self) -> Result<Table> {
         table::may_read(self.meta.id, TablePart::Root)?;
-        let space = &self.disk.space;
-        let file: Arc<dyn File> = match &self.kept {
+        let table_cache = &self.disk.table_cache;
+        let file: Arc<dyn File> = match &self.pinned {
             Some(_) => {
                 let file = self.open_file()?;
                 file.advise(Advice::Scattered);
@@ -316,9 +319,9 @@ impl TableFile {
             }
             None => Arc::new(ClosableFile::new(&self.disk)),
         };
-        let cache = Some(Arc::clone(&space.budget.cache));
-        let table = Table::open_in(file, TableMeta::clone(&self.meta), cache, space.filters)?;
-        Ok(table.with_stats(Arc::clone(&space.budget.stats)))
+        let cache = Some(Arc::clone(&table_cache.budget.cache));
+        let table = Table::open_in(file, TableMeta::clone(&self.meta), cache, table_cache.filters)?;
+        Ok(table.with_stats(Arc::clone(&table_cache.budget.stats)))
     }
 
     /// Returns whether `key` is within the SSTable's key range.

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::tables::{TableFile, TableSpace};
+use super::tables::{TableCache, TableFile};
 use crate::engine::compaction::{Debt, TreeShape};
 use crate::engine::tournament;
 use crate::error::Result;
@@ -54,14 +54,14 @@ impl Version {
     pub(crate) fn from_state(
         state: &State,
         previous: &Version,
-        space: &Arc<TableSpace>,
+        table_cache: &Arc<TableCache>,
     ) -> Result<Version> {
         // Match by file id, because a restored store may reuse a file number for another file.
         let known: HashMap<FileId, &Arc<TableFile>> =
             previous.tables().map(|table| (table.meta.id, table)).collect();
         let table = |meta: &TableMeta| match known.get(&meta.id) {
             Some(table) => Ok(Arc::clone(table)),
-            None => TableFile::new(meta.clone(), Arc::clone(space)).map(Arc::new),
+            None => TableFile::new(meta.clone(), Arc::clone(table_cache)).map(Arc::new),
         };
         let mut version =
             Version { timeline: Arc::new(state.timeline.clone()), ..Version::default() };
@@ -76,7 +76,7 @@ impl Version {
     ///
     /// # Errors
     /// As [`TableFile::new`]. Never fails on a writable handle.
-    pub(crate) fn after(&self, edit: &Edit, space: &Arc<TableSpace>) -> Result<Version> {
+    pub(crate) fn apply(&self, edit: &Edit, table_cache: &Arc<TableCache>) -> Result<Version> {
         let gone: HashSet<FileNumber> = edit.tables_removed.iter().map(|(_, it)| *it).collect();
         let mut levels = self.levels.clone();
         let mut removed = HashMap::new();
@@ -93,7 +93,7 @@ impl Version {
             for (_, meta) in edit.tables_added.iter().filter(|(level, _)| *level == at) {
                 let table = match removed.remove(&meta.number) {
                     Some(table) => table,
-                    None => Arc::new(TableFile::new(meta.clone(), Arc::clone(space))?),
+                    None => Arc::new(TableFile::new(meta.clone(), Arc::clone(table_cache))?),
                 };
                 let place = TablePosition::of(at, meta);
                 let index =

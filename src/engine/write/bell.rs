@@ -17,39 +17,39 @@ use crate::types::SeqNo;
 
 /// Wakes the threads and tasks that wait for the next write.
 #[derive(Debug, Default)]
-pub(crate) struct Bell {
+pub(crate) struct WriteNotifier {
     /// The visible sequence number, shared with `StoreReader`. Change feed consumers read it here,
     /// because they do not keep the store open.
     visible: Arc<AtomicU64>,
     is_closed: AtomicBool,
     /// Whether any waiter has registered since the last notification.
-    is_awaited: AtomicBool,
-    listeners: Mutex<BellListeners>,
-    rung: Condvar,
+    has_waiters: AtomicBool,
+    waiters: Mutex<Waiters>,
+    notified: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct BellListeners {
+struct Waiters {
     /// The registered waiters by id. An async task stores its waker here.
     waiting: BTreeMap<u64, Option<Waker>>,
     count: u64,
 }
 
-impl Bell {
-    pub(super) fn new(visible: &Arc<AtomicU64>) -> Bell {
-        Bell { visible: Arc::clone(visible), ..Bell::default() }
+impl WriteNotifier {
+    pub(super) fn new(visible: &Arc<AtomicU64>) -> WriteNotifier {
+        WriteNotifier { visible: Arc::clone(visible), ..WriteNotifier::default() }
     }
 
-    pub(crate) fn listen(self: &Arc<Self>) -> NextWrite {
-        let mut listeners = self.listeners.lock();
-        listeners.count += 1;
-        let number = listeners.count;
+    pub(crate) fn subscribe(self: &Arc<Self>) -> NextWrite {
+        let mut waiters = self.waiters.lock();
+        waiters.count += 1;
+        let number = waiters.count;
         if !self.is_closed() {
-            listeners.waiting.insert(number, None);
+            waiters.waiting.insert(number, None);
         }
-        self.is_awaited.store(true, Ordering::SeqCst);
+        self.has_waiters.store(true, Ordering::SeqCst);
         fence(Ordering::SeqCst);
-        NextWrite { bell: Arc::clone(self), number }
+        NextWrite { notifier: Arc::clone(self), number }
     }
 
     pub(crate) fn visible(&self) -> SeqNo {
@@ -68,25 +68,25 @@ impl Bell {
     /// Marks the store as closed, and wakes all waiters for the last time.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
-        self.ring();
+        self.notify_all();
     }
 
     /// Wakes the waiters after the visible sequence number was set. Without waiters, this costs one
     /// atomic load.
     #[inline]
-    pub(super) fn ring_if_awaited(&self) {
-        if self.is_awaited.load(Ordering::SeqCst) {
-            self.ring();
+    pub(super) fn notify_if_waiting(&self) {
+        if self.has_waiters.load(Ordering::SeqCst) {
+            self.notify_all();
         }
     }
 
     #[cold]
-    pub(crate) fn ring(&self) {
-        let mut listeners = self.listeners.lock();
-        self.is_awaited.store(false, Ordering::SeqCst);
-        let waiting = std::mem::take(&mut listeners.waiting);
-        drop(listeners);
-        self.rung.notify_all();
+    pub(crate) fn notify_all(&self) {
+        let mut waiters = self.waiters.lock();
+        self.has_waiters.store(false, Ordering::SeqCst);
+        let waiting = std::mem::take(&mut waiters.waiting);
+        drop(waiters);
+        self.notified.notify_all();
         waiting.into_values().flatten().for_each(Waker::wake);
     }
 }
@@ -97,17 +97,17 @@ impl Bell {
 #[derive(Debug)]
 #[must_use = "it only waits when asked to"]
 pub struct NextWrite {
-    bell: Arc<Bell>,
+    notifier: Arc<WriteNotifier>,
     number: u64,
 }
 
 impl NextWrite {
     /// Blocks until the next write, but for at most `timeout`. Returns false if it timed out.
     pub fn wait(&self, timeout: Duration) -> bool {
-        let waits = |listeners: &mut BellListeners| listeners.waiting.contains_key(&self.number);
-        let mut listeners = self.bell.listeners.lock();
-        self.bell.rung.wait_while_for(&mut listeners, waits, timeout);
-        !waits(&mut listeners)
+        let waits = |waiters: &mut Waiters| waiters.waiting.contains_key(&self.number);
+        let mut waiters = self.notifier.waiters.lock();
+        self.notifier.notified.wait_while_for(&mut waiters, waits, timeout);
+        !waits(&mut waiters)
     }
 }
 
@@ -115,8 +115,8 @@ impl Future for NextWrite {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut listeners = self.bell.listeners.lock();
-        let Some(waker) = listeners.waiting.get_mut(&self.number) else { return Poll::Ready(()) };
+        let mut waiters = self.notifier.waiters.lock();
+        let Some(waker) = waiters.waiting.get_mut(&self.number) else { return Poll::Ready(()) };
         *waker = Some(context.waker().clone());
         Poll::Pending
     }
@@ -125,6 +125,6 @@ impl Future for NextWrite {
 impl Drop for NextWrite {
     fn drop(&mut self) {
         // Keep the waker in a variable, so that it is dropped after the lock is released.
-        let _waker = self.bell.listeners.lock().waiting.remove(&self.number);
+        let _waker = self.notifier.waiters.lock().waiting.remove(&self.number);
     }
 }

@@ -18,33 +18,33 @@ impl StoreWriter {
     pub(crate) fn close(&self) -> Result<()> {
         // Other handles may be writing. Commit the writes that are already queued, and reject later
         // writes.
-        while !self.queue.shut() {
+        while !self.queue.close() {
             if self.commit_step() != Step::Worked {
                 self.files.runtime.sleep_us(100);
             }
         }
-        let closed = self.poison.check().and_then(|()| self.close_flushed());
+        let closed = self.poison.check().and_then(|()| self.flush_and_finish());
         if let Err(error) = &closed {
             // Dropping the handle must not mark the store as cleanly closed after an error.
             self.poison.set(error);
-            self.close_quietly();
+            self.close_without_sync();
         }
         closed
     }
 
-    fn close_flushed(&self) -> Result<()> {
-        let tidied = self.tidy();
+    fn flush_and_finish(&self) -> Result<()> {
+        let flushed = self.flush_before_close();
         // The WAL is still usable, so make buffered writes durable even if the flush or compaction
         // failed.
         self.sync()?;
-        tidied?;
+        flushed?;
         self.finish()
     }
 
     /// Flushes and compacts if needed. Without this, a series of short-lived processes would replay
     /// more and more WAL data, and leave more and more SSTables.
-    fn tidy(&self) -> Result<()> {
-        let flushes = self.should_flush() || self.leaves_deleted_space();
+    fn flush_before_close(&self) -> Result<()> {
+        let flushes = self.should_flush() || self.should_flush_range_deletes();
         let is_limited = flushes && self.is_far_behind();
         if is_limited {
             // Set the limit before the flush, because the flush triggers the next compaction.
@@ -55,9 +55,10 @@ impl StoreWriter {
         }
         // After a background error, leave the compactions to the next handle instead of waiting for
         // the retry.
-        let is_well = self.counters.background_errors.get() == 0 && !self.compactions.is_closing();
+        let is_healthy =
+            self.counters.background_errors.get() == 0 && !self.compactions.is_closing();
         let has_flushed = flushes || self.counters.flushes.get() > 0;
-        if has_flushed && is_well && (is_limited || !self.is_far_behind()) {
+        if has_flushed && is_healthy && (is_limited || !self.is_far_behind()) {
             // The flush worker may not have signalled the change yet.
             self.compactions.tree_changed();
             // Wait only for required compactions. Optional ones run only for callers that wait for
@@ -74,7 +75,7 @@ impl StoreWriter {
     }
 
     /// Closes without a sync: durable writes stay durable, and buffered ones stay buffered.
-    pub(crate) fn close_quietly(&self) {
+    pub(crate) fn close_without_sync(&self) {
         // After an error the WAL is left as it is, and the next open recovers.
         let _ = self.finish();
     }
@@ -90,34 +91,34 @@ impl StoreWriter {
         self.compactions.close();
         // Take this lock before stopping the workers: another handle may hold it while it waits for
         // a flush.
-        let writing = self.writing.lock();
+        let write_state = self.write_state.lock();
         if !self.poison.close() {
             return Ok(());
         }
-        drop(writing);
-        self.bell.close();
+        drop(write_state);
+        self.notifier.close();
         for worker in [&self.compactor, &self.flusher] {
             if let Some(worker) = worker.get() {
                 worker.stop();
             }
         }
         self.tables.collect_garbage();
-        let mut writing = self.writing.lock();
+        let mut write_state = self.write_state.lock();
         // Rule 17: a store is never marked clean after an error.
         self.poison.check_failure()?;
         if let Some(error) = self.background_error.lock().clone() {
             return Err(error);
         }
         // After a failed job, leave the WAL unclosed, so that the next open runs recovery.
-        if !writing.wal.touched() || self.counters.background_errors.get() > 0 {
+        if !write_state.wal.touched() || self.counters.background_errors.get() > 0 {
             return Ok(());
         }
-        writing.wal.close()
+        write_state.wal.close()
     }
 
     /// Whether the next open would have too much to replay, so that closing should flush.
     fn should_flush(&self) -> bool {
-        let logs = self.writing.lock().memtable_logs.len();
+        let logs = self.write_state.lock().memtable_logs.len();
         self.recovery.replayed_bytes > REPLAY_BYTES_MAX || logs >= LIVE_LOGS_MAX
     }
 }

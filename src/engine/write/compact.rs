@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::writer::{PoisonOnPanic, StoreWriter, retry_us};
 use crate::engine::compaction::pick::{self, Pick};
-use crate::engine::compaction::run::{self, MergePlan, Merged, Older};
-use crate::engine::compaction::state::{CompactionState, JobRange, Manual};
-use crate::engine::compaction::{Action, Cause, Job, Limits, Strategy, TreeShape, tiered};
+use crate::engine::compaction::run::{self, MergePlan, Merged, OlderTables};
+use crate::engine::compaction::state::{CompactionState, JobRange, ManualCompaction};
+use crate::engine::compaction::{Action, Cause, Job, PickerInputs, Strategy, TreeShape, tiered};
 use crate::engine::events::Event;
 use crate::engine::options::Clock;
-use crate::engine::tree::files::Failure;
+use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::tables::TableFile;
 use crate::engine::tree::version::Version;
 use crate::error::{Error, Result};
@@ -32,7 +32,7 @@ use crate::types::{FileNumber, Level, SeqNo};
 const SYNC_BYTES: u64 = 8 << 20;
 
 /// With this many SSTables in L0, ingests stall.
-const TOP_TABLES_MAX: usize = 128;
+const L0_STALL_TABLES: usize = 128;
 
 /// The maximum time to sleep until an expiry time, in case the system clock is changed.
 const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
@@ -42,23 +42,25 @@ impl StoreWriter {
     /// One step of the compaction worker: one job, if one is due.
     pub(crate) fn compaction_step(&self) -> Step {
         self.tables.collect_garbage();
-        if self.check_turn().is_err() || self.poison.is_set() || self.compactions.is_closing() {
+        if self.check_may_wait().is_err() || self.poison.is_set() || self.compactions.is_closing() {
             return Step::Idle;
         }
         let (next, version) = match self.next_job() {
             Ok(next) => next,
             Err(none) => return none,
         };
-        let alarm = PoisonOnPanic(self);
+        let panic_guard = PoisonOnPanic(self);
         let done = match &next {
             Pick::Job(job) => self.run_job(job, &version).map(|()| Step::Worked),
-            Pick::LookInto(tables) => self.look_into(&version, tables).map_err(Failure::Refused),
+            Pick::EstimateGarbage(tables) => {
+                self.estimate_garbage(&version, tables).map_err(WriteFailure::Refused)
+            }
         };
         // This may be the last version that refers to the inputs.
         drop(version);
         self.tables.collect_garbage();
         let step = self.job_ended(done);
-        std::mem::forget(alarm);
+        std::mem::forget(panic_guard);
         step
     }
 
@@ -67,7 +69,7 @@ impl StoreWriter {
     /// no change of the tree is missed.
     fn next_job(&self) -> Result<(Pick, Arc<Version>), Step> {
         let mut state = self.compactions.state.lock();
-        if state.held > 0 || state.stopped {
+        if state.pauses > 0 || state.stopped {
             return Err(Step::Idle);
         }
         let now_us = self.files.runtime.monotonic_us();
@@ -76,14 +78,14 @@ impl StoreWriter {
             return Err(Step::After(wait));
         }
         let version = Arc::clone(&self.superversion.load().version);
-        let until_rest = state.rests_us.map(|at| at.saturating_sub(now_us));
-        let is_idle = self.compactions.is_awaited() || until_rest == Some(0);
-        let (limits, shape) = (self.limits(is_idle), version.shape());
+        let until_idle = state.idle_from_us.map(|at| at.saturating_sub(now_us));
+        let is_idle = self.compactions.is_awaited() || until_idle == Some(0);
+        let (limits, shape) = (self.picker_inputs(is_idle), version.shape());
         if let Some(next) = self.pick_next(&mut state, &shape, &limits) {
             if let Pick::Job(job) = &next {
-                state.running = Some(span(job, &version));
+                state.running = Some(job_range(job, &version));
                 for (_, input) in &job.inputs {
-                    state.known.remove(input);
+                    state.garbage_estimates.remove(input);
                 }
             }
             return Ok((next, version));
@@ -96,14 +98,15 @@ impl StoreWriter {
         }
         // The worker is not woken when a snapshot is released. Poll if a snapshot is holding a job
         // back.
-        let later = Limits { oldest_snapshot: SeqNo::MAX, ..limits };
+        let later = PickerInputs { oldest_snapshot: SeqNo::MAX, ..limits };
         let is_held = limits.oldest_snapshot < SeqNo::MAX
             && self.pick_next(&mut state, &shape, &later).is_some();
         drop(state);
-        let has_more = || pick::pick(self.options.strategy, &shape, &self.limits(true)).is_some();
-        let until_rest = until_rest.filter(|_| !is_idle && has_more());
+        let has_more =
+            || pick::pick(self.options.strategy, &shape, &self.picker_inputs(true)).is_some();
+        let until_idle = until_idle.filter(|_| !is_idle && has_more());
         let until_held = is_held.then_some(EXPIRY_WAIT_MIN_MS * 1000);
-        let waits = [until_held, until_rest, self.until_expiry(&version, limits.now_ms)];
+        let waits = [until_held, until_idle, self.until_expiry(&version, limits.now_ms)];
         Err(waits.into_iter().flatten().min().map_or(Step::Idle, Step::After))
     }
 
@@ -111,7 +114,7 @@ impl StoreWriter {
         &self,
         state: &mut CompactionState,
         shape: &TreeShape<'_>,
-        limits: &Limits,
+        limits: &PickerInputs,
     ) -> Option<Pick> {
         let strategy = self.options.strategy;
         if matches!(strategy, Strategy::Fifo { .. }) {
@@ -119,8 +122,8 @@ impl StoreWriter {
             state.manual.drain(..).for_each(|manual| manual.done.store(true, Ordering::Release));
         }
         while let Some(manual) = state.manual.front() {
-            let limits = Limits { now_ms: limits.now_ms.min(manual.now_ms), ..*limits };
-            let next = pick::pick_range(shape, &limits, &state.known, manual.wanted());
+            let limits = PickerInputs { now_ms: limits.now_ms.min(manual.now_ms), ..*limits };
+            let next = pick::pick_range(shape, &limits, &state.garbage_estimates, manual.target());
             if next.is_some() {
                 return next;
             }
@@ -128,7 +131,7 @@ impl StoreWriter {
             state.manual.pop_front();
         }
         if let Some(size) = state.size_max {
-            return tiered::pick_little(shape, size).map(Pick::Job);
+            return tiered::pick_small(shape, size).map(Pick::Job);
         }
         if let Some(job) = pick::pick(strategy, shape, limits) {
             return Some(Pick::Job(job));
@@ -136,13 +139,14 @@ impl StoreWriter {
         // Run optional compactions when none was due at the last check, the store is idle, or a
         // caller waits for all compactions. A handle that is being closed still waits for one
         // optional job. Otherwise a series of short-lived handles would never run any.
-        let is_time = state.up_to_date || limits.idle;
-        if !is_time && state.has_tidied {
+        let may_run_optional = state.up_to_date || limits.idle;
+        if !may_run_optional && state.ran_optional_job {
             return None;
         }
-        let rest = pick::pick_rest(strategy, shape, limits, &state.known);
-        rest.filter(|next| is_time || matches!(next, Pick::Job(_)))
-            .inspect(|_| state.has_tidied |= !is_time)
+        let optional = pick::pick_optional(strategy, shape, limits, &state.garbage_estimates);
+        optional
+            .filter(|next| may_run_optional || matches!(next, Pick::Job(_)))
+            .inspect(|_| state.ran_optional_job |= !may_run_optional)
     }
 
     /// Returns the microseconds until half of some SSTable has expired. Values that expired after
@@ -158,7 +162,7 @@ impl StoreWriter {
         }
     }
 
-    fn job_ended(&self, done: Result<Step, Failure>) -> Step {
+    fn job_ended(&self, done: Result<Step, WriteFailure>) -> Step {
         let cancelled = self.compactions.end_job();
         let mut state = self.compactions.state.lock();
         let failure = match done {
@@ -170,13 +174,13 @@ impl StoreWriter {
             }
             Err(failure) => failure,
         };
-        if self.compactions.is_closing() && matches!(failure, Failure::Refused(_)) {
+        if self.compactions.is_closing() && matches!(failure, WriteFailure::Refused(_)) {
             return Step::Idle;
         }
-        if cancelled && matches!(failure, Failure::Refused(Error::Poisoned(_))) {
+        if cancelled && matches!(failure, WriteFailure::Refused(Error::Poisoned(_))) {
             return Step::Worked;
         }
-        let damaged = matches!(&failure, Failure::Refused(Error::Corruption(_)));
+        let damaged = matches!(&failure, WriteFailure::Refused(Error::Corruption(_)));
         state.failures = state.failures.saturating_add(1);
         let wait = retry_us(state.failures);
         state.retry_at_us = self.files.runtime.monotonic_us().saturating_add(wait);
@@ -188,7 +192,7 @@ impl StoreWriter {
         Step::After(wait)
     }
 
-    fn run_job(&self, job: &Job, version: &Version) -> Result<(), Failure> {
+    fn run_job(&self, job: &Job, version: &Version) -> Result<(), WriteFailure> {
         let id = self.next_job.fetch_add(1, Ordering::Relaxed);
         let inputs = inputs_of(job, version);
         let started = self.files.runtime.monotonic_us();
@@ -204,13 +208,13 @@ impl StoreWriter {
         let merged = match job.action {
             Action::Merge => {
                 // Replace a broken manifest before creating files that an edit will refer to.
-                self.manifest.lock().mend()?;
-                Some(self.merge(id, job, version).map_err(Failure::Refused)?)
+                self.manifest.lock().roll_over_after_failure()?;
+                Some(self.merge(id, job, version).map_err(WriteFailure::Refused)?)
             }
             Action::Drop => {
                 // Sync earlier renames first. A crash must not bring obsolete SSTables back once
                 // the tombstones that deleted their entries are gone.
-                self.files.sync_dir().map_err(Failure::Refused)?;
+                self.files.sync_dir().map_err(WriteFailure::Refused)?;
                 None
             }
             Action::Move => None,
@@ -253,20 +257,20 @@ impl StoreWriter {
             dropped_tombstones: merged.dropped_tombstones,
             us,
         });
-        self.leave_mark()
+        self.try_write_mark()
     }
 
     /// Merges the inputs into new SSTables, and makes the files and their names durable.
     fn merge(&self, id: u64, job: &Job, version: &Version) -> Result<Merged> {
-        let mut made = Vec::new();
-        let merged = self.merge_into(id, job, version, &mut made);
+        let mut outputs = Vec::new();
+        let merged = self.merge_into(id, job, version, &mut outputs);
         // Rule 8: SSTables have their final names before an edit refers to them.
         let merged = merged.and_then(|merged| {
             merged.tables.iter().try_for_each(|table| self.files.name_table(table.number))?;
             self.files.sync_dir().map(|()| merged)
         });
         if merged.is_err() {
-            made.into_iter().for_each(|number| self.files.remove_table(number));
+            outputs.into_iter().for_each(|number| self.files.remove_table(number));
         }
         merged
     }
@@ -276,19 +280,19 @@ impl StoreWriter {
         id: u64,
         job: &Job,
         version: &Version,
-        made: &mut Vec<FileNumber>,
+        outputs: &mut Vec<FileNumber>,
     ) -> Result<Merged> {
         let runs = runs_of(job, version)?;
         // Rule 13: for each snapshot, the newest version that it sees is kept.
         let snapshots = self.snapshots.seqnos();
         // Rule 14: there may be older versions outside the inputs.
-        let (loose, levels) = older_than(job, version);
-        let older = Older::new(loose, levels.iter().map(Vec::as_slice).collect());
+        let (in_l0, levels) = older_tables(job, version);
+        let older = OlderTables::new(in_l0, levels.iter().map(Vec::as_slice).collect());
         let below = usize::from(job.output.0) + 1;
         // A job with a single output SSTable needs no split boundaries.
-        let is_one = job.output == Level(0) || job.cause == Cause::SmallTables;
-        let below = version.levels.get(below).filter(|_| !is_one);
-        let cuts: Vec<&TableMeta> =
+        let is_single_output = job.output == Level(0) || job.cause == Cause::SmallTables;
+        let below = version.levels.get(below).filter(|_| !is_single_output);
+        let boundaries: Vec<&TableMeta> =
             below.map_or_else(Vec::new, |tables| tables.iter().map(|file| &*file.meta).collect());
         let writer = WriterOptions {
             compression: self.options.compression,
@@ -300,10 +304,10 @@ impl StoreWriter {
             let origin = (Origin::Compaction, id);
             let mut table = self.files.create_table(origin, job.output, &inputs, writer.clone())?;
             table.1.timeline = Arc::clone(&self.superversion.load().version.timeline);
-            made.push(table.0);
+            outputs.push(table.0);
             Ok(table.1)
         };
-        let mut pause = |merged: &Merged, key: &[u8]| {
+        let mut on_progress = |merged: &Merged, key: &[u8]| {
             self.compactions.progress.fetch_add(run::PAUSE_SIZE, Ordering::Relaxed);
             self.report(&Event::Merging {
                 job: id,
@@ -313,11 +317,11 @@ impl StoreWriter {
             });
             self.update_pressure();
             match self.compactions.is_cancelled() || self.poison.is_set() {
-                true => Err(stopped()),
+                true => Err(stopped_error()),
                 false => Ok(()),
             }
         };
-        let table_size = if is_one { u64::MAX } else { self.options.table_size };
+        let table_size = if is_single_output { u64::MAX } else { self.options.table_size };
         // This includes the range tombstones that have nothing left to delete.
         let applied = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
         let applied = applied.map(|tombstone| tombstone.seqno);
@@ -330,10 +334,10 @@ impl StoreWriter {
             older,
             ranges: version.ranges(),
             is_needed: &|tombstone| version.is_needed(tombstone),
-            below: &cuts,
+            below: &boundaries,
             table_size,
         };
-        run::run(plan, &mut create, &mut pause)
+        run::run(plan, &mut create, &mut on_progress)
     }
 
     /// Compacts all data in the range that was written before the call into one sorted run,
@@ -349,7 +353,7 @@ impl StoreWriter {
         }
         let upto = self.visible_seqno();
         let (now_ms, done) = (self.horizon_ms(), AtomicBool::new(false));
-        let manual = Arc::new(Manual { from, to, upto, now_ms, done });
+        let manual = Arc::new(ManualCompaction { from, to, upto, now_ms, done });
         {
             let mut state = self.compactions.state.lock();
             state.up_to_date = false;
@@ -385,16 +389,16 @@ impl StoreWriter {
 
     /// Waits while L0 has too many SSTables and compactions are reducing their number. The per-byte
     /// write delay does not slow down a caller that ingests tiny SSTables.
-    pub(super) fn wait_for_room_on_top(&self) {
+    pub(super) fn stall_on_l0(&self) {
         let count = || self.superversion.load().version.levels[0].len();
-        if count() < TOP_TABLES_MAX {
+        if count() < L0_STALL_TABLES {
             return;
         }
         self.wait_for(&self.compactor, || {
             let has_ended = self.poison.is_set() || self.compactions.is_closing();
             let state = self.compactions.state.lock();
-            let rests = state.up_to_date || state.stopped || state.failures > 0;
-            count() < TOP_TABLES_MAX / 8 || has_ended || rests
+            let is_idle = state.up_to_date || state.stopped || state.failures > 0;
+            count() < L0_STALL_TABLES / 8 || has_ended || is_idle
         });
     }
 
@@ -414,7 +418,7 @@ impl StoreWriter {
                 return Ok(());
             }
             if closing() {
-                return Err(if self.queue.is_shut() { Error::Closed } else { stopped() });
+                return Err(if self.queue.is_closed() { Error::Closed } else { stopped_error() });
             }
             self.report_background_error()?;
             self.poison.check()?;
@@ -464,7 +468,7 @@ fn runs_of(job: &Job, version: &Version) -> Result<Vec<Vec<Arc<Table>>>> {
 /// An SSTable that a read searches before all inputs holds nothing older, so it is left out. If
 /// only sequence numbers were compared, newer entries in higher levels could make a bottom SSTable
 /// keep a tombstone, and that SSTable would be rewritten again and again in vain.
-fn older_than<'a>(
+fn older_tables<'a>(
     job: &Job,
     version: &'a Version,
 ) -> (Vec<&'a TableMeta>, Vec<Vec<&'a TableMeta>>) {
@@ -475,15 +479,15 @@ fn older_than<'a>(
         let metas = tables.iter().map(|file| &*file.meta);
         metas.filter(|meta| !numbers.contains(&meta.number) && meta.min_seqno <= newest).collect()
     };
-    let top = &version.levels[0];
-    let first = top.iter().position(|file| numbers.contains(&file.meta.number));
-    let loose = outside(&top[first.unwrap_or(top.len())..]);
+    let l0 = &version.levels[0];
+    let first = l0.iter().position(|file| numbers.contains(&file.meta.number));
+    let in_l0 = outside(&l0[first.unwrap_or(l0.len())..]);
     let shallowest = job.inputs.iter().map(|(level, _)| usize::from(level.0)).min();
     let from = shallowest.unwrap_or(Level::COUNT).max(1);
-    (loose, version.levels[from..].iter().map(|tables| outside(tables)).collect())
+    (in_l0, version.levels[from..].iter().map(|tables| outside(tables)).collect())
 }
 
-fn span(job: &Job, version: &Version) -> JobRange {
+fn job_range(job: &Job, version: &Version) -> JobRange {
     let inputs = inputs_of(job, version);
     let smallest = inputs.iter().map(|file| &file.meta.smallest.user).min();
     let largest = inputs.iter().map(|file| &file.meta.largest.user).max();
@@ -495,7 +499,7 @@ fn span(job: &Job, version: &Version) -> JobRange {
 }
 
 /// The error of a cancelled job, also for the threads that wait for it.
-fn stopped() -> Error {
+fn stopped_error() -> Error {
     Error::Poisoned("the compactions of this handle were stopped".to_owned())
 }
 
@@ -514,7 +518,7 @@ mod tests {
     /// After the stop, manual compactions and waits for compactions fail, but writes, flushes and reads
     /// work, and a close marks the store as closed.
     #[test]
-    fn a_handle_whose_compactions_were_stopped_goes_on_without_them() -> crate::Result<()> {
+    fn a_handle_keeps_working_after_compactions_are_stopped() -> crate::Result<()> {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;
         db.put("a", "1")?;

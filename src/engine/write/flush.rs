@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::writer::{PoisonOnPanic, StoreWriter, Writing, retry_us};
+use super::writer::{PoisonOnPanic, StoreWriter, WriteState, retry_us};
 use crate::engine::compaction::pick;
 use crate::engine::events::Event;
 use crate::engine::memtable::Memtable;
-use crate::engine::tree::files::{Failure, Files};
+use crate::engine::tree::files::{FileManager, WriteFailure};
 use crate::engine::tree::superversion::Immutable;
 use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
@@ -27,10 +27,10 @@ use crate::types::{FileNumber, Level, SeqNo};
 const IMMUTABLES_MAX: usize = 2;
 
 /// From this average value size on, compression saves more disk time than it costs CPU time.
-const LARGE_SIZE: u64 = 1 << 10;
+const LARGE_VALUE_SIZE: u64 = 1 << 10;
 
 /// A store counts as idle this many microseconds after its last flush.
-const REST_US: u64 = 60_000_000;
+const IDLE_AFTER_US: u64 = 60_000_000;
 
 /// The delay between two attempts to write the sync mark after a flush.
 const MARK_RETRY_US: u64 = 2000;
@@ -42,16 +42,16 @@ impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
     /// retried after a while, or as soon as a write has reported the failure.
     pub(crate) fn flush_step(&self) -> Step {
-        if self.check_turn().is_err() || self.poison.is_set() {
+        if self.check_may_wait().is_err() || self.poison.is_set() {
             return Step::Idle;
         }
-        let view = self.superversion.load();
+        let superversion = self.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
-        let Some(oldest) = view.immutables.last().cloned() else {
-            return self.owed_mark_step().unwrap_or_else(|| self.old_logs.shrink());
+        let Some(oldest) = superversion.immutables.last().cloned() else {
+            return self.pending_mark_step().unwrap_or_else(|| self.old_logs.shrink());
         };
-        drop(view);
-        let alarm = PoisonOnPanic(self);
+        drop(superversion);
+        let panic_guard = PoisonOnPanic(self);
         let step = match self.flush_one(&oldest) {
             Ok(()) => {
                 self.failed_flushes.store(0, Ordering::Relaxed);
@@ -63,16 +63,16 @@ impl StoreWriter {
                 Step::After(retry_us(before.saturating_add(1)))
             }
         };
-        std::mem::forget(alarm);
+        std::mem::forget(panic_guard);
         step
     }
 
-    pub(super) fn background_failed(&self, failure: Failure) {
-        if let Err(error) = self.refused_or_poisoned::<()>(Err(failure)) {
+    pub(super) fn background_failed(&self, failure: WriteFailure) {
+        if let Err(error) = self.handle_failure::<()>(Err(failure)) {
             self.record_failed_job(&error);
             // Deleting the retained WALs may free enough space for the retry, and then no write has
             // to fail.
-            if self.poison.is_set() || !self.old_logs.give_way(&self.files, &error) {
+            if self.poison.is_set() || !self.old_logs.free_on_full_disk(&self.files, &error) {
                 *self.background_error.lock() = Some(error);
             }
         }
@@ -84,7 +84,7 @@ impl StoreWriter {
         self.report(&Event::JobFailed { error: error.to_string() });
     }
 
-    fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), Failure> {
+    fn flush_one(&self, immutable: &Arc<Immutable>) -> Result<(), WriteFailure> {
         let job = self.next_job.fetch_add(1, Ordering::Relaxed);
         let started = self.files.runtime.monotonic_us();
         let entries = immutable.memtable.entries();
@@ -92,8 +92,8 @@ impl StoreWriter {
         let mut table = None;
         if entries > 0 {
             // Replace a broken manifest before creating a file that an edit will refer to.
-            self.manifest.lock().mend()?;
-            table = self.write_table(job, immutable).map_err(Failure::Refused)?;
+            self.manifest.lock().roll_over_after_failure()?;
+            table = self.write_table(job, immutable).map_err(WriteFailure::Refused)?;
         }
         let counted = table.clone();
         let mut timeline = immutable.memtable.timeline(immutable.last_seqno);
@@ -109,14 +109,14 @@ impl StoreWriter {
             ..Edit::default()
         };
         let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
-        self.compactions.state.lock().rests_us = Some(started + REST_US);
-        let keeping = self.old_logs.keeping.lock();
+        self.compactions.state.lock().idle_from_us = Some(started + IDLE_AFTER_US);
+        let keeping = self.old_logs.rename_lock.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
         self.clock.flushed(&immutable.memtable);
         self.old_logs.keep(&self.files, &immutable.logs);
         drop(keeping);
-        self.bell.ring();
+        self.notifier.notify_all();
         self.report(&Event::FlushEnded {
             job,
             table: counted.as_ref().map(|table| (table.number, table.size)),
@@ -146,7 +146,7 @@ impl StoreWriter {
     /// without a rewrite, and one with large values, whose blocks compactions copy unchanged.
     fn flush_compression(&self, immutable: &Immutable) -> Compression {
         let memtable = &immutable.memtable;
-        if memtable.raw_value_bytes() >= memtable.entries() * LARGE_SIZE {
+        if memtable.raw_value_bytes() >= memtable.entries() * LARGE_VALUE_SIZE {
             return self.options.compression;
         }
         let mut entries = immutable.memtable.iter();
@@ -156,8 +156,8 @@ impl StoreWriter {
         }
         let from = entries.key().0.to_vec();
         entries.last();
-        let view = self.superversion.load();
-        let shape = view.version.shape();
+        let superversion = self.superversion.load();
+        let shape = superversion.version.shape();
         match pick::flush_compresses(self.options.strategy, &shape, &from, entries.key().0) {
             true => self.options.compression,
             false => Compression::None,
@@ -165,37 +165,37 @@ impl StoreWriter {
     }
 
     /// Counts a flush, and writes the sync mark that records the flush's edit in the WAL.
-    fn after_flush(&self, immutable: &Immutable) -> Result<(), Failure> {
+    fn after_flush(&self, immutable: &Immutable) -> Result<(), WriteFailure> {
         self.counters.flushes.add(1);
         // Do not block: a writer that holds the write lock may be waiting for this very flush.
-        let Some(mut writing) = self.writing.try_lock() else {
-            self.owes_mark.store(true, Ordering::Relaxed);
+        let Some(mut write_state) = self.write_state.try_lock() else {
+            self.has_pending_mark.store(true, Ordering::Relaxed);
             return Ok(());
         };
         if let Some(last) = immutable.logs.last() {
-            writing.wal.forget_before(FileNumber(last.0.saturating_add(1)));
+            write_state.wal.forget_before(FileNumber(last.0.saturating_add(1)));
         }
         if self.poison.has_failed() {
             return Ok(());
         }
-        writing.wal.mark().map_err(Failure::Poison)
+        write_state.wal.mark().map_err(WriteFailure::Poison)
     }
 
     /// Writes the sync mark that a flush had to leave to a writer, if that writer has appended
     /// nothing. Change feed consumers in other processes wait for this mark. Returns `None` if no
     /// mark is pending.
-    fn owed_mark_step(&self) -> Option<Step> {
+    fn pending_mark_step(&self) -> Option<Step> {
         let is_due = self.files.promises.mark_due.load(Ordering::Acquire);
-        if !(self.owes_mark.swap(false, Ordering::Relaxed) && is_due) {
+        if !(self.has_pending_mark.swap(false, Ordering::Relaxed) && is_due) {
             return None;
         }
-        let Some(mut writing) = self.writing.try_lock() else {
-            self.owes_mark.store(true, Ordering::Relaxed);
+        let Some(mut write_state) = self.write_state.try_lock() else {
+            self.has_pending_mark.store(true, Ordering::Relaxed);
             return Some(Step::After(MARK_RETRY_US));
         };
-        let marked = if self.poison.is_set() { Ok(()) } else { writing.wal.mark() };
-        drop(writing);
-        marked.unwrap_or_else(|error| self.background_failed(Failure::Poison(error)));
+        let marked = if self.poison.is_set() { Ok(()) } else { write_state.wal.mark() };
+        drop(write_state);
+        marked.unwrap_or_else(|error| self.background_failed(WriteFailure::Poison(error)));
         Some(Step::Worked)
     }
 
@@ -203,23 +203,27 @@ impl StoreWriter {
     pub(crate) fn flush(&self) -> Result<()> {
         self.poison.check()?;
         {
-            let mut writing = self.writing.lock();
+            let mut write_state = self.write_state.lock();
             self.poison.check()?;
-            self.begin_flush(&mut writing)?;
+            self.begin_flush(&mut write_state)?;
         }
         self.wait_for_flushes()?;
         self.poison.check()
     }
 
     /// Hands the memtable to the flush worker, unless it is empty.
-    pub(super) fn begin_flush(&self, writing: &mut Writing) -> Result<()> {
+    pub(super) fn begin_flush(&self, write_state: &mut WriteState) -> Result<()> {
         self.report_background_error()?;
-        if writing.memtable.memtable().is_empty() { Ok(()) } else { self.rotate(writing, 0) }
+        if write_state.memtable.memtable().is_empty() {
+            Ok(())
+        } else {
+            self.rotate(write_state, 0)
+        }
     }
 
     /// Waits until there is room for another immutable memtable.
     pub(super) fn wait_for_memory(&self) -> Result<()> {
-        self.stop_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
+        self.stall_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
     }
 
     /// Makes room for a huge write, which takes a memtable far beyond its size limit. Waits until
@@ -230,23 +234,23 @@ impl StoreWriter {
         if size < HUGE_SIZE {
             return Ok(());
         }
-        let most = self.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
-        self.stop_until(|| {
-            let view = self.superversion.load();
-            let taken: u64 = view.memtables().map(|memtable| memtable.size_bytes()).sum();
-            view.immutables.is_empty() || taken + size as u64 <= most
+        let budget = self.options.memtable_size.saturating_mul(IMMUTABLES_MAX as u64 + 1);
+        self.stall_until(|| {
+            let superversion = self.superversion.load();
+            let taken: u64 = superversion.memtables().map(|memtable| memtable.size_bytes()).sum();
+            superversion.immutables.is_empty() || taken + size as u64 <= budget
         })?;
         let _tree = self.tree.lock();
-        self.tables.budget.share_with_memtables(&self.superversion.load(), size as u64);
+        self.tables.budget.reserve_for_memtables(&self.superversion.load(), size as u64);
         Ok(())
     }
 
-    fn stop_until(&self, free: impl Fn() -> bool) -> Result<()> {
-        if free() {
+    fn stall_until(&self, has_room: impl Fn() -> bool) -> Result<()> {
+        if has_room() {
             return Ok(());
         }
         let started = self.files.runtime.monotonic_us();
-        let waited = self.wait_for_flushed(free);
+        let waited = self.wait_for_flushed(has_room);
         let us = self.files.runtime.monotonic_us().saturating_sub(started);
         self.throttle.stops.add(us);
         self.report(&Event::Stopped { us });
@@ -285,7 +289,7 @@ pub(super) fn count_new_table(counters: &mut Counters, table: &TableMeta) {
     counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);
 }
 
-impl Files {
+impl FileManager {
     /// Writes a memtable to an L0 SSTable and gives the file its final name. Returns `None` if the
     /// memtable is empty.
     ///
@@ -376,7 +380,7 @@ mod tests {
 
     /// Of five versions, only the newest and the one that a snapshot sees are flushed.
     #[test]
-    fn versions_that_nobody_sees_are_left_out() -> Result<()> {
+    fn flush_drops_versions_that_no_snapshot_sees() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();
         let db = Db::open(dir.path())?;
         db.put("", "the empty key")?;

@@ -28,12 +28,12 @@ use std::sync::atomic::Ordering;
 
 use super::flush::count_new_table;
 use super::manifest::Manifest;
-use super::throttle::Owed;
-use super::writer::{StoreWriter, Writing};
+use super::throttle::PendingDelay;
+use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::Strategy;
 use crate::engine::events::Event;
 use crate::engine::memtable::Memtable;
-use crate::engine::tree::files::Failure;
+use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -45,7 +45,7 @@ use crate::format::table::{Origin, Properties, TableMeta};
 use crate::format::timeline::Timeline;
 use crate::table::{Table, TableIter, TableWriter, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo, ValueKind};
-use builder::Ascending;
+use builder::KeyOrderChecker;
 
 pub use builder::TableBuilder;
 
@@ -81,14 +81,14 @@ pub struct IngestWriter<'a> {
     started_us: u64,
     /// The sequence number of every entry.
     seqno: SeqNo,
-    order: Ascending,
+    order: KeyOrderChecker,
     /// The outstanding write delay. An ingest is throttled like any writer, since its data must be
     /// compacted too.
-    owed: Owed,
+    pending_delay: PendingDelay,
     open: Option<(FileNumber, TableWriter)>,
     /// The finished and synced SSTables. They and `open` are removed on drop, unless an edit may
     /// refer to them.
-    made: Vec<TableMeta>,
+    finished: Vec<TableMeta>,
     /// The first I/O error. The entry that caused it is missing from the SSTables.
     failed: Option<Error>,
 }
@@ -100,11 +100,11 @@ impl<'a> IngestWriter<'a> {
             store,
             job: store.next_job.fetch_add(1, Ordering::Relaxed),
             started_us: store.files.runtime.monotonic_us(),
-            seqno: ahead(store.visible_seqno(), 0)?,
-            order: Ascending::default(),
-            owed: Owed::default(),
+            seqno: next_seqno_with_margin(store.visible_seqno(), 0)?,
+            order: KeyOrderChecker::default(),
+            pending_delay: PendingDelay::default(),
             open: None,
-            made: Vec::new(),
+            finished: Vec::new(),
             failed: None,
         })
     }
@@ -142,8 +142,8 @@ impl<'a> IngestWriter<'a> {
 
     /// Makes the writer also accept keys in the system keyspace, for copying a whole store.
     #[cfg(feature = "server")]
-    pub(crate) fn with_own(mut self) -> IngestWriter<'a> {
-        self.order.takes_own = true;
+    pub(crate) fn allow_system_keyspace(mut self) -> IngestWriter<'a> {
+        self.order.allows_system_keys = true;
         self
     }
 
@@ -156,12 +156,12 @@ impl<'a> IngestWriter<'a> {
     pub fn commit(mut self) -> Result<SeqNo> {
         self.check()?;
         self.finish_table()?;
-        if self.made.is_empty() {
+        if self.finished.is_empty() {
             return Ok(self.store.visible_seqno());
         }
-        self.store.check_turn()?;
-        if self.is_placed_deep() {
-            self.store.wait_for_room_on_top();
+        self.store.check_may_wait()?;
+        if self.uses_levels() {
+            self.store.stall_on_l0();
         }
         loop {
             let last = self.store.visible_seqno();
@@ -170,11 +170,11 @@ impl<'a> IngestWriter<'a> {
             }
             // Flush now, while writers need not wait for it.
             self.store.flush()?;
-            let mut writing = self.store.writing.lock();
+            let mut write_state = self.store.write_state.lock();
             self.store.poison.check()?;
-            if writing.last_seqno < self.seqno {
-                self.store.empty_memory(&mut writing)?;
-                return self.install(&mut writing);
+            if write_state.last_seqno < self.seqno {
+                self.store.flush_all_memtables(&mut write_state)?;
+                return self.install(&mut write_state);
             }
         }
     }
@@ -186,17 +186,17 @@ impl<'a> IngestWriter<'a> {
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
         self.check()?;
         Keyspace::check_exists(key).map_err(|reason| Error::InvalidArgument(reason.to_owned()))?;
-        self.order.admit(key, value)?;
+        self.order.check(key, value)?;
         let size = (key.len() + value.len()) as u64;
-        self.store.throttle.delay(&*self.store.files.runtime, &self.owed, size);
+        self.store.throttle.delay(&*self.store.files.runtime, &self.pending_delay, size);
         self.append(key, kind, value).inspect_err(|error| {
-            self.store.old_logs.give_way(&self.store.files, error);
+            self.store.old_logs.free_on_full_disk(&self.store.files, error);
             self.failed = Some(error.clone());
         })
     }
 
     fn append(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
-        let size_max = match self.is_placed_deep() {
+        let size_max = match self.uses_levels() {
             true => self.store.options.table_size,
             false => RUN_SIZE,
         };
@@ -211,14 +211,14 @@ impl<'a> IngestWriter<'a> {
     }
 
     /// Whether the strategy uses levels below L0.
-    fn is_placed_deep(&self) -> bool {
+    fn uses_levels(&self) -> bool {
         matches!(self.store.options.strategy, Strategy::Hybrid | Strategy::Leveled)
     }
 
     fn finish_table(&mut self) -> Result<()> {
         let Some((number, writer)) = self.open.take() else { return Ok(()) };
         let table = writer.finish().inspect_err(|_| self.remove(number))?;
-        self.made.push(table);
+        self.finished.push(table);
         Ok(())
     }
 
@@ -228,11 +228,12 @@ impl<'a> IngestWriter<'a> {
         // Skip twice as many numbers as were used since the last guess, so that the retries
         // terminate.
         let passed = last.0.saturating_sub(self.seqno.0).saturating_add(1);
-        self.seqno = ahead(last, passed.saturating_mul(2).max(MARGIN_MIN))?;
-        for index in 0..self.made.len() {
-            let old = self.made[index].clone();
+        self.seqno = next_seqno_with_margin(last, passed.saturating_mul(2).max(MARGIN_MIN))?;
+        for index in 0..self.finished.len() {
+            let old = self.finished[index].clone();
             let (number, writer) = self.create_table()?;
-            self.made[index] = self.rewrite(&old, writer).inspect_err(|_| self.remove(number))?;
+            self.finished[index] =
+                self.rewrite(&old, writer).inspect_err(|_| self.remove(number))?;
             self.remove(old.number);
         }
         Ok(())
@@ -249,7 +250,7 @@ impl<'a> IngestWriter<'a> {
         let files = &self.store.files;
         let path = files.path(names::table_temp(old.number));
         let table = Table::open(&*files.vfs, &path, old, None)?;
-        each_entry(Arc::new(table), &mut |key, kind, value| {
+        for_each_entry(Arc::new(table), &mut |key, kind, value| {
             writer.add(key, Trailer::new(self.seqno, kind), value)
         })?;
         writer.finish()
@@ -260,71 +261,72 @@ impl<'a> IngestWriter<'a> {
     }
 
     /// Adds the SSTables to the tree. All memtables must be empty, and no writer may be active.
-    fn install(mut self, writing: &mut Writing) -> Result<SeqNo> {
+    fn install(mut self, write_state: &mut WriteState) -> Result<SeqNo> {
         let store = self.store;
-        let (tables, bytes) = (self.made.len() as u64, self.made.iter().map(|it| it.size).sum());
+        let (tables, bytes) =
+            (self.finished.len() as u64, self.finished.iter().map(|it| it.size).sum());
         // Reserve space now: the sync mark must not fail on a full disk once the edit is durable.
-        store.with_space(|| writing.wal.reserve(0, &store.manifest))?;
-        store.refused_or_poisoned(self.publish(writing))?;
+        store.retry_on_full_disk(|| write_state.wal.reserve(0, &store.manifest))?;
+        store.handle_failure(self.publish(write_state))?;
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
         store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
-        store.bell.ring();
+        store.notifier.notify_all();
         store.old_logs.trim_ingested(&store.files, tables as usize, FileNumber(0));
         store.compactions.tree_changed();
         store.update_pressure();
         store.wake_compactor();
-        store.synced(writing.wal.mark())?;
+        store.poison_on_error(write_state.wal.mark())?;
         Ok(self.seqno)
     }
 
     /// Gives the SSTables their final names. This must wait until all older writes are in SSTables,
     /// because a repair without a manifest treats any SSTable with a final name as committed.
     fn name_tables(&self) -> Result<()> {
-        self.made.iter().try_for_each(|table| self.store.files.name_table(table.number))?;
+        self.finished.iter().try_for_each(|table| self.store.files.name_table(table.number))?;
         self.store.files.sync_dir()
     }
 
-    fn publish(&mut self, writing: &mut Writing) -> Result<(), Failure> {
+    fn publish(&mut self, write_state: &mut WriteState) -> Result<(), WriteFailure> {
         let store = self.store;
         // Rule 10: an SSTable gets its final name only when all older writes are in SSTables.
-        self.name_tables().map_err(Failure::Refused)?;
+        self.name_tables().map_err(WriteFailure::Refused)?;
         let _installing = store.installing.lock();
         let mut manifest = store.manifest.lock();
-        manifest.mend()?;
+        manifest.roll_over_after_failure()?;
         // Pause compactions. Before the superversion is published, a job would be picked without
         // the new SSTables. Before the sequence number is visible, a job that compacts them would
         // drop versions that are still being read.
-        let _held = store.compactions.hold();
+        let _held = store.compactions.pause();
         let edit = self.edit(&manifest);
         let edit = match manifest.append(edit) {
             Ok(edit) => edit,
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
-        store.old_logs.keep_ingested(&store.files, &std::mem::take(&mut self.made));
+        store.old_logs.keep_ingested(&store.files, &std::mem::take(&mut self.finished));
         let version = store.version_after(&edit)?;
         store.check_version(&manifest, &version)?;
         let (memtable, memtable_writer) = Memtable::new();
-        writing.memtable = memtable_writer;
-        store.replace_view(|view| SuperVersion {
+        write_state.memtable = memtable_writer;
+        store.replace_superversion(|superversion| SuperVersion {
             memtable,
-            immutables: view.immutables.clone(),
+            immutables: superversion.immutables.clone(),
             version,
             frozen_at: None,
         });
-        writing.last_seqno = self.seqno;
-        store.bell.set_visible(self.seqno);
+        write_state.last_seqno = self.seqno;
+        store.notifier.set_visible(self.seqno);
         Ok(())
     }
 
     fn edit(&self, manifest: &Manifest) -> Edit {
         let state = manifest.state();
         let running = self.store.compactions.running();
-        let level = |table: &TableMeta| match self.is_placed_deep() {
+        let level = |table: &TableMeta| match self.uses_levels() {
             true => place::level_for(&state.tree, table, running.as_ref()),
             false => Level(0),
         };
         let mut counters = state.counters;
-        self.made.iter().for_each(|table| count_new_table(&mut counters, table));
+        self.finished.iter().for_each(|table| count_new_table(&mut counters, table));
         let (mut timeline, now_ms) = (Timeline::default(), self.store.files.runtime.now_ms());
         // The time mark also covers the sequence numbers that the ingest has skipped.
         timeline.mark(state.last_seqno.plus(1), now_ms);
@@ -334,7 +336,7 @@ impl<'a> IngestWriter<'a> {
             timeline,
             job: self.job,
             last_seqno: Some(self.seqno),
-            tables_added: self.made.iter().map(|it| (level(it), it.clone())).collect(),
+            tables_added: self.finished.iter().map(|it| (level(it), it.clone())).collect(),
             counters: Some(counters),
             ..Edit::default()
         }
@@ -342,12 +344,14 @@ impl<'a> IngestWriter<'a> {
 
     /// Resolves the unknown outcome of a failed manifest append. If that fails, the SSTables are
     /// kept, since the edit may be durable.
-    fn resolve_append(&mut self, manifest: &mut Manifest, failure: Failure) -> Failure {
+    fn resolve_append(&mut self, manifest: &mut Manifest, failure: WriteFailure) -> WriteFailure {
         match failure {
-            Failure::Refused(error) if manifest.mend().is_ok() => Failure::Refused(error),
-            Failure::Refused(error) | Failure::Poison(error) => {
-                self.made.clear();
-                Failure::Poison(error)
+            WriteFailure::Refused(error) if manifest.roll_over_after_failure().is_ok() => {
+                WriteFailure::Refused(error)
+            }
+            WriteFailure::Refused(error) | WriteFailure::Poison(error) => {
+                self.finished.clear();
+                WriteFailure::Poison(error)
             }
         }
     }
@@ -358,7 +362,7 @@ impl fmt::Debug for IngestWriter<'_> {
         f.debug_struct("IngestWriter")
             .field("job", &self.job)
             .field("seqno", &self.seqno)
-            .field("tables", &self.made.len())
+            .field("tables", &self.finished.len())
             .finish_non_exhaustive()
     }
 }
@@ -366,8 +370,8 @@ impl fmt::Debug for IngestWriter<'_> {
 impl Drop for IngestWriter<'_> {
     fn drop(&mut self) {
         let open = self.open.take().map(|(number, _)| number);
-        let made = std::mem::take(&mut self.made);
-        let numbers = made.iter().map(|table| table.number).chain(open);
+        let finished = std::mem::take(&mut self.finished);
+        let numbers = finished.iter().map(|table| table.number).chain(open);
         let numbers: Vec<FileNumber> = numbers.collect();
         if !numbers.is_empty() {
             numbers.into_iter().for_each(|number| self.remove(number));
@@ -382,7 +386,7 @@ impl StoreWriter {
     /// Ingests SSTables that were built elsewhere, all or none.
     pub(crate) fn ingest(&self, paths: &[PathBuf]) -> Result<SeqNo> {
         let mut writer = IngestWriter::new(self)?;
-        let tables = paths.iter().map(|path| self.open_foreign(path));
+        let tables = paths.iter().map(|path| self.open_external(path));
         let mut tables = tables.collect::<Result<Vec<_>>>()?;
         tables.sort_by(|(one, _), (other, _)| {
             one.meta().smallest.user.cmp(&other.meta().smallest.user)
@@ -397,7 +401,7 @@ impl StoreWriter {
         for (table, properties) in tables {
             let path = table.path().to_owned();
             let mut entries = 0;
-            each_entry(table, &mut |key, kind, value| {
+            for_each_entry(table, &mut |key, kind, value| {
                 entries += 1;
                 writer.add(key, kind, value)
             })?;
@@ -410,7 +414,7 @@ impl StoreWriter {
         writer.commit()
     }
 
-    fn open_foreign(&self, path: &Path) -> Result<(Arc<Table>, Properties)> {
+    fn open_external(&self, path: &Path) -> Result<(Arc<Table>, Properties)> {
         let (table, properties) = Table::open_file(&*self.files.vfs, path)?;
         table.verify_parts()?;
         if properties.entries != properties.distinct_keys {
@@ -422,19 +426,19 @@ impl StoreWriter {
 
     /// Flushes until all memtables are empty. Afterwards only the live WAL is needed, and it holds
     /// no record.
-    fn empty_memory(&self, writing: &mut Writing) -> Result<()> {
-        self.begin_flush(writing)?;
+    fn flush_all_memtables(&self, write_state: &mut WriteState) -> Result<()> {
+        self.begin_flush(write_state)?;
         self.wait_for_flushes()?;
         // The flush worker cannot forget the flushed WALs while the write lock is held.
-        if let Some(oldest) = writing.memtable_logs.first() {
-            writing.wal.forget_before(*oldest);
+        if let Some(oldest) = write_state.memtable_logs.first() {
+            write_state.wal.forget_before(*oldest);
         }
         self.poison.check()
     }
 }
 
 /// The next sequence number after `last`, plus `margin`.
-fn ahead(last: SeqNo, margin: u64) -> Result<SeqNo> {
+fn next_seqno_with_margin(last: SeqNo, margin: u64) -> Result<SeqNo> {
     let seqno = last.0.saturating_add(1).saturating_add(margin);
     if seqno > SeqNo::MAX.0 {
         return Err(Error::InvalidArgument("the store has no sequence numbers left".to_owned()));
@@ -443,10 +447,10 @@ fn ahead(last: SeqNo, margin: u64) -> Result<SeqNo> {
 }
 
 /// Called for each entry: key, kind, value.
-type EachEntry<'a> = dyn FnMut(&[u8], ValueKind, &[u8]) -> Result<()> + 'a;
+type EntryVisitor<'a> = dyn FnMut(&[u8], ValueKind, &[u8]) -> Result<()> + 'a;
 
 /// Calls `visit` for every entry of an SSTable, in order.
-fn each_entry(table: Arc<Table>, visit: &mut EachEntry<'_>) -> Result<()> {
+fn for_each_entry(table: Arc<Table>, visit: &mut EntryVisitor<'_>) -> Result<()> {
     let mut iter = TableIter::new(table).without_caching();
     iter.first()?;
     while iter.valid() {

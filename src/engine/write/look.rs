@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::writer::StoreWriter;
-use crate::engine::compaction::waste::{TableWaste, newest_range};
+use crate::engine::compaction::waste::{TableGarbage, newest_range};
 use crate::engine::tree::tables::TableFile;
 use crate::engine::tree::version::Version;
 use crate::error::{Error, Result};
@@ -20,21 +20,21 @@ const TIME_SHARE: u64 = 10;
 
 impl StoreWriter {
     /// Estimates the garbage in the given SSTables, and returns the compaction worker's next step.
-    pub(super) fn look_into(
+    pub(super) fn estimate_garbage(
         &self,
         version: &Version,
         tables: &BTreeSet<FileNumber>,
     ) -> Result<Step> {
         let began = self.files.runtime.monotonic_us();
-        let (shape, limits) = (version.shape(), self.limits(self.compactions.is_awaited()));
+        let (shape, limits) = (version.shape(), self.picker_inputs(self.compactions.is_awaited()));
         let files = version.tables().filter(|file| tables.contains(&file.meta.number));
         let found = files.map(|file| {
             let newest = newest_range(&shape, &limits, &file.meta);
             let ranges = version.ranges().filter(|_| newest.is_some());
             let deleted = ranges.map(|ranges| deleted_bytes(file, ranges, limits.oldest_snapshot));
-            let waste = TableWaste {
-                older: unless_damaged(older_versions(file))?,
-                deleted: deleted.map_or(Ok(0), unless_damaged)?,
+            let waste = TableGarbage {
+                shadowed: zero_if_corrupt(older_versions(file))?,
+                deleted: deleted.map_or(Ok(0), zero_if_corrupt)?,
                 ranges_upto: newest.unwrap_or_default(),
             };
             Ok((file.meta.number, waste))
@@ -42,14 +42,14 @@ impl StoreWriter {
         let found = found.collect::<Result<Vec<_>>>()?;
         let took = self.files.runtime.monotonic_us().saturating_sub(began);
         let mut state = self.compactions.state.lock();
-        state.known.extend(found);
+        state.garbage_estimates.extend(found);
         Ok(if state.up_to_date { Step::After(took * TIME_SHARE) } else { Step::Worked })
     }
 }
 
 /// Treats a corrupt SSTable as having no garbage, because compacting it would fail and stop all
 /// compactions. Reads of the corrupt data report the error.
-fn unless_damaged(waste: Result<u64>) -> Result<u64> {
+fn zero_if_corrupt(waste: Result<u64>) -> Result<u64> {
     match waste {
         Err(Error::Corruption(_)) => Ok(0),
         waste => waste,

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::engine::tree::files::{FIRST_FRAME, Failure, Files, check_in_place};
+use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure, check_in_place};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Lineage, Reason};
 use crate::format::frame::FrameKind;
@@ -27,7 +27,7 @@ const HISTORY_SIZE_MAX: u64 = 16 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Manifest {
-    files: Arc<Files>,
+    files: Arc<FileManager>,
     number: FileNumber,
     file: Arc<dyn File>,
     writer: Writer,
@@ -38,26 +38,27 @@ pub(crate) struct Manifest {
     /// Whether an append has failed, so that the contents after `synced_upto` are unknown.
     broken: bool,
     /// The error of a failed rollover, after which CURRENT may already point to another manifest.
-    succeeded: Option<Error>,
+    rollover_error: Option<Error>,
     state: State,
 }
 
 impl Manifest {
     /// Writes a store's first manifest and CURRENT.
     pub(crate) fn create(
-        files: &Arc<Files>,
+        files: &Arc<FileManager>,
         first: Edit,
         size_max: u64,
-    ) -> Result<Manifest, Failure> {
+    ) -> Result<Manifest, WriteFailure> {
         let first = stamped(files, first);
-        let mut manifest = begin(files, (&first, &[]), size_max).map_err(Failure::Refused)?;
+        let mut manifest =
+            write_new_manifest(files, (&first, &[]), size_max).map_err(WriteFailure::Refused)?;
         manifest.install()?;
         Ok(manifest)
     }
 
     /// Continues a manifest that was read to its end, `valid_end`.
     pub(crate) fn resume(
-        files: &Arc<Files>,
+        files: &Arc<FileManager>,
         file: Arc<dyn File>,
         header: &crate::format::header::Header,
         state: State,
@@ -74,7 +75,7 @@ impl Manifest {
             size_max,
             roll_over_from: size_max,
             broken: false,
-            succeeded: None,
+            rollover_error: None,
             state,
         };
         *files.promises.manifest.lock() = (manifest.number, valid_end);
@@ -92,25 +93,26 @@ impl Manifest {
 
     /// Makes the next edit start a new manifest: nothing may be appended after a torn or unsynced
     /// tail.
-    pub(crate) fn distrust_tail(&mut self) {
+    pub(crate) fn require_rollover(&mut self) {
         self.broken = true;
     }
 
     /// Appends an edit, makes it durable and returns it. Fills in the time, the next file number,
     /// and how far the live WAL is synced.
-    pub(crate) fn append(&mut self, edit: Edit) -> Result<Edit, Failure> {
-        self.mend()?;
-        if self.writer.end() > self.roll_over_from && self.is_mostly_past() {
+    pub(crate) fn append(&mut self, edit: Edit) -> Result<Edit, WriteFailure> {
+        self.roll_over_after_failure()?;
+        if self.writer.end() > self.roll_over_from && self.is_mostly_obsolete() {
             // This rollover is optional: if there is no space for a new manifest, append to the
             // current one.
             match self.roll_over() {
-                Ok(()) | Err(Failure::Refused(_)) => {}
+                Ok(()) | Err(WriteFailure::Refused(_)) => {}
                 Err(poison) => return Err(poison),
             }
         }
         // Stamp the edit only now, since a rollover uses a file number.
         let edit = stamped(&self.files, edit);
-        let contradicted = |reason: String| Failure::Poison(contradiction(&self.files, &reason));
+        let contradicted =
+            |reason: String| WriteFailure::Poison(contradiction(&self.files, &reason));
         self.state.check(&edit).map_err(contradicted)?;
         let before = self.writer.trace();
         let written = write_edit(&mut self.writer, self.synced_upto, &edit, &[]);
@@ -118,19 +120,19 @@ impl Manifest {
         if let Err(error) = written.and_then(|()| self.file.sync()) {
             // Rule 6: nothing is appended after an edit of unknown outcome.
             self.broken = true;
-            return Err(Failure::Refused(error));
+            return Err(WriteFailure::Refused(error));
         }
-        check_in_place(&*self.file, before).map_err(Failure::Poison)?;
+        check_in_place(&*self.file, before).map_err(WriteFailure::Poison)?;
         self.state.apply(&edit).map_err(contradicted)?;
-        self.promise();
+        self.record_synced();
         Ok(edit)
     }
 
     /// Starts a new manifest if an append has failed. Call this before creating a file that an edit
     /// will refer to, so that retries on a full disk do not each leave such a file behind.
-    pub(crate) fn mend(&mut self) -> Result<(), Failure> {
-        if let Some(error) = &self.succeeded {
-            return Err(Failure::Poison(error.clone()));
+    pub(crate) fn roll_over_after_failure(&mut self) -> Result<(), WriteFailure> {
+        if let Some(error) = &self.rollover_error {
+            return Err(WriteFailure::Poison(error.clone()));
         }
         if self.broken { self.roll_over() } else { Ok(()) }
     }
@@ -138,14 +140,14 @@ impl Manifest {
     /// Whether the encoded state alone would take less than half of the file. Without this check, a
     /// state larger than the limit would be rewritten with every edit. The check encodes the whole
     /// state, so it runs again only when the file has grown to twice the state's size.
-    fn is_mostly_past(&mut self) -> bool {
+    fn is_mostly_obsolete(&mut self) -> bool {
         let size = 2 * self.state.to_edit().encode().len() as u64;
         self.roll_over_from = self.size_max.max(size);
         size < self.writer.end()
     }
 
     /// Starts a new manifest with the whole state as its first edit; the old one becomes history.
-    fn roll_over(&mut self) -> Result<(), Failure> {
+    fn roll_over(&mut self) -> Result<(), WriteFailure> {
         self.start_next(&[])?;
         // History is a convenience: failing to trim it must not fail the edit.
         let _ = trim_history(&self.files, self.number);
@@ -153,19 +155,19 @@ impl Manifest {
     }
 
     /// Starts a new manifest with these encoded hints, and removes all older ones.
-    pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), Failure> {
-        self.mend()?;
+    pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
+        self.roll_over_after_failure()?;
         self.start_next(hints)?;
         // Remove the oldest first, so that a crash leaves no gap between the remaining manifests.
-        let older = manifests_before(&self.files, self.number).map_err(Failure::Refused)?;
+        let older = manifests_before(&self.files, self.number).map_err(WriteFailure::Refused)?;
         let remove = |number| self.files.vfs.remove(&self.files.path(names::manifest(number)));
-        older.into_iter().try_for_each(remove).map_err(Failure::Refused)
+        older.into_iter().try_for_each(remove).map_err(WriteFailure::Refused)
     }
 
     /// Continues in a new manifest, whose first edit has the whole state and these encoded hints.
-    fn start_next(&mut self, hints: &[u8]) -> Result<(), Failure> {
+    fn start_next(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         // If another process has replaced the manifest, this handle must not change CURRENT either.
-        check_in_place(&*self.file, None).map_err(Failure::Poison)?;
+        check_in_place(&*self.file, None).map_err(WriteFailure::Poison)?;
         let mut state = self.state.clone();
         state.lineage = Some(Lineage {
             previous: self.number,
@@ -173,12 +175,12 @@ impl Manifest {
             rollovers: self.state.lineage.map_or(0, |past| past.rollovers).saturating_add(1),
         });
         let first = stamped(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
-        let mut next =
-            begin(&self.files, (&first, hints), self.size_max).map_err(Failure::Refused)?;
+        let mut next = write_new_manifest(&self.files, (&first, hints), self.size_max)
+            .map_err(WriteFailure::Refused)?;
         if let Err(failure) = next.install() {
             match &failure {
-                Failure::Refused(_) => remove_unnamed(&self.files, next.number),
-                Failure::Poison(error) => self.succeeded = Some(error.clone()),
+                WriteFailure::Refused(_) => remove_uninstalled(&self.files, next.number),
+                WriteFailure::Poison(error) => self.rollover_error = Some(error.clone()),
             }
             return Err(failure);
         }
@@ -187,13 +189,13 @@ impl Manifest {
     }
 
     /// Points CURRENT to this manifest.
-    fn install(&mut self) -> Result<(), Failure> {
+    fn install(&mut self) -> Result<(), WriteFailure> {
         self.files.set_current(self.number)?;
-        self.promise();
+        self.record_synced();
         Ok(())
     }
 
-    fn promise(&mut self) {
+    fn record_synced(&mut self) {
         self.synced_upto = self.writer.end();
         *self.files.promises.manifest.lock() = (self.number, self.synced_upto);
         self.files.promises.mark_due.store(true, Ordering::Release);
@@ -201,13 +203,17 @@ impl Manifest {
 }
 
 /// Writes a durable manifest with one edit. CURRENT does not point to it yet.
-fn begin(files: &Arc<Files>, (first, hints): (&Edit, &[u8]), size_max: u64) -> Result<Manifest> {
+fn write_new_manifest(
+    files: &Arc<FileManager>,
+    (first, hints): (&Edit, &[u8]),
+    size_max: u64,
+) -> Result<Manifest> {
     let mut state = State::default();
     state.apply(first).map_err(|reason| contradiction(files, &reason))?;
     let (number, id, file) = files.create_manifest()?;
     let written = write_first(files, (id, &file), state, (first, hints));
     if written.is_err() {
-        remove_unnamed(files, number);
+        remove_uninstalled(files, number);
     }
     let (writer, state) = written?;
     let synced_upto = writer.end();
@@ -221,19 +227,19 @@ fn begin(files: &Arc<Files>, (first, hints): (&Edit, &[u8]), size_max: u64) -> R
         size_max,
         roll_over_from: size_max.max(2 * synced_upto),
         broken: false,
-        succeeded: None,
+        rollover_error: None,
         state,
     })
 }
 
 /// Removes a manifest that CURRENT never pointed to. If that fails, the next open removes it.
-fn remove_unnamed(files: &Files, number: FileNumber) {
+fn remove_uninstalled(files: &FileManager, number: FileNumber) {
     let _ = files.vfs.remove(&files.path(names::manifest(number)));
 }
 
 /// Makes a new manifest's first edit and its name durable; returns the writer for further edits, and the state.
 fn write_first(
-    files: &Files,
+    files: &FileManager,
     (id, file): (FileId, &Arc<dyn File>),
     mut state: State,
     (first, hints): (&Edit, &[u8]),
@@ -254,7 +260,7 @@ fn write_edit(writer: &mut Writer, synced_upto: u64, edit: &Edit, hints: &[u8]) 
     writer.write()
 }
 
-fn stamped(files: &Files, edit: Edit) -> Edit {
+fn stamped(files: &FileManager, edit: Edit) -> Edit {
     Edit {
         time_ms: files.runtime.now_ms(),
         next_file: Some(files.next_number()),
@@ -265,12 +271,15 @@ fn stamped(files: &Files, edit: Edit) -> Edit {
     }
 }
 
-pub(super) fn contradiction(files: &Files, reason: &str) -> Error {
+pub(super) fn contradiction(files: &FileManager, reason: &str) -> Error {
     Error::corruption(&files.dir, None, format!("an edit contradicts the tree: {reason}"))
 }
 
 /// The manifests in the directory that are older than `current`, oldest first.
-pub(super) fn manifests_before(files: &Files, current: FileNumber) -> Result<Vec<FileNumber>> {
+pub(super) fn manifests_before(
+    files: &FileManager,
+    current: FileNumber,
+) -> Result<Vec<FileNumber>> {
     let number = |name: &String| match names::parse(name) {
         FileName::Manifest(number) if number < current => Some(number),
         _ => None,
@@ -282,7 +291,7 @@ pub(super) fn manifests_before(files: &Files, current: FileNumber) -> Result<Vec
 }
 
 /// Removes the oldest manifests before `current` until the rest fit into `HISTORY_SIZE_MAX`.
-fn trim_history(files: &Files, current: FileNumber) -> Result<()> {
+fn trim_history(files: &FileManager, current: FileNumber) -> Result<()> {
     let mut kept = 0;
     for number in manifests_before(files, current)?.into_iter().rev() {
         let path = files.path(names::manifest(number));

@@ -65,7 +65,7 @@ impl StoreWriter {
         let (current, mut has_deleted_key) = (self.manifest.lock().position(), false);
         self.for_each_edit(current, |edit, _| {
             for (_, table) in &edit.tables_added {
-                has_deleted_key = has_deleted_key || self.names_deleted_key(table);
+                has_deleted_key = has_deleted_key || self.mentions_deleted_key(table);
             }
         })?;
         if !has_deleted_key {
@@ -81,18 +81,18 @@ impl StoreWriter {
         let mut hints = Vec::new();
         logs.encode_hints(flushed, &mut hints);
         PastTree::encode_all(&trees.past[trees.past.len().saturating_sub(TREES_MAX)..], &mut hints);
-        self.refused_or_poisoned(manifest.start_without_history(&hints))?;
+        self.handle_failure(manifest.start_without_history(&hints))?;
         drop(manifest);
-        self.refused_or_poisoned(self.leave_mark())
+        self.handle_failure(self.try_write_mark())
     }
 
     /// Whether the manifest's metadata for this SSTable contains a key that is not in the store. A
     /// key that cannot be read counts as deleted.
-    fn names_deleted_key(&self, table: &TableMeta) -> bool {
-        let view = self.superversion.load_full();
-        let (seqno, _pin) = self.latest(&view);
+    fn mentions_deleted_key(&self, table: &TableMeta) -> bool {
+        let superversion = self.superversion.load_full();
+        let (seqno, _pin) = self.pin_latest(&superversion);
         let is_deleted =
-            |key: &[u8]| !matches!(get(&view, key, seqno, &mut Unwatched), Ok(Some(_)));
+            |key: &[u8]| !matches!(get(&superversion, key, seqno, &mut Unwatched), Ok(Some(_)));
         !table.ranges.tombstones.is_empty()
             || is_deleted(&table.smallest.user)
             || is_deleted(&table.largest.user)

@@ -36,7 +36,7 @@ const FOLLOWERS_MAX: usize = 4096;
 
 /// How many times a writer spins before it sleeps. Spinning takes a few microseconds, about as long
 /// as committing a group without a sync. Sleeping and waking up would take longer.
-const LOOKS_MAX: u32 = 100;
+const SPINS_MAX: u32 = 100;
 
 /// Runs a transaction on a superversion that ends at the given read point. Takes an empty batch,
 /// and returns it filled with the transaction's writes.
@@ -66,17 +66,17 @@ pub(crate) fn is_in_callback() -> bool {
 }
 
 /// A writer that waits until a leader commits its batch, or until it becomes the leader itself.
-pub(crate) struct Ticket {
-    state: Mutex<TicketState>,
+pub(crate) struct QueuedWriter {
+    state: Mutex<QueuedState>,
     /// Set for a non-blocking request. The callback gets the result, and the commit worker leads on
     /// the request's behalf.
     callback: Mutex<Option<Callback>>,
     /// Whether the state is `Leading` or `Done`. A hint that can be read without the lock.
-    called: AtomicBool,
+    is_notified: AtomicBool,
     changed: Condvar,
 }
 
-enum TicketState {
+enum QueuedState {
     Waiting(Option<Request>),
     /// The previous leader has finished, and this writer leads.
     Leading(Option<Request>),
@@ -94,21 +94,21 @@ pub(crate) struct CommitQueue {
 #[derive(Default)]
 struct QueueState {
     /// Whether a group is being committed.
-    led: bool,
+    has_leader: bool,
     /// Whether the store is being closed, so that no writer may join.
-    is_shut: bool,
-    waiting: VecDeque<Arc<Ticket>>,
+    is_closed: bool,
+    waiting: VecDeque<Arc<QueuedWriter>>,
     /// A non-blocking request that has become the leader, and that the commit worker has yet to
     /// pick up.
-    handed: Option<Arc<Ticket>>,
+    worker_leader: Option<Arc<QueuedWriter>>,
 }
 
 pub(crate) enum Entered {
     Lead(Request),
-    Wait(Arc<Ticket>),
+    Wait(Arc<QueuedWriter>),
 }
 
-pub(crate) enum Turn {
+pub(crate) enum WaitOutcome {
     Lead(Request),
     Done(Result<SeqNo>),
 }
@@ -117,58 +117,58 @@ impl CommitQueue {
     /// Makes the caller the leader if there is none. Otherwise adds the request to the queue.
     pub(super) fn enter(&self, request: Request) -> Result<Entered> {
         let mut state = self.state.lock();
-        if state.is_shut {
+        if state.is_closed {
             return Err(Error::Closed);
         }
-        if !state.led {
-            state.led = true;
+        if !state.has_leader {
+            state.has_leader = true;
             return Ok(Entered::Lead(request));
         }
-        let ticket = Ticket::new(request, None);
-        state.waiting.push_back(Arc::clone(&ticket));
-        Ok(Entered::Wait(ticket))
+        let queued = QueuedWriter::new(request, None);
+        state.waiting.push_back(Arc::clone(&queued));
+        Ok(Entered::Wait(queued))
     }
 
     /// Adds a non-blocking request to the queue. The leader's thread calls `callback` with the
     /// result.
     pub(crate) fn submit(&self, request: Request, callback: Callback) -> Result<()> {
-        let ticket = Ticket::new(request, Some(callback));
+        let queued = QueuedWriter::new(request, Some(callback));
         let mut state = self.state.lock();
-        if state.is_shut {
+        if state.is_closed {
             return Err(Error::Closed);
         }
-        state.waiting.push_back(ticket);
-        if !std::mem::replace(&mut state.led, true) {
+        state.waiting.push_back(queued);
+        if !std::mem::replace(&mut state.has_leader, true) {
             drop(state);
-            self.leave();
+            self.pass_leadership();
         }
         Ok(())
     }
 
     /// Rejects all further writers. Returns whether all queued writers have finished.
-    pub(super) fn shut(&self) -> bool {
+    pub(super) fn close(&self) -> bool {
         let mut state = self.state.lock();
-        state.is_shut = true;
-        !state.led
+        state.is_closed = true;
+        !state.has_leader
     }
 
     /// Whether the store is being closed.
-    pub(super) fn is_shut(&self) -> bool {
-        self.state.lock().is_shut
+    pub(super) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
     }
 
     /// Takes the request for which the commit worker must lead, if there is one.
-    pub(super) fn take_handed(&self) -> Option<Arc<Ticket>> {
-        self.state.lock().handed.take()
+    pub(super) fn take_worker_leader(&self) -> Option<Arc<QueuedWriter>> {
+        self.state.lock().worker_leader.take()
     }
 
     /// Removes and returns the waiting writers, in order, up to the size limit of a group.
-    pub(super) fn gather(&self) -> Vec<Arc<Ticket>> {
+    pub(super) fn take_group(&self) -> Vec<Arc<QueuedWriter>> {
         let mut state = self.state.lock();
         let mut size = 0;
         let mut group = Vec::new();
-        while let Some(ticket) = state.waiting.front() {
-            size += ticket.size_bytes();
+        while let Some(queued) = state.waiting.front() {
+            size += queued.size_bytes();
             if size > GROUP_SIZE_MAX || group.len() == FOLLOWERS_MAX {
                 break;
             }
@@ -178,54 +178,54 @@ impl CommitQueue {
     }
 
     /// Passes leadership to the next writer in the queue, or releases it if the queue is empty.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn pass_leadership(&self) {
         let mut state = self.state.lock();
         match state.waiting.pop_front() {
-            Some(ticket) if ticket.callback.lock().is_some() => {
-                state.handed = Some(ticket);
+            Some(queued) if queued.callback.lock().is_some() => {
+                state.worker_leader = Some(queued);
                 drop(state);
                 self.worker.get().into_iter().for_each(|worker| worker.wake());
             }
-            Some(ticket) => ticket.lead(),
-            None => state.led = false,
+            Some(queued) => queued.make_leader(),
+            None => state.has_leader = false,
         }
     }
 }
 
-impl Ticket {
-    fn new(request: Request, callback: Option<Callback>) -> Arc<Ticket> {
-        Arc::new(Ticket {
-            state: Mutex::new(TicketState::Waiting(Some(request))),
+impl QueuedWriter {
+    fn new(request: Request, callback: Option<Callback>) -> Arc<QueuedWriter> {
+        Arc::new(QueuedWriter {
+            state: Mutex::new(QueuedState::Waiting(Some(request))),
             callback: Mutex::new(callback),
-            called: AtomicBool::new(false),
+            is_notified: AtomicBool::new(false),
             changed: Condvar::new(),
         })
     }
 
     fn size_bytes(&self) -> usize {
         match &*self.state.lock() {
-            TicketState::Waiting(Some(request)) => request.batch.size_bytes(),
+            QueuedState::Waiting(Some(request)) => request.batch.size_bytes(),
             _ => 0,
         }
     }
 
     pub(super) fn take_request(&self) -> Option<Request> {
         match &mut *self.state.lock() {
-            TicketState::Waiting(request) => request.take(),
+            QueuedState::Waiting(request) => request.take(),
             _ => None,
         }
     }
 
-    fn lead(&self) {
+    fn make_leader(&self) {
         let mut state = self.state.lock();
-        if let TicketState::Waiting(request) = &mut *state {
-            *state = TicketState::Leading(request.take());
+        if let QueuedState::Waiting(request) = &mut *state {
+            *state = QueuedState::Leading(request.take());
         }
         drop(state);
-        self.call();
+        self.notify();
     }
 
-    pub(super) fn answer(&self, result: Result<SeqNo>) {
+    pub(super) fn complete(&self, result: Result<SeqNo>) {
         let callback = self.callback.lock().take();
         if let Some(callback) = callback {
             let outer = IS_IN_CALLBACK.replace(true);
@@ -234,35 +234,35 @@ impl Ticket {
             IS_IN_CALLBACK.set(outer);
             return;
         }
-        *self.state.lock() = TicketState::Done(result);
-        self.call();
+        *self.state.lock() = QueuedState::Done(result);
+        self.notify();
     }
 
-    fn call(&self) {
-        self.called.store(true, Ordering::Release);
+    fn notify(&self) {
+        self.is_notified.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
-    pub(super) fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>) -> Turn {
+    pub(super) fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>) -> WaitOutcome {
         // If an inline worker is the leader, it has to run on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
-        let mut looks = 0;
-        while looks < LOOKS_MAX && !self.called.load(Ordering::Acquire) {
+        let mut spins = 0;
+        while spins < SPINS_MAX && !self.is_notified.load(Ordering::Acquire) {
             hint::spin_loop();
-            looks += 1;
+            spins += 1;
         }
         let mut state = self.state.lock();
         loop {
             match &mut *state {
-                TicketState::Waiting(_) => self.changed.wait(&mut state),
-                TicketState::Leading(request) => {
+                QueuedState::Waiting(_) => self.changed.wait(&mut state),
+                QueuedState::Leading(request) => {
                     // The request is always present: a queued writer is created with one, and leads
                     // only once.
                     if let Some(request) = request.take() {
-                        return Turn::Lead(request);
+                        return WaitOutcome::Lead(request);
                     }
                 }
-                TicketState::Done(result) => return Turn::Done(result.clone()),
+                QueuedState::Done(result) => return WaitOutcome::Done(result.clone()),
             }
         }
     }

@@ -20,76 +20,79 @@ const FREED_MIN: u64 = 1 << 20;
 
 /// Tracks the range deletes in the memtable that the worker has not checked yet.
 #[derive(Debug, Default)]
-pub(super) struct NewRanges {
+pub(super) struct RangeDeleteCheck {
     /// When the check is due, by the monotonic clock; 0 if there are no unchecked range deletes.
     due_us: AtomicU64,
     /// Whether this handle has written a range delete itself, as opposed to only replaying some.
-    are_own: AtomicBool,
+    written_here: AtomicBool,
 }
 
 impl StoreWriter {
     /// Schedules the clock worker to check the memtable's range deletes, once no new ones have
     /// arrived for a while.
-    pub(crate) fn look_at_ranges_soon(&self, are_own: bool) {
-        self.new_ranges.are_own.fetch_or(are_own, Ordering::Relaxed);
+    pub(crate) fn schedule_range_delete_check(&self, written_here: bool) {
+        self.range_delete_check.written_here.fetch_or(written_here, Ordering::Relaxed);
         let due_us = self.files.runtime.monotonic_us() + QUIET_US;
-        if self.new_ranges.due_us.swap(due_us, Ordering::SeqCst) == 0 {
+        if self.range_delete_check.due_us.swap(due_us, Ordering::SeqCst) == 0 {
             self.clock.worker.get().into_iter().for_each(|worker| worker.wake());
         }
     }
 
     /// If the check is due, starts a flush when the memtable's range deletes would free enough
     /// space.
-    pub(super) fn ranges_step(&self) -> Step {
-        let due_us = self.new_ranges.due_us.load(Ordering::SeqCst);
+    pub(super) fn range_delete_step(&self) -> Step {
+        let due_us = self.range_delete_check.due_us.load(Ordering::SeqCst);
         if due_us == 0 {
             return Step::Idle;
         }
         if let wait_us @ 1.. = due_us.saturating_sub(self.files.runtime.monotonic_us()) {
             return Step::After(wait_us);
         }
-        self.new_ranges.due_us.store(0, Ordering::SeqCst);
-        if self.check_turn().is_err() || !self.ranges_free_much() {
+        self.range_delete_check.due_us.store(0, Ordering::SeqCst);
+        if self.check_may_wait().is_err() || !self.range_deletes_justify_flush() {
             return Step::Idle;
         }
-        let mut writing = self.writing.lock();
-        if self.poison.is_set() || writing.memtable.memtable().ranges().is_none() {
+        let mut write_state = self.write_state.lock();
+        if self.poison.is_set() || write_state.memtable.memtable().ranges().is_none() {
             return Step::Idle;
         }
         // Never wait for the flush worker. Retry later if it is busy, or if the disk has no room
         // for another WAL.
         let is_flushing = !self.superversion.load().immutables.is_empty();
-        if is_flushing || self.rotate(&mut writing, 0).is_err() {
-            self.look_at_ranges_soon(false);
+        if is_flushing || self.rotate(&mut write_state, 0).is_err() {
+            self.schedule_range_delete_check(false);
         }
         Step::Worked
     }
 
     /// Whether closing should flush because this handle's range deletes would free much space.
-    pub(super) fn leaves_deleted_space(&self) -> bool {
-        self.new_ranges.are_own.load(Ordering::Relaxed) && self.ranges_free_much()
+    pub(super) fn should_flush_range_deletes(&self) -> bool {
+        self.range_delete_check.written_here.load(Ordering::Relaxed)
+            && self.range_deletes_justify_flush()
     }
 
     /// Whether the memtable's range deletes hide at least `FREED_MIN` bytes, and at least a quarter
     /// of the memtable's size.
-    fn ranges_free_much(&self) -> bool {
-        let view = self.superversion.load_full();
-        let Some(ranges) = view.memtable.ranges() else { return false };
-        let size = view.memtable.size_bytes();
-        let wanted = FREED_MIN.max(size / 4);
-        if size + view.version.tables().map(|file| file.meta.size).sum::<u64>() < wanted {
+    fn range_deletes_justify_flush(&self) -> bool {
+        let superversion = self.superversion.load_full();
+        let Some(ranges) = superversion.memtable.ranges() else { return false };
+        let size = superversion.memtable.size_bytes();
+        let threshold = FREED_MIN.max(size / 4);
+        if size + superversion.version.tables().map(|file| file.meta.size).sum::<u64>() < threshold
+        {
             return false;
         }
         // Clone the `Arc` and release the lock, which would block the next range delete.
         let ranges = Arc::clone(&ranges.read());
-        let mut freed = deleted_in_memory(&view.memtable, &ranges);
-        for file in view.version.tables() {
-            if freed < wanted && ranges.touch(&file.meta.smallest.user, &file.meta.largest.user) {
+        let mut freed = deleted_in_memory(&superversion.memtable, &ranges);
+        for file in superversion.version.tables() {
+            if freed < threshold && ranges.touch(&file.meta.smallest.user, &file.meta.largest.user)
+            {
                 // Ignore an unreadable SSTable here. Reads of that SSTable report the error.
                 freed += deleted_bytes(file, &ranges, SeqNo::MAX).unwrap_or(0);
             }
         }
-        freed >= wanted
+        freed >= threshold
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) struct Throttle {
     debt: AtomicU64,
     memory: AtomicU64,
     /// The outstanding delay that all writers share. Only one writer is active at a time.
-    pub(super) writers: Owed,
+    pub(super) writers: PendingDelay,
     debt_stalls: Stalls,
     memory_stalls: Stalls,
     /// Waits for a flush because the maximum number of memtables was reached.
@@ -47,7 +47,7 @@ pub(crate) struct Throttle {
 
 /// Outstanding delay in nanoseconds, not yet worth a sleep; negative after a sleep that was too long.
 #[derive(Debug, Default)]
-pub(crate) struct Owed(AtomicI64);
+pub(crate) struct PendingDelay(AtomicI64);
 
 /// Write stalls of one kind.
 #[derive(Debug, Default)]
@@ -89,15 +89,20 @@ impl Throttle {
     }
 
     /// Delays the writer of `bytes` according to the pressure.
-    pub(super) fn delay(&self, runtime: &dyn Runtime, Owed(owed_ns): &Owed, bytes: u64) {
+    pub(super) fn delay(
+        &self,
+        runtime: &dyn Runtime,
+        PendingDelay(owed_ns): &PendingDelay,
+        bytes: u64,
+    ) {
         let (debt, memory) =
             (self.debt.load(Ordering::Relaxed), self.memory.load(Ordering::Relaxed));
         let pressure = debt.max(memory);
         if pressure == 0 {
             return;
         }
-        let price_ps = PS_PER_BYTE * pressure * pressure / (ONE * ONE);
-        let cost = bytes.saturating_mul(price_ps) / 1000;
+        let ps_per_byte = PS_PER_BYTE * pressure * pressure / (ONE * ONE);
+        let cost = bytes.saturating_mul(ps_per_byte) / 1000;
         let owed = owed_ns.load(Ordering::Relaxed).saturating_add_unsigned(cost);
         let us = (owed.max(0).unsigned_abs() / 1000).min(SLEEP_US_MAX);
         if us < SLEEP_US_MIN {
@@ -127,13 +132,13 @@ fn pressure(part: u64, limit: u64) -> u64 {
 impl StoreWriter {
     /// Recomputes the pressure, after each change of the tree and as a job makes progress.
     pub(super) fn update_pressure(&self) {
-        let view = self.superversion.load();
-        let debt = self.debt(&view.version);
+        let superversion = self.superversion.load();
+        let debt = self.debt(&superversion.version);
         let left = debt.bytes.saturating_sub(self.compactions.progress());
         let before = self.throttle.is_slowing();
         self.throttle.set_debt(left, debt.limit);
         // One immutable memtable causes no pressure, a second one does.
-        let waiting = view.immutables.iter().map(|it| it.memtable.size_bytes()).sum();
+        let waiting = superversion.immutables.iter().map(|it| it.memtable.size_bytes()).sum();
         self.throttle.set_memory(waiting, self.options.memtable_size.saturating_mul(7) / 2);
         let slowed = self.throttle.is_slowing();
         if slowed != before {
@@ -159,7 +164,7 @@ mod tests {
     /// Makes ten thousand writes at a pressure of one half. The delays add up to the per-byte delay
     /// times the bytes written, each is counted under its cause, and none reaches a millisecond.
     #[test]
-    fn delays_are_short_and_add_up_to_the_price() {
+    fn delays_are_short_and_proportional_to_the_bytes_written() {
         let runtime = InlineRuntime::new(1);
         let throttle = Throttle::default();
         throttle.delay(&runtime, &throttle.writers, 1 << 20);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::queue::{Durability, Request};
 use super::writer::{PoisonOnPanic, StoreWriter};
-use crate::engine::tree::files::Failure;
+use crate::engine::tree::files::WriteFailure;
 use crate::error::Result;
 use crate::format::batch::WriteBatch;
 use crate::runtime::Step;
@@ -27,7 +27,7 @@ impl StoreWriter {
             return Ok(());
         }
         let mut batch = WriteBatch::new();
-        self.note_time(&mut batch, self.now_ms());
+        self.add_time_to_batch(&mut batch, self.now_ms());
         let mut time = Request { batch, durability: Durability::Buffered, evaluate: None };
         self.commit_group(&mut [&mut time]).map(drop)
     }
@@ -35,12 +35,12 @@ impl StoreWriter {
     /// One step of the clock worker: persists the time and checks range deletes, each after its
     /// delay of one second.
     pub(crate) fn clock_step(&self) -> Step {
-        let alarm = PoisonOnPanic(self);
-        let step = match (self.time_step(), self.ranges_step()) {
+        let panic_guard = PoisonOnPanic(self);
+        let step = match (self.time_step(), self.range_delete_step()) {
             (Step::After(one), Step::After(other)) => Step::After(one.min(other)),
             (step, Step::Idle) | (_, step) => step,
         };
-        std::mem::forget(alarm);
+        std::mem::forget(panic_guard);
         step
     }
 
@@ -54,32 +54,32 @@ impl StoreWriter {
             return Step::After(wait_us);
         }
         self.clock.due_us.store(0, Ordering::SeqCst);
-        if self.check_turn().is_err() {
+        if self.check_may_wait().is_err() {
             return Step::Idle;
         }
         // On a full disk, expired values are only guaranteed to stay expired for this handle. The
         // next write tries again, when there may be room.
-        if let Err(error) = self.settle_time()
+        if let Err(error) = self.persist_time()
             && !self.poison.is_set()
             && !vfs::is_refusal(&error)
         {
-            self.background_failed(Failure::Refused(error));
+            self.background_failed(WriteFailure::Refused(error));
         }
         Step::Idle
     }
 
     /// Makes the time that reads have relied on durable, if it is not durable yet.
-    fn settle_time(&self) -> Result<()> {
-        let settled_ms = self.clock.settled_ms.load(Ordering::Acquire);
-        let is_settled = self.clock.relied_ms.load(Ordering::SeqCst) <= settled_ms;
+    fn persist_time(&self) -> Result<()> {
+        let durable_ms = self.clock.durable_ms.load(Ordering::Acquire);
+        let is_durable = self.clock.relied_ms.load(Ordering::SeqCst) <= durable_ms;
         // Leave an unreported background error to the next write, which also writes the time.
-        if is_settled || self.has_background_error() {
+        if is_durable || self.has_background_error() {
             return Ok(());
         }
         self.write_time()?;
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
         self.sync()?;
-        self.clock.settled_ms.fetch_max(written_ms, Ordering::AcqRel);
+        self.clock.durable_ms.fetch_max(written_ms, Ordering::AcqRel);
         Ok(())
     }
 
@@ -90,7 +90,7 @@ impl StoreWriter {
             worker.stop();
         }
         // Ignore errors, so that a full disk does not make closing fail here.
-        let _ = self.settle_time();
-        self.clock.settled_ms.store(u64::MAX, Ordering::Release);
+        let _ = self.persist_time();
+        self.clock.durable_ms.store(u64::MAX, Ordering::Release);
     }
 }

@@ -24,8 +24,8 @@ use parking_lot::Mutex;
 use super::queue::{Durability, Evaluate, Request};
 use super::writer::StoreWriter;
 use crate::engine::memtable::{Memtable, MemtableWriter};
-use crate::engine::read::clock::{ReadPoint, WithinTransaction};
-use crate::engine::read::get::{Found, get};
+use crate::engine::read::clock::{ReadPoint, TransactionScope};
+use crate::engine::read::get::{PinnedValue, get};
 use crate::engine::read::iter::Iter;
 use crate::engine::read::reader::StoreReader;
 use crate::engine::read::value::Value;
@@ -41,7 +41,7 @@ use crate::types::{SeqNo, ValueKind};
 
 /// After this many attempts, a transaction that still misses blocks reads from disk while other
 /// writers wait.
-const TURNS_MAX: u32 = 16;
+const ATTEMPTS_MAX: u32 = 16;
 
 /// The handle through which a transaction reads and writes; see [`crate::Db::transact`].
 ///
@@ -50,7 +50,7 @@ const TURNS_MAX: u32 = 16;
 pub struct Transaction {
     pub(crate) reader: Arc<StoreReader>,
     /// The superversion without the transaction's own writes.
-    below: Arc<SuperVersion>,
+    base: Arc<SuperVersion>,
     /// The last sequence number before the transaction's first write.
     before: SeqNo,
     now_ms: u64,
@@ -65,7 +65,7 @@ pub struct Transaction {
     newer: Option<OwnWrites>,
     /// Whether this is a dry run: the transaction runs outside the queue, and its writes are not
     /// committed.
-    pub(crate) is_rehearsal: bool,
+    pub(crate) is_dry_run: bool,
 }
 
 /// A savepoint in a transaction, to which [`Transaction::undo_to`] rolls back.
@@ -77,16 +77,16 @@ pub struct UndoMark {
 
 /// A part of a transaction's batch, held in a memtable on top of a superversion.
 struct OwnWrites {
-    view: Arc<SuperVersion>,
+    superversion: Arc<SuperVersion>,
     writer: MemtableWriter,
     end: BatchPlace,
 }
 
 impl OwnWrites {
     /// Creates an empty part that starts at the batch position `end`.
-    fn over(below: &Arc<SuperVersion>, end: BatchPlace) -> OwnWrites {
-        let mut view = Arc::clone(below);
-        OwnWrites { writer: on_top_of(&mut view), view, end }
+    fn over(base: &Arc<SuperVersion>, end: BatchPlace) -> OwnWrites {
+        let mut superversion = Arc::clone(base);
+        OwnWrites { writer: push_memtable(&mut superversion), superversion, end }
     }
 
     fn extend(&mut self, reader: &StoreReader, before: SeqNo, batch: &WriteBatch, to: BatchPlace) {
@@ -103,12 +103,12 @@ impl OwnWrites {
 impl Transaction {
     pub(crate) fn new(
         reader: &Arc<StoreReader>,
-        view: &Arc<SuperVersion>,
+        superversion: &Arc<SuperVersion>,
         at: ReadPoint,
     ) -> Transaction {
         Transaction {
             reader: Arc::clone(reader),
-            below: Arc::clone(view),
+            base: Arc::clone(superversion),
             before: at.seqno,
             now_ms: at.now_ms,
             batch: WriteBatch::new(),
@@ -116,7 +116,7 @@ impl Transaction {
             settled: BatchPlace::default(),
             older: None,
             newer: None,
-            is_rehearsal: false,
+            is_dry_run: false,
         }
     }
 
@@ -127,8 +127,8 @@ impl Transaction {
     /// transaction runs again once the value is in memory. Otherwise as [`crate::Db::get`].
     pub fn get(&mut self, key: impl Key) -> Result<Option<Value>> {
         let seqno = self.last_seqno();
-        let found = get(self.view(), &key.stored(), seqno, &mut Unwatched)?;
-        Ok(self.reader.unless_expired(found, self.now_ms)?.map(Found::into_value))
+        let found = get(self.superversion(), &key.stored(), seqno, &mut Unwatched)?;
+        Ok(self.reader.unless_expired(found, self.now_ms)?.map(PinnedValue::into_value))
     }
 
     /// Like [`Transaction::get`], but the transaction may continue without the value if a disk read
@@ -158,8 +158,8 @@ impl Transaction {
 
     fn iter_within(&mut self, bounds: KeyBounds) -> Iter {
         let at = ReadPoint { seqno: self.last_seqno(), now_ms: self.now_ms };
-        let view = Arc::clone(self.view());
-        Iter::of(&self.reader, view, at, bounds)
+        let superversion = Arc::clone(self.superversion());
+        Iter::of(&self.reader, superversion, at, bounds)
     }
 
     /// Stores a key-value pair.
@@ -236,7 +236,7 @@ impl Transaction {
             (self.older, self.marked) = (None, BatchPlace::default());
         }
         if mark.count < self.batch.end().count {
-            if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.view) > 1) {
+            if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.superversion) > 1) {
                 // An iterator is still using both memtables. It must not see new entries that reuse
                 // its sequence numbers.
                 self.older = None;
@@ -277,16 +277,16 @@ impl Transaction {
     }
 
     /// Returns a superversion that includes the transaction's writes so far.
-    fn view(&mut self) -> &Arc<SuperVersion> {
-        let (mut view, mut from) = (&self.below, BatchPlace::default());
+    fn superversion(&mut self) -> &Arc<SuperVersion> {
+        let (mut superversion, mut from) = (&self.base, BatchPlace::default());
         for (own, to) in [(&mut self.older, self.settled), (&mut self.newer, self.batch.end())] {
             if from != to {
-                let own = own.get_or_insert_with(|| OwnWrites::over(view, from));
+                let own = own.get_or_insert_with(|| OwnWrites::over(superversion, from));
                 own.extend(&self.reader, self.before, &self.batch, to);
-                (view, from) = (&own.view, to);
+                (superversion, from) = (&own.superversion, to);
             }
         }
-        view
+        superversion
     }
 }
 
@@ -297,9 +297,9 @@ impl std::fmt::Debug for Transaction {
 }
 
 /// Puts an empty memtable on top of a superversion, and returns its writer.
-fn on_top_of(view: &mut Arc<SuperVersion>) -> MemtableWriter {
+fn push_memtable(superversion: &mut Arc<SuperVersion>) -> MemtableWriter {
     let (memtable, writer) = Memtable::new();
-    *view = Arc::new(view.under(memtable));
+    *superversion = Arc::new(superversion.with_memtable(memtable));
     writer
 }
 
@@ -315,7 +315,7 @@ fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch
 /// directly follows the read point `before`.
 pub(super) fn evaluate_group(
     reader: &StoreReader,
-    mut view: Arc<SuperVersion>,
+    mut superversion: Arc<SuperVersion>,
     mut before: ReadPoint,
     group: &mut [&mut Request],
     spare: &mut Option<WriteBatch>,
@@ -325,11 +325,11 @@ pub(super) fn evaluate_group(
         group.iter().rposition(|request| request.evaluate.is_some()).map_or(0, |last| last + 1);
     for (index, request) in group[..count].iter_mut().enumerate() {
         if let Some(evaluate) = request.evaluate.take() {
-            request.batch = evaluate(&view, before, spare.take().unwrap_or_default());
+            request.batch = evaluate(&superversion, before, spare.take().unwrap_or_default());
         }
         // Only later transactions read these writes, so skip them from the last transaction on.
         if index + 1 < count && !request.batch.is_empty() {
-            let queued = queued.get_or_insert_with(|| on_top_of(&mut view));
+            let queued = queued.get_or_insert_with(|| push_memtable(&mut superversion));
             insert(reader, queued, before.seqno.plus(1), &request.batch);
         }
         before.seqno = before.seqno.plus(request.batch.len() as u64);
@@ -340,7 +340,7 @@ pub(super) fn evaluate_group(
 type Panic = Box<dyn Any + Send>;
 
 /// The outcome of one attempt to run a transaction.
-enum TurnEnd<T, E> {
+enum AttemptOutcome<T, E> {
     /// The transaction finished. Holds its result and the number of bytes that it wrote.
     Done(Result<Result<T, E>, Panic>, u64),
     /// The transaction needs these blocks first, and wrote nothing.
@@ -350,7 +350,7 @@ enum TurnEnd<T, E> {
 /// Receives the outcome of an attempt, together with the closure. The closure must not be dropped
 /// by the leader: it may hold the store's last handle, and the store cannot be closed during a
 /// commit.
-type TurnSlot<T, E, F> = Arc<Mutex<Option<(TurnEnd<T, E>, F)>>>;
+type OutcomeSlot<T, E, F> = Arc<Mutex<Option<(AttemptOutcome<T, E>, F)>>>;
 
 impl StoreWriter {
     /// Runs `work` in the commit queue and commits its writes; see [`crate::Db::transact`].
@@ -361,21 +361,21 @@ impl StoreWriter {
         E: From<Error> + Send + 'static,
     {
         self.poison.check()?;
-        for turn in 1.. {
-            let (request, slot) = self.request(durability, work, turn < TURNS_MAX);
-            self.line_up(request)?;
+        for attempt in 1.. {
+            let (request, slot) = self.request(durability, work, attempt < ATTEMPTS_MAX);
+            self.enqueue_write(request)?;
             let end = slot.lock().take();
             match end {
-                Some((TurnEnd::Done(done, size), _)) => {
+                Some((AttemptOutcome::Done(done, size), _)) => {
                     // A transaction is throttled by its size like any writer, but the size is known
                     // only now.
                     self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
                     return done.unwrap_or_else(|panic| resume_unwind(panic));
                 }
-                Some((TurnEnd::Missing(missing), again)) => {
+                Some((AttemptOutcome::Missing(missing), again)) => {
                     // A get needs one block. A transaction that keeps missing is scanning a range,
                     // so double the readahead with each attempt.
-                    self.fetch(&missing, 1 << (turn - 1))?;
+                    self.fetch(&missing, 1 << (attempt - 1))?;
                     work = again;
                 }
                 None => break,
@@ -402,8 +402,8 @@ impl StoreWriter {
             let (end, _work) = slot.lock().take().unzip();
             done(match (committed, end) {
                 (Err(error), _) => Err(error.into()),
-                (Ok(_), Some(TurnEnd::Done(Ok(result), _))) => result,
-                (Ok(_), Some(TurnEnd::Missing(..))) => Err(Error::NotInMemory.into()),
+                (Ok(_), Some(AttemptOutcome::Done(Ok(result), _))) => result,
+                (Ok(_), Some(AttemptOutcome::Missing(..))) => Err(Error::NotInMemory.into()),
                 (Ok(_), _) => {
                     Err(Error::InvalidArgument("the transaction panicked".to_owned()).into())
                 }
@@ -418,7 +418,7 @@ impl StoreWriter {
         durability: Durability,
         mut work: F,
         from_memory: bool,
-    ) -> (Request, TurnSlot<T, E, F>)
+    ) -> (Request, OutcomeSlot<T, E, F>)
     where
         F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
         T: Send + 'static,
@@ -428,12 +428,12 @@ impl StoreWriter {
         // this request.
         let (reader, slot) = (Arc::downgrade(&self.reader), Arc::new(Mutex::new(None)));
         let end = Arc::clone(&slot);
-        let evaluate: Evaluate = Box::new(move |view, before, batch| {
+        let evaluate: Evaluate = Box::new(move |superversion, before, batch| {
             let Some(reader) = reader.upgrade() else { return WriteBatch::new() };
-            let mut transaction = Transaction::new(&reader, view, before);
+            let mut transaction = Transaction::new(&reader, superversion, before);
             transaction.batch = batch;
             let mut run = || {
-                let _running = WithinTransaction::begin(&reader);
+                let _running = TransactionScope::begin(&reader);
                 catch_unwind(AssertUnwindSafe(|| {
                     let done = work(&mut transaction)?;
                     transaction.batch.check().map_err(Error::InvalidArgument)?;
@@ -447,17 +447,17 @@ impl StoreWriter {
             };
             if !missing.is_empty() {
                 // Discard the result, even if the closure succeeded.
-                *end.lock() = Some((TurnEnd::Missing(missing), work));
+                *end.lock() = Some((AttemptOutcome::Missing(missing), work));
                 return WriteBatch::new();
             }
             let writes = matches!(done, Ok(Ok(_)));
             let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
-            if let now_ms @ 1.. = WithinTransaction::relied_on_ms() {
+            if let now_ms @ 1.. = TransactionScope::relied_on_ms() {
                 // Write the time even if the transaction failed: its error may reveal the expiry to
                 // the caller.
-                transaction.reader.note_time(&mut batch, now_ms);
+                transaction.reader.add_time_to_batch(&mut batch, now_ms);
             }
-            *end.lock() = Some((TurnEnd::Done(done, batch.size_bytes() as u64), work));
+            *end.lock() = Some((AttemptOutcome::Done(done, batch.size_bytes() as u64), work));
             batch
         });
         (Request { batch: WriteBatch::new(), durability, evaluate: Some(evaluate) }, slot)
@@ -466,9 +466,10 @@ impl StoreWriter {
     /// Reads the missing parts into memory. For a missing data block, reads `count` consecutive
     /// blocks.
     fn fetch(&self, missing: &[MissingPart], count: usize) -> Result<()> {
-        let view = self.superversion.load_full();
+        let superversion = self.superversion.load_full();
         for missing in missing {
-            let Some(file) = view.version.tables().find(|it| it.meta.id == missing.table) else {
+            let Some(file) = superversion.version.tables().find(|it| it.meta.id == missing.table)
+            else {
                 continue;
             };
             file.table()?.fetch(missing.part, count)?;

@@ -17,7 +17,9 @@ use parking_lot::Mutex;
 
 use super::manifest::Manifest;
 use crate::engine::counters::HandleCounters;
-use crate::engine::tree::files::{FIRST_FRAME, Failure, Files, TAIL_ROOM, check_in_place};
+use crate::engine::tree::files::{
+    FIRST_FRAME, FileManager, TAIL_ROOM, WriteFailure, check_in_place,
+};
 use crate::error::Result;
 use crate::format::edit::{Edit, LogMeta, Reason};
 use crate::format::frame::{self, ClosePayload, EndPayload, FrameKind, MarkPayload, TimePayload};
@@ -31,7 +33,7 @@ const BYTES_PER_SYNC: u64 = 64 << 10;
 
 /// After this many bytes of unsynced records, check that the WAL file has not been removed or
 /// replaced.
-const LOOK_BYTES: u64 = 64 << 10;
+const IN_PLACE_CHECK_BYTES: u64 = 64 << 10;
 
 /// With more dirty bytes than this, write back before a sync that blocks writers.
 const WRITE_BACK_SIZE: u64 = 1 << 20;
@@ -41,22 +43,22 @@ const WRITE_BACK_SIZE: u64 = 1 << 20;
 const ZEROS_STEP_MAX: u64 = 1 << 20;
 
 /// The assumed maximum lag of [`crate::runtime::Runtime::rough_ms`] behind the exact clock.
-const ROUGH_MS: u64 = 50;
+const ROUGH_CLOCK_LAG_MS: u64 = 50;
 
 /// The size of a time mark in the WAL.
-pub(crate) const TIME_SIZE: u64 = frame::frame_size(16) as u64;
+pub(crate) const TIME_MARK_SIZE: u64 = frame::frame_size(16) as u64;
 
 #[derive(Debug)]
 pub(crate) struct Wal {
-    files: Arc<Files>,
+    files: Arc<FileManager>,
     counters: Arc<HandleCounters>,
     meta: LogMeta,
     file: Arc<dyn File>,
     writer: Writer,
     synced_upto: u64,
     /// The WAL's end offset at the last `check_in_place`. `checked_frame` was its last frame then.
-    seen_upto: u64,
-    seen: Option<WrittenFrame>,
+    checked_upto: u64,
+    checked_frame: Option<WrittenFrame>,
     /// The number of syncs of this WAL, which decides whether zero-filling pays off.
     syncs: u64,
     /// The WAL's end offset at its last sync, and the sync's duration in microseconds; `None` once
@@ -68,7 +70,7 @@ pub(crate) struct Wal {
     /// WAL.
     next: Option<(LogMeta, Arc<dyn File>)>,
     /// The time in this WAL's last time mark.
-    timed_ms: Option<u64>,
+    last_time_mark_ms: Option<u64>,
     /// Whether frames were written since the WAL was opened.
     touched: bool,
     /// Whether an acknowledged write may not be on stable storage.
@@ -77,13 +79,13 @@ pub(crate) struct Wal {
 
 /// The state of an existing WAL, from which writing resumes.
 #[derive(Debug, Default)]
-pub(crate) struct Resumed {
+pub(crate) struct ResumeState {
     /// Where the next frame goes.
     pub(crate) end: u64,
     /// The offset up to which the WAL is synced, according to its frames.
     pub(crate) synced_upto: u64,
     /// The time in the WAL's last time mark.
-    pub(crate) timed_ms: Option<u64>,
+    pub(crate) last_time_mark_ms: Option<u64>,
     /// Whether this WAL or an older WAL has records that no promise covers.
     pub(crate) dirty: bool,
     /// Older WALs whose bytes may not be on stable storage, oldest first.
@@ -93,20 +95,20 @@ pub(crate) struct Resumed {
 impl Wal {
     /// Starts writing in a newly created WAL file.
     pub(crate) fn fresh(
-        files: &Arc<Files>,
+        files: &Arc<FileManager>,
         counters: &Arc<HandleCounters>,
         (meta, file): (LogMeta, Arc<dyn File>),
     ) -> Wal {
-        let at = Resumed { end: FIRST_FRAME, ..Resumed::default() };
+        let at = ResumeState { end: FIRST_FRAME, ..ResumeState::default() };
         Wal::resume(files, counters, (meta, file), at)
     }
 
     /// Continues writing in an existing WAL file.
     pub(crate) fn resume(
-        files: &Arc<Files>,
+        files: &Arc<FileManager>,
         counters: &Arc<HandleCounters>,
         (meta, file): (LogMeta, Arc<dyn File>),
-        at: Resumed,
+        at: ResumeState,
     ) -> Wal {
         if at.synced_upto > 0 {
             *files.promises.log.lock() = Some((meta.number, at.synced_upto));
@@ -118,15 +120,15 @@ impl Wal {
             meta,
             file,
             synced_upto: at.synced_upto,
-            seen_upto: at.end,
-            seen: None,
+            checked_upto: at.end,
+            checked_frame: None,
             // A WAL that was synced before is assumed to be synced often: most likely a series of
             // short-lived processes uses it.
             syncs: if at.synced_upto > 0 { at.end / BYTES_PER_SYNC + 1 } else { 0 },
             last_sync: None,
             unsynced: at.unsynced,
             next: None,
-            timed_ms: at.timed_ms,
+            last_time_mark_ms: at.last_time_mark_ms,
             touched: false,
             dirty: at.dirty,
         }
@@ -156,7 +158,11 @@ impl Wal {
     }
 
     /// Makes room for `size` bytes of records.
-    pub(super) fn reserve(&mut self, size: u64, manifest: &Mutex<Manifest>) -> Result<(), Failure> {
+    pub(super) fn reserve(
+        &mut self,
+        size: u64,
+        manifest: &Mutex<Manifest>,
+    ) -> Result<(), WriteFailure> {
         if self.has_room_for(size) {
             return Ok(());
         }
@@ -166,21 +172,21 @@ impl Wal {
             Fill::Zeros => self.meta.size.min(ZEROS_STEP_MAX),
             Fill::Reserve => 3 * self.meta.size,
         };
-        let wanted = needed.max(self.meta.size + step).next_multiple_of(4096);
-        let grown = match self.file.allocate(wanted, fill) {
-            Ok(()) => wanted,
+        let target_size = needed.max(self.meta.size + step).next_multiple_of(4096);
+        let grown = match self.file.allocate(target_size, fill) {
+            Ok(()) => target_size,
             // The disk is nearly full, but the space that this write needs may still be available.
             Err(error) if vfs::is_refusal(&error) => {
                 let least = needed.next_multiple_of(4096);
-                self.file.allocate(least, fill).map_err(Failure::Refused)?;
+                self.file.allocate(least, fill).map_err(WriteFailure::Refused)?;
                 least
             }
-            Err(error) => return Err(Failure::Refused(error)),
+            Err(error) => return Err(WriteFailure::Refused(error)),
         };
         // Rule 3: the manifest relies on the file size, so the size must be durable first.
         if let Err(error) = self.file.sync() {
             self.revoke_close();
-            return Err(Failure::Poison(error));
+            return Err(WriteFailure::Poison(error));
         }
         let edit = Edit {
             reason: Reason::Grow,
@@ -205,12 +211,12 @@ impl Wal {
     #[inline]
     pub(super) fn time_due(&self) -> Option<u64> {
         let is_marked = |now_ms: u64, margin_ms: u64| {
-            self.timed_ms
+            self.last_time_mark_ms
                 .is_some_and(|at| now_ms.wrapping_add(margin_ms).wrapping_sub(at) < MARK_MS)
         };
         // Check the coarse clock first. The exact clock would slow a buffered write by several
         // percent.
-        if is_marked(self.files.runtime.rough_ms(), ROUGH_MS) {
+        if is_marked(self.files.runtime.rough_ms(), ROUGH_CLOCK_LAG_MS) {
             return None;
         }
         Some(self.files.runtime.now_ms()).filter(|now_ms| !is_marked(*now_ms, 0))
@@ -218,16 +224,16 @@ impl Wal {
 
     /// Adds a time mark, unless the last time mark has the same time.
     pub(crate) fn push_time(&mut self, time: TimePayload) {
-        if self.timed_ms.replace(time.time_ms) != Some(time.time_ms) {
+        if self.last_time_mark_ms.replace(time.time_ms) != Some(time.time_ms) {
             self.writer.push(FrameKind::Time, self.synced_upto, &[&time.encode()]);
         }
     }
 
     /// Buffers a batch's record for the next [`Wal::write`]. A batch of at least `zero_copy_size`
     /// bytes is not copied.
-    pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8], apart: usize) {
+    pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8], zero_copy_size: usize) {
         let payload: [&[u8]; 2] = [&first.0.to_le_bytes(), batch];
-        self.writer.push_but(FrameKind::Batch, self.synced_upto, &payload, apart);
+        self.writer.push_but(FrameKind::Batch, self.synced_upto, &payload, zero_copy_size);
     }
 
     /// Returns the size of the WAL record for a batch of `size` encoded bytes.
@@ -236,7 +242,7 @@ impl Wal {
     }
 
     /// The files with so much unsynced data that it should be written back before a sync.
-    pub(crate) fn behind(&self) -> Vec<Arc<dyn File>> {
+    pub(crate) fn files_to_write_back(&self) -> Vec<Arc<dyn File>> {
         let size = self.writer.end() - self.synced_upto;
         if !self.dirty || size < WRITE_BACK_SIZE && self.unsynced.is_empty() {
             return Vec::new();
@@ -247,36 +253,40 @@ impl Wal {
 
     /// Passes all buffered frames to the kernel in one write, with a sync mark if one is due.
     /// `uncopied` holds the batches that `push_batch` did not copy.
-    pub(crate) fn write(&mut self, apart: &[&[u8]]) -> Result<()> {
+    pub(crate) fn write(&mut self, uncopied: &[&[u8]]) -> Result<()> {
         // Load first: a swap on every write would cost more.
         let due = &self.files.promises.mark_due;
         if due.load(Ordering::Relaxed) && due.swap(false, Ordering::AcqRel) {
             self.push_mark();
         }
-        self.write_pushed(apart)?;
+        self.write_pushed(uncopied)?;
         self.dirty = true;
         Ok(())
     }
 
-    fn write_pushed(&mut self, apart: &[&[u8]]) -> Result<()> {
+    fn write_pushed(&mut self, uncopied: &[&[u8]]) -> Result<()> {
         let size = self.writer.pending_size() as u64;
-        if let Err(error) = self.writer.write_with(apart) {
+        if let Err(error) = self.writer.write_with(uncopied) {
             // The failed write may have contained a sync mark or a time mark, so make both due
             // again.
             self.files.promises.mark_due.store(true, Ordering::Release);
-            self.timed_ms = None;
+            self.last_time_mark_ms = None;
             return Err(error);
         }
         self.touched = true;
         self.counters.wal_bytes.add(size);
-        if self.writer.end() - self.seen_upto > LOOK_BYTES { self.check_in_place() } else { Ok(()) }
+        if self.writer.end() - self.checked_upto > IN_PLACE_CHECK_BYTES {
+            self.check_in_place()
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks that the WAL file has not been removed or replaced. A write must not be acknowledged
     /// if the next open would not find its file.
     fn check_in_place(&mut self) -> Result<()> {
-        self.seen_upto = self.writer.end();
-        let before = std::mem::replace(&mut self.seen, self.writer.trace());
+        self.checked_upto = self.writer.end();
+        let before = std::mem::replace(&mut self.checked_frame, self.writer.trace());
         check_in_place(&*self.file, before)
     }
 
@@ -293,7 +303,7 @@ impl Wal {
             return Err(error);
         }
         // Rule 2: a promise is true when it is made, and it includes the last record.
-        self.promise();
+        self.record_synced();
         self.mark()
     }
 
@@ -324,7 +334,7 @@ impl Wal {
     }
 
     /// Records that everything written so far, in this WAL and in the older WALs, is durable.
-    pub(crate) fn promise(&mut self) {
+    pub(crate) fn record_synced(&mut self) {
         self.dirty = false;
         self.synced_upto = self.writer.end();
         *self.files.promises.log.lock() = Some((self.meta.number, self.synced_upto));
@@ -367,22 +377,22 @@ impl Wal {
         &mut self,
         manifest: &Mutex<Manifest>,
         expected: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), WriteFailure> {
         let (meta, file) = match self.next.take() {
             Some(next) => next,
             None => self.create_next(manifest, expected)?,
         };
         if let Err(error) = self.end() {
             self.next = Some((meta, file));
-            return Err(Failure::of_append(error));
+            return Err(WriteFailure::of_append(error));
         }
         self.unsynced.push((self.meta.number, Arc::clone(&self.file)));
         self.writer = Writer::new(Arc::clone(&file), meta.id, FIRST_FRAME);
         (self.meta, self.file) = (meta, file);
-        (self.synced_upto, self.syncs, self.timed_ms) = (0, 0, None);
-        (self.seen_upto, self.seen) = (FIRST_FRAME, None);
+        (self.synced_upto, self.syncs, self.last_time_mark_ms) = (0, 0, None);
+        (self.checked_upto, self.checked_frame) = (FIRST_FRAME, None);
         *self.files.promises.log.lock() = None;
-        self.mark().map_err(Failure::Poison)
+        self.mark().map_err(WriteFailure::Poison)
     }
 
     /// Creates the next WAL, and adds it to the manifest.
@@ -390,11 +400,11 @@ impl Wal {
         &self,
         manifest: &Mutex<Manifest>,
         expected: u64,
-    ) -> Result<(LogMeta, Arc<dyn File>), Failure> {
-        manifest.lock().mend()?;
+    ) -> Result<(LogMeta, Arc<dyn File>), WriteFailure> {
+        manifest.lock().roll_over_after_failure()?;
         let fill = self.fill();
         let expected = if fill == Fill::Reserve { expected } else { 0 };
-        let next = self.files.create_log(fill, 0, expected).map_err(Failure::Refused)?;
+        let next = self.files.create_log(fill, 0, expected).map_err(WriteFailure::Refused)?;
         let edit = Edit { reason: Reason::Rotate, logs_added: vec![next.0], ..Edit::default() };
         // If the append fails, keep the new file: the edit may be durable anyway.
         manifest.lock().append(edit)?;

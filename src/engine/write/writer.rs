@@ -12,17 +12,17 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-use super::bell::Bell;
+use super::bell::WriteNotifier;
 use super::manifest::{Manifest, contradiction};
 use super::queue::CommitQueue;
-use super::space::NewRanges;
+use super::space::RangeDeleteCheck;
 use super::throttle::Throttle;
 use super::wal::Wal;
 use crate::engine::compaction::state::Compactions;
 use crate::engine::memtable::MemtableWriter;
 use crate::engine::read::reader::StoreReader;
-use crate::engine::tree::files::Failure;
-use crate::engine::tree::old_logs::OldLogs;
+use crate::engine::tree::files::WriteFailure;
+use crate::engine::tree::old_logs::RetainedWals;
 use crate::engine::tree::superversion::{Immutable, SuperVersion};
 use crate::engine::tree::version::Version;
 use crate::error::{Error, Result};
@@ -36,7 +36,7 @@ use crate::types::{FileNumber, SeqNo};
 pub(crate) struct StoreWriter {
     pub(crate) queue: CommitQueue,
     /// The write lock, held by the current writer.
-    pub(crate) writing: Mutex<Writing>,
+    pub(crate) write_state: Mutex<WriteState>,
     /// Held while the next version is built, until it is published.
     pub(super) installing: Mutex<()>,
     pub(crate) manifest: Mutex<Manifest>,
@@ -46,14 +46,14 @@ pub(crate) struct StoreWriter {
     /// Consecutive failed flushes.
     pub(super) failed_flushes: AtomicU32,
     /// Whether the last flush found the WAL busy, and could not write its sync mark.
-    pub(super) owes_mark: AtomicBool,
+    pub(super) has_pending_mark: AtomicBool,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
-    pub(crate) old_logs: OldLogs,
+    pub(crate) old_logs: RetainedWals,
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
     pub(crate) compactions: Compactions,
     pub(crate) throttle: Throttle,
-    pub(super) new_ranges: NewRanges,
-    pub(crate) bell: Arc<Bell>,
+    pub(super) range_delete_check: RangeDeleteCheck,
+    pub(crate) notifier: Arc<WriteNotifier>,
     pub(super) next_job: AtomicU64,
     /// Declared last, so that the store stays locked until the files above are closed.
     pub(crate) reader: Arc<StoreReader>,
@@ -69,7 +69,7 @@ impl Deref for StoreWriter {
 }
 
 /// The live WAL and the active memtable, guarded by the write lock.
-pub(crate) struct Writing {
+pub(crate) struct WriteState {
     pub(crate) wal: Wal,
     pub(crate) memtable: MemtableWriter,
     /// The WALs that hold the memtable's writes, oldest first. The last is the live WAL.
@@ -142,25 +142,29 @@ pub(super) fn retry_us(failures: u32) -> u64 {
 }
 
 impl StoreWriter {
-    pub(crate) fn new(reader: StoreReader, manifest: Manifest, writing: Writing) -> StoreWriter {
+    pub(crate) fn new(
+        reader: StoreReader,
+        manifest: Manifest,
+        write_state: WriteState,
+    ) -> StoreWriter {
         let (edits, options) = (manifest.state().edits, &reader.options);
-        let bell = Arc::new(Bell::new(&reader.visible));
+        let notifier = Arc::new(WriteNotifier::new(&reader.visible));
         StoreWriter {
             queue: CommitQueue::default(),
-            writing: Mutex::new(writing),
+            write_state: Mutex::new(write_state),
             installing: Mutex::new(()),
             manifest: Mutex::new(manifest),
             poison: Poison::default(),
             background_error: Mutex::new(None),
             failed_flushes: AtomicU32::new(0),
-            owes_mark: AtomicBool::new(false),
+            has_pending_mark: AtomicBool::new(false),
             flusher: OnceLock::new(),
-            old_logs: OldLogs::new(options.old_logs_size.unwrap_or(options.memtable_size)),
+            old_logs: RetainedWals::new(options.old_logs_size.unwrap_or(options.memtable_size)),
             compactor: OnceLock::new(),
             compactions: Compactions::default(),
             throttle: Throttle::default(),
-            new_ranges: NewRanges::default(),
-            bell,
+            range_delete_check: RangeDeleteCheck::default(),
+            notifier,
             // Every job appends an edit, so the number of edits is above all job ids so far.
             next_job: AtomicU64::new(edits.saturating_add(1)),
             reader: Arc::new(reader),
@@ -196,7 +200,7 @@ impl StoreWriter {
         edit: Edit,
         count: impl FnOnce(&mut edit::Counters),
         without: Option<&Arc<Immutable>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), WriteFailure> {
         let installing = self.installing.lock();
         // Build the version before locking the manifest. With many range tombstones this is slow,
         // and a writer that grows the WAL needs the manifest.
@@ -206,9 +210,9 @@ impl StoreWriter {
         count(&mut counters);
         manifest.append(Edit { counters: Some(counters), ..edit })?;
         self.check_version(&manifest, &version)?;
-        self.replace_view(|view| SuperVersion {
-            memtable: Arc::clone(&view.memtable),
-            immutables: (view.immutables.iter())
+        self.replace_superversion(|superversion| SuperVersion {
+            memtable: Arc::clone(&superversion.memtable),
+            immutables: (superversion.immutables.iter())
                 .filter(|other| !without.is_some_and(|flushed| Arc::ptr_eq(other, flushed)))
                 .cloned()
                 .collect(),
@@ -223,9 +227,9 @@ impl StoreWriter {
     }
 
     /// Builds the version that results from an edit. The caller must hold `installing`.
-    pub(super) fn version_after(&self, edit: &Edit) -> Result<Arc<Version>, Failure> {
-        let version = self.superversion.load().version.after(edit, &self.tables);
-        let version = version.map_err(Failure::Poison)?;
+    pub(super) fn version_after(&self, edit: &Edit) -> Result<Arc<Version>, WriteFailure> {
+        let version = self.superversion.load().version.apply(edit, &self.tables);
+        let version = version.map_err(WriteFailure::Poison)?;
         // Build the range tombstone index now, so that no reader has to wait for it.
         version.ranges();
         Ok(Arc::new(version))
@@ -236,33 +240,35 @@ impl StoreWriter {
         &self,
         manifest: &Manifest,
         version: &Version,
-    ) -> Result<(), Failure> {
-        let (there, named) = (version.tables().count(), manifest.state().tree.count());
-        if there == named {
+    ) -> Result<(), WriteFailure> {
+        let (actual, expected) = (version.tables().count(), manifest.state().tree.count());
+        if actual == expected {
             return Ok(());
         }
-        let reason = format!("it has {there} tables, the manifest {named}");
-        Err(Failure::Poison(contradiction(&self.files, &reason)))
+        let reason = format!("it has {actual} tables, the manifest {expected}");
+        Err(WriteFailure::Poison(contradiction(&self.files, &reason)))
     }
 
     /// Writes a sync mark for the last edit to the WAL. If a writer is active, or the WAL has no
     /// room left for marks, leaves the mark to the next write: a full disk must not make a cleanup
     /// fail.
-    pub(super) fn leave_mark(&self) -> Result<(), Failure> {
-        match self.writing.try_lock() {
-            Some(mut writing) if !self.poison.has_failed() && writing.wal.has_room_to_mark() => {
-                writing.wal.mark().map_err(Failure::Poison)
+    pub(super) fn try_write_mark(&self) -> Result<(), WriteFailure> {
+        match self.write_state.try_lock() {
+            Some(mut write_state)
+                if !self.poison.has_failed() && write_state.wal.has_room_to_mark() =>
+            {
+                write_state.wal.mark().map_err(WriteFailure::Poison)
             }
             _ => Ok(()),
         }
     }
 
     /// Turns a failure into the caller's error, and poisons the store if the outcome is unknown.
-    pub(super) fn refused_or_poisoned<T>(&self, result: Result<T, Failure>) -> Result<T> {
+    pub(super) fn handle_failure<T>(&self, result: Result<T, WriteFailure>) -> Result<T> {
         match result {
             Ok(done) => Ok(done),
-            Err(Failure::Refused(error)) => Err(error),
-            Err(Failure::Poison(error)) => {
+            Err(WriteFailure::Refused(error)) => Err(error),
+            Err(WriteFailure::Poison(error)) => {
                 // Rule 6: an unknown outcome stays unknown, so writing stops.
                 self.poison.set(&error);
                 Err(error)
@@ -273,18 +279,22 @@ impl StoreWriter {
     /// Runs `step`. On a full disk, deletes the retained WALs and retries. Poisons the store if the
     /// outcome is unknown.
     #[inline]
-    pub(super) fn with_space<T>(&self, mut step: impl FnMut() -> Result<T, Failure>) -> Result<T> {
+    pub(super) fn retry_on_full_disk<T>(
+        &self,
+        mut step: impl FnMut() -> Result<T, WriteFailure>,
+    ) -> Result<T> {
         loop {
             match step() {
-                Err(Failure::Refused(error)) if self.old_logs.give_way(&self.files, &error) => {}
-                result => return self.refused_or_poisoned(result),
+                Err(WriteFailure::Refused(error))
+                    if self.old_logs.free_on_full_disk(&self.files, &error) => {}
+                result => return self.handle_failure(result),
             }
         }
     }
 
     /// Returns the result of a WAL sync or write, and poisons the store if it failed.
-    pub(crate) fn synced(&self, result: Result<()>) -> Result<()> {
-        self.refused_or_poisoned(result.map_err(Failure::Poison))
+    pub(crate) fn poison_on_error(&self, result: Result<()>) -> Result<()> {
+        self.handle_failure(result.map_err(WriteFailure::Poison))
     }
 
     pub(super) fn has_background_error(&self) -> bool {

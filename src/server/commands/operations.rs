@@ -339,12 +339,14 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if server.is_compacting.swap(true, Ordering::AcqRel) {
         return refuse("BUSY another COMPACT is running");
     }
-    let before = server.db.stats().merge_figures();
+    let before = server.db.stats().compaction_counters();
     let compacted = server.db.compact((from, to));
     server.is_compacting.store(false, Ordering::Release);
     compacted.map_err(|error| Refusal::Error(format!("IOERR {error}").into()))?;
     call.reply.map(before.len());
-    for ((name, after), (_, before)) in server.db.stats().merge_figures().into_iter().zip(before) {
+    for ((name, after), (_, before)) in
+        server.db.stats().compaction_counters().into_iter().zip(before)
+    {
         call.reply.bulk(name).count((after - before) as usize);
     }
     Ok(())

@@ -38,7 +38,7 @@ pub(in crate::cli::commands) fn compact(
     let (after, stats) = (lsm::total(&db.tables()), db.stats());
     session::close(db, false)?;
     shutdown.check()?;
-    print(&before, &after, flushed, stats.merge_figures().map(|(_, figure)| figure), out)?;
+    print(&before, &after, flushed, stats.compaction_counters().map(|(_, figure)| figure), out)?;
     Ok(Status::Done)
 }
 

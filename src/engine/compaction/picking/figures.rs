@@ -26,35 +26,35 @@ fn simulate(row: &Row) -> (Simulator, f64) {
     let simulator = Simulator::new(row.strategy, row.load.clone(), row.idle);
     let mut simulator = if row.filled { simulator.filled() } else { simulator };
     simulator.write(row.bytes);
-    let before = simulator.figures.amplification();
-    let speed = simulator.figures.user / 116.0 / simulator.figures.seconds / 1e3;
+    let before = simulator.metrics.amplification();
+    let speed = simulator.metrics.user / 116.0 / simulator.metrics.seconds / 1e3;
     simulator.settle();
-    let figures = &simulator.figures;
+    let metrics = &simulator.metrics;
     println!(
         "{:34} {:5.2} {:5.2} {:5.2} {:6.2} {:6.2} {:4} {:4} {:4} {:4} {:5} {:5} {:6.0} {:6.0} {:6.0} {:?}",
         row.name,
         before,
-        figures.amplification(),
-        figures.merged_raw / figures.user,
+        metrics.amplification(),
+        metrics.merged_raw / metrics.user,
         simulator.space(),
-        figures.space_max,
-        figures.runs_at(0.5),
-        figures.runs_at(0.95),
-        figures.runs_at(1.0),
+        metrics.space_max,
+        metrics.runs_at(0.5),
+        metrics.runs_at(0.95),
+        metrics.runs_at(1.0),
         simulator.runs(),
-        figures.jobs,
-        figures.moves,
-        figures.job_sum / 1e6 / figures.jobs.max(1) as f64,
-        figures.job_max / 1e6,
+        metrics.jobs,
+        metrics.moves,
+        metrics.job_sum / 1e6 / metrics.jobs.max(1) as f64,
+        metrics.job_max / 1e6,
         speed,
         simulator.sizes().map(|size| size / 1_000_000),
     );
-    for (cause, (n, above, below, written)) in &figures.causes {
+    for (cause, (n, above, below, written)) in &metrics.causes {
         println!(
             "      {cause:24} {n:5} jobs above/user {:5.2} below/user {:5.2} written/user {:5.2} gain {:5.2}",
-            above / figures.user,
-            below / figures.user,
-            written / figures.user,
+            above / metrics.user,
+            below / metrics.user,
+            written / metrics.user,
             above / below
         );
     }
@@ -63,7 +63,7 @@ fn simulate(row: &Row) -> (Simulator, f64) {
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn simulated_trees_stay_within_their_figures() {
+fn simulated_workloads_follow_the_rules_and_terminate() {
     println!(
         "name                                 WA  settled  raw space  peak  runs p95 max end  jobs moves MB/job max k/s"
     );

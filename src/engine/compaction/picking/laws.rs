@@ -4,8 +4,8 @@
 use proptest::prelude::*;
 
 use super::super::pick::Pick;
-use super::super::range::Wanted;
-use super::super::{Action, Job, Limits, Strategy as Keeps, TreeShape, pick};
+use super::super::range::ManualTarget;
+use super::super::{Action, Job, PickerInputs, Strategy as Keeps, TreeShape, pick};
 use super::model::{Tree, UNIT};
 use super::rules;
 use crate::support::by_tier;
@@ -68,15 +68,15 @@ fn potential(shape: &TreeShape<'_>) -> (u64, usize, usize) {
 
 struct History {
     tree: Tree,
-    keeps: Keeps,
+    strategy: Keeps,
     snapshot: Option<SeqNo>,
     running: Option<Job>,
     idle: bool,
 }
 
 impl History {
-    fn limits(&self) -> Limits {
-        Limits {
+    fn limits(&self) -> PickerInputs {
+        PickerInputs {
             memtable_size: 16 * UNIT,
             table_size: 8 * UNIT,
             oldest_snapshot: self.snapshot.unwrap_or(SeqNo::MAX),
@@ -85,24 +85,24 @@ impl History {
         }
     }
 
-    fn next(&self, wanted: Option<(u8, u8, SeqNo)>) -> Option<Job> {
+    fn next(&self, target: Option<(u8, u8, SeqNo)>) -> Option<Job> {
         self.tree.with_shape(|shape| {
-            let (limits, known) = (self.limits(), self.tree.known());
-            let next = match wanted {
-                None => pick::pick(self.keeps, shape, &limits)
+            let (limits, estimates) = (self.limits(), self.tree.garbage_estimates());
+            let next = match target {
+                None => pick::pick(self.strategy, shape, &limits)
                     .map(Pick::Job)
-                    .or_else(|| pick::pick_rest(self.keeps, shape, &limits, &known)),
+                    .or_else(|| pick::pick_optional(self.strategy, shape, &limits, &estimates)),
                 Some((from, to, upto)) => {
-                    let wanted = Wanted { from: Some(&[from]), to: Some(&[to]), upto };
-                    pick::pick_range(shape, &limits, &known, wanted)
+                    let target = ManualTarget { from: Some(&[from]), to: Some(&[to]), upto };
+                    pick::pick_range(shape, &limits, &estimates, target)
                 }
             };
             let job = next.map(|next| match next {
                 Pick::Job(job) => job,
-                Pick::LookInto(tables) => panic!("{tables:?} are known"),
+                Pick::EstimateGarbage(tables) => panic!("{tables:?} are known"),
             });
             if let Some(job) = &job {
-                assert_eq!(rules::breach(shape, job), None, "{job:?}");
+                assert_eq!(rules::violation(shape, job), None, "{job:?}");
             }
             job
         })
@@ -119,7 +119,7 @@ impl History {
 
     fn check(&self) {
         self.tree.check_order();
-        let loses = matches!(self.keeps, Keeps::Fifo { .. });
+        let loses = matches!(self.strategy, Keeps::Fifo { .. });
         for at in self.snapshot.into_iter().chain([SeqNo::MAX]) {
             for key in 0..=u8::MAX {
                 let (found, written) = (self.tree.read(key, at), self.tree.written(key, at));
@@ -135,9 +135,9 @@ impl History {
         }
     }
 
-    fn settle(&mut self, wanted: Option<(u8, u8, SeqNo)>) {
+    fn settle(&mut self, target: Option<(u8, u8, SeqNo)>) {
         self.finish();
-        while let Some(job) = self.next(wanted) {
+        while let Some(job) = self.next(target) {
             self.perform(&job);
         }
     }
@@ -154,12 +154,12 @@ impl History {
             }
             Event::Reopen(keeps) => {
                 self.finish();
-                self.keeps = *keeps;
+                self.strategy = *keeps;
             }
             Event::Range(from, to) => {
-                let wanted = (*from, *to, self.tree.last_seqno());
-                self.settle(Some(wanted));
-                self.assert_compact(wanted);
+                let target = (*from, *to, self.tree.last_seqno());
+                self.settle(Some(target));
+                self.assert_compact(target);
             }
             // A running compaction respects only the snapshots taken before it started.
             Event::Snapshot(take) => {
@@ -173,7 +173,7 @@ impl History {
     /// Checks that all data in the range, up to the sequence number, is in the bottom level.
     /// Tombstones and shadowed versions may remain only if a snapshot may need them.
     fn assert_compact(&self, (from, to, upto): (u8, u8, SeqNo)) {
-        let known = self.tree.known();
+        let estimates = self.tree.garbage_estimates();
         self.tree.with_shape(|shape| {
             for (level, table) in shape
                 .levels
@@ -186,7 +186,7 @@ impl History {
                     assert_eq!(level, 6, "{} is not in the bottom", table.number);
                     let free = self.snapshot.is_none_or(|snapshot| table.max_seqno <= snapshot);
                     assert!(table.tombstones == 0 || !free, "{} has tombstones", table.number);
-                    let older = known[&table.number].older;
+                    let older = estimates[&table.number].shadowed;
                     assert!(older == 0 || !free, "{} has older versions", table.number);
                 }
             }
@@ -201,13 +201,13 @@ proptest! {
     /// order. Every job must follow the rules and make progress, and picking must terminate. Each
     /// key must read as written, both at the snapshot and at the latest state.
     #[test]
-    fn whatever_is_picked_reads_stay_right(
+    fn reads_stay_correct_under_any_compaction_history(
         first in strategy(),
         idle in any::<bool>(),
         events in prop::collection::vec(event(), 1..120),
     ) {
         let tree = Tree::default();
-        let mut history = History { tree, keeps: first, snapshot: None, running: None, idle };
+        let mut history = History { tree, strategy: first, snapshot: None, running: None, idle };
         events.iter().for_each(|event| history.step(event));
         history.idle = true;
         history.settle(None);
@@ -220,17 +220,17 @@ proptest! {
     /// Switches to FIFO from another strategy. Each key must then have its last written value or be
     /// absent, and never have an older value. The size limit must hold.
     #[test]
-    fn what_expires_never_brings_back_what_it_hid(
+    fn fifo_never_resurrects_an_older_version(
         events in prop::collection::vec(event(), 1..80),
         size_max in 1..40u64,
     ) {
         let tree = Tree::default();
         let mut history =
-            History { tree, keeps: Keeps::Hybrid, snapshot: None, running: None, idle: true };
+            History { tree, strategy: Keeps::Hybrid, snapshot: None, running: None, idle: true };
         let wanted = |event: &&Event| !matches!(event, Event::Reopen(_) | Event::Snapshot(_));
         events.iter().filter(wanted).for_each(|event| history.step(event));
         history.finish();
-        history.keeps = Keeps::Fifo { size_max: size_max * UNIT };
+        history.strategy = Keeps::Fifo { size_max: size_max * UNIT };
         while let Some(job) = history.next(None) {
             prop_assert_eq!(job.action, Action::Drop);
             history.perform(&job);

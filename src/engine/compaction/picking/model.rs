@@ -1,7 +1,7 @@
 //! A model of the tree whose SSTables are lists of entries. It also records every write, to check
 //! reads against.
 
-use super::super::waste::{KnownWaste, TableWaste};
+use super::super::waste::{GarbageEstimates, TableGarbage};
 use super::super::{Action, Job, TreeShape};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, TableMeta};
@@ -11,9 +11,9 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, ValueKind};
 pub(super) const UNIT: u64 = 100;
 /// The number of real entries that one model entry represents. The pickers ignore small numbers of
 /// tombstones.
-const EACH: u64 = 1000;
+const ENTRY_SCALE: u64 = 1000;
 /// The number of entries in an output SSTable.
-const TABLE: usize = 8;
+const TABLE_ENTRIES: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
@@ -82,13 +82,13 @@ impl Tree {
     }
 
     /// Returns the estimates that a garbage scan of every SSTable would produce.
-    pub(super) fn known(&self) -> KnownWaste {
-        let waste = |table: &Table| {
+    pub(super) fn garbage_estimates(&self) -> GarbageEstimates {
+        let garbage = |table: &Table| {
             let keys = table.entries.chunk_by(|a, b| a.key == b.key).count();
-            let older = (table.entries.len() - keys) as u64 * EACH;
-            (table.meta.number, TableWaste { older, ..TableWaste::default() })
+            let shadowed = (table.entries.len() - keys) as u64 * ENTRY_SCALE;
+            (table.meta.number, TableGarbage { shadowed, ..TableGarbage::default() })
         };
-        self.levels.iter().flatten().map(waste).collect()
+        self.levels.iter().flatten().map(garbage).collect()
     }
 
     pub(super) fn flush(&mut self, keys: &[(u8, bool)]) {
@@ -110,7 +110,7 @@ impl Tree {
         let count = entries.len() as u64;
         let tombstones = entries.iter().filter(|entry| entry.deletes).count() as u64;
         let keys = ([entries[0].key], [entries[entries.len() - 1].key]);
-        let counts = (count * EACH, tombstones * EACH, count * UNIT);
+        let counts = (count * ENTRY_SCALE, tombstones * ENTRY_SCALE, count * UNIT);
         Table { meta: meta(self.number, (&keys.0, &keys.1), seqnos, counts), entries }
     }
 
@@ -129,7 +129,7 @@ impl Tree {
             Action::Move => taken,
             Action::Merge => {
                 let entries = taken.into_iter().flat_map(|table| table.entries).collect();
-                self.cut(merged(entries, snapshot, output == Level::COUNT - 1), output)
+                self.split(merged(entries, snapshot, output == Level::COUNT - 1), output)
             }
         };
         self.levels[output].extend(added);
@@ -141,12 +141,12 @@ impl Tree {
 
     /// Splits entries into SSTables of eight, keeping all versions of a key together. Output for L0
     /// is a single SSTable.
-    fn cut(&mut self, entries: Vec<Entry>, output: usize) -> Vec<Table> {
+    fn split(&mut self, entries: Vec<Entry>, output: usize) -> Vec<Table> {
         let mut tables = Vec::new();
         let mut current: Vec<Entry> = Vec::new();
         for entry in entries {
             let is_new = current.last().is_some_and(|last| last.key != entry.key);
-            if output > 0 && is_new && current.len() >= TABLE {
+            if output > 0 && is_new && current.len() >= TABLE_ENTRIES {
                 tables.push(self.table(std::mem::take(&mut current)));
             }
             current.push(entry);
@@ -176,7 +176,9 @@ impl Tree {
     /// overlap.
     pub(super) fn check_order(&self) {
         for two in self.levels[0].windows(2) {
-            assert!(two[0].meta.min_seqno > two[1].meta.max_seqno || apart(&two[0], &two[1]));
+            assert!(
+                two[0].meta.min_seqno > two[1].meta.max_seqno || are_disjoint(&two[0], &two[1])
+            );
         }
         for tables in &self.levels[1..] {
             assert!(
@@ -186,7 +188,7 @@ impl Tree {
     }
 }
 
-fn apart(a: &Table, b: &Table) -> bool {
+fn are_disjoint(a: &Table, b: &Table) -> bool {
     a.meta.largest.user < b.meta.smallest.user || b.meta.largest.user < a.meta.smallest.user
 }
 

@@ -6,14 +6,14 @@ use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level};
 
 /// Describes the first rule that the job violates in this tree, if any.
-pub(super) fn breach(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
+pub(super) fn violation(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let output = usize::from(job.output.0);
     let taken =
         |level: usize, table: &TableMeta| job.inputs.contains(&(Level(level as u8), table.number));
     if job.inputs.is_empty() {
         return Some("it has no inputs".to_owned());
     }
-    if let Some(problem) = unknown(shape, job) {
+    if let Some(problem) = check_inputs(shape, job) {
         return Some(problem);
     }
     if job.action == Action::Drop {
@@ -32,14 +32,16 @@ pub(super) fn breach(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
             let span = KeySpan::of(table);
             if output > 0 && level == 0 {
                 for older in &shape.levels[0][at + 1..] {
-                    if !taken(0, older) && KeySpan::of(older).touches(&span) {
+                    if !taken(0, older) && KeySpan::of(older).overlaps(&span) {
                         return Some(format!("{} leaves {} behind", table.number, older.number));
                     }
                 }
             }
             for deeper in level.max(1)..=output {
                 for older in &shape.levels[deeper] {
-                    if deeper != level && !taken(deeper, older) && KeySpan::of(older).touches(&span)
+                    if deeper != level
+                        && !taken(deeper, older)
+                        && KeySpan::of(older).overlaps(&span)
                     {
                         return Some(format!("{} jumps over {}", table.number, older.number));
                     }
@@ -48,16 +50,16 @@ pub(super) fn breach(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
         }
     }
     if output == 0 {
-        return adjacent(shape, job);
+        return check_adjacent(shape, job);
     }
     match job.action {
-        Action::Merge => hull(shape, job, output),
-        _ => moved(shape, job),
+        Action::Merge => check_output_span(shape, job, output),
+        _ => check_move(shape, job),
     }
 }
 
 /// Checks that all inputs exist and are listed once each, in order.
-fn unknown(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
+fn check_inputs(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let place = |(level, number): &(Level, FileNumber)| {
         let tables = &shape.levels[usize::from(level.0)];
         tables.iter().position(|table| table.number == *number).map(|at| (level.0, at))
@@ -71,7 +73,7 @@ fn unknown(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
 }
 
 /// Checks that a merge within L0 has at least two runs, and that they are adjacent in age.
-fn adjacent(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
+fn check_adjacent(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let taken: Vec<usize> = (0..shape.levels[0].len())
         .filter(|&at| job.inputs.contains(&(Level(0), shape.levels[0][at].number)))
         .collect();
@@ -82,7 +84,7 @@ fn adjacent(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
 /// Checks that no other SSTable of the output level remains within the key span of the inputs,
 /// because the output may cover all of that span. The inputs from that level are therefore
 /// adjacent.
-fn hull(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
+fn check_output_span(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
     let is_input =
         |level: usize, table: &TableMeta| job.inputs.contains(&(Level(level as u8), table.number));
     let inputs = (0..=output).flat_map(|level| {
@@ -91,12 +93,12 @@ fn hull(shape: &TreeShape<'_>, job: &Job, output: usize) -> Option<String> {
     });
     let span = KeySpan::around(inputs)?;
     let mut left = shape.levels[output].iter();
-    let left = left.find(|table| !is_input(output, table) && KeySpan::of(table).touches(&span));
+    let left = left.find(|table| !is_input(output, table) && KeySpan::of(table).overlaps(&span));
     left.map(|table| format!("{} stays amid the output", table.number))
 }
 
 /// Checks that moved SSTables go to a deeper level and do not overlap each other.
-fn moved(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
+fn check_move(shape: &TreeShape<'_>, job: &Job) -> Option<String> {
     let find = |&(level, number): &(Level, FileNumber)| {
         let mut tables = shape.levels[usize::from(level.0)].iter();
         tables.find(|table| table.number == number).copied()

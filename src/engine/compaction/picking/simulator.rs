@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use super::super::{Action, Cause, Job, Limits, Strategy, TreeShape, join, pick};
+use super::super::{Action, Cause, Job, PickerInputs, Strategy, TreeShape, join, pick};
 use super::rules;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, TableMeta};
@@ -55,7 +55,7 @@ struct Run {
 
 /// Counters of one simulation.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Metrics {
     pub(super) user: f64,
     pub(super) written: f64,
     pub(super) merged_raw: f64,
@@ -69,7 +69,7 @@ pub(super) struct Figures {
     pub(super) seconds: f64,
 }
 
-impl Figures {
+impl Metrics {
     pub(super) fn amplification(&self) -> f64 {
         self.written / self.user
     }
@@ -84,19 +84,19 @@ impl Figures {
 pub(super) struct Simulator {
     strategy: Strategy,
     load: Load,
-    limits: Limits,
+    limits: PickerInputs,
     levels: [Vec<Rc<Run>>; Level::COUNT],
     running: Option<(Job, f64)>,
     seqno: u64,
     number: u64,
     place: usize,
     now: f64,
-    pub(super) figures: Figures,
+    pub(super) metrics: Metrics,
 }
 
 impl Simulator {
     pub(super) fn new(strategy: Strategy, load: Load, idle: bool) -> Simulator {
-        let limits = Limits {
+        let limits = PickerInputs {
             memtable_size: 64 << 20,
             table_size: 32 << 20,
             oldest_snapshot: SeqNo::MAX,
@@ -113,7 +113,7 @@ impl Simulator {
             number: 0,
             place: 0,
             now: 0.0,
-            figures: Figures::default(),
+            metrics: Metrics::default(),
         }
     }
 
@@ -122,7 +122,7 @@ impl Simulator {
         let shares = vec![vec![1.0; CELLS]; self.load.classes.len()];
         self.seqno = self.load.keys as u64;
         let seqnos = (SeqNo(1), SeqNo(self.seqno));
-        self.levels[Level::COUNT - 1] = self.cut(0, &shares, seqnos, Level::COUNT - 1);
+        self.levels[Level::COUNT - 1] = self.split(0, &shares, seqnos, Level::COUNT - 1);
         self
     }
 
@@ -137,7 +137,7 @@ impl Simulator {
             self.start();
             self.sample();
         }
-        self.figures.seconds = self.now;
+        self.metrics.seconds = self.now;
     }
 
     /// Lets jobs run until none is due.
@@ -186,7 +186,7 @@ impl Simulator {
             let job = self.with_shape(|shape| {
                 let joined = || join::pick(shape, &self.limits, join::GROWTH, |_| true);
                 let job = pick::pick(self.strategy, shape, &self.limits).or_else(joined)?;
-                assert_eq!(rules::breach(shape, &job), None, "{job:?}");
+                assert_eq!(rules::violation(shape, &job), None, "{job:?}");
                 Some(job)
             });
             let Some(job) = job else { return false };
@@ -218,16 +218,16 @@ impl Simulator {
         match job.action {
             Action::Drop => {}
             Action::Move => {
-                self.figures.moves += inputs.len() as u64;
+                self.metrics.moves += inputs.len() as u64;
                 self.levels[output].extend(inputs);
             }
             Action::Merge => {
                 let size: f64 = inputs.iter().map(|run| run.meta.size as f64).sum();
-                self.figures.jobs += 1;
-                self.figures.job_sum += size;
-                self.figures.job_max = self.figures.job_max.max(size);
+                self.metrics.jobs += 1;
+                self.metrics.job_sum += size;
+                self.metrics.job_max = self.metrics.job_max.max(size);
                 let raw: f64 = inputs.iter().map(|run| run.meta.raw_bytes as f64).sum();
-                self.figures.merged_raw += raw;
+                self.metrics.merged_raw += raw;
                 let below: f64 = job
                     .inputs
                     .iter()
@@ -239,9 +239,9 @@ impl Simulator {
                 let is_one = job.cause == Cause::SmallTables;
                 let merged = self.merge(&inputs, if is_one { 0 } else { output });
                 let written = merged.iter().map(|run| run.meta.size as f64).sum::<f64>();
-                self.figures.written += written;
+                self.metrics.written += written;
                 let cause =
-                    self.figures.causes.entry(format!("{}>{}", job.cause, job.output)).or_default();
+                    self.metrics.causes.entry(format!("{}>{}", job.cause, job.output)).or_default();
                 cause.0 += 1;
                 cause.1 += size - below;
                 cause.2 += below;
@@ -270,13 +270,13 @@ impl Simulator {
         }
         let min = inputs.iter().map(|run| run.meta.min_seqno).min().unwrap_or_default();
         let max = inputs.iter().map(|run| run.meta.max_seqno).max().unwrap_or_default();
-        self.cut(first, &shares, (min, max), output)
+        self.split(first, &shares, (min, max), output)
     }
 
     /// Splits the output into SSTables. Once an output has half its target size, it ends at the
     /// next SSTable boundary of the bottom level. It ends at the latest at 1.5 times the target
     /// size, or when it overlaps ten SSTables.
-    fn cut(
+    fn split(
         &mut self,
         first: usize,
         shares: &[Vec<f32>],
@@ -383,8 +383,8 @@ impl Simulator {
         if !compresses && let Some(run) = Rc::get_mut(&mut run) {
             run.meta.size = (run.meta.size as f64 / LZ4) as u64;
         }
-        self.figures.user += FLUSH * PAIR;
-        self.figures.written += run.meta.size as f64;
+        self.metrics.user += FLUSH * PAIR;
+        self.metrics.written += run.meta.size as f64;
         self.levels[0].insert(0, run);
     }
 
@@ -416,9 +416,9 @@ impl Simulator {
 
     fn sample(&mut self) {
         let runs = self.runs();
-        self.figures.runs.push(runs);
-        if self.figures.runs.len().is_multiple_of(8) {
-            self.figures.space_max = self.figures.space_max.max(self.space());
+        self.metrics.runs.push(runs);
+        if self.metrics.runs.len().is_multiple_of(8) {
+            self.metrics.space_max = self.metrics.space_max.max(self.space());
         }
     }
 }

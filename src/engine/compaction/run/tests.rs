@@ -100,7 +100,7 @@ fn plan(tables: Vec<Arc<Table>>) -> MergePlan<'static> {
         runs: tables.into_iter().map(|table| vec![table]).collect(),
         snapshots: &[],
         now_ms: 0,
-        older: Older::default(),
+        older: OlderTables::default(),
         ranges: None,
         applied_upto: SeqNo::ZERO,
         is_needed: &|_| true,
@@ -167,7 +167,7 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn form() -> impl Strategy<Value = (usize, Compression)> {
+fn block_format() -> impl Strategy<Value = (usize, Compression)> {
     let compression = prop::sample::select(vec![Compression::None, Compression::Lz4]);
     (prop::sample::select(vec![1, 60, 200, 4096]), compression)
 }
@@ -185,7 +185,7 @@ fn run_case() -> impl Strategy<Value = RunCase> {
         a.extend(b);
         a
     });
-    (prop_oneof![mixed, stretch, both], form(), 1..40usize)
+    (prop_oneof![mixed, stretch, both], block_format(), 1..40usize)
         .prop_map(|(writes, options, split)| RunCase { writes, options, split })
 }
 
@@ -195,7 +195,7 @@ fn case() -> impl Strategy<Value = Case> {
         prop::collection::vec(prop::collection::vec(key(), 1..4), 0..3),
         prop::collection::vec(key(), 0..6),
         prop::collection::btree_set(0..300u64, 0..6),
-        form(),
+        block_format(),
         prop::sample::select(vec![1, 300, 2_000, 1 << 20]),
     )
         .prop_map(|(runs, older, below, snapshots, output, table_size)| Case {
@@ -261,7 +261,7 @@ fn check_tables(dir: &Dir, tables: &[TableMeta], entries: &[Entry]) {
 /// exactly, with correct metadata, properties and counts. Together, the cases must cover every code
 /// path of a merge.
 #[test]
-fn a_merge_leaves_exactly_what_readers_need() {
+fn a_merge_keeps_exactly_the_versions_that_readers_need() {
     let totals = Cell::new([0u64; 5]);
     let cases = if cfg!(debug_assertions) { by_tier(15, 400) } else { 4_000 };
     let mut runner =
@@ -284,7 +284,7 @@ fn a_merge_leaves_exactly_what_readers_need() {
             now_ms: 0,
             runs,
             snapshots: &snapshots,
-            older: Older::new(older.iter().collect(), Vec::new()),
+            older: OlderTables::new(older.iter().collect(), Vec::new()),
             ranges: None,
             applied_upto: SeqNo::ZERO,
             is_needed: &|_| true,
@@ -320,7 +320,7 @@ fn a_merge_leaves_exactly_what_readers_need() {
 
 /// Returns `count` entries with ascending keys, starting at `from`. Each value has 100 bytes, half
 /// of which are compressible.
-fn stretch(from: u64, count: u64) -> Vec<Entry> {
+fn sequential_entries(from: u64, count: u64) -> Vec<Entry> {
     let mut random = from;
     let mut byte = |_| {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -337,10 +337,11 @@ fn stretch(from: u64, count: u64) -> Vec<Entry> {
 /// Merges two runs that alternate every thousand keys. Nearly all blocks are copied, with and
 /// without compression. The outputs pass verification and have about as many blocks as the inputs.
 #[test]
-fn blocks_that_nothing_touches_are_copied() {
+fn blocks_without_overlap_are_copied() {
     for compression in [Compression::None, Compression::Lz4] {
         let (dir, options) = (Dir::new(), options(4096, compression));
-        let stretches: Vec<Vec<Entry>> = (0..10).map(|i| stretch(i * 1000, 1000)).collect();
+        let stretches: Vec<Vec<Entry>> =
+            (0..10).map(|i| sequential_entries(i * 1000, 1000)).collect();
         let half = |parity| stretches.iter().skip(parity).step_by(2).cloned().collect::<Vec<_>>();
         let tables: Vec<_> =
             [0, 1].map(|parity| dir.write_open(&half(parity).concat(), &options)).into();
@@ -358,7 +359,7 @@ fn blocks_that_nothing_touches_are_copied() {
 /// An uncompressed block is copied into a compressed SSTable only if compression was already tried
 /// on it.
 #[test]
-fn blocks_are_copied_only_in_the_form_the_output_has() {
+fn blocks_are_copied_only_if_their_compression_matches_the_output() {
     let (dir, lz4) = (Dir::new(), options(4096, Compression::Lz4));
     let plain = options(4096, Compression::None);
     let copied = |from: &WriterOptions, to: &WriterOptions, entries: &[Entry]| {
@@ -366,13 +367,13 @@ fn blocks_are_copied_only_in_the_form_the_output_has() {
         assert_eq!(dir.read(&merged.tables), entries);
         (merged.blocks_in, merged.blocks_copied)
     };
-    let (all, none) = copied(&plain, &lz4, &stretch(0, 1000));
+    let (all, none) = copied(&plain, &lz4, &sequential_entries(0, 1000));
     assert!(all > 20 && none == 0);
-    assert_eq!(copied(&lz4, &plain, &stretch(0, 1000)).1, 0);
-    let (all, most) = copied(&lz4, &lz4, &stretch(0, 1000));
+    assert_eq!(copied(&lz4, &plain, &sequential_entries(0, 1000)).1, 0);
+    let (all, most) = copied(&lz4, &lz4, &sequential_entries(0, 1000));
     assert!(most + 1 >= all);
     // One block that compresses, then some that do not.
-    let mut entries = stretch(0, 1000);
+    let mut entries = sequential_entries(0, 1000);
     for entry in &mut entries[100..] {
         entry.2.as_mut().unwrap().truncate(50);
         entry.0.extend_from_slice(&entry.1.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
@@ -386,7 +387,7 @@ fn blocks_are_copied_only_in_the_form_the_output_has() {
 #[test]
 fn a_block_with_something_to_drop_is_not_copied() {
     let (dir, options) = (Dir::new(), options(4096, Compression::None));
-    let entries = stretch(0, 10);
+    let entries = sequential_entries(0, 10);
     let with = |more: Entry| [entries.clone(), vec![more]].concat();
     let tombstone = (b"key00000005x".to_vec(), 50, None);
     let overwrite = (entries[5].0.clone(), 50, Some(Vec::new()));
@@ -410,10 +411,10 @@ fn a_block_with_something_to_drop_is_not_copied() {
 
 /// Sequence numbers decide which version is newer, whatever the order of the runs in the plan.
 #[test]
-fn sequence_numbers_say_which_version_is_newer() {
+fn sequence_numbers_decide_which_version_is_newer() {
     let (dir, plain) = (Dir::new(), options(300, Compression::None));
-    let old = stretch(0, 100);
-    let mut new = stretch(0, 100);
+    let old = sequential_entries(0, 100);
+    let mut new = sequential_entries(0, 100);
     new.iter_mut().for_each(|entry| entry.1 += 1_000);
     let tables = [&old, &new].map(|entries| dir.write_open(entries, &plain));
     let merged = merge(&dir, plan(tables.into()), &plain).unwrap();
@@ -440,14 +441,14 @@ fn a_merge_that_leaves_nothing_writes_no_table() {
 #[test]
 fn outputs_end_where_tables_below_end() {
     let (dir, plain) = (Dir::new(), options(1024, Compression::None));
-    let input = dir.write_open(&stretch(0, 4000), &plain);
+    let input = dir.write_open(&sequential_entries(0, 4000), &plain);
     let below: Vec<TableMeta> =
-        [700, 800, 2100].map(|i| dir.write(&stretch(i - 10, 10), &plain)).into();
+        [700, 800, 2100].map(|i| dir.write(&sequential_entries(i - 10, 10), &plain)).into();
     let below: Vec<&TableMeta> = below.iter().collect();
     let table_size = 100_000;
     let plan = MergePlan { below: &below, table_size, ..plan(vec![input]) };
     let merged = merge(&dir, plan, &plain).unwrap();
-    check_tables(&dir, &merged.tables, &stretch(0, 4000));
+    check_tables(&dir, &merged.tables, &sequential_entries(0, 4000));
     let ends: Vec<&[u8]> = merged.tables.iter().map(|t| t.largest.user.as_slice()).collect();
     assert_eq!(ends[0], b"key00000699");
     // The next boundary is too near, and the one after it is too far.
@@ -485,10 +486,10 @@ fn any_failure_ends_the_merge() {
     for kind in [OpKind::Read, OpKind::Write, OpKind::Sync, OpKind::Create] {
         for nth in 0.. {
             let (dir, options) = (Dir::new(), options(4096, Compression::None));
-            let mut newer = stretch(0, 12_000);
+            let mut newer = sequential_entries(0, 12_000);
             newer.iter_mut().for_each(|entry| entry.1 += 12_000);
-            let tables =
-                [newer, stretch(5, 12_000)].map(|entries| dir.write_open(&entries, &options));
+            let tables = [newer, sequential_entries(5, 12_000)]
+                .map(|entries| dir.write_open(&entries, &options));
             dir.vfs.add(Fault {
                 op: kind,
                 path_contains: String::new(),
@@ -512,7 +513,7 @@ fn any_failure_ends_the_merge() {
 /// Tries three invalid inputs: a run whose SSTables overlap, the same version in two runs, and an
 /// SSTable with fewer entries than the manifest records.
 #[test]
-fn inputs_that_contradict_the_plan_are_damage() {
+fn inputs_that_contradict_the_plan_are_corruption() {
     let (dir, plain) = (Dir::new(), options(300, Compression::None));
     let damage = |plan: MergePlan<'_>, expected: &str| match merge(&dir, plan, &plain) {
         Err(Error::Corruption(damage)) => {
@@ -520,12 +521,14 @@ fn inputs_that_contradict_the_plan_are_damage() {
         }
         other => panic!("{other:?}"),
     };
-    let tables =
-        || [stretch(0, 20), stretch(15, 20)].map(|entries| dir.write_open(&entries, &plain));
+    let tables = || {
+        [sequential_entries(0, 20), sequential_entries(15, 20)]
+            .map(|entries| dir.write_open(&entries, &plain))
+    };
     damage(MergePlan { runs: vec![tables().into()], ..plan(Vec::new()) }, "keys out of order");
-    let twice = [(); 2].map(|()| dir.write_open(&stretch(0, 20), &plain));
+    let twice = [(); 2].map(|()| dir.write_open(&sequential_entries(0, 20), &plain));
     damage(plan(twice.into()), "keys out of order");
-    let mut meta = dir.write(&stretch(0, 20), &plain);
+    let mut meta = dir.write(&sequential_entries(0, 20), &plain);
     meta.entries += 1;
     damage(plan(vec![dir.open(&meta)]), "20 entries, the manifest says 21");
 }
@@ -534,7 +537,7 @@ fn inputs_that_contradict_the_plan_are_damage() {
 #[test]
 fn a_merge_pauses_and_can_be_stopped() {
     let (dir, plain) = (Dir::new(), options(4096, Compression::None));
-    let table = dir.write_open(&stretch(0, 12_000), &plain);
+    let table = dir.write_open(&sequential_entries(0, 12_000), &plain);
     let size = table.meta().size;
     let mut pauses = 0;
     let mut pause = |_: &Merged, _: &[u8]| {

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::frames::{FollowedDir, FrameTail, Trail};
+use super::frames::{FeedDir, FrameTail, Trail};
 use crate::engine::tree::log_history::LogHistory;
 use crate::error::{Error, Result};
 use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
@@ -18,10 +18,10 @@ use crate::types::{FileNumber, SeqNo};
 
 /// With more files than this in the directory, an idle consumer lists them only when the manifest
 /// has changed.
-const NAMES_MANY: usize = 256;
+const LARGE_DIR_FILES: usize = 256;
 
 /// A manifest edit and its position.
-struct PlacedEdit {
+struct PositionedEdit {
     end: (FileNumber, u64),
     trail: Trail,
     edit: Edit,
@@ -38,7 +38,7 @@ pub(super) struct PastIngest {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct DurablePast {
+pub(super) struct DurableHistory {
     pub(super) history: LogHistory,
     pub(super) ingests: VecDeque<PastIngest>,
     /// All WAL data before this file number and offset is on stable storage.
@@ -61,41 +61,42 @@ pub(super) struct DurablePast {
     has_paused: bool,
 }
 
-impl DurablePast {
+impl DurableHistory {
     /// Starts at `offset` in the WAL `log`, with the manifest that was current when that WAL was
     /// created.
-    pub(super) fn from(dir: &FollowedDir, log: FileNumber, offset: u64) -> Result<DurablePast> {
+    pub(super) fn open(dir: &FeedDir, log: FileNumber, offset: u64) -> Result<DurableHistory> {
         let current = current_manifest(dir)?;
         let mut oldest = first_edit(dir, current)?.ok_or_else(replaced)?;
         while oldest.edit.next_file > Some(log)
-            && let Some(older) = previous(dir, &oldest)?
+            && let Some(older) = previous_first_edit(dir, &oldest)?
         {
             oldest = older;
         }
-        let mut past = DurablePast { ahead: dir.log(log)?, ..DurablePast::default() };
-        past.ahead.offset = past.ahead.offset.max(offset);
-        past.take(oldest);
-        Ok(past)
+        let mut durable = DurableHistory { ahead: dir.log(log)?, ..DurableHistory::default() };
+        durable.ahead.offset = durable.ahead.offset.max(offset);
+        durable.apply_edit(oldest);
+        Ok(durable)
     }
 
     /// Records how far a WAL and a manifest are synced, and reads the manifest up to there. The
     /// WAL's promise was made first.
-    pub(super) fn promised(
+    pub(super) fn record_promises(
         &mut self,
-        dir: &FollowedDir,
+        dir: &FeedDir,
         log: Option<(FileNumber, u64)>,
         manifest: (FileNumber, u64),
     ) -> Result<()> {
-        self.read_manifests(dir, manifest.0, |past| past.manifest < manifest)?;
+        self.read_manifests(dir, manifest.0, |durable| durable.manifest < manifest)?;
         self.synced = self.synced.max(log.unwrap_or_default());
         Ok(())
     }
 
     /// Reads up to the edit that dropped a WAL whose file is gone. That edit was durable before the
     /// file was removed.
-    pub(super) fn read_until_dropped(&mut self, dir: &FollowedDir, log: FileNumber) -> Result<()> {
-        let is_live =
-            |past: &Self| past.history.logs.get(&log).is_some_and(|it| it.dropped_at.is_none());
+    pub(super) fn read_until_dropped(&mut self, dir: &FeedDir, log: FileNumber) -> Result<()> {
+        let is_live = |durable: &Self| {
+            durable.history.logs.get(&log).is_some_and(|it| it.dropped_at.is_none())
+        };
         let current = current_manifest(dir)?;
         self.read_manifests(dir, current, is_live)
     }
@@ -104,19 +105,22 @@ impl DurablePast {
     /// true.
     fn read_manifests(
         &mut self,
-        dir: &FollowedDir,
+        dir: &FeedDir,
         manifest: FileNumber,
-        goes_on: impl Fn(&Self) -> bool,
+        should_continue: impl Fn(&Self) -> bool,
     ) -> Result<()> {
         loop {
-            match self.roll_over(dir, manifest).and_then(|()| self.read_edits(dir, &goes_on)) {
+            match self
+                .roll_over(dir, manifest)
+                .and_then(|()| self.read_edits(dir, &should_continue))
+            {
                 Err(Error::BeginAgain(_)) if self.skip_removed_manifests(dir)? => {}
                 read => return read,
             }
         }
     }
 
-    fn roll_over(&mut self, dir: &FollowedDir, mut number: FileNumber) -> Result<()> {
+    fn roll_over(&mut self, dir: &FeedDir, mut number: FileNumber) -> Result<()> {
         let mut later = Vec::new();
         while number > self.manifest.0 {
             let first = first_edit(dir, number)?.ok_or_else(too_old)?;
@@ -127,44 +131,44 @@ impl DurablePast {
         }
         for (first, edits) in later.into_iter().rev() {
             // A manifest may end with a failed edit, which the next manifest does not include.
-            self.read_edits(dir, |past| past.edits < edits)?;
-            self.take(first);
+            self.read_edits(dir, |durable| durable.edits < edits)?;
+            self.apply_edit(first);
         }
         Ok(())
     }
 
     /// Skips the manifests that a full compaction has removed. Returns false if no full compaction
     /// removed any.
-    fn skip_removed_manifests(&mut self, dir: &FollowedDir) -> Result<bool> {
+    fn skip_removed_manifests(&mut self, dir: &FeedDir) -> Result<bool> {
         let current = current_manifest(dir)?;
         let mut next = first_edit(dir, current)?;
         while let Some(first) = next.filter(|it| it.end.0 > self.manifest.0) {
             if DroppedLog::decode_all(&first.encoded).is_some() {
                 // Forget the WALs that the hint does not list: the history after them is gone.
                 self.history.logs.clear();
-                self.take(first);
+                self.apply_edit(first);
                 return Ok(true);
             }
-            next = previous(dir, &first)?;
+            next = previous_first_edit(dir, &first)?;
         }
         Ok(false)
     }
 
-    fn read_edits(&mut self, dir: &FollowedDir, goes_on: impl Fn(&Self) -> bool) -> Result<()> {
-        if !goes_on(self) {
+    fn read_edits(&mut self, dir: &FeedDir, should_continue: impl Fn(&Self) -> bool) -> Result<()> {
+        if !should_continue(self) {
             return Ok(());
         }
         let mut tail = dir.manifest(self.manifest.0)?;
-        if !tail.find(self.last_edits)? {
+        if !tail.seek_past(self.last_edits)? {
             return Err(if tail.file.is_some() { replaced() } else { too_old() });
         }
-        while goes_on(self) {
-            self.take(next_edit(&mut tail)?.ok_or_else(too_old)?);
+        while should_continue(self) {
+            self.apply_edit(next_edit(&mut tail)?.ok_or_else(too_old)?);
         }
         Ok(())
     }
 
-    fn take(&mut self, PlacedEdit { end, trail, edit, encoded }: PlacedEdit) {
+    fn apply_edit(&mut self, PositionedEdit { end, trail, edit, encoded }: PositionedEdit) {
         (self.manifest, self.last_edits) = (end, trail);
         self.edits = edit.lineage.map_or(self.edits, |it| it.edits).saturating_add(1);
         let (flushed, last_ingest) = (self.history.flushed, self.history.last_ingest);
@@ -181,7 +185,7 @@ impl DurablePast {
     }
 
     /// Reads up to the next sync mark, and returns whether there was one.
-    pub(super) fn look_ahead(&mut self, dir: &FollowedDir) -> Result<bool> {
+    pub(super) fn read_next_mark(&mut self, dir: &FeedDir) -> Result<bool> {
         loop {
             let (log, offset) = (self.ahead.number, self.ahead.offset);
             let Some(head) = self.ahead.head()? else {
@@ -210,14 +214,14 @@ impl DurablePast {
                 }
             }
             if let Some(manifest) = promise {
-                self.promised(
+                self.record_promises(
                     dir,
                     (head.synced_upto > 0).then_some((log, head.synced_upto)),
                     manifest,
                 )?;
             }
             self.is_ended = head.kind == FrameKind::End;
-            self.ahead.pass(&head);
+            self.ahead.advance(&head);
             if promise.is_some() {
                 return Ok(true);
             }
@@ -226,10 +230,10 @@ impl DurablePast {
 
     /// Fails unless the manifest still contains the edits that were read last, or has been replaced
     /// by a later manifest.
-    fn check_manifest(&self, dir: &FollowedDir) -> Result<()> {
+    fn check_manifest(&self, dir: &FeedDir) -> Result<()> {
         let mut tail = dir.manifest(self.manifest.0)?;
         let is_same = match tail.file {
-            Some(_) => tail.find(self.last_edits)?,
+            Some(_) => tail.seek_past(self.last_edits)?,
             None => current_manifest(dir)? > self.manifest.0,
         };
         if is_same { Ok(()) } else { Err(replaced()) }
@@ -237,7 +241,7 @@ impl DurablePast {
 
     /// Returns the next WAL that contains a frame. If there is one, the current WAL is no longer
     /// being written.
-    fn next_log(&mut self, dir: &FollowedDir) -> Result<Option<FrameTail>> {
+    fn next_log(&mut self, dir: &FeedDir) -> Result<Option<FrameTail>> {
         // Avoid listing a large directory: a writer in this process ends each WAL with an end
         // frame.
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
@@ -255,7 +259,7 @@ impl DurablePast {
         let names = dir.vfs().list(&dir.files.dir)?;
         let mut later: Vec<_> = names.iter().filter_map(number).collect();
         later.sort_unstable();
-        let may_skip = dir.by_path.is_some() && names.len() > NAMES_MANY && later.is_empty();
+        let may_skip = dir.by_path.is_some() && names.len() > LARGE_DIR_FILES && later.is_empty();
         self.listed_at = may_skip.then(|| manifest.unwrap_or_default());
         for number in later {
             let mut log = dir.log(number)?;
@@ -271,8 +275,8 @@ impl DurablePast {
     /// gone.
     ///
     /// # Errors
-    /// As [`FollowedDir::reopen`].
-    pub(super) fn open_again(&mut self, dir: &FollowedDir) -> Result<bool> {
+    /// As [`FeedDir::reopen`].
+    pub(super) fn reopen_newest(&mut self, dir: &FeedDir) -> Result<bool> {
         let file = dir.reopen(&self.ahead)?;
         // A WAL that was already gone at the start has no frames to wait for.
         if file.is_some() != self.ahead.file.is_some() {
@@ -283,34 +287,34 @@ impl DurablePast {
     }
 }
 
-fn current_manifest(dir: &FollowedDir) -> Result<FileNumber> {
+fn current_manifest(dir: &FeedDir) -> Result<FileNumber> {
     Ok(record::read_current(dir.vfs(), &dir.files.dir)?.unwrap_or_default())
 }
 
 /// The current manifest and its size.
-fn manifest_end(dir: &FollowedDir) -> Result<(FileNumber, u64)> {
+fn manifest_end(dir: &FeedDir) -> Result<(FileNumber, u64)> {
     let current = current_manifest(dir)?;
     Ok((current, dir.manifest(current)?.file.map_or(Ok(0), |file| file.size())?))
 }
 
 /// A manifest's first edit; `None` if the manifest is gone.
-fn first_edit(dir: &FollowedDir, number: FileNumber) -> Result<Option<PlacedEdit>> {
+fn first_edit(dir: &FeedDir, number: FileNumber) -> Result<Option<PositionedEdit>> {
     next_edit(&mut dir.manifest(number)?)
 }
 
 /// Returns the first edit of the manifest that precedes the manifest starting with `first`, if that
 /// file still exists.
-fn previous(dir: &FollowedDir, first: &PlacedEdit) -> Result<Option<PlacedEdit>> {
+fn previous_first_edit(dir: &FeedDir, first: &PositionedEdit) -> Result<Option<PositionedEdit>> {
     let lineage = first.edit.lineage.filter(|it| it.previous < first.end.0);
     lineage.map_or(Ok(None), |lineage| first_edit(dir, lineage.previous))
 }
 
-fn next_edit(tail: &mut FrameTail) -> Result<Option<PlacedEdit>> {
+fn next_edit(tail: &mut FrameTail) -> Result<Option<PositionedEdit>> {
     let Some(head) = tail.head()? else { return Ok(None) };
     let decode = |payload: &[u8]| Some((Edit::decode(payload).ok()?, payload.to_vec()));
     let Some((edit, encoded)) = tail.payload(&head)?.and_then(decode) else { return Ok(None) };
-    tail.pass(&head);
-    Ok(Some(PlacedEdit { end: (tail.number, tail.offset), trail: tail.trail(), edit, encoded }))
+    tail.advance(&head);
+    Ok(Some(PositionedEdit { end: (tail.number, tail.offset), trail: tail.trail(), edit, encoded }))
 }
 
 pub(super) fn too_old() -> Error {

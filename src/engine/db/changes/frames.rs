@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::durable::replaced;
-use crate::engine::tree::files::{FIRST_FRAME, Files};
+use crate::engine::tree::files::{FIRST_FRAME, FileManager};
 use crate::error::Result;
 use crate::format::frame::{self, Decoded, FRAME_HEADER_SIZE, FrameKind, Head};
 use crate::format::header::FileKind;
@@ -37,17 +37,17 @@ pub(super) struct Trail {
 
 /// The directory that a change feed reads.
 #[derive(Debug)]
-pub(super) struct FollowedDir {
-    pub(super) files: Arc<Files>,
+pub(super) struct FeedDir {
+    pub(super) files: Arc<FileManager>,
     /// Accesses the directory by path. Set if the store's lock is not held, because another
     /// directory may then replace the open one.
     pub(super) by_path: Option<Arc<dyn Vfs>>,
 }
 
-impl FollowedDir {
+impl FeedDir {
     pub(super) fn vfs(&self) -> &dyn Vfs {
-        let is_there = |vfs: &&dyn Vfs| vfs.exists(&self.files.dir).unwrap_or(false);
-        self.by_path.as_deref().filter(is_there).unwrap_or(&*self.files.vfs)
+        let exists = |vfs: &&dyn Vfs| vfs.exists(&self.files.dir).unwrap_or(false);
+        self.by_path.as_deref().filter(exists).unwrap_or(&*self.files.vfs)
     }
 
     /// Opens a live or retained WAL. If the file is gone, the reader yields no frames.
@@ -67,7 +67,7 @@ impl FollowedDir {
         let mut again = self.log(log.number)?;
         let is_same = again.file.is_none()
             || log.file.is_none()
-            || again.id == log.id && again.find(log.trail())?;
+            || again.id == log.id && again.seek_past(log.trail())?;
         if is_same { Ok(again.file) } else { Err(replaced()) }
     }
 
@@ -98,8 +98,8 @@ pub(super) struct FrameTail {
     buffer: Vec<u8>,
     start: u64,
     /// The offsets and checksums of the frames in the trail, and the sum of those checksums.
-    passed: VecDeque<(u64, u32)>,
-    passed_sum: u32,
+    recent: VecDeque<(u64, u32)>,
+    recent_sum: u32,
 }
 
 impl FrameTail {
@@ -129,52 +129,52 @@ impl FrameTail {
     pub(super) fn trail(&self) -> Trail {
         let offset = |frame: Option<&(u64, u32)>| frame.map_or(0, |(offset, _)| *offset);
         Trail {
-            first: offset(self.passed.front()),
-            last: offset(self.passed.back()),
-            checksum: self.passed_sum,
+            first: offset(self.recent.front()),
+            last: offset(self.recent.back()),
+            checksum: self.recent_sum,
         }
     }
 
     /// Moves past the frames of `trail` and returns true if the file contains them. Otherwise moves
     /// to the offset of the trail's last frame and returns false.
-    pub(super) fn find(&mut self, trail: Trail) -> Result<bool> {
+    pub(super) fn seek_past(&mut self, trail: Trail) -> Result<bool> {
         if trail.last == 0 {
             return Ok(true);
         }
-        (self.offset, self.passed, self.passed_sum) = (trail.first, VecDeque::new(), 0);
+        (self.offset, self.recent, self.recent_sum) = (trail.first, VecDeque::new(), 0);
         while self.offset <= trail.last
             && let Some(head) = self.head()?
         {
-            self.pass(&head);
+            self.advance(&head);
         }
         let is_found = self.trail() == trail;
         if !is_found {
-            (self.offset, self.passed, self.passed_sum) = (trail.last, VecDeque::new(), 0);
+            (self.offset, self.recent, self.recent_sum) = (trail.last, VecDeque::new(), 0);
         }
         Ok(is_found)
     }
 
     /// Whether this WAL's frames stop at or before `offset`, without an end frame.
-    pub(super) fn breaks_off_by(mut self, offset: u64) -> Result<bool> {
+    pub(super) fn is_truncated_by(mut self, offset: u64) -> Result<bool> {
         while self.offset <= offset {
             match self.head()? {
                 None => return Ok(true),
                 Some(head) if head.kind == FrameKind::End => break,
-                Some(head) => self.pass(&head),
+                Some(head) => self.advance(&head),
             }
         }
         Ok(false)
     }
 
     /// Moves past the current frame.
-    pub(super) fn pass(&mut self, head: &Head) {
+    pub(super) fn advance(&mut self, head: &Head) {
         let bytes = self.rest().get(FRAME_HEADER_SIZE - 4..).and_then(<[u8]>::first_chunk);
         let (offset, checksum) = (self.offset, bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes)));
-        while let Some((_, old)) = self.passed.pop_front_if(|(at, _)| *at + TRAIL_SIZE < offset) {
-            self.passed_sum = self.passed_sum.wrapping_sub(old);
+        while let Some((_, old)) = self.recent.pop_front_if(|(at, _)| *at + TRAIL_SIZE < offset) {
+            self.recent_sum = self.recent_sum.wrapping_sub(old);
         }
-        self.passed.push_back((offset, checksum));
-        self.passed_sum = self.passed_sum.wrapping_add(checksum);
+        self.recent.push_back((offset, checksum));
+        self.recent_sum = self.recent_sum.wrapping_add(checksum);
         self.offset += head.size() as u64;
         if self.rest().is_empty() {
             self.buffer = Vec::new();

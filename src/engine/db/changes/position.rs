@@ -55,12 +55,12 @@ impl FromStr for ChangePosition {
             let position = ChangePosition { seqno, log, history: (ids >> 32) as u64, trail };
             (trail.last.checked_sub(trail.first)? <= TRAIL_SIZE).then_some(position)
         };
-        let wrong = || {
+        let invalid = || {
             Error::InvalidArgument(format!(
                 "{:?} is not a position",
                 &text[..text.floor_char_boundary(100)]
             ))
         };
-        read().filter(|it| it.to_string() == text).ok_or_else(wrong)
+        read().filter(|it| it.to_string() == text).ok_or_else(invalid)
     }
 }

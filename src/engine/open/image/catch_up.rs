@@ -7,7 +7,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Image, apply_edit, check_tables_exist, check_unnamed_logs, open_log, replay_batch};
+use super::{
+    LoadedStore, apply_edit, check_tables_exist, check_unlisted_logs, open_log, replay_batch,
+};
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::{Error, Result};
 use crate::format::coding::crc32;
@@ -20,7 +22,7 @@ use crate::vfs::{Access, File, Vfs};
 const READ_SIZES: (usize, usize) = (4 << 10, 256 << 10);
 
 /// A file's fingerprint covers this many bytes before the end of the part that was read.
-const TRACE_SIZE: u64 = 64 << 10;
+const FINGERPRINT_SIZE: u64 = 64 << 10;
 
 /// The result of an incremental refresh.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,11 +35,11 @@ pub(crate) enum CaughtUp {
     Lost,
 }
 
-impl Image {
+impl LoadedStore {
     /// Computes the fingerprints that an incremental refresh needs. Returns `None` if that fails.
-    pub(crate) fn remembered(self) -> Option<Image> {
-        let traces = self.trace().ok()?;
-        Some(Image { traces, ..self })
+    pub(crate) fn with_fingerprints(self) -> Option<LoadedStore> {
+        let fingerprints = self.compute_fingerprints().ok()?;
+        Some(LoadedStore { fingerprints, ..self })
     }
 
     /// How far the store has been read. The result changes whenever new data was read.
@@ -53,7 +55,8 @@ impl Image {
     pub(crate) fn catch_up(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
         let manifest = self.manifest_header;
         let is_current = record::read_current(vfs, dir)? == Some(manifest.number);
-        let is_same = !self.traces.is_empty() && self.trace()? == self.traces;
+        let is_same =
+            !self.fingerprints.is_empty() && self.compute_fingerprints()? == self.fingerprints;
         if !is_current || !is_same || !self.dropped().is_empty() {
             return Ok(CaughtUp::Lost);
         }
@@ -64,14 +67,14 @@ impl Image {
             })?;
         self.names = vfs.list(dir)?;
         check_tables_exist(dir, &self.state, &self.names)?;
-        check_unnamed_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
+        check_unlisted_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
         // An ingest uses a sequence number without writing a WAL record.
         self.last_seqno = self.last_seqno.max(self.state.last_seqno);
         is_whole &= match self.read_logs(vfs, dir)? {
             Some(is_whole) => is_whole,
             None => return Ok(CaughtUp::Lost),
         };
-        self.traces = self.trace()?;
+        self.fingerprints = self.compute_fingerprints()?;
         Ok(if is_whole { CaughtUp::Fully } else { CaughtUp::Partly })
     }
 
@@ -84,9 +87,12 @@ impl Image {
         }
         let manifest = (self.manifest_header.number, self.manifest_end);
         // An overwritten range tombstone is needed only by the superversions that are still in use.
-        self.shown.retain(|view| view.strong_count() > 0);
-        let readers: Vec<SeqNo> =
-            self.shown.iter().filter_map(|view| view.upgrade()?.frozen_at).collect();
+        self.published.retain(|superversion| superversion.strong_count() > 0);
+        let readers: Vec<SeqNo> = self
+            .published
+            .iter()
+            .filter_map(|superversion| superversion.upgrade()?.frozen_at)
+            .collect();
         let reader_before =
             |newer| readers[..readers.partition_point(|it| *it < newer)].last().copied();
         for (index, now) in self.state.logs.values().enumerate() {
@@ -141,20 +147,20 @@ impl Image {
 
     /// Returns a checksum for each file, over its header and the last bytes read. The list is empty
     /// if a file was removed or replaced.
-    fn trace(&self) -> Result<Vec<u32>> {
+    fn compute_fingerprints(&self) -> Result<Vec<u32>> {
         let logs = self.logs.iter().map(|log| (&log.file, log.facts.scan.valid_end));
-        let mut traces = Vec::new();
+        let mut fingerprints = Vec::new();
         for (file, end) in [(&self.manifest_file, self.manifest_end)].into_iter().chain(logs) {
             if !file.is_in_place()? {
                 return Ok(Vec::new());
             }
-            let size = end.min(TRACE_SIZE);
+            let size = end.min(FINGERPRINT_SIZE);
             let (mut header, mut last) = ([0; FIRST_FRAME as usize], vec![0; size as usize]);
             file.read_at(&mut header, 0)?;
             file.read_at(&mut last, end - size)?;
-            traces.push(crc32(&[&header, &last]));
+            fingerprints.push(crc32(&[&header, &last]));
         }
-        Ok(traces)
+        Ok(fingerprints)
     }
 }
 
@@ -166,15 +172,15 @@ fn read_frames(
     end: &mut u64,
     mut on_frame: impl FnMut(u64, FrameKind, &[u8]) -> Result<(), String>,
 ) -> Result<bool> {
-    let (mut buffer, mut wanted) = (Vec::new(), READ_SIZES.0);
+    let (mut buffer, mut read_size) = (Vec::new(), READ_SIZES.0);
     loop {
-        buffer.resize(wanted, 0);
+        buffer.resize(read_size, 0);
         let read = file.read_at(&mut buffer, *end)?;
         let mut bytes = &buffer[..read];
         if bytes.is_empty() {
             return Ok(true);
         }
-        let is_full = bytes.len() == wanted;
+        let is_full = bytes.len() == read_size;
         let start = *end;
         let next = loop {
             match frame::decode(bytes, id, *end) {
@@ -192,10 +198,10 @@ fn read_frames(
         if !is_full {
             return Ok(bytes.is_empty());
         }
-        if start == *end && next <= wanted {
+        if start == *end && next <= read_size {
             return Ok(false);
         }
-        wanted = next.max(READ_SIZES.1);
+        read_size = next.max(READ_SIZES.1);
     }
 }
 
@@ -232,8 +238,8 @@ mod tests {
                 let keys = snapshot.iter().map(|pair| pair.map(|(key, _)| key));
                 assert_eq!(keys.collect::<Result<Vec<_>>>()?, [only.as_bytes()]);
             }
-            let view = reader.reader.superversion.load();
-            Ok(view.memtable.ranges().map_or(0, |ranges| ranges.read().iter().count()))
+            let superversion = reader.reader.superversion.load();
+            Ok(superversion.memtable.ranges().map_or(0, |ranges| ranges.read().iter().count()))
         };
         let count = by_tier(40, 400);
         let (few, many) = (spans(count)?, spans(10 * count)?);

@@ -34,7 +34,7 @@ fn keys(pairs: impl Iterator<Item = <Iter as Iterator>::Item>) -> Result<Vec<Vec
 }
 
 #[test]
-fn ten_times_the_jobs_take_ten_times_the_steps() -> Result<()> {
+fn draining_a_queue_takes_linear_steps() -> Result<()> {
     let steps = |count: u64, is_stack: bool, is_flushed: bool| -> Result<u64> {
         let db = open()?;
         write(&db, 0..count, true)?;
@@ -133,7 +133,7 @@ fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
 /// One thread puts keys among the deleted keys, while another thread keeps recording dead runs
 /// around them.
 #[test]
-fn a_put_beside_a_scan_is_never_skipped() -> Result<()> {
+fn a_put_concurrent_with_a_scan_is_never_skipped() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();
     let (db, is_done) = (Db::open(dir.path())?, AtomicBool::new(false));
     write(&db, 0..200, false)?;

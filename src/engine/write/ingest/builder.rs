@@ -15,7 +15,7 @@ use crate::types::{FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::Vfs;
 
 /// Keys in error messages are truncated to this many bytes.
-const SHOWN_MAX: usize = 64;
+const DISPLAY_KEY_SIZE_MAX: usize = 64;
 
 /// Builds an SSTable as a standalone file, for [`Db::ingest`](crate::Db::ingest).
 ///
@@ -44,7 +44,7 @@ const SHOWN_MAX: usize = 64;
 pub struct TableBuilder {
     vfs: Arc<dyn Vfs>,
     path: PathBuf,
-    order: Ascending,
+    order: KeyOrderChecker,
     /// `None` once the builder has finished or failed.
     writer: Option<TableWriter>,
     finished: bool,
@@ -102,7 +102,7 @@ impl TableBuilder {
     /// # Errors
     /// [`Error::InvalidArgument`] if there are no entries; [`Error::Io`]. The file is then removed.
     pub fn finish(mut self) -> Result<TableMeta> {
-        let writer = self.writer.take().ok_or_else(failed_before)?;
+        let writer = self.writer.take().ok_or_else(earlier_failure_error)?;
         let meta = writer.finish()?;
         self.vfs.sync_dir(self.path.parent().unwrap_or(Path::new("")))?;
         self.finished = true;
@@ -110,8 +110,8 @@ impl TableBuilder {
     }
 
     fn add(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> Result<()> {
-        let writer = self.writer.as_mut().ok_or_else(failed_before)?;
-        self.order.admit(key, value)?;
+        let writer = self.writer.as_mut().ok_or_else(earlier_failure_error)?;
+        self.order.check(key, value)?;
         // The entry gets its sequence number when it is ingested.
         let added = writer.add(key, Trailer::new(SeqNo::ZERO, kind), value);
         added.inspect_err(|_| self.writer = None)
@@ -127,7 +127,7 @@ impl Drop for TableBuilder {
     }
 }
 
-fn failed_before() -> Error {
+fn earlier_failure_error() -> Error {
     Error::InvalidArgument("an earlier write to this table failed".to_owned())
 }
 
@@ -145,7 +145,7 @@ impl Options {
         Ok(TableBuilder {
             vfs: Arc::clone(&self.vfs),
             path,
-            order: Ascending::default(),
+            order: KeyOrderChecker::default(),
             writer: Some(TableWriter::new(file, options, origin)),
             finished: false,
         })
@@ -154,30 +154,30 @@ impl Options {
 
 /// Checks that keys ascend.
 #[derive(Debug, Default)]
-pub(super) struct Ascending {
+pub(super) struct KeyOrderChecker {
     /// Whether keys in the system keyspace are allowed, as when copying a whole store.
-    pub(super) takes_own: bool,
+    pub(super) allows_system_keys: bool,
     /// The last key.
     last: Option<Vec<u8>>,
 }
 
-impl Ascending {
+impl KeyOrderChecker {
     /// Checks that a pair is within the size limits and that its key is greater than the previous
     /// key. Then records the key.
-    pub(super) fn admit(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+    pub(super) fn check(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         check_key(key)?;
         if value.len() > VALUE_SIZE_MAX {
             let detail = format!("value has {} bytes, limit is {VALUE_SIZE_MAX}", value.len());
             return Err(Error::InvalidArgument(detail));
         }
-        let is_own = |(keyspace, _)| keyspace == Keyspace::SYSTEM && !self.takes_own;
-        if Keyspace::parse(key).is_none_or(is_own) {
+        let is_reserved = |(keyspace, _)| keyspace == Keyspace::SYSTEM && !self.allows_system_keys;
+        if Keyspace::parse(key).is_none_or(is_reserved) {
             let detail =
                 "it has what a store keeps for itself: take in tables of a builder, or load a dump";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
         if let Some(last) = self.last.as_ref().filter(|last| key <= last.as_slice()) {
-            let (key, last) = (shown(key), shown(last));
+            let (key, last) = (display_key(key), display_key(last));
             let detail = format!("key {key} does not follow {last}: keys must ascend");
             return Err(Error::InvalidArgument(detail));
         }
@@ -189,9 +189,9 @@ impl Ascending {
 }
 
 /// The key in quotes, truncated.
-fn shown(stored: &[u8]) -> String {
+fn display_key(stored: &[u8]) -> String {
     let key = Keyspace::split(stored).1;
-    let cut = &key[..key.len().min(SHOWN_MAX)];
+    let cut = &key[..key.len().min(DISPLAY_KEY_SIZE_MAX)];
     let more = if cut.len() < key.len() { "…" } else { "" };
     format!("\"{}{more}\"", cut.escape_ascii())
 }

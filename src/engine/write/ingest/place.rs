@@ -81,7 +81,7 @@ mod tests {
     /// overlaps it. Deeper levels do not matter. One shared key is an overlap; a gap between two
     /// SSTables is not.
     #[test]
-    fn a_table_goes_down_to_where_something_older_lies() {
+    fn a_table_is_placed_above_the_first_overlapping_level() {
         let levels = tree(&[(0, "m", "p"), (3, "a", "c"), (3, "e", "g"), (6, "a", "z")]);
         for (smallest, largest, level) in [
             ("n", "n", 0),

@@ -15,18 +15,19 @@ fn open() -> Db {
 /// later write happen between the two loads. The reader must see the state before both, and never
 /// the write without the ingest.
 #[test]
-fn a_view_from_before_an_ingest_sees_no_write_from_behind_it() -> Result<()> {
+fn a_superversion_from_before_an_ingest_sees_no_later_write() -> Result<()> {
     let db = open();
     db.put("a", "before")?;
     db.flush()?;
-    let view = db.reader.superversion.load_full();
+    let superversion = db.reader.superversion.load_full();
     let mut writer = db.ingest_writer()?;
     writer.put("b", "ingested")?;
     writer.commit()?;
     db.put("c", "behind")?;
-    let seqno = db.reader.seqno_of(&view);
-    let found =
-        |key: &str| get(&view, key.as_bytes(), seqno, &mut Unwatched).expect("a read").is_some();
+    let seqno = db.reader.seqno_of(&superversion);
+    let found = |key: &str| {
+        get(&superversion, key.as_bytes(), seqno, &mut Unwatched).expect("a read").is_some()
+    };
     assert_eq!(["a", "b", "c"].map(found), [true, false, false]);
     let now = ["a", "b", "c"].map(|key| db.get(key).expect("get").is_some());
     assert_eq!(now, [true; 3]);
@@ -36,7 +37,7 @@ fn a_view_from_before_an_ingest_sees_no_write_from_behind_it() -> Result<()> {
 /// An ingest uses the next sequence number unless another write takes it. The ingest then skips
 /// ahead by a margin that grows with each attempt, up to the highest sequence number.
 #[test]
-fn a_number_that_was_passed_is_followed_by_one_ahead() -> Result<()> {
+fn an_overtaken_ingest_skips_ahead_to_a_higher_seqno() -> Result<()> {
     let db = open();
     let mut writer = db.ingest_writer()?;
     writer.put("k", "v")?;
@@ -46,10 +47,13 @@ fn a_number_that_was_passed_is_followed_by_one_ahead() -> Result<()> {
     assert_eq!(writer.seqno, SeqNo(1041));
     writer.renumber(SeqNo(9040))?;
     assert_eq!(writer.seqno, SeqNo(9041 + 16_000));
-    assert_eq!(writer.made.len(), 1);
-    assert_eq!(writer.made[0].max_seqno, writer.seqno);
-    assert_eq!(ahead(SeqNo(SeqNo::MAX.0 - 1), 0)?, SeqNo::MAX);
-    assert!(matches!(ahead(SeqNo(SeqNo::MAX.0 - 1), 1), Err(Error::InvalidArgument(_))));
+    assert_eq!(writer.finished.len(), 1);
+    assert_eq!(writer.finished[0].max_seqno, writer.seqno);
+    assert_eq!(next_seqno_with_margin(SeqNo(SeqNo::MAX.0 - 1), 0)?, SeqNo::MAX);
+    assert!(matches!(
+        next_seqno_with_margin(SeqNo(SeqNo::MAX.0 - 1), 1),
+        Err(Error::InvalidArgument(_))
+    ));
     Ok(())
 }
 
@@ -58,7 +62,7 @@ fn a_number_that_was_passed_is_followed_by_one_ahead() -> Result<()> {
 /// drop the versions that the reader needs. Here the worker runs as soon as it can, and compacts
 /// the ingest with the versions that it hides. A snapshot taken afterwards must find the key.
 #[test]
-fn no_compaction_begins_between_the_view_of_an_ingest_and_its_number() -> Result<()> {
+fn no_compaction_starts_before_the_seqno_of_an_ingest_is_visible() -> Result<()> {
     let runtime = InlineRuntime::new(1);
     let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(runtime.clone()));
     let db = options.open("/db").expect("a store");
@@ -70,7 +74,7 @@ fn no_compaction_begins_between_the_view_of_an_ingest_and_its_number() -> Result
     let mut writer = db.ingest_writer()?;
     writer.put("k", "ingested")?;
     writer.finish_table()?;
-    assert!(writer.publish(&mut store.writing.lock()).is_ok());
+    assert!(writer.publish(&mut store.write_state.lock()).is_ok());
     assert_eq!(db.tables().len(), 4);
     store.wake_compactor();
     runtime.run_until_idle();

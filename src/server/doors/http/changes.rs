@@ -116,18 +116,18 @@ impl HttpFollower {
     /// its position.
     async fn read(&mut self) -> Result<HeldLines, Error> {
         let (mut lines, mut held) = (Vec::new(), None);
-        self.feed.changes.room = LINES_SIZE;
+        self.feed.changes.batch_size_max = LINES_SIZE;
         loop {
             let feed = &mut self.feed;
             block_in_place(|| {
                 while lines.len() < LINES_SIZE {
                     let Some(change) = feed.changes.next().transpose()? else { break };
                     feed.add(&change, &mut lines);
-                    feed.changes.room = LINES_SIZE;
+                    feed.changes.batch_size_max = LINES_SIZE;
                 }
                 Ok::<(), Error>(())
             })?;
-            let wanted = feed.changes.wanted;
+            let wanted = feed.changes.oversized_batch_size;
             if wanted == 0 || !lines.is_empty() {
                 feed.add_position(&mut lines);
                 if held.is_none() && lines.len() > 2 * LINES_SIZE {
@@ -139,7 +139,7 @@ impl HttpFollower {
             // Reserve memory for three copies: the WAL record, the decoded batch and its lines.
             drop(held.take());
             held = Some(self.state.hold(3 * wanted).await.ok_or(Error::NotInMemory)?);
-            feed.changes.room = wanted;
+            feed.changes.batch_size_max = wanted;
         }
     }
 }
