@@ -184,7 +184,7 @@ static HOLDERS: Mutex<Vec<Weak<dyn LockHolder>>> = Mutex::new(Vec::new());
 
 /// Registers a holder, so that the message of [`Error::Locked`] mentions it for as long as it
 /// lives.
-pub(crate) fn note_holder(holder: Weak<dyn LockHolder>) {
+pub(crate) fn register_holder(holder: Weak<dyn LockHolder>) {
     let mut holders = HOLDERS.lock();
     holders.retain(|it| it.strong_count() > 0);
     holders.push(holder);

@@ -275,7 +275,7 @@ impl Db {
         let Some(writer) = &self.writer else { return Ok(()) };
         writer.check_may_wait()?;
         if Arc::strong_count(&self.clones) > 1 {
-            error::note_holder(Arc::<DbClones>::downgrade(&self.clones));
+            error::register_holder(Arc::<DbClones>::downgrade(&self.clones));
         }
         // Do not block in a callback: another thread that is already closing the store may be
         // waiting for that callback.
@@ -303,7 +303,7 @@ impl Drop for DbClones {
         writer.close_without_sync();
         // The writer itself holds one reference.
         if Arc::strong_count(&writer.reader) > 1 {
-            error::note_holder(Arc::<StoreReader>::downgrade(&writer.reader));
+            error::register_holder(Arc::<StoreReader>::downgrade(&writer.reader));
         }
     }
 }
