@@ -59,8 +59,8 @@ impl Attributes {
     /// The stored value with these attributes in front, even if they are the defaults.
     #[must_use]
     pub fn before(self, value: &[u8]) -> Vec<u8> {
-        let deadline = self.expires_ms.unwrap_or(u64::MAX).to_le_bytes();
-        [&[self.tag], &deadline[..], value].concat()
+        let expiry = self.expires_ms.unwrap_or(u64::MAX).to_le_bytes();
+        [&[self.tag], &expiry[..], value].concat()
     }
 
     /// Splits a stored value into attributes and value; `None` if it is too short for its kind.
@@ -70,8 +70,8 @@ impl Attributes {
         match kind {
             ValueKind::PutWith => {
                 let mut reader = ByteReader::new(stored);
-                let (tag, deadline) = (reader.u8()?, reader.u64()?);
-                let expires_ms = (deadline < u64::MAX).then_some(deadline);
+                let (tag, expiry) = (reader.u8()?, reader.u64()?);
+                let expires_ms = (expiry < u64::MAX).then_some(expiry);
                 Some((Attributes { expires_ms, tag }, &stored[ATTRIBUTES_SIZE..]))
             }
             ValueKind::Put | ValueKind::Delete | ValueKind::DeleteRange => {

@@ -71,7 +71,7 @@ pub struct WriteBatch {
 
 /// A position between two operations of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BatchPlace {
+pub(crate) struct BatchPosition {
     /// The number of operations before this position; `size` is their size in bytes.
     pub(crate) count: u32,
     size: usize,
@@ -163,7 +163,7 @@ impl WriteBatch {
         attributes: Attributes,
     ) -> &mut WriteBatch {
         let (kind, head) = attributes.stored(&[]);
-        self.push_after(kind, &key.stored(), &head, value.as_ref())
+        self.push_with_attributes(kind, &key.stored(), &head, value.as_ref())
     }
 
     /// Sets the store's time, in milliseconds since 1970, for a store whose clock is [`Clock::Written`](crate::Clock).
@@ -205,13 +205,13 @@ impl WriteBatch {
     /// Adds an operation on a stored key.
     #[inline]
     pub(crate) fn push(&mut self, kind: ValueKind, key: &[u8], value: &[u8]) -> &mut WriteBatch {
-        self.push_after(kind, key, &[], value)
+        self.push_with_attributes(kind, key, &[], value)
     }
 
     /// Adds an operation on a stored key. `head` holds the encoded attributes, which are stored
     /// before the value.
     #[inline]
-    fn push_after(
+    fn push_with_attributes(
         &mut self,
         kind: ValueKind,
         key: &[u8],
@@ -236,7 +236,7 @@ impl WriteBatch {
                 self.time_ms = read_time(value).filter(|_| head.is_empty());
             }
             self.names_keyspace |= key.starts_with(KEYSPACE_NAME_PREFIX);
-            self.counted();
+            self.increment_count();
         }
         self
     }
@@ -270,24 +270,24 @@ impl WriteBatch {
 
     /// The operations, in the order in which they were added.
     pub fn ops(&self) -> impl Iterator<Item = Op<'_>> {
-        self.between(BatchPlace::default(), self.count).flatten()
+        self.between(BatchPosition::default(), self.count).flatten()
     }
 
     /// The position after the last operation.
-    pub(crate) fn end(&self) -> BatchPlace {
-        BatchPlace { count: self.count, size: self.bytes.len() - BATCH_HEADER_SIZE }
+    pub(crate) fn end(&self) -> BatchPosition {
+        BatchPosition { count: self.count, size: self.bytes.len() - BATCH_HEADER_SIZE }
     }
 
     /// Decodes the operations from position `from` up to, but excluding, operation number `count`.
     /// The batch was encoded or validated by this type, so the decoder yields no errors.
-    pub(crate) fn between(&self, from: BatchPlace, count: u32) -> Decoder<'_> {
+    pub(crate) fn between(&self, from: BatchPosition, count: u32) -> Decoder<'_> {
         let cursor = ByteReader::new(&self.bytes[BATCH_HEADER_SIZE + from.size..]);
         Decoder { cursor, left: count - from.count }
     }
 
     /// Keeps the first `count` operations. The search for their end starts at the position
     /// `earlier`.
-    pub(crate) fn truncate(&mut self, earlier: BatchPlace, count: u32) {
+    pub(crate) fn truncate(&mut self, earlier: BatchPosition, count: u32) {
         let mut ops = self.between(earlier, count);
         ops.by_ref().take((count - earlier.count) as usize).for_each(drop);
         self.bytes.truncate(BATCH_HEADER_SIZE + earlier.size + ops.cursor.position());
@@ -298,7 +298,7 @@ impl WriteBatch {
     }
 
     /// Clears the error recorded for operations that exceeded a limit and were left out.
-    pub(crate) fn pardon(&mut self) {
+    pub(crate) fn clear_error(&mut self) {
         self.refused = None;
     }
 
@@ -355,7 +355,7 @@ impl WriteBatch {
 
     /// Moves the buffer into a new, empty batch for reuse. Returns `None` if the buffer's capacity
     /// is zero or exceeds `size_max` bytes. Afterwards only `len` is meaningful on this batch.
-    pub(crate) fn take_memory(&mut self, size_max: usize) -> Option<WriteBatch> {
+    pub(crate) fn take_buffer(&mut self, size_max: usize) -> Option<WriteBatch> {
         (1..=size_max).contains(&self.bytes.capacity()).then(|| {
             let bytes = std::mem::take(&mut self.bytes);
             let mut batch =
@@ -407,13 +407,13 @@ impl WriteBatch {
 
     #[cold]
     fn refuse(&mut self, key: &[u8], size: usize) {
-        let reason = limit_broken_by(key, size)
+        let reason = exceeded_limit(key, size)
             .unwrap_or_else(|| format!("batch would pass the limit of {BATCH_SIZE_MAX} bytes"));
         self.refused.get_or_insert(reason);
     }
 
     #[inline]
-    fn counted(&mut self) {
+    fn increment_count(&mut self) {
         // An operation takes at least three bytes, so the size limit rules out an overflow.
         self.count += 1;
         self.bytes[1..BATCH_HEADER_SIZE].copy_from_slice(&self.count.to_le_bytes());
@@ -539,10 +539,10 @@ pub fn validate(bytes: &[u8]) -> Result<u32, String> {
 /// The limit that this key or value exceeds, if any, as text.
 #[must_use]
 pub fn broken_limit(key: &[u8], value: &[u8]) -> Option<String> {
-    limit_broken_by(key, value.len())
+    exceeded_limit(key, value.len())
 }
 
-fn limit_broken_by(key: &[u8], value_size: usize) -> Option<String> {
+fn exceeded_limit(key: &[u8], value_size: usize) -> Option<String> {
     if key.len() > KEY_SIZE_MAX {
         Some(format!("key has {} bytes, limit is {KEY_SIZE_MAX}", key.len()))
     } else if value_size > VALUE_SIZE_MAX {

@@ -189,7 +189,7 @@ pub enum FlippedBit {
 impl FlippedBit {
     /// Returns the byte and bit index of the flip, assuming that the checksum is stored right after
     /// the `size` bytes that it covers.
-    pub(crate) fn place(self, size: usize) -> (usize, u8) {
+    pub(crate) fn position(self, size: usize) -> (usize, u8) {
         match self {
             FlippedBit::Data { byte, bit } => (byte, bit),
             FlippedBit::Checksum { bit } => (size + usize::from(bit / 8), bit % 8),

@@ -95,7 +95,7 @@ impl Filter {
 
     /// Decodes a part of a filter: consecutive cache lines, without the header.
     #[must_use]
-    pub fn piece(probes: u8, lines: &[u8]) -> Filter {
+    pub fn from_lines(probes: u8, lines: &[u8]) -> Filter {
         let lines = lines.chunks_exact(LINE_SIZE).map(Line::from_bytes).collect();
         Filter { probes: probes.min(PROBES_MAX), lines }
     }
@@ -191,6 +191,15 @@ fn bits(hash: u32, probes: u8) -> impl Iterator<Item = usize> {
     })
 }
 
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl Filter {
+    #[deprecated(note = "renamed to `from_lines`")]
+    pub fn piece(probes: u8, lines: &[u8]) -> Filter {
+        Self::from_lines(probes, lines)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,7 +210,7 @@ mod tests {
 
     /// Looks up a hundred thousand keys that are in the filter, and as many that are not, and counts false positives.
     #[test]
-    fn no_key_is_hidden_and_few_strangers_pass() {
+    fn there_are_no_false_negatives_and_few_false_positives() {
         let present = hashes(0..100_000);
         let filter = Filter::decode(&build(&present, 10)).unwrap();
         assert_eq!(filter.probes(), 6);
@@ -214,7 +223,7 @@ mod tests {
 
     /// Tries 0 to 39 bits per key with several key counts, including zero and one.
     #[test]
-    fn no_key_is_hidden_whatever_the_size() {
+    fn there_are_no_false_negatives_at_any_size() {
         for bits_per_key in 0..40 {
             for count in [0, 1, 2, 50, 1000] {
                 let present = hashes(0..count);
@@ -246,8 +255,8 @@ mod tests {
         content[0] = 1;
         let one = Filter::decode(&content).unwrap();
         assert!(present.iter().all(|&hash| one.may_contain(hash)));
-        let strangers = hashes(1_000..11_000);
-        let passed = |filter: &Filter| strangers.iter().filter(|&&h| filter.may_contain(h)).count();
+        let absent = hashes(1_000..11_000);
+        let passed = |filter: &Filter| absent.iter().filter(|&&h| filter.may_contain(h)).count();
         let six = Filter::decode(&build(&present, 10)).unwrap();
         assert!(passed(&one) > 10 * passed(&six));
     }

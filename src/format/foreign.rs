@@ -101,8 +101,12 @@ pub(crate) fn is_plain_current(bytes: &[u8]) -> bool {
 /// Whether a file with this name may identify the database in a directory. No other files are
 /// opened, since a directory may contain pipes and devices.
 #[must_use]
-pub fn may_tell(name: &str) -> bool {
+pub fn may_identify_database(name: &str) -> bool {
     let begins = ["CURRENT", "MANIFEST", "OPTIONS-", "WiredTiger", "version", ".fjall", "conf"];
     let ends = [".sqlite", ".sqlite3", ".db", ".mdb", ".redb"];
     begins.iter().any(|begin| name.starts_with(begin)) || ends.iter().any(|end| name.ends_with(end))
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::may_identify_database as may_tell;

@@ -115,13 +115,13 @@ pub struct Head {
 }
 
 /// Why bytes are not a valid [`Head`].
-enum NoHead {
+enum HeadError {
     /// There are fewer than [`FRAME_HEADER_SIZE`] bytes.
-    Short,
+    TooShort,
     /// The checksum does not match.
     Checksum { stored: u32, computed: u32 },
     /// The checksum matches, but the content is invalid for this reason.
-    Content(String),
+    Invalid(String),
 }
 
 /// Appends a frame that will be written at `offset` in the file `id`. The payload is the
@@ -197,15 +197,15 @@ pub fn decode(bytes: &[u8], id: FileId, offset: u64) -> Decoded<'_> {
     }
     match parse(bytes, mix(id, offset)) {
         Ok(head) => decode_body(&head, bytes),
-        Err(NoHead::Short) => Decoded::Torn { size: None },
-        Err(NoHead::Content(detail)) => Decoded::Damaged { detail, flipped: None },
-        Err(NoHead::Checksum { stored, computed }) => {
+        Err(HeadError::TooShort) => Decoded::Torn { size: None },
+        Err(HeadError::Invalid(detail)) => Decoded::Damaged { detail, flipped: None },
+        Err(HeadError::Checksum { stored, computed }) => {
             let detail = if bytes.starts_with(&MAGIC) {
                 format!("frame header checksum is {stored:08x}, expected {computed:08x}")
             } else {
                 format!("no frame begins here: found {:02x}{:02x}", bytes[0], bytes[1])
             };
-            let flipped = mend_header(bytes, id, offset, stored, computed);
+            let flipped = flipped_bit_in_header(bytes, id, offset, stored, computed);
             Decoded::Damaged { detail, flipped }
         }
     }
@@ -235,7 +235,7 @@ impl Head {
     }
 }
 
-fn parse(bytes: &[u8], mix: u32) -> Result<Head, NoHead> {
+fn parse(bytes: &[u8], mix: u32) -> Result<Head, HeadError> {
     let mut cursor = ByteReader::new(bytes);
     let mut fields = || {
         let magic = cursor.array()?;
@@ -245,25 +245,25 @@ fn parse(bytes: &[u8], mix: u32) -> Result<Head, NoHead> {
     };
     let Some((magic, kind, reserved, payload_size, synced_upto, payload_crc, stored)) = fields()
     else {
-        return Err(NoHead::Short);
+        return Err(HeadError::TooShort);
     };
     let computed = crc32(&[&bytes[..CHECKED_SIZE]]) ^ mix;
     // Rule 5: checksums cover headers.
     if stored != computed {
-        return Err(NoHead::Checksum { stored, computed });
+        return Err(HeadError::Checksum { stored, computed });
     }
     if magic != MAGIC || reserved != 0 {
-        return Err(NoHead::Content("frame header is not one of format 1".to_owned()));
+        return Err(HeadError::Invalid("frame header is not one of format 1".to_owned()));
     }
     let payload_size = payload_size as usize;
     if payload_size > PAYLOAD_SIZE_MAX {
-        return Err(NoHead::Content(format!(
+        return Err(HeadError::Invalid(format!(
             "payload has {payload_size} bytes, limit is {PAYLOAD_SIZE_MAX}"
         )));
     }
     match FrameKind::from_repr(kind) {
         Some(kind) => Ok(Head { kind, synced_upto, payload_size, payload_crc, mix }),
-        None => Err(NoHead::Content(format!("unknown frame kind {kind}"))),
+        None => Err(HeadError::Invalid(format!("unknown frame kind {kind}"))),
     }
 }
 
@@ -300,14 +300,14 @@ fn decode_body<'a>(head: &Head, bytes: &'a [u8]) -> Decoded<'a> {
     }
     if !is_terminated(end) {
         let detail = format!("{} frame ends with {}, expected only b7", head.kind, hex(end));
-        return Decoded::Damaged { detail, flipped: mend_end(head, end) };
+        return Decoded::Damaged { detail, flipped: flipped_bit_in_terminator(head, end) };
     }
     let (kind, synced_upto) = (head.kind, head.synced_upto);
     Decoded::Frame { kind, synced_upto, payload, size: head.size() }
 }
 
 /// The flipped bit in the terminator, if there is exactly one.
-fn mend_end(head: &Head, end: &[u8]) -> Option<(usize, u8)> {
+fn flipped_bit_in_terminator(head: &Head, end: &[u8]) -> Option<(usize, u8)> {
     let mut wrong = (0..end.len()).filter(|&index| end[index] != TERMINATOR);
     let (index, None) = (wrong.next()?, wrong.next()) else { return None };
     let difference = end[index] ^ TERMINATOR;
@@ -321,14 +321,14 @@ fn hex(bytes: &[u8]) -> String {
 
 /// The flipped bit in a header, if the repaired header is valid and its payload (if small and
 /// complete) is intact.
-fn mend_header(
+fn flipped_bit_in_header(
     bytes: &[u8],
     id: FileId,
     offset: u64,
     stored: u32,
     computed: u32,
 ) -> Option<(usize, u8)> {
-    let (byte, bit) = find_flipped_bit(stored, computed, CHECKED_SIZE)?.place(CHECKED_SIZE);
+    let (byte, bit) = find_flipped_bit(stored, computed, CHECKED_SIZE)?.position(CHECKED_SIZE);
     let mut header: [u8; FRAME_HEADER_SIZE] = ByteReader::new(bytes).array()?;
     header[byte] ^= 1 << bit;
     let head = head(&header, id, offset)?;

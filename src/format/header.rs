@@ -123,7 +123,7 @@ impl Header {
         let bytes: &[u8; HEADER_SIZE] = bytes.first_chunk().ok_or(HeaderError::TooShort)?;
         let words = bytes.as_chunks::<8>().0;
         let (magic, version) = (words[0], u16::from_le_bytes([bytes[8], bytes[9]]));
-        check_sum(bytes, magic, kind)?;
+        verify_checksum(bytes, magic, kind)?;
         if magic != kind.magic() {
             return Err(HeaderError::NotOurs(magic));
         }
@@ -143,7 +143,7 @@ impl Header {
 }
 
 /// Verifies the checksum, and if it fails, determines whether this was most likely a BeachDB file.
-fn check_sum(bytes: &[u8], magic: [u8; 8], kind: FileKind) -> Result<(), HeaderError> {
+fn verify_checksum(bytes: &[u8], magic: [u8; 8], kind: FileKind) -> Result<(), HeaderError> {
     let (checked, stored) = bytes.split_at(CHECKED_SIZE);
     let stored = ByteReader::new(stored).u32().ok_or(HeaderError::TooShort)?;
     let computed = crc32(&[checked]);
@@ -156,8 +156,8 @@ fn check_sum(bytes: &[u8], magic: [u8; 8], kind: FileKind) -> Result<(), HeaderE
 
     let near = (u64::from_le_bytes(magic) ^ u64::from_le_bytes(kind.magic())).count_ones() <= 1;
     if near {
-        let mend = find_flipped_bit(stored, computed, CHECKED_SIZE);
-        let why = if mend.is_some() { "; one flipped bit explains it" } else { "" };
+        let flipped = find_flipped_bit(stored, computed, CHECKED_SIZE);
+        let why = if flipped.is_some() { "; one flipped bit explains it" } else { "" };
         return Err(HeaderError::Damaged(format!(
             "header checksum is {stored:08x}, expected {computed:08x}{why}"
         )));
@@ -231,7 +231,7 @@ mod tests {
 
     /// Each kind of invalid header produces its own error.
     #[test]
-    fn a_header_that_is_not_ours_says_why() {
+    fn each_invalid_header_has_its_own_error() {
         let bytes = header().encode();
         let decode = |bytes: &[u8]| Header::decode(bytes, FileKind::Wal);
         for cut in 0..HEADER_SIZE {

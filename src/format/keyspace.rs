@@ -49,7 +49,7 @@ impl Keyspace {
     /// The internal keyspace, which holds the store's own metadata.
     pub(crate) const SYSTEM: Keyspace = Keyspace(1);
     /// A placeholder for keyspaces that do not exist. Its number is never assigned.
-    pub(crate) const NOWHERE: Keyspace = Keyspace(WIDE - 2);
+    pub(crate) const NONEXISTENT: Keyspace = Keyspace(WIDE - 2);
 
     /// A key in this keyspace.
     #[must_use]
@@ -83,7 +83,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
         match Keyspace::split(stored).0 {
-            Keyspace::NOWHERE => Err("the keyspace does not exist: Db::keyspace creates it"),
+            Keyspace::NONEXISTENT => Err("the keyspace does not exist: Db::keyspace creates it"),
             _ => Ok(()),
         }
     }
@@ -170,7 +170,7 @@ impl FromStr for Keyspace {
             Some(number) => number.parse().ok(),
             None => (name == DEFAULT_NAME).then_some(0),
         };
-        let keyspace = number.map(Keyspace).filter(|it| *it < Keyspace::NOWHERE);
+        let keyspace = number.map(Keyspace).filter(|it| *it < Keyspace::NONEXISTENT);
         match keyspace {
             Some(Keyspace::SYSTEM) => Err(format!("{name} is the store's own")),
             Some(keyspace) => Ok(keyspace),
@@ -427,7 +427,7 @@ mod tests {
             let longer = |key: &Vec<u8>| bytes.map(|byte| [&key[..], &[byte]].concat());
             keys = keys.iter().flat_map(longer).chain([Vec::new()]).collect();
         }
-        let numbers = [0, 1, 2, 0x7f, 0x80, 0x81, 0x100, 0xffff, Keyspace::NOWHERE.0];
+        let numbers = [0, 1, 2, 0x7f, 0x80, 0x81, 0x100, 0xffff, Keyspace::NONEXISTENT.0];
         let spaces = numbers.into_iter().map(Keyspace);
         let mut all: Vec<_> =
             spaces.flat_map(|it| keys.iter().map(move |key| (it, key.clone()))).collect();

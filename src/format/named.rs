@@ -15,7 +15,7 @@ pub(crate) fn too_short(size: u64, least: u64) -> Option<String> {
 
 /// Compares the header of a WAL or manifest with the expected store, id and number, where these are
 /// known.
-pub(crate) fn other_file(
+pub(crate) fn header_mismatch(
     header: &Header,
     store: Option<StoreId>,
     id: Option<FileId>,
@@ -34,13 +34,13 @@ pub(crate) fn other_file(
 }
 
 /// Checks the size of an SSTable, which never changes.
-pub(crate) fn other_size(size: u64, meta: &TableMeta) -> Option<String> {
+pub(crate) fn size_mismatch(size: u64, meta: &TableMeta) -> Option<String> {
     (size != meta.size).then(|| format!("it has {size} bytes, the manifest says {}", meta.size))
 }
 
 /// Checks the file id of an SSTable. The store id is not compared, because a checkpoint links the
 /// SSTable into another store.
-pub(crate) fn other_table(footer: &Footer, meta: &TableMeta) -> Option<String> {
-    let (id, said) = (footer.id, meta.id);
-    (id != said).then(|| format!("its file id is {id}, the manifest says {said}"))
+pub(crate) fn table_id_mismatch(footer: &Footer, meta: &TableMeta) -> Option<String> {
+    let (id, expected) = (footer.id, meta.id);
+    (id != expected).then(|| format!("its file id is {id}, the manifest says {expected}"))
 }

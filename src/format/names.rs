@@ -191,17 +191,17 @@ pub fn decode_current(bytes: &[u8]) -> Result<FileNumber, String> {
         .and_then(|name| std::str::from_utf8(name).ok())
         .map(parse);
     let Some(FileName::Manifest(number)) = named else {
-        return Err(format!("found {}, expected a manifest's name", shown(bytes)));
+        return Err(format!("found {}, expected a manifest's name", quoted(bytes)));
     };
     let expected = encode_current(number);
     if bytes == expected.as_bytes() {
         return Ok(number);
     }
-    Err(format!("found {}, expected {}", shown(bytes), shown(expected.as_bytes())))
+    Err(format!("found {}, expected {}", quoted(bytes), quoted(expected.as_bytes())))
 }
 
 /// The first bytes, quoted as in Rust source.
-fn shown(bytes: &[u8]) -> String {
+fn quoted(bytes: &[u8]) -> String {
     let cut = &bytes[..bytes.len().min(64)];
     let more = if cut.len() < bytes.len() { "…" } else { "" };
     format!("\"{}{more}\"", cut.escape_ascii())
@@ -236,7 +236,7 @@ mod tests {
     /// Names that closely resemble BeachDB's must be rejected, or the store could delete a foreign
     /// file.
     #[test]
-    fn names_that_are_nearly_ours_are_not() {
+    fn near_miss_names_are_not_recognized() {
         for name in [
             "",
             "7.sst",

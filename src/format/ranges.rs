@@ -36,7 +36,7 @@ impl RangeTombstone {
     /// Whether the tombstone covers any key from `smallest` to `largest`.
     #[must_use]
     pub fn touches(&self, smallest: &[u8], largest: &[u8]) -> bool {
-        self.from.as_slice() <= largest && !is_over(&self.to, smallest)
+        self.from.as_slice() <= largest && !is_past_end(&self.to, smallest)
     }
 }
 
@@ -58,7 +58,7 @@ pub fn ends(range: &KeyBounds) -> Option<(Vec<u8>, Vec<u8>)> {
     // Truncating the end to one byte more than the longest key does not change which keys are
     // covered.
     to.truncate(KEY_SIZE_MAX + 1);
-    (!is_over(&to, &from)).then_some((from, to))
+    (!is_past_end(&to, &from)).then_some((from, to))
 }
 
 /// The first key after all keys that begin with `prefix`, if there is one.
@@ -78,7 +78,7 @@ pub fn within_prefix<'k>(from: &'k [u8], to: &[u8], prefix: &'k [u8]) -> (&'k [u
 }
 
 /// Whether `key` lies past the exclusive end `to` of a range. An empty `to` means unbounded.
-fn is_over(to: &[u8], key: &[u8]) -> bool {
+fn is_past_end(to: &[u8], key: &[u8]) -> bool {
     !to.is_empty() && to <= key
 }
 
@@ -99,13 +99,13 @@ struct Span {
     /// The sequence numbers of the deletes, newest first.
     deletes: Vec<SeqNo>,
     /// Whether a key in the span may have been written after the newest delete.
-    is_renewed: AtomicBool,
+    has_newer_writes: AtomicBool,
 }
 
 impl Clone for Span {
     fn clone(&self) -> Span {
-        let is_renewed = AtomicBool::new(self.is_renewed.load(Ordering::Acquire));
-        Span { to: self.to.clone(), deletes: self.deletes.clone(), is_renewed }
+        let has_newer_writes = AtomicBool::new(self.has_newer_writes.load(Ordering::Acquire));
+        Span { to: self.to.clone(), deletes: self.deletes.clone(), has_newer_writes }
     }
 }
 
@@ -143,20 +143,25 @@ impl RangeTombstones {
 
     /// Adds every tombstone in `newer`, like [`RangeTombstones::insert`].
     pub fn append(&mut self, newer: RangeTombstones, readers: Option<ReaderBefore<'_>>) {
-        for (from, Span { to, deletes, is_renewed }) in newer.spans {
-            let is_renewed = is_renewed.into_inner();
+        for (from, Span { to, deletes, has_newer_writes }) in newer.spans {
+            let has_newer_writes = has_newer_writes.into_inner();
             for seqno in deletes.into_iter().rev() {
                 let tombstone = RangeTombstone { from: from.clone(), to: to.clone(), seqno };
-                self.cover(&tombstone, readers, is_renewed);
+                self.cover(&tombstone, readers, has_newer_writes);
             }
         }
     }
 
     /// Adds a tombstone to the spans. `has_newer_writes` is whether a key in its range may have
     /// been written after it.
-    fn cover(&mut self, it: &RangeTombstone, readers: Option<ReaderBefore<'_>>, is_renewed: bool) {
+    fn cover(
+        &mut self,
+        it: &RangeTombstone,
+        readers: Option<ReaderBefore<'_>>,
+        has_newer_writes: bool,
+    ) {
         let RangeTombstone { from, to, seqno } = it;
-        if is_over(to, from) {
+        if is_past_end(to, from) {
             return;
         }
         self.split_at(from);
@@ -174,14 +179,14 @@ impl RangeTombstones {
             };
             deletes.insert(deletes.partition_point(|it| it > seqno), *seqno);
             readers.into_iter().for_each(|readers| keep_needed(&mut deletes, readers));
-            let is_renewed = AtomicBool::new(is_renewed);
-            self.push(at, Span { to: next.clone(), deletes, is_renewed });
+            let has_newer_writes = AtomicBool::new(has_newer_writes);
+            self.push(at, Span { to: next.clone(), deletes, has_newer_writes });
             if next == *to {
                 break;
             }
             at = next;
         }
-        self.join_before(from, readers);
+        self.merge_spans_at(from, readers);
     }
 
     /// Adds a span after the existing ones, or extends the last one.
@@ -190,7 +195,7 @@ impl RangeTombstones {
         match before {
             Some((_, before)) if before.to == from && before.deletes == span.deletes => {
                 before.to = span.to;
-                *before.is_renewed.get_mut() |= span.is_renewed.into_inner();
+                *before.has_newer_writes.get_mut() |= span.has_newer_writes.into_inner();
             }
             _ => {
                 self.spans.insert(from, span);
@@ -201,7 +206,7 @@ impl RangeTombstones {
     /// Merges the spans on either side of `key` if no reader could observe the difference. The
     /// newer delete then covers both spans. They are not merged if the older span may have been
     /// written to since its delete.
-    fn join_before(&mut self, key: &[u8], readers: Option<ReaderBefore<'_>>) {
+    fn merge_spans_at(&mut self, key: &[u8], readers: Option<ReaderBefore<'_>>) {
         let Some(readers) = readers else { return };
         let mut before = self.spans.range_mut::<[u8], _>(up_to(key)).rev();
         let (Some((start, second)), Some((_, first))) = (before.next(), before.next()) else {
@@ -209,23 +214,25 @@ impl RangeTombstones {
         };
         let (&[a], &[b]) = (&*first.deletes, &*second.deletes) else { return };
         let (older, newer) = if a < b { (&*first, b) } else { (&*second, a) };
-        let is_told = readers(newer).is_some_and(|reader| a.min(b) <= reader);
-        if first.to != *start || is_told || older.is_renewed.load(Ordering::Relaxed) {
+        let is_observable = readers(newer).is_some_and(|reader| a.min(b) <= reader);
+        if first.to != *start || is_observable || older.has_newer_writes.load(Ordering::Relaxed) {
             return;
         }
         first.deletes = vec![newer];
         first.to = std::mem::take(&mut second.to);
-        *first.is_renewed.get_mut() |= *second.is_renewed.get_mut();
+        *first.has_newer_writes.get_mut() |= *second.has_newer_writes.get_mut();
         let start = start.clone();
         self.spans.remove(&start);
     }
 
     fn split_at(&mut self, key: &[u8]) {
         let before = self.spans.range_mut::<[u8], _>(up_to(key)).next_back();
-        let Some((_, span)) = before.filter(|(_, span)| !is_over(&span.to, key)) else { return };
+        let Some((_, span)) = before.filter(|(_, span)| !is_past_end(&span.to, key)) else {
+            return;
+        };
         let to = std::mem::replace(&mut span.to, key.to_vec());
-        let is_renewed = AtomicBool::new(*span.is_renewed.get_mut());
-        let rest = Span { to, deletes: span.deletes.clone(), is_renewed };
+        let has_newer_writes = AtomicBool::new(*span.has_newer_writes.get_mut());
+        let rest = Span { to, deletes: span.deletes.clone(), has_newer_writes };
         self.spans.insert(key.to_vec(), rest);
     }
 
@@ -246,13 +253,13 @@ impl RangeTombstones {
     /// Records that a key was written after all tombstones so far.
     pub fn wrote(&self, key: &[u8]) {
         if let Some((_, span)) = self.span(key) {
-            span.is_renewed.store(true, Ordering::Release);
+            span.has_newer_writes.store(true, Ordering::Release);
         }
     }
 
     fn span(&self, key: &[u8]) -> Option<(&Vec<u8>, &Span)> {
         let mut span = self.spans.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
-        span.next_back().filter(|(_, span)| !is_over(&span.to, key))
+        span.next_back().filter(|(_, span)| !is_past_end(&span.to, key))
     }
 
     /// The newest tombstone up to a sequence number that covers `key`.
@@ -261,14 +268,14 @@ impl RangeTombstones {
         let (from, span) = self.span(key)?;
         let at = span.deletes.partition_point(|seqno| *seqno > upto);
         let seqno = span.deletes.get(at)?;
-        let is_final = at == 0 && !span.is_renewed.load(Ordering::Acquire);
+        let is_final = at == 0 && !span.has_newer_writes.load(Ordering::Acquire);
         Some(Covered { from, to: &span.to, seqno: *seqno, is_final })
     }
 
     /// Whether the tombstones hide a version from all readers. `readers` holds the sequence numbers
     /// of current reads in ascending order. All other reads see the latest state.
     #[must_use]
-    pub fn bury(&self, key: &[u8], version: SeqNo, readers: &[SeqNo]) -> bool {
+    pub fn hide_version(&self, key: &[u8], version: SeqNo, readers: &[SeqNo]) -> bool {
         let reader = readers.get(readers.partition_point(|reader| *reader < version));
         let newest = self.over(key, reader.copied().unwrap_or(SeqNo::MAX));
         newest.is_some_and(|newest| newest.seqno > version)
@@ -277,7 +284,7 @@ impl RangeTombstones {
     /// Whether the tombstones up to sequence number `upto` delete all entries from `smallest` to
     /// `largest` whose sequence number is at most `version`.
     #[must_use]
-    pub fn bury_all(&self, smallest: &[u8], largest: &[u8], version: SeqNo, upto: SeqNo) -> bool {
+    pub fn hide_range(&self, smallest: &[u8], largest: &[u8], version: SeqNo, upto: SeqNo) -> bool {
         let mut at = smallest;
         loop {
             match self.over(at, upto) {
@@ -335,6 +342,20 @@ fn keep_needed(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
     }
     let mut newer = None;
     deletes.retain(|delete| newer.replace(*delete).is_none_or(|newer| is_needed(*delete, newer)));
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl RangeTombstones {
+    #[deprecated(note = "renamed to `hide_version`")]
+    pub fn bury(&self, key: &[u8], version: SeqNo, readers: &[SeqNo]) -> bool {
+        self.hide_version(key, version, readers)
+    }
+
+    #[deprecated(note = "renamed to `hide_range`")]
+    pub fn bury_all(&self, smallest: &[u8], largest: &[u8], version: SeqNo, upto: SeqNo) -> bool {
+        self.hide_range(smallest, largest, version, upto)
+    }
 }
 
 #[cfg(test)]
@@ -417,7 +438,7 @@ mod tests {
                         let is_deleted = found.is_some_and(|it| it.seqno > *version);
                         prop_assert_eq!(is_deleted, all.iter().any(|it| covers(&it)));
                         if let Some(found) = found.filter(|it| it.is_final) {
-                            let within = |key: u8| found.from <= &[key][..] && !is_over(found.to, &[key]);
+                            let within = |key: u8| found.from <= &[key][..] && !is_past_end(found.to, &[key]);
                             let newest = versions.iter().filter(|(key, _)| within(*key)).map(|it| it.1).max();
                             prop_assert!(newest.is_none_or(|newest| newest < found.seqno));
                         }

@@ -64,7 +64,7 @@ impl State {
             self.edits = lineage.edits.saturating_add(1);
             self.lineage = Some(*lineage);
         }
-        self.raise(edit)?;
+        self.advance_numbers(edit)?;
         self.apply_logs(edit)?;
         if !edit.tables_removed.is_empty() || !edit.tables_added.is_empty() {
             Arc::make_mut(&mut self.tree).apply(edit)?;
@@ -113,7 +113,7 @@ impl State {
         self.tree.tables()
     }
 
-    fn raise(&mut self, edit: &Edit) -> Result<(), String> {
+    fn advance_numbers(&mut self, edit: &Edit) -> Result<(), String> {
         if let Some(next) = edit.next_file {
             if next < self.next_file {
                 return Err(format!("next file number falls from {} to {next}", self.next_file));

@@ -12,7 +12,7 @@ use crate::types::{SeqNo, utc};
 pub const MARK_MS: u64 = 1000;
 
 /// A timeline is thinned to this many runs when it reaches twice as many.
-const STRETCHES_KEPT: usize = 1024;
+const RUNS_KEPT: usize = 1024;
 
 /// An inclusive time interval, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl Timeline {
     /// both `first` and `last` are known.
     #[must_use]
     pub fn period_over(&self, first: SeqNo, last: SeqNo) -> Option<Period> {
-        let found = &self.0[self.touching(first, last)];
+        let found = &self.0[self.overlapping(first, last)];
         let is_known = found.first()?.first <= first && last <= found.last()?.last;
         found.iter().map(|it| it.period).reduce(Period::with).filter(|_| is_known)
     }
@@ -113,7 +113,7 @@ impl Timeline {
 
     /// Records a run, replacing any earlier times for its operations.
     pub fn set(&mut self, new: TimedRun) {
-        let touched = self.touching(new.first, new.last);
+        let touched = self.overlapping(new.first, new.last);
         let old = &self.0[touched.clone()];
         let before = old.first().filter(|it| it.first < new.first);
         let before = before.map(|it| TimedRun { last: SeqNo(new.first.0 - 1), ..*it });
@@ -131,8 +131,8 @@ impl Timeline {
     /// coarsely.
     pub fn add(&mut self, stretches: &[TimedRun]) {
         stretches.iter().for_each(|it| self.set(*it));
-        if self.0.len() >= 2 * STRETCHES_KEPT {
-            self.thin(STRETCHES_KEPT);
+        if self.0.len() >= 2 * RUNS_KEPT {
+            self.thin(RUNS_KEPT);
         }
     }
 
@@ -165,7 +165,7 @@ impl Timeline {
     }
 
     /// The indexes of the runs that contain any operation from `first` to `last`.
-    fn touching(&self, first: SeqNo, last: SeqNo) -> std::ops::Range<usize> {
+    fn overlapping(&self, first: SeqNo, last: SeqNo) -> std::ops::Range<usize> {
         let start = self.0.partition_point(|it| it.last < first);
         start..self.0.partition_point(|it| it.first <= last).max(start)
     }
@@ -264,7 +264,7 @@ mod tests {
     fn a_time_is_known_to_a_few_hundredths_of_its_age() {
         let (mut line, seconds) = (Timeline::default(), 10 * 86_400);
         (1..=seconds).for_each(|second| line.mark(SeqNo(second), second * 1000));
-        assert!(line.stretches().len() < 2 * STRETCHES_KEPT);
+        assert!(line.stretches().len() < 2 * RUNS_KEPT);
         for age in [1, 60, 3600, 86_400, seconds - 1] {
             let Period { from_ms, to_ms } = line.period_of(SeqNo(seconds - age)).unwrap();
             assert!(to_ms - from_ms < 1000 + age * 30, "{age} s ago: {} ms", to_ms - from_ms);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_better_takes_the_place_of_a_part() {
+    fn a_new_run_replaces_the_parts_it_overlaps() {
         let stretch = |first, last, time_ms| TimedRun {
             first: SeqNo(first),
             last: SeqNo(last),

@@ -80,7 +80,7 @@ fn check_header(
 ) -> Result<Option<Finding>> {
     let Some(header) = readable(record::read_header(file, kind))? else { return Ok(None) };
     let stranger = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
-    let what = named::other_file(&header, store, id, Some(number_of(file.path())));
+    let what = named::header_mismatch(&header, store, id, Some(number_of(file.path())));
     Ok(what.map(|what| Finding::new(stranger, file.path(), what).at(0, HEADER_SIZE as u64)))
 }
 

@@ -34,7 +34,7 @@ use super::store;
 use super::versions::KeyRange;
 use super::view::StoreLog;
 use crate::error::{Error, Result};
-use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::table::has_magic;
 use crate::format::keyspace::{DEFAULT_NAME, Keyspace};
@@ -256,9 +256,9 @@ fn finding(code: Code, path: &Path, what: impl Into<String>) -> Finding {
 
 /// Converts a decoding result: malformed bytes become `None`, and an unknown feature becomes
 /// [`Error::Unsupported`].
-fn known<T>(file: &dyn File, decoded: Result<T, Undecodable>) -> Result<Option<T>> {
+fn known<T>(file: &dyn File, decoded: Result<T, ForeignDecodeError>) -> Result<Option<T>> {
     match decoded {
-        Err(Undecodable::Unknown(what)) => {
+        Err(ForeignDecodeError::Unknown(what)) => {
             Err(Error::Unsupported { path: file.path().into(), what })
         }
         decoded => Ok(decoded.ok()),

@@ -119,13 +119,18 @@ impl StoreTable {
     /// Checks the file size against the manifest.
     pub(super) fn wrong_size(&self) -> Result<Option<Finding>> {
         let size = self.file.size()?;
-        let what = self.meta.as_ref().and_then(|meta| named::other_size(size, meta));
+        let what = self.meta.as_ref().and_then(|meta| named::size_mismatch(size, meta));
         Ok(what.map(|what| self.finding(Code::TableCut, what)))
     }
 
     /// Checks the footer's file id against the manifest.
     pub(super) fn wrong_id(&self, footer: &Footer) -> Option<Finding> {
-        Some(self.finding(Code::TableForeign, named::other_table(footer, self.meta.as_ref()?)?))
+        Some(
+            self.finding(
+                Code::TableForeign,
+                named::table_id_mismatch(footer, self.meta.as_ref()?)?,
+            ),
+        )
     }
 }
 

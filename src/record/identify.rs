@@ -101,7 +101,7 @@ pub fn no_dir(vfs: &dyn Vfs, dir: &Path, error: Error) -> Error {
 /// Names the foreign database that a file belongs to. The file is opened only if its name suggests
 /// a database.
 fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
-    path.file_name()?.to_str().filter(|name| foreign::may_tell(name))?;
+    path.file_name()?.to_str().filter(|name| foreign::may_identify_database(name))?;
     let file = vfs.open(path, Access::Read).ok()?;
     foreign::database(&vfs::read_all(&*file, foreign::HEAD_SIZE).ok()?)
 }

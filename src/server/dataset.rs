@@ -287,7 +287,7 @@ impl<'a> Dataset<'a> {
     /// # Errors
     /// As [`crate::Db::get`].
     pub(crate) fn explain(&mut self, database: usize, key: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let keyspace = self.keyspace(database).unwrap_or(Keyspace::NOWHERE);
+        let keyspace = self.keyspace(database).unwrap_or(Keyspace::NONEXISTENT);
         let key = keyspace.key_ref(key);
         let (trace, value) = self.server.db.get_traced(key);
         Ok(traced(&key.stored(), None, &trace, Some(value?.as_deref())))

@@ -103,7 +103,7 @@ impl Table {
         let (handle, checksum) = (place.place(self.meta().filter, number), place.checksums[number]);
         let bytes = read_piece(self.file(), self.meta().id, (BlockKind::Filter, handle), checksum)?;
         watch.read(u64::from(handle.size));
-        let piece = Arc::new(Cached::new(Filter::piece(place.probes, &bytes)));
+        let piece = Arc::new(Cached::new(Filter::from_lines(place.probes, &bytes)));
         cached.insert(number, &piece);
         Ok((true, piece.may_contain_in(line, hash)))
     }

@@ -228,7 +228,8 @@ impl TableIter {
     /// available.
     pub(crate) fn set_aside(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
-            (*block, self.is_aside) = (Arc::new(CachedBlock::new(block.stand_in())), true);
+            (*block, self.is_aside) =
+                (Arc::new(CachedBlock::new(block.key_only_placeholder())), true);
         }
     }
 

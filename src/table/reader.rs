@@ -109,7 +109,7 @@ impl Table {
     /// As [`Table::open`].
     pub fn check_file(file: &dyn File, meta: &TableMeta) -> Result<()> {
         let path = file.path();
-        if let Some(detail) = named::other_size(file.size()?, meta) {
+        if let Some(detail) = named::size_mismatch(file.size()?, meta) {
             return Err(Error::corruption(path, None, detail));
         }
         let (footer, offset) = match read_footer(file) {
@@ -119,7 +119,7 @@ impl Table {
             }
             footer => footer?,
         };
-        if let Some(detail) = named::other_table(&footer, meta) {
+        if let Some(detail) = named::table_id_mismatch(&footer, meta) {
             return Err(Error::corruption(path, offset, format!("footer: {detail}")));
         }
         if [footer.filter, footer.properties, footer.index]

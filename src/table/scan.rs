@@ -172,7 +172,7 @@ impl TableScan {
     /// Frees a huge value until [`TableScan::reload_value`]. The key stays available.
     pub(crate) fn set_aside(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
-            (*block, self.lent, self.is_aside) = (block.stand_in(), None, true);
+            (*block, self.lent, self.is_aside) = (block.key_only_placeholder(), None, true);
             self.window.let_go_of_huge();
         }
     }

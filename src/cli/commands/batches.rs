@@ -170,7 +170,7 @@ fn execute_all(
 struct LocalTransaction<'a> {
     tx: &'a mut Transaction,
     name: &'a str,
-    /// [`Keyspace::NOWHERE`] until the first write creates it.
+    /// [`Keyspace::NONEXISTENT`] until the first write creates it.
     keyspace: &'a mut Keyspace,
     now_ms: u64,
     ahead_ms: u64,
@@ -180,7 +180,7 @@ impl LocalTransaction<'_> {
     /// Returns the key to write, creating its keyspace if necessary. The keyspace prefix counts
     /// towards the key size limit.
     fn key_to_write<'k>(&mut self, key: &'k [u8]) -> Result<KeyRef<'k>> {
-        if *self.keyspace == Keyspace::NOWHERE {
+        if *self.keyspace == Keyspace::NONEXISTENT {
             *self.keyspace = self.tx.keyspace(self.name)?;
         }
         let key = self.keyspace.key_ref(key);
@@ -203,7 +203,7 @@ impl BatchTransaction for LocalTransaction<'_> {
     }
 
     fn delete(&mut self, key: &[u8]) -> Result<()> {
-        if *self.keyspace != Keyspace::NOWHERE {
+        if *self.keyspace != Keyspace::NONEXISTENT {
             let key = self.key_to_write(key)?;
             self.tx.delete(key);
         }
@@ -212,7 +212,7 @@ impl BatchTransaction for LocalTransaction<'_> {
 
     fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<()> {
         let keyspace = *self.keyspace;
-        if keyspace != Keyspace::NOWHERE {
+        if keyspace != Keyspace::NONEXISTENT {
             let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
             self.tx.delete_range((Bound::Included(keyspace.key(from)), to));
         }

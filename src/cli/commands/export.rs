@@ -71,7 +71,7 @@ fn dump_foreign(
 /// Warns if the keyspace of `--in` does not exist. A misspelt name gives a valid but empty dump, so
 /// the warning is printed even with `-q`.
 fn warn_if_unknown(args: &Args, keyspace: Keyspace, out: &mut Output) {
-    if let Some(name) = args.store.keyspace.as_ref().filter(|_| keyspace == Keyspace::NOWHERE) {
+    if let Some(name) = args.store.keyspace.as_ref().filter(|_| keyspace == Keyspace::NONEXISTENT) {
         out.warn(format_args!("the dump is empty, because the store has no keyspace {name}"));
     }
 }

@@ -158,7 +158,7 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
     }
     write(args, false, options.no_sync, out, |db, batch| {
         let keyspace = session::existing_keyspace(args, db)?;
-        if keyspace == Keyspace::NOWHERE {
+        if keyspace == Keyspace::NONEXISTENT {
             return Ok(());
         }
         for key in &keys {

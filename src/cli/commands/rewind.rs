@@ -34,7 +34,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let name = args.store.keyspace.as_deref().unwrap_or("default");
     let keyspace = catalog.keyspace(name)?;
     out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
-    if keyspace == Keyspace::NOWHERE {
+    if keyspace == Keyspace::NONEXISTENT {
         let nearest = session::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
         let what = format!("no keyspace was ever called {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));

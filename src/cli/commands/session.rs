@@ -68,7 +68,7 @@ pub(super) fn existing_keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
 /// Prints a hint if the keyspace of `--in` does not exist. This is not an error, because scripts
 /// may read before their first write.
 pub(super) fn hint_if_unknown_keyspace(args: &Args, db: &Db, out: &mut Output) {
-    if existing_keyspace(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NOWHERE)
+    if existing_keyspace(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
         && let Ok(names) = db.snapshot().keyspace_names()
     {
         hint_if_keyspace_not_in(args, "the store", names.into_values(), out);
@@ -175,7 +175,9 @@ impl Catalog {
     pub(super) fn keyspace(&self, name: &str) -> CliResult<Keyspace> {
         match (&self.keyspaces, name.parse()) {
             (_, Ok(keyspace)) => Ok(keyspace),
-            (Some(keyspaces), _) => Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NOWHERE)),
+            (Some(keyspaces), _) => {
+                Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NONEXISTENT))
+            }
             (None, _) => {
                 let what = "the keyspaces' names cannot be read; give the number, like #2";
                 Err(CommandError::Damaged(what.to_owned()))

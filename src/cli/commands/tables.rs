@@ -233,7 +233,7 @@ pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResu
         find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
     };
     out.summary(totals)?;
-    if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NOWHERE {
+    if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
         let shown = out.key(&keyspace.key(given).into_stored()).to_string();
         let part = if is_one { "--match '*PART*' finds keys by a part, " } else { "" };
         out.hint(format_args!(

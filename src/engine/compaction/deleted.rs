@@ -30,7 +30,7 @@ fn is_deleted(shape: &TreeShape<'_>, limits: &PickerInputs, table: &TableMeta) -
     let (smallest, largest) = (&table.smallest.user, &table.largest.user);
     table.ranges.tombstones.is_empty()
         && shape.ranges.is_some_and(|ranges| {
-            ranges.bury_all(smallest, largest, table.max_seqno, limits.oldest_snapshot)
+            ranges.hide_range(smallest, largest, table.max_seqno, limits.oldest_snapshot)
         })
 }
 

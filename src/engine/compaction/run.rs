@@ -185,7 +185,7 @@ impl Runner<'_> {
             return self.process_range_tombstone(trailer, source.value());
         }
         let is_deleted =
-            |it: &RangeTombstones| it.bury(&self.user, trailer.seqno(), self.snapshots);
+            |it: &RangeTombstones| it.hide_version(&self.user, trailer.seqno(), self.snapshots);
         if self.ranges.is_some_and(is_deleted) {
             self.merged.dropped_shadowed += 1;
             return Ok(());

@@ -43,7 +43,7 @@ impl Db {
     /// and [`Db::write`].
     pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
         let found = self.snapshot().keyspace(name)?;
-        if found != Keyspace::NOWHERE || self.writer.is_none() {
+        if found != Keyspace::NONEXISTENT || self.writer.is_none() {
             return Ok(found);
         }
         let name = name.to_owned();
@@ -117,7 +117,7 @@ impl Snapshot {
             return is_taken.then_some(keyspace).ok_or_else(unknown);
         }
         let number = self.get(name_key(name))?;
-        number.map_or(Ok(Keyspace::NOWHERE), |number| read_number(name, &number))
+        number.map_or(Ok(Keyspace::NONEXISTENT), |number| read_number(name, &number))
     }
 
     /// Returns the non-empty keyspaces with their names, the default keyspace first. A keyspace
@@ -180,10 +180,10 @@ fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     }
     let mut next = Keyspace(last_number(tx)?.0 + 1);
     // Do not reuse the number of a keyspace whose name was lost to corruption.
-    while next < Keyspace::NOWHERE && tx.prefix(next).next().transpose()?.is_some() {
+    while next < Keyspace::NONEXISTENT && tx.prefix(next).next().transpose()?.is_some() {
         next.0 += 1;
     }
-    if next >= Keyspace::NOWHERE {
+    if next >= Keyspace::NONEXISTENT {
         return Err(Error::InvalidArgument("the store has no keyspaces left".to_owned()));
     }
     if !tx.is_dry_run {
@@ -244,7 +244,7 @@ fn adopt_name(
 
 fn read_number(name: &str, digits: &[u8]) -> Result<Keyspace> {
     let number = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
-    let number = number.filter(|it| (Keyspace::SYSTEM.0 + 1..Keyspace::NOWHERE.0).contains(it));
+    let number = number.filter(|it| (Keyspace::SYSTEM.0 + 1..Keyspace::NONEXISTENT.0).contains(it));
     number.map(Keyspace).ok_or_else(|| {
         Error::InvalidArgument(format!("the number of the keyspace {name:?} is invalid"))
     })

@@ -396,7 +396,7 @@ fn open_log(
     }
     let header = record::read_header(&*file, FileKind::Wal).map_err(foreign_as_corruption)?;
     // Rule 3: this file is the WAL that the manifest refers to.
-    let other = named::other_file(&header, Some(store), Some(meta.id), Some(meta.number));
+    let other = named::header_mismatch(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));
     }

@@ -186,7 +186,7 @@ impl StoreWriter {
         }
         self.publish(&mut write_state, first, group)?;
         if let Some(index) = transaction {
-            write_state.spare = group[index].batch.take_memory(SPARE_SIZE_MAX);
+            write_state.spare = group[index].batch.take_buffer(SPARE_SIZE_MAX);
         }
         let has_synced = self.report_sync(&mut write_state);
         drop(write_state);

@@ -349,7 +349,7 @@ impl FileManager {
                     let first = readers.partition_point(|reader| *reader < seqno);
                     readers.get(first).is_none_or(|reader| *reader >= newer)
                 });
-                let is_deleted = |it: &RangeTombstones| it.bury(user, seqno, readers);
+                let is_deleted = |it: &RangeTombstones| it.hide_version(user, seqno, readers);
                 if !is_hidden && !ranges.as_deref().is_some_and(is_deleted) {
                     write(user, trailer, entries.value())?;
                 }

@@ -80,7 +80,7 @@ pub(super) fn deleted_bytes(
     let mut from = meta.smallest.user.clone();
     let mut deleted = 0;
     table.for_each_place(|to, place| {
-        if ranges.bury_all(&from, &to, applied, upto) {
+        if ranges.hide_range(&from, &to, applied, upto) {
             deleted += u64::from(place.size);
         }
         from = to;

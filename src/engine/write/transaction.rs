@@ -32,7 +32,7 @@ use crate::engine::read::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::batch::{BatchPlace, WriteBatch};
+use crate::format::batch::{BatchPosition, WriteBatch};
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::format::ranges;
@@ -57,8 +57,8 @@ pub struct Transaction {
     batch: WriteBatch,
     /// The batch position of the last undo mark. `settled` is the position that this mark had at
     /// the last undo.
-    marked: BatchPlace,
-    settled: BatchPlace,
+    marked: BatchPosition,
+    settled: BatchPosition,
     /// The memtables for the writes before `settled` (`older`) and since then (`newer`), filled
     /// only when a read needs them. An undo drops `newer`, so a write is inserted at most twice.
     older: Option<OwnWrites>,
@@ -79,17 +79,23 @@ pub struct UndoMark {
 struct OwnWrites {
     superversion: Arc<SuperVersion>,
     writer: MemtableWriter,
-    end: BatchPlace,
+    end: BatchPosition,
 }
 
 impl OwnWrites {
     /// Creates an empty part that starts at the batch position `end`.
-    fn over(base: &Arc<SuperVersion>, end: BatchPlace) -> OwnWrites {
+    fn over(base: &Arc<SuperVersion>, end: BatchPosition) -> OwnWrites {
         let mut superversion = Arc::clone(base);
         OwnWrites { writer: push_memtable(&mut superversion), superversion, end }
     }
 
-    fn extend(&mut self, reader: &StoreReader, before: SeqNo, batch: &WriteBatch, to: BatchPlace) {
+    fn extend(
+        &mut self,
+        reader: &StoreReader,
+        before: SeqNo,
+        batch: &WriteBatch,
+        to: BatchPosition,
+    ) {
         let numbers = u64::from(self.end.count) + 1..=u64::from(to.count);
         for (number, op) in numbers.zip(batch.between(self.end, to.count).flatten()) {
             let trailer = Trailer::new(before.plus(number), op.kind());
@@ -112,8 +118,8 @@ impl Transaction {
             before: at.seqno,
             now_ms: at.now_ms,
             batch: WriteBatch::new(),
-            marked: BatchPlace::default(),
-            settled: BatchPlace::default(),
+            marked: BatchPosition::default(),
+            settled: BatchPosition::default(),
             older: None,
             newer: None,
             is_dry_run: false,
@@ -233,7 +239,7 @@ impl Transaction {
     /// as all of the transaction's writes.
     pub fn undo_to(&mut self, mark: UndoMark) -> &mut Transaction {
         if mark.count < self.marked.count {
-            (self.older, self.marked) = (None, BatchPlace::default());
+            (self.older, self.marked) = (None, BatchPosition::default());
         }
         if mark.count < self.batch.end().count {
             if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.superversion) > 1) {
@@ -245,7 +251,7 @@ impl Transaction {
             self.batch.truncate(self.marked, mark.count);
         }
         if !mark.is_refused {
-            self.batch.pardon();
+            self.batch.clear_error();
         }
         self
     }
@@ -278,7 +284,7 @@ impl Transaction {
 
     /// Returns a superversion that includes the transaction's writes so far.
     fn superversion(&mut self) -> &Arc<SuperVersion> {
-        let (mut superversion, mut from) = (&self.base, BatchPlace::default());
+        let (mut superversion, mut from) = (&self.base, BatchPosition::default());
         for (own, to) in [(&mut self.older, self.settled), (&mut self.newer, self.batch.end())] {
             if from != to {
                 let own = own.get_or_insert_with(|| OwnWrites::over(superversion, from));

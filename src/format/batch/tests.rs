@@ -42,7 +42,7 @@ fn a_batch_has_these_bytes() {
 
 /// Every proper prefix of a batch is invalid, and so is a batch with a trailing byte.
 #[test]
-fn every_cut_of_a_batch_is_refused() {
+fn every_truncated_batch_is_rejected() {
     let batch = sample();
     let bytes = batch.as_bytes();
     for cut in 0..bytes.len() {
@@ -55,7 +55,7 @@ fn every_cut_of_a_batch_is_refused() {
 /// Each malformed batch is rejected with its own message, so no check is masked by another. The
 /// decoder ends after the error.
 #[test]
-fn every_wrong_batch_is_refused_for_its_own_reason() {
+fn every_malformed_batch_is_rejected_for_its_own_reason() {
     let cases: [(&str, &str); 10] = [
         ("02 00000000", "version 2"),
         ("01 0000", "ends inside its header"),

@@ -113,7 +113,7 @@ mod tests {
     /// Blocks with narrow and with wide end offsets round-trip, and `origin` maps each byte back to
     /// its original offset.
     #[test]
-    fn columns_are_put_back() {
+    fn rearranged_columns_round_trip() {
         for value_size in [0, 3, 5_000] {
             let (mut builder, mut content) = (Builder::new(), Vec::new());
             for entry in 0..40u64 {

@@ -145,7 +145,7 @@ impl Block {
     /// Returns a block with only the first entry's key and no value. This is enough to keep a
     /// position in a merging iterator.
     #[cold]
-    pub(crate) fn stand_in(&self) -> Block {
+    pub(crate) fn key_only_placeholder(&self) -> Block {
         let content = Builder::head_of(&self.user_key(0), self.trailer(0), 0);
         Block::new(content).expect("it was just built")
     }

@@ -105,7 +105,7 @@ impl Sealer {
         offset: u64,
     ) -> [Cow<'v, [u8]>; 3] {
         let size = head.len() + value.len();
-        let packed = (self.compression == Compression::Lz4).then(|| pack_huge(&head, value));
+        let packed = (self.compression == Compression::Lz4).then(|| compress_huge(&head, value));
         let (compression, head, rest) = match packed.flatten() {
             Some((head, rest)) => (Compression::Lz4, head, Cow::Owned(rest)),
             None => (Compression::None, head, Cow::Borrowed(value)),
@@ -140,7 +140,7 @@ impl Sealer {
         (from, from_offset): (FileId, u64),
         offset: u64,
     ) -> u32 {
-        let (bytes, checksum) = self.moved(sealed, (from, from_offset), offset);
+        let (bytes, checksum) = self.relocate(sealed, (from, from_offset), offset);
         out.extend_from_slice(bytes);
         out.extend_from_slice(&checksum);
         sealed.len() as u32
@@ -148,7 +148,7 @@ impl Sealer {
 
     /// Returns the bytes that [`Sealer::copy`] appends: the block without its checksum, and the
     /// checksum for the new location.
-    pub(crate) fn moved<'b>(
+    pub(crate) fn relocate<'b>(
         &self,
         sealed: &'b [u8],
         from: (FileId, u64),
@@ -176,7 +176,7 @@ impl Sealer {
 
 /// Compresses `head` followed by a huge value into one LZ4 block, returned in two parts. Returns
 /// `None` if that saves less than an eighth.
-fn pack_huge(head: &[u8], value: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+fn compress_huge(head: &[u8], value: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let pack =
         |bytes: &[u8]| Some(compress(bytes)).filter(|it| it.len() <= bytes.len() - bytes.len() / 8);
     // Try samples first: compressing all of an incompressible value would double the memory used.
@@ -292,7 +292,7 @@ pub fn unseal(
         }
         Compression::Lz4 => {
             let mut content = Vec::new();
-            unpack(expected, &sealed, &mut content)?;
+            decompress(expected, &sealed, &mut content)?;
             Ok(content)
         }
     }
@@ -316,7 +316,7 @@ pub fn unseal_into(
             content.clear();
             content.extend_from_slice(sealed.stored);
         }
-        Compression::Lz4 => unpack(expected, &sealed, content)?,
+        Compression::Lz4 => decompress(expected, &sealed, content)?,
     }
     Ok(sealed.compression)
 }
@@ -337,7 +337,11 @@ fn check_kind(
 }
 
 /// Decompresses the stored bytes of a block into `content`, which is resized.
-fn unpack(expected: BlockKind, sealed: &Sealed<'_>, content: &mut Vec<u8>) -> Result<(), String> {
+fn decompress(
+    expected: BlockKind,
+    sealed: &Sealed<'_>,
+    content: &mut Vec<u8>,
+) -> Result<(), String> {
     // Not cleared first, since bytes that are overwritten need not be zeroed.
     content.resize(sealed.content_size as usize, 0);
     match decompress_into(sealed.stored, content) {

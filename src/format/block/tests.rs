@@ -218,7 +218,7 @@ fn only_data_is_compressed_and_only_if_it_pays() {
 /// Flips every bit of two sealed blocks, truncates them at every length, and opens them with the
 /// wrong id, offset and kind. Each attempt fails, and the error begins with the expected kind.
 #[test]
-fn a_sealed_block_opens_only_as_it_is_and_where_it_is() {
+fn a_sealed_block_opens_only_if_intact_and_at_its_own_offset() {
     for content in [&b"the same again, the same again, the same again"[..], b"short"] {
         let mut bytes = Vec::new();
         Sealer::new(ID, Compression::Lz4).seal(&mut bytes, BlockKind::Data, content, 4096);
@@ -284,8 +284,8 @@ fn a_block_sealed_in_parts_has_the_same_content() {
         let head = Builder::head_of(b"key", Trailer(0x101), value.len());
         let sealed = Sealer::new(ID, Compression::Lz4).seal_huge(head, &value, 7).concat();
         assert_eq!(sealed.len() < 2000, literals < 600);
-        let wanted = content(&[(b"key", 0x101, &value)]);
-        assert_eq!(stated_size(&sealed) as usize, wanted.len());
-        assert!(unseal(BlockKind::Data, sealed, ID, 7) == Ok(wanted), "{literals}");
+        let expected = content(&[(b"key", 0x101, &value)]);
+        assert_eq!(stated_size(&sealed) as usize, expected.len());
+        assert!(unseal(BlockKind::Data, sealed, ID, 7) == Ok(expected), "{literals}");
     }
 }

@@ -83,7 +83,7 @@ fn an_edit_has_these_bytes() {
 /// The full edit round-trips. When truncated at any length, it is rejected or decodes to a
 /// different edit.
 #[test]
-fn no_cut_of_an_edit_is_the_edit() {
+fn a_truncated_edit_never_decodes_to_the_original() {
     let bytes = full().encode();
     assert_eq!(Edit::decode(&bytes), Ok(full()));
     for cut in 0..bytes.len() {

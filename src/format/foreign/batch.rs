@@ -1,6 +1,6 @@
 //! Decodes a foreign WAL record: a batch of operations and of RocksDB's transaction markers.
 
-use super::content::Undecodable::{self, Malformed, Unknown};
+use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::content::{family, sized};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use super::dialect::ForeignKind;
@@ -71,7 +71,10 @@ impl<'a> ForeignBatch<'a> {
     ///
     /// # Errors
     /// If any item cannot be decoded. A batch is atomic, so none of it is returned.
-    pub fn decode(dialect: Dialect, record: &'a [u8]) -> Result<ForeignBatch<'a>, Undecodable> {
+    pub fn decode(
+        dialect: Dialect,
+        record: &'a [u8],
+    ) -> Result<ForeignBatch<'a>, ForeignDecodeError> {
         let mut reader = ByteReader::new(record);
         let (first, count) = reader.u64().zip(reader.u32()).ok_or(Malformed)?;
         first.checked_add(count.into()).filter(|end| *end <= SEQNO_END).ok_or(Malformed)?;
@@ -97,10 +100,10 @@ impl<'a> ForeignBatch<'a> {
         self.filter_map(|item| if let BatchItem::Op(op) = item { Some(op) } else { None })
     }
 
-    fn item(&mut self) -> Result<Option<BatchItem<'a>>, Undecodable> {
+    fn item(&mut self) -> Result<Option<BatchItem<'a>>, ForeignDecodeError> {
         let reader = &mut self.reader;
-        let is_nothing = |byte: &u8| (self.dialect, *byte) == (RocksDb, 13);
-        let Some(byte) = std::iter::from_fn(|| reader.u8()).find(|it| !is_nothing(it)) else {
+        let is_noop = |byte: &u8| (self.dialect, *byte) == (RocksDb, 13);
+        let Some(byte) = std::iter::from_fn(|| reader.u8()).find(|it| !is_noop(it)) else {
             return Ok(None);
         };
         Ok(Some(match (self.dialect, byte) {
@@ -122,7 +125,7 @@ impl<'a> ForeignBatch<'a> {
         }))
     }
 
-    fn op(&mut self, byte: u8) -> Result<ForeignOp<'a>, Undecodable> {
+    fn op(&mut self, byte: u8) -> Result<ForeignOp<'a>, ForeignDecodeError> {
         let ForeignBatch { dialect, reader, is_prepared, .. } = self;
         let (family, byte) = match WITH_FAMILY.iter().find(|it| (*dialect, byte) == (RocksDb, it.0))
         {

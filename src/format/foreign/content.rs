@@ -5,7 +5,7 @@ use crate::format::key::Trailer;
 
 /// Why bytes with a valid checksum cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Undecodable {
+pub enum ForeignDecodeError {
     /// No engine writes these bytes.
     Malformed,
     /// An engine may write these bytes, but the feature is unsupported. The string describes the
@@ -43,14 +43,18 @@ pub struct NamedTable {
     pub lacks_times: bool,
 }
 
-pub(super) fn sized<'a>(reader: &mut ByteReader<'a>) -> Result<&'a [u8], Undecodable> {
-    reader.sized(usize::MAX).ok_or(Undecodable::Malformed)
+pub(super) fn sized<'a>(reader: &mut ByteReader<'a>) -> Result<&'a [u8], ForeignDecodeError> {
+    reader.sized(usize::MAX).ok_or(ForeignDecodeError::Malformed)
 }
 
-pub(super) fn number(reader: &mut ByteReader<'_>) -> Result<u64, Undecodable> {
-    reader.varint().ok_or(Undecodable::Malformed)
+pub(super) fn number(reader: &mut ByteReader<'_>) -> Result<u64, ForeignDecodeError> {
+    reader.varint().ok_or(ForeignDecodeError::Malformed)
 }
 
-pub(super) fn family(reader: &mut ByteReader<'_>) -> Result<u32, Undecodable> {
-    number(reader)?.try_into().map_err(|_| Undecodable::Malformed)
+pub(super) fn family(reader: &mut ByteReader<'_>) -> Result<u32, ForeignDecodeError> {
+    number(reader)?.try_into().map_err(|_| ForeignDecodeError::Malformed)
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::ForeignDecodeError as Undecodable;

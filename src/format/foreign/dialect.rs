@@ -1,7 +1,7 @@
 //! Identifies the engine that wrote a file. The same type byte or tag means different things in
 //! different engines.
 
-use super::content::Undecodable;
+use super::content::ForeignDecodeError;
 
 /// A storage engine, including its ports and forks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,19 +74,21 @@ impl Dialect {
     ///
     /// # Errors
     /// If this engine has no such kind, or the kind is unsupported.
-    pub fn kind(self, byte: u8) -> Result<ForeignKind, Undecodable> {
+    pub fn kind(self, byte: u8) -> Result<ForeignKind, ForeignDecodeError> {
         use Dialect::{LevelDb, Pebble, RocksDb};
         Ok(match (self, byte) {
             (_, 1) | (Pebble, 18) => ForeignKind::Value,
             (_, 0) | (RocksDb | Pebble, 7) | (RocksDb, 20) | (Pebble, 23) => ForeignKind::Deletion,
-            (LevelDb, _) => return Err(Undecodable::Malformed),
+            (LevelDb, _) => return Err(ForeignDecodeError::Malformed),
             (_, 2) => ForeignKind::Merge,
             (_, 15) => ForeignKind::RangeDeletion,
             (RocksDb, 17) => ForeignKind::Blob,
             (RocksDb, 22) => ForeignKind::Columns,
             (RocksDb, 24) => ForeignKind::TimedValue,
-            (Pebble, 19..=21) => return Err(Undecodable::Unknown("a range key of Pebble".into())),
-            _ => return Err(Undecodable::Malformed),
+            (Pebble, 19..=21) => {
+                return Err(ForeignDecodeError::Unknown("a range key of Pebble".into()));
+            }
+            _ => return Err(ForeignDecodeError::Malformed),
         })
     }
 }

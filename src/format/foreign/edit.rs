@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::content::Undecodable::{self, Malformed, Unknown};
+use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::content::{NamedTable, family, number, sized, split_key};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use crate::format::coding::ByteReader;
@@ -71,7 +71,7 @@ impl ForeignEdit {
     ///
     /// # Errors
     /// If any part of the edit cannot be decoded.
-    pub fn decode(dialect: Dialect, record: &[u8]) -> Result<ForeignEdit, Undecodable> {
+    pub fn decode(dialect: Dialect, record: &[u8]) -> Result<ForeignEdit, ForeignDecodeError> {
         let (mut edit, reader) = (ForeignEdit::default(), &mut ByteReader::new(record));
         while !reader.is_empty() {
             edit.read(dialect, number(reader)?, reader)?;
@@ -84,7 +84,7 @@ impl ForeignEdit {
         dialect: Dialect,
         tag: u64,
         reader: &mut ByteReader<'_>,
-    ) -> Result<(), Undecodable> {
+    ) -> Result<(), ForeignDecodeError> {
         match (dialect, tag) {
             (_, 1) => self.comparator = Some(name(reader)?),
             (_, 2) => self.log = Some(number(reader)?),
@@ -138,7 +138,7 @@ impl ForeignEdit {
         dialect: Dialect,
         tag: u64,
         reader: &mut ByteReader<'_>,
-    ) -> Result<(), Undecodable> {
+    ) -> Result<(), ForeignDecodeError> {
         let place = (level(reader)?, number(reader)?);
         let path = if tag == 102 { number(reader)? } else { 0 };
         let (size, has_range_keys) = (number(reader)?, tag == 104);
@@ -181,18 +181,18 @@ impl ForeignEdit {
     }
 }
 
-fn level(reader: &mut ByteReader<'_>) -> Result<u8, Undecodable> {
+fn level(reader: &mut ByteReader<'_>) -> Result<u8, ForeignDecodeError> {
     Ok(number(reader).ok().filter(|level| *level < 100).ok_or(Malformed)? as u8)
 }
 
 /// Reads a name and escapes it if it is not safe to print.
-fn name(reader: &mut ByteReader<'_>) -> Result<String, Undecodable> {
+fn name(reader: &mut ByteReader<'_>) -> Result<String, ForeignDecodeError> {
     let bytes = sized(reader)?;
     let text = str::from_utf8(bytes).ok().filter(|text| !text.contains(char::is_control));
     Ok(text.map_or_else(|| bytes.escape_ascii().to_string(), str::to_owned))
 }
 
-fn skip(field: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
+fn skip(field: u64, reader: &mut ByteReader<'_>) -> Result<(), ForeignDecodeError> {
     match field & NEEDED_FIELD {
         0 => sized(reader).map(drop),
         _ => Err(Unknown(format!("an edit with field {field}"))),
@@ -201,7 +201,10 @@ fn skip(field: u64, reader: &mut ByteReader<'_>) -> Result<(), Undecodable> {
 
 /// Reads a blob file's number and amount. Then skips `skipped` length-prefixed checksum strings and
 /// the custom fields.
-fn blobs(reader: &mut ByteReader<'_>, skipped: usize) -> Result<(u64, BlobAmount), Undecodable> {
+fn blobs(
+    reader: &mut ByteReader<'_>,
+    skipped: usize,
+) -> Result<(u64, BlobAmount), ForeignDecodeError> {
     let found = (number(reader)?, BlobAmount { count: number(reader)?, size: number(reader)? });
     (0..skipped).try_for_each(|_| sized(reader).map(drop))?;
     while let field @ 1.. = number(reader)? {
@@ -210,7 +213,7 @@ fn blobs(reader: &mut ByteReader<'_>, skipped: usize) -> Result<(u64, BlobAmount
     Ok(found)
 }
 
-fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), Undecodable> {
+fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), ForeignDecodeError> {
     let (log, mut synced) = (number(reader)?, None);
     loop {
         match number(reader)? {
@@ -305,7 +308,7 @@ impl ForeignState {
     /// # Errors
     /// If the edit interrupts an atomic group, or if the edit or its group is inconsistent with the
     /// existing column families. The state is unreliable after an error.
-    pub fn apply(&mut self, edit: ForeignEdit) -> Result<(), Undecodable> {
+    pub fn apply(&mut self, edit: ForeignEdit) -> Result<(), ForeignDecodeError> {
         let expected = self.group.last().and_then(|last| last.group_rest?.checked_sub(1));
         let fits = expected.is_none() || expected == edit.group_rest;
         if !fits {
@@ -333,7 +336,7 @@ impl ForeignState {
         has_log && self.next_file.is_some() && self.last_seqno.is_some()
     }
 
-    fn add(&mut self, mut edit: ForeignEdit) -> Result<(), Undecodable> {
+    fn add(&mut self, mut edit: ForeignEdit) -> Result<(), ForeignDecodeError> {
         self.previous_log = edit.previous_log.unwrap_or(self.previous_log);
         self.log_to_keep = self.log_to_keep.max(edit.log_to_keep);
         self.next_file = edit.next_file.or(self.next_file);

@@ -4,7 +4,7 @@
 //! RocksDB and Pebble give some fragment types different meanings, but use headers of different
 //! sizes for them. The checksum therefore shows which engine wrote a fragment.
 
-use super::content::Undecodable;
+use super::content::ForeignDecodeError;
 use super::table::ForeignFormat;
 use crate::format::coding::ByteReader;
 
@@ -151,7 +151,7 @@ pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
 ///
 /// Two flipped bits are never mistaken for one. Other corruption is mistaken for a single flip once
 /// in 2²⁹ ÷ the fragment's size, at worst once in 16,000 cases.
-pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
+pub fn repair_bit_flip(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let [sum @ .., low, high, kind] = *bytes.first_chunk::<HEADER_SIZE>()?;
     // The size and type determine which bytes the checksum covers, so try flipping each of their
     // bits.
@@ -175,10 +175,10 @@ pub fn mend(bytes: &mut [u8]) -> Option<(usize, u8)> {
 ///
 /// # Errors
 /// If the fragment is malformed, or the compression is not Zstandard.
-pub fn is_packed(data: &[u8]) -> Result<bool, Undecodable> {
-    match ByteReader::new(data).u32().ok_or(Undecodable::Malformed)? {
+pub fn is_packed(data: &[u8]) -> Result<bool, ForeignDecodeError> {
+    match ByteReader::new(data).u32().ok_or(ForeignDecodeError::Malformed)? {
         number @ (0 | 7) => Ok(number == 7),
-        number => Err(Undecodable::Unknown(format!("records with compression {number}"))),
+        number => Err(ForeignDecodeError::Unknown(format!("records with compression {number}"))),
     }
 }
 
@@ -197,3 +197,7 @@ pub fn previous_log(data: &[u8]) -> Option<[u64; 3]> {
     let mut reader = ByteReader::new(data);
     Some([reader.u64()?, reader.u64()?, reader.u64()?])
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::repair_bit_flip as mend;

@@ -6,7 +6,7 @@ pub mod entries;
 pub mod properties;
 pub mod unpack;
 
-use super::content::Undecodable::{self, Malformed, Unknown};
+use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::dialect::Dialect;
 use crate::format::coding::ByteReader;
 use checksum::{BlockChecksum, ChecksumKind};
@@ -103,7 +103,7 @@ impl ForeignFooter {
     ///
     /// # Errors
     /// If the bytes are not a footer, or the format is unsupported.
-    pub fn decode(end: &[u8], size: u64) -> Result<ForeignFooter, Undecodable> {
+    pub fn decode(end: &[u8], size: u64) -> Result<ForeignFooter, ForeignDecodeError> {
         let dialect = magic(end).ok_or(Malformed)?.map_err(|what| Unknown(what.to_owned()))?;
         let is_short = dialect == Dialect::LevelDb;
         let length = if is_short { FOOTER_SIZE_MIN } else { FOOTER_SIZE_MAX };
@@ -148,7 +148,7 @@ impl ForeignFooter {
     /// Repairs a checksummed footer that has a single flipped bit in `end`. Returns the footer, and
     /// the byte and bit index of the flip.
     #[must_use]
-    pub fn mended(end: &[u8], size: u64) -> Option<(ForeignFooter, (usize, u8))> {
+    pub fn repair_bit_flip(end: &[u8], size: u64) -> Option<(ForeignFooter, (usize, u8))> {
         let mut end = end.to_vec();
         (0..end.len() * 8).map(|it| (it / 8, it as u8 % 8)).find_map(|(byte, bit)| {
             end[byte] ^= 1 << bit;
@@ -168,4 +168,13 @@ fn magic(end: &[u8]) -> Option<Result<Dialect, &'static str>> {
 #[must_use]
 pub fn has_magic(end: &[u8]) -> bool {
     magic(end).is_some()
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl ForeignFooter {
+    #[deprecated(note = "renamed to `repair_bit_flip`")]
+    pub fn mended(end: &[u8], size: u64) -> Option<(ForeignFooter, (usize, u8))> {
+        Self::repair_bit_flip(end, size)
+    }
 }

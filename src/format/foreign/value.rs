@@ -1,6 +1,6 @@
 //! Decodes RocksDB's structured values: blob references and wide columns.
 
-use super::content::Undecodable::{self, Malformed, Unknown};
+use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::record::masked;
 use crate::format::coding::ByteReader;
 
@@ -35,7 +35,7 @@ pub struct BlobReference<'a> {
 ///
 /// # Errors
 /// If the reference is malformed, or the blob is inside the SSTable.
-pub fn blob_reference(bytes: &[u8]) -> Result<BlobReference<'_>, Undecodable> {
+pub fn blob_reference(bytes: &[u8]) -> Result<BlobReference<'_>, ForeignDecodeError> {
     let mut reader = ByteReader::new(bytes);
     let kind = reader.u8().filter(|kind| *kind <= 2).ok_or(Malformed)?;
     let mut number = || reader.varint().ok_or(Malformed);
@@ -68,7 +68,7 @@ pub type WideColumns = Vec<(Vec<u8>, Vec<u8>)>;
 ///
 /// # Errors
 /// If they are malformed, or of a later version.
-pub fn columns(bytes: &[u8]) -> Result<WideColumns, Undecodable> {
+pub fn columns(bytes: &[u8]) -> Result<WideColumns, ForeignDecodeError> {
     let mut reader = ByteReader::new(bytes);
     if let version @ 2.. = reader.varint().ok_or(Malformed)? {
         return Err(Unknown(format!("wide columns of version {version}")));

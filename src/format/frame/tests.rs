@@ -53,7 +53,7 @@ fn a_frame_has_these_bytes() {
 
 /// A frame truncated at any length is torn. Its size is reported once the header is complete.
 #[test]
-fn every_cut_of_a_frame_is_torn() {
+fn every_truncated_frame_is_torn() {
     let bytes = frame(b"some payload");
     for cut in 0..bytes.len() {
         let size = (cut >= FRAME_HEADER_SIZE).then_some(bytes.len());
@@ -64,7 +64,7 @@ fn every_cut_of_a_frame_is_torn() {
 /// Flips every bit of frames of several sizes, and checks that the decoder locates the flip. A flip
 /// in a payload above `MEND_SIZE_MAX` is reported as corruption, but is not located.
 #[test]
-fn every_flipped_bit_of_a_frame_is_named() {
+fn every_flipped_bit_of_a_frame_is_located() {
     for size in [0, 1, 40, 600] {
         let payload: Vec<u8> = (0..size).map(|i| (i * 7) as u8).collect();
         let bytes = frame(&payload);
@@ -87,7 +87,7 @@ fn every_flipped_bit_of_a_frame_is_named() {
 
 /// A header's flipped bit is found when the bytes end after the header, or inside the payload.
 #[test]
-fn a_flipped_bit_is_named_when_the_payload_is_cut_off() {
+fn a_flipped_bit_is_located_when_the_payload_is_truncated() {
     let bytes = frame(b"some payload");
     for bit in 0..FRAME_HEADER_SIZE * 8 {
         for end in [FRAME_HEADER_SIZE, bytes.len() - 1] {

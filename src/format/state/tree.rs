@@ -107,7 +107,7 @@ impl Tree {
         let mut part = Tree::default();
         for number in removed.chain(added).chain(touched.map(|table| table.number)) {
             if let Some((level, table)) = self.by_number.get(&number) {
-                part.put(*level, Arc::clone(table));
+                part.insert(*level, Arc::clone(table));
             }
         }
         part
@@ -121,7 +121,7 @@ impl Tree {
         for (level, number) in &edit.tables_removed {
             check_level(*level)?;
             match self.by_number.get(number) {
-                Some((is_in, _)) if is_in == level => self.take(*number),
+                Some((is_in, _)) if is_in == level => self.remove(*number),
                 _ => return Err(format!("table {number} is not in {level}")),
             }
         }
@@ -133,18 +133,18 @@ impl Tree {
             if *level != Level(0) && self.overlapping(*level, table).next().is_some() {
                 return Err(format!("table {} overlaps another in {level}", table.number));
             }
-            self.put(*level, Arc::new(table.clone()));
+            self.insert(*level, Arc::new(table.clone()));
         }
         Ok(())
     }
 
-    fn put(&mut self, level: Level, table: Arc<TableMeta>) {
+    fn insert(&mut self, level: Level, table: Arc<TableMeta>) {
         let place = TablePosition::of(level, &table).to_owned();
         self.by_number.insert(table.number, (level, Arc::clone(&table)));
         self.levels[usize::from(level.0)].insert(place, table);
     }
 
-    fn take(&mut self, number: FileNumber) {
+    fn remove(&mut self, number: FileNumber) {
         if let Some((level, table)) = self.by_number.remove(&number) {
             self.levels[usize::from(level.0)].remove(&TablePosition::of(level, &table).to_owned());
         }

@@ -22,11 +22,14 @@ impl Default for TableExpiry {
 impl TableExpiry {
     /// Summarizes the expiry times of an SSTable that has `entries` entries in total.
     #[must_use]
-    pub fn of(mut deadlines: Vec<u64>, entries: u64) -> TableExpiry {
-        let Some(first_ms) = deadlines.iter().min().copied() else { return TableExpiry::default() };
+    pub fn of(mut expiry_times: Vec<u64>, entries: u64) -> TableExpiry {
+        let Some(first_ms) = expiry_times.iter().min().copied() else {
+            return TableExpiry::default();
+        };
         let half = entries.div_ceil(2) as usize;
-        let has_half = half <= deadlines.len();
-        let half_ms = if has_half { *deadlines.select_nth_unstable(half - 1).1 } else { u64::MAX };
+        let has_half = half <= expiry_times.len();
+        let half_ms =
+            if has_half { *expiry_times.select_nth_unstable(half - 1).1 } else { u64::MAX };
         TableExpiry { first_ms, half_ms }
     }
 
@@ -38,7 +41,7 @@ impl TableExpiry {
     }
 
     pub(super) fn decode(fields: &TaggedFields<'_>, tag: u8) -> Result<TableExpiry, String> {
-        let Some(bytes) = fields.maybe(tag) else { return Ok(TableExpiry::default()) };
+        let Some(bytes) = fields.optional(tag) else { return Ok(TableExpiry::default()) };
         match numbers(bytes).as_deref() {
             Some(&[first_ms, half_ms]) => Ok(TableExpiry { first_ms, half_ms }),
             _ => Err(format!("malformed deadlines (field {tag})")),

@@ -44,13 +44,13 @@ impl<'a> TaggedFields<'a> {
     }
 
     /// The bytes of an optional field.
-    pub(super) fn maybe(&self, tag: u8) -> Option<&'a [u8]> {
+    pub(super) fn optional(&self, tag: u8) -> Option<&'a [u8]> {
         self.0.iter().find(|(found, _)| *found == tag).map(|(_, bytes)| *bytes)
     }
 
     /// The bytes of a required field.
     pub(super) fn bytes(&self, tag: u8, name: &str) -> Result<&'a [u8], String> {
-        self.maybe(tag).ok_or_else(|| format!("no {name} (field {tag})"))
+        self.optional(tag).ok_or_else(|| format!("no {name} (field {tag})"))
     }
 
     fn typed<T>(

@@ -146,10 +146,10 @@ impl Footer {
     /// a sign of a foreign file.
     #[must_use]
     pub fn is_intact_but_for_magic(bytes: &[u8], offset: u64) -> bool {
-        let mut mended = bytes.to_vec();
-        mended.truncate(bytes.len().saturating_sub(MAGIC.len()));
-        mended.extend_from_slice(&MAGIC);
-        Footer::decode(&mended, offset).is_ok()
+        let mut repaired = bytes.to_vec();
+        repaired.truncate(bytes.len().saturating_sub(MAGIC.len()));
+        repaired.extend_from_slice(&MAGIC);
+        Footer::decode(&repaired, offset).is_ok()
     }
 
     /// Checks that filter, properties, index, root and footer fill a file of `file_size` bytes from the

@@ -29,8 +29,8 @@ impl BlockPlace {
     /// Computes the index value for this data block.
     #[must_use]
     pub fn of(handle: Handle, block: &Block) -> BlockPlace {
-        let deadline = |entry| expiry(block.trailer(entry), block.value(entry));
-        let latest = |latest: u64, entry| deadline(entry).map(|expires_ms| latest.max(expires_ms));
+        let expiry_of = |entry| expiry(block.trailer(entry), block.value(entry));
+        let latest = |latest: u64, entry| expiry_of(entry).map(|expires_ms| latest.max(expires_ms));
         BlockPlace { handle, expires_ms: (0..block.count()).try_fold(0, latest) }
     }
 
@@ -118,14 +118,14 @@ impl IndexBuilder {
         if let Some((before, place)) = self.last.replace((last, place)) {
             match key::separator(&before.user, first) {
                 Some(user) if self.form != IndexForm::WholeKeys => {
-                    self.enter(&user, Trailer::LAST, place);
+                    self.add_entry(&user, Trailer::LAST, place);
                 }
-                _ => self.enter(&before.user, before.trailer, place),
+                _ => self.add_entry(&before.user, before.trailer, place),
             }
         }
     }
 
-    fn enter(&mut self, user: &[u8], trailer: Trailer, place: BlockPlace) {
+    fn add_entry(&mut self, user: &[u8], trailer: Trailer, place: BlockPlace) {
         let has_leaves = self.form == IndexForm::Leaves;
         let mut value = Vec::with_capacity(Handle::SIZE + 8);
         let expires_ms = place.expires_ms.filter(|_| has_leaves);
@@ -145,7 +145,7 @@ impl IndexBuilder {
     /// Appends the content to `out` and resets the builder.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         if let Some((last, place)) = self.last.take() {
-            self.enter(&last.user, last.trailer, place);
+            self.add_entry(&last.user, last.trailer, place);
         }
         out.append(&mut self.leaves);
         if !self.entries.is_empty() {

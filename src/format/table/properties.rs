@@ -161,7 +161,7 @@ impl Properties {
             comparator: fields.text(22, "comparator")?,
             ranges: TableRanges::decode(&fields, 23)?,
             expiry: TableExpiry::decode(&fields, 24)?,
-            written: match fields.maybe(25).and_then(coding::numbers).as_deref() {
+            written: match fields.optional(25).and_then(coding::numbers).as_deref() {
                 Some(&[from_ms, to_ms]) => Some(Period { from_ms, to_ms }),
                 _ => None,
             },

@@ -35,7 +35,7 @@ impl TableRanges {
     }
 
     pub(super) fn decode(fields: &TaggedFields<'_>, tag: u8) -> Result<TableRanges, String> {
-        let Some(bytes) = fields.maybe(tag) else { return Ok(TableRanges::default()) };
+        let Some(bytes) = fields.optional(tag) else { return Ok(TableRanges::default()) };
         read(bytes).ok_or_else(|| format!("malformed range tombstones (field {tag})"))
     }
 }

@@ -70,7 +70,7 @@ impl Root {
         let (header, lines) = filter.split_at_checked(HEADER_SIZE).ok_or("no filter")?;
         let mut out = header.to_vec();
         for (number, piece) in lines.chunks(PIECE_LINES * LINE_SIZE).enumerate() {
-            let offset = filter_offset + piece_start(number);
+            let offset = filter_offset + partition_offset(number);
             out.extend_from_slice(&(crc32(&[piece]) ^ mix(id, offset)).to_le_bytes());
         }
         let mut entries = Builder::new();
@@ -120,13 +120,13 @@ impl FilterPieces {
     #[must_use]
     pub fn place(&self, filter: Handle, number: usize) -> Handle {
         let lines = (self.lines as usize).saturating_sub(number * PIECE_LINES).min(PIECE_LINES);
-        let offset = filter.offset + piece_start(number);
+        let offset = filter.offset + partition_offset(number);
         Handle { offset, size: (lines * LINE_SIZE) as u32 }
     }
 }
 
 /// The offset of a partition within the filter block's content.
-fn piece_start(number: usize) -> u64 {
+fn partition_offset(number: usize) -> u64 {
     (HEADER_SIZE + number * PIECE_LINES * LINE_SIZE) as u64
 }
 

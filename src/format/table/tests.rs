@@ -63,7 +63,7 @@ fn properties_round_trip() {
 
 /// `TableMeta` round-trips, and `check` rejects contradictory fields.
 #[test]
-fn what_the_manifest_keeps_round_trips() {
+fn table_meta_round_trips() {
     let meta = TableMeta::of(&properties(), &footer(), 280 + 64);
     let mut bytes = Vec::new();
     meta.encode(&mut bytes);
@@ -147,7 +147,7 @@ fn every_flipped_bit_of_a_footer_is_found() {
 /// Rejects footers whose handles are impossible: gaps, overlaps, overflowing offsets and empty
 /// blocks.
 #[test]
-fn parts_that_do_not_meet_are_refused() {
+fn blocks_that_are_not_contiguous_are_rejected() {
     let wrong: [fn(&mut Footer); 7] = [
         |footer| footer.filter.offset -= 1,
         |footer| footer.filter.size += 1,

@@ -45,7 +45,7 @@ impl ColumnFamily {
 /// Maps a column family to a keyspace. Keyspace 1 is skipped, because it is BeachDB's system
 /// keyspace.
 pub(super) fn keyspace(family: u32) -> Keyspace {
-    Keyspace(if family == 0 { 0 } else { family.min(Keyspace::NOWHERE.0 - 2) + 1 })
+    Keyspace(if family == 0 { 0 } else { family.min(Keyspace::NONEXISTENT.0 - 2) + 1 })
 }
 
 /// Describes the keys of one column family in one file, so that they can be converted to

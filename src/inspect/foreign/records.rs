@@ -7,7 +7,7 @@
 
 use super::{ForeignNotes, finding, known};
 use crate::error::{Error, Result};
-use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::record::{self, BLOCK_SIZE, HEADER_SIZE, PieceRole, RecordPiece};
 use crate::format::foreign::table::SIZE_MAX;
@@ -109,7 +109,7 @@ pub(super) fn read(
     file: &dyn File,
     source: RecordFile,
     notes: &mut ForeignNotes,
-    visit: &mut dyn FnMut(ForeignRecord<'_>) -> Result<(), Undecodable>,
+    visit: &mut dyn FnMut(ForeignRecord<'_>) -> Result<(), ForeignDecodeError>,
 ) -> Result<()> {
     let (size, limit) = (file.size()?, notes.findings.len() + FINDINGS_MAX);
     let mut counted = 0;
@@ -215,7 +215,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             if std::mem::take(&mut is_due) {
                 let is_cut = matches!(found, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
                 if searches < SEARCHES_MAX
-                    && let Some((byte, bit)) = record::mend(rest)
+                    && let Some((byte, bit)) = record::repair_bit_flip(rest)
                     && let RecordPiece::Intact { role, header, log, data } = record::piece(rest)
                 {
                     self.piece(

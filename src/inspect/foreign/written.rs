@@ -9,7 +9,7 @@ use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
 use super::{ForeignNotes, ForeignStore, look};
 use crate::error::{Error, Result};
-use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::content::ForeignDecodeError;
 use crate::inspect::{Code, FileType, Finding, identify, store};
 use crate::vfs::{Access, File, Vfs, open_if_there};
 use Dialect::{LevelDb, Pebble, RocksDb};
@@ -176,15 +176,15 @@ impl ForeignJournal {
     /// [`Error::Unsupported`].
     pub fn decode<T>(
         &self,
-        decode: impl Fn(Dialect) -> Result<T, Undecodable>,
+        decode: impl Fn(Dialect) -> Result<T, ForeignDecodeError>,
     ) -> Result<Option<T>> {
-        let mut found = Err(Undecodable::Malformed);
+        let mut found = Err(ForeignDecodeError::Malformed);
         for (position, engine) in self.engines.iter().enumerate() {
             match decode(*engine) {
                 Ok(content) => return Ok(Some(content)),
                 // Keep the earlier error unless it is LevelDB's, which reports everything unknown
                 // as a feature of another engine.
-                Err(Undecodable::Malformed)
+                Err(ForeignDecodeError::Malformed)
                     if position > 0 && self.engines[position - 1] != LevelDb => {}
                 failed => found = failed,
             }

@@ -64,7 +64,8 @@ fn unexpected(
     size: u64,
     expect: &Expect,
 ) -> Option<Finding> {
-    if let Some(what) = header.and_then(|header| named::other_file(&header, None, expect.id, None))
+    if let Some(what) =
+        header.and_then(|header| named::header_mismatch(&header, None, expect.id, None))
     {
         let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
         return Some(Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64));

@@ -273,7 +273,7 @@ impl<'a> GapSearch<'a> {
         for table in tables.iter().filter(|it| it.min_seqno <= self.at) {
             let (first, last) = (&table.smallest.user, &table.largest.user);
             let has_values = table.entries > table.ranges.tombstones.len() as u64;
-            if has_values && !deleted.bury_all(first, last, table.max_seqno, SeqNo::MAX) {
+            if has_values && !deleted.hide_range(first, last, table.max_seqno, SeqNo::MAX) {
                 self.gaps.void.raise_table(table, table.max_seqno);
             }
         }

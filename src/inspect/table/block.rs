@@ -113,7 +113,7 @@ fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
         return None;
     }
     let (found, size) = (block::mix_of(sealed)?, sealed.len() - size_of::<u32>());
-    let (byte, bit) = coding::find_flipped_bit(found, mix(id, offset), size)?.place(size);
+    let (byte, bit) = coding::find_flipped_bit(found, mix(id, offset), size)?.position(size);
     Some((offset + byte as u64, bit))
 }
 

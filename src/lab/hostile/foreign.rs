@@ -34,7 +34,7 @@ const SEALED_MAX: usize = 64;
 /// Decodes the bytes as a log record fragment, a batch, an edit, a footer, a value, and a block in
 /// each compression format.
 pub(super) fn content(bytes: &[u8]) {
-    let _ = (record::any_piece(bytes), record::mend(&mut bytes.to_vec()));
+    let _ = (record::any_piece(bytes), record::repair_bit_flip(&mut bytes.to_vec()));
     let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
     let _ = ForeignFooter::decode(bytes, 1 << 20);
     for dialect in DIALECTS {

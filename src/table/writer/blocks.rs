@@ -47,7 +47,7 @@ impl TableWriter {
         self.finish_block()?;
         self.count_block(stored.block);
         let offset = self.offset();
-        let (bytes, checksum) = self.sealer.moved(stored.sealed, stored.place, offset);
+        let (bytes, checksum) = self.sealer.relocate(stored.sealed, stored.place, offset);
         self.put_pieces(bytes.chunks(BUFFER_SIZE).chain([&checksum[..]]))?;
         let size = stored.sealed.len() as u32;
         self.enter_block(&stored.block.user_key(0), Handle { offset, size })

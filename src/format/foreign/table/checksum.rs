@@ -10,7 +10,7 @@ use crate::format::foreign::record::{masked, unmasked};
 
 /// The largest block in which a flipped bit is repaired. In a larger block, other corruption would
 /// too often be mistaken for a single flip.
-const MENDED_SIZE_MAX: usize = 1 << 20;
+const REPAIRABLE_SIZE_MAX: usize = 1 << 20;
 
 const CRC32C_POLYNOMIAL: u32 = 0x82f6_3b78;
 
@@ -52,10 +52,10 @@ impl BlockChecksum {
             (ChecksumKind::Xxh3, Some((last, bytes))) => with_last(xxh3_64(bytes), *last),
             (ChecksumKind::Xxh3 | ChecksumKind::None, _) => 0,
         };
-        sum.wrapping_add(self.added(offset))
+        sum.wrapping_add(self.context_modifier(offset))
     }
 
-    fn added(self, offset: u64) -> u32 {
+    fn context_modifier(self, offset: u64) -> u32 {
         if self.context == 0 { 0 } else { self.context ^ folded(offset) }
     }
 
@@ -85,18 +85,19 @@ impl BlockChecksum {
     /// budget of bytes to hash: the search runs only if the budget covers it, and its cost is
     /// subtracted.
     pub fn flipped_bit(self, sealed: &[u8], offset: u64, effort: &mut u64) -> Option<(usize, u8)> {
-        let (block, sum) = sealed.split_last_chunk().filter(|_| sealed.len() <= MENDED_SIZE_MAX)?;
+        let (block, sum) =
+            sealed.split_last_chunk().filter(|_| sealed.len() <= REPAIRABLE_SIZE_MAX)?;
         let stored = u32::from_le_bytes(*sum);
         let in_sum = flipped_bit_by(CRC32C_POLYNOMIAL, stored ^ self.of(block, offset), 0);
         if in_sum.is_some() || stored == 0 || self.kind == ChecksumKind::None {
-            return Some(in_sum?.place(block.len()));
+            return Some(in_sum?.position(block.len()));
         }
         if self.kind == ChecksumKind::Crc32c {
             // A flip in the checksum is visible only in the masked form, and a flip in the block
             // only in the unmasked form.
-            let stored = unmasked(stored.wrapping_sub(self.added(offset)));
+            let stored = unmasked(stored.wrapping_sub(self.context_modifier(offset)));
             let syndrome = Some(stored ^ crc32c::crc32c(block)).filter(|it| it.count_ones() > 1)?;
-            return Some(flipped_bit_by(CRC32C_POLYNOMIAL, syndrome, block.len())?.place(0));
+            return Some(flipped_bit_by(CRC32C_POLYNOMIAL, syndrome, block.len())?.position(0));
         }
         *effort = effort.checked_sub(8 * (block.len() as u64).pow(2))?;
         let mut block = block.to_vec();
@@ -135,7 +136,8 @@ impl BlockChecksum {
                     with_last(hashes.2.digest(), bytes[size])
                 }
             };
-            bytes[size + 1..size + 5] == sum.wrapping_add(self.added(offset)).to_le_bytes()
+            bytes[size + 1..size + 5]
+                == sum.wrapping_add(self.context_modifier(offset)).to_le_bytes()
         })
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::entries::{ForeignEntries, IndexEncoding};
 use crate::format::coding::ByteReader;
-use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::content::ForeignDecodeError;
 
 /// Maximum total size of the property names in a block. Names are prefix-compressed, so a small
 /// block could otherwise expand without limit.
@@ -18,7 +18,7 @@ const FIXED: [&str; 3] =
     ["rocksdb.block.based.table.index.type", "rocksdb.external_sst_file.version", GLOBAL_SEQNO];
 
 /// Substrings that identify the names of properties whose values are varints.
-const COUNTED: [&str; 13] = [
+const VARINT_NAME_PARTS: [&str; 13] = [
     ".num.",
     ".size",
     ".time",
@@ -54,7 +54,7 @@ impl ForeignProperties {
     /// Returns the byte range of an ingested SSTable's global sequence number within a properties
     /// block. RocksDB overwrites these bytes after computing the checksum.
     #[must_use]
-    pub fn late_bytes(block: Vec<u8>) -> Option<Range<usize>> {
+    pub fn global_seqno_range(block: Vec<u8>) -> Option<Range<usize>> {
         let mut entries = ForeignEntries::new(block)?;
         while entries.advance()?.0 != GLOBAL_SEQNO.as_bytes() {}
         Some(entries.value_place()).filter(|it| it.len() == 8)
@@ -68,7 +68,7 @@ impl ForeignProperties {
             return reader.clone().u64().or_else(|| reader.u32().map(u64::from));
         }
         let is_counted = (name.starts_with("rocksdb.") || name.starts_with("pebble."))
-            && COUNTED.iter().any(|part| name.contains(part));
+            && VARINT_NAME_PARTS.iter().any(|part| name.contains(part));
         reader.varint().filter(|_| is_counted && reader.is_empty())
     }
 
@@ -138,7 +138,7 @@ impl ForeignProperties {
     ///
     /// # Errors
     /// If the index type is unknown.
-    pub fn index_encoding(&self) -> Result<IndexEncoding, Undecodable> {
+    pub fn index_encoding(&self) -> Result<IndexEncoding, ForeignDecodeError> {
         match self.number(FIXED[0]).unwrap_or(0) {
             kind @ 0..=3 => Ok(IndexEncoding {
                 is_delta: self.number("rocksdb.index.value.is.delta.encoded") == Some(1),
@@ -146,7 +146,7 @@ impl ForeignProperties {
                 is_user_key: self.number("rocksdb.index.key.is.user.key") == Some(1),
                 has_two_levels: kind == 2,
             }),
-            kind => Err(Undecodable::Unknown(format!("an index of kind {kind}"))),
+            kind => Err(ForeignDecodeError::Unknown(format!("an index of kind {kind}"))),
         }
     }
 
@@ -154,5 +154,14 @@ impl ForeignProperties {
     #[must_use]
     pub fn handle(&self, name: &str) -> Option<super::ForeignHandle> {
         super::ForeignHandle::read(&mut ByteReader::new(self.0.get(name)?))
+    }
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl ForeignProperties {
+    #[deprecated(note = "renamed to `global_seqno_range`")]
+    pub fn late_bytes(block: Vec<u8>) -> Option<Range<usize>> {
+        Self::global_seqno_range(block)
     }
 }

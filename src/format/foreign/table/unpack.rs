@@ -7,7 +7,7 @@ use ruzstd::decoding::{BlockDecodingStrategy, Dictionary, FrameDecoder};
 
 use super::{ForeignFormat, SIZE_MAX};
 use crate::format::coding::ByteReader;
-use crate::format::foreign::content::Undecodable::{self, Malformed, Unknown};
+use crate::format::foreign::content::ForeignDecodeError::{self, Malformed, Unknown};
 use crate::format::foreign::dialect::Dialect;
 
 const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
@@ -39,7 +39,7 @@ impl ForeignCompression {
     ///
     /// # Errors
     /// If the compression is unsupported.
-    pub fn of(sealed: &[u8], dialect: Dialect) -> Result<ForeignCompression, Undecodable> {
+    pub fn of(sealed: &[u8], dialect: Dialect) -> Result<ForeignCompression, ForeignDecodeError> {
         let (packed, [number, _, _, _, _]) = sealed.split_last_chunk().ok_or(Malformed)?;
         let refused = |name: &str| Err(Unknown(format!("a block with compression {name}")));
         Ok(match (dialect, *number) {
@@ -86,7 +86,7 @@ impl Unpacker {
         format: ForeignFormat,
         sealed: &[u8],
         content: &mut Vec<u8>,
-    ) -> Result<ForeignCompression, Undecodable> {
+    ) -> Result<ForeignCompression, ForeignDecodeError> {
         let compression = ForeignCompression::of(sealed, format.dialect)?;
         let (size, packed) =
             sized(format, compression, &sealed[..sealed.len() - 5]).ok_or(Malformed)?;

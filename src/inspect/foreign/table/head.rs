@@ -3,7 +3,7 @@
 use super::ForeignTable;
 use super::blocks::{ForeignBlocks, note_flip};
 use crate::error::Result;
-use crate::format::foreign::content::{Undecodable, split_key};
+use crate::format::foreign::content::{ForeignDecodeError, split_key};
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::table::checksum::ChecksumKind;
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
@@ -115,7 +115,7 @@ impl ForeignTable {
         }
         if head.meta.0.contains_key("pebble.range_key") {
             let what = "a range key of Pebble".to_owned();
-            known::<()>(&*self.file.file, Err(Undecodable::Unknown(what)))?;
+            known::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))?;
         }
         if head.format.checksum.kind == ChecksumKind::None {
             let what = "it was written without checksums: damage cannot be noticed";
@@ -129,7 +129,7 @@ impl ForeignTable {
         let end = read(&*self.file.file, offset, self.size - offset)?;
         let decoded = ForeignFooter::decode(&end, self.size);
         if decoded.is_err()
-            && let Some((footer, (byte, bit))) = ForeignFooter::mended(&end, self.size)
+            && let Some((footer, (byte, bit))) = ForeignFooter::repair_bit_flip(&end, self.size)
         {
             let found = self.finding(Code::FooterDamaged, "footer: checksum mismatch");
             note_flip(found.at(offset, FOOTER_SIZE_MAX), (offset + byte as u64, bit), notes);
@@ -157,7 +157,8 @@ impl ForeignTable {
         }
         let Some(handle) = head.properties_block() else { return Ok(head.index().is_some()) };
         let late = blocks.raw(self, handle)?.and_then(|sealed| {
-            let place = ForeignProperties::late_bytes(sealed[..handle.size as usize].to_vec())?;
+            let place =
+                ForeignProperties::global_seqno_range(sealed[..handle.size as usize].to_vec())?;
             let bytes = sealed[place.clone()].to_vec();
             (!head.format.checksum.is_intact(sealed, handle.offset)).then(|| {
                 sealed[place.clone()].fill(0);

@@ -9,7 +9,7 @@ use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
 use super::walk::version_of;
 use crate::error::Result;
 use crate::format::coding::{ByteReader, put_varint};
-use crate::format::foreign::content::Undecodable;
+use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
 use crate::format::foreign::table::checksum::{self, BlockChecksum, ChecksumKind};
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
@@ -242,16 +242,16 @@ impl ChecksumSearch {
 
     /// Returns the index of the first candidate format that decompresses a block, and the content.
     /// The block is unsupported only if it is unsupported in every format.
-    fn unpack(&mut self, sealed: &[u8]) -> Result<(usize, Vec<u8>), Undecodable> {
+    fn unpack(&mut self, sealed: &[u8]) -> Result<(usize, Vec<u8>), ForeignDecodeError> {
         let (mut content, mut error) = (Vec::new(), None);
         for (tried, format) in self.formats.iter().enumerate() {
             match self.unpacker.unpack(*format, sealed, &mut content) {
                 Ok(_) => return Ok((tried, content)),
-                Err(Undecodable::Malformed) => error = Some(Undecodable::Malformed),
+                Err(ForeignDecodeError::Malformed) => error = Some(ForeignDecodeError::Malformed),
                 Err(refusal) => error = error.or(Some(refusal)),
             }
         }
-        Err(error.unwrap_or(Undecodable::Malformed))
+        Err(error.unwrap_or(ForeignDecodeError::Malformed))
     }
 
     /// Classifies an intact block, and records it as a data block or in `head`.

@@ -8,7 +8,7 @@ use super::head::{DICTIONARY, ForeignHead, VALUE_INDEX, numbered};
 use super::index::{ForeignIndex, KeyMaker};
 use crate::error::Result;
 use crate::format::coding::ByteReader;
-use crate::format::foreign::content::{Undecodable, split_key};
+use crate::format::foreign::content::{ForeignDecodeError, split_key};
 use crate::format::foreign::dialect::ForeignKind;
 use crate::format::foreign::table::entries::ForeignEntries;
 use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
@@ -62,7 +62,7 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
 enum EntryFault {
     /// The entry is invalid. The rest of its block is skipped too.
     Invalid(Code, &'static str),
-    Refused(Undecodable),
+    Refused(ForeignDecodeError),
 }
 
 impl ForeignWalk {
@@ -212,7 +212,8 @@ impl ForeignWalk {
         let invalid = EntryFault::Invalid(Code::BlockMalformed, "an entry is invalid");
         let version = self.entries.advance().map(|(key, _)| version_of(key, self.head.format));
         let (user, trailer, kind) = match version {
-            Some(Ok((_, _, ForeignKind::RangeDeletion)) | Err(Undecodable::Malformed)) | None => {
+            Some(Ok((_, _, ForeignKind::RangeDeletion)) | Err(ForeignDecodeError::Malformed))
+            | None => {
                 return Err(invalid);
             }
             Some(version) => version.map_err(EntryFault::Refused)?,
@@ -284,8 +285,8 @@ impl ForeignWalk {
 pub(super) fn version_of(
     key: &[u8],
     format: ForeignFormat,
-) -> Result<(&[u8], Trailer, ForeignKind), Undecodable> {
-    let (user, mut trailer) = split_key(key).ok_or(Undecodable::Malformed)?;
+) -> Result<(&[u8], Trailer, ForeignKind), ForeignDecodeError> {
+    let (user, mut trailer) = split_key(key).ok_or(ForeignDecodeError::Malformed)?;
     if format.has_value_prefix() {
         trailer.0 &= !HIDDEN;
     }
